@@ -35,7 +35,9 @@ pub struct Recovered {
     pub old_cluster: String,
     /// The id of the new one.
     pub new_cluster: String,
-    /// The last entry that is kept.
+    /// Term of the last entry that is kept. A log with a higher term is newer, even if it is shorter.
+    pub last_term: u64,
+    /// Index of this entry.
     pub last_index: u64,
     /// The names of the members that are none any more.
     pub left_behind: Vec<String>,
@@ -75,6 +77,7 @@ pub(crate) fn recover<R: AsyncRuntime, D: Disk>(
     let recovered = Recovered {
         old_cluster: identity.cluster_id.clone(),
         new_cluster: mint_cluster_id::<R>(),
+        last_term: last.leader_id.term,
         last_index: last.index,
         left_behind,
     };

@@ -21,6 +21,7 @@ async fn recovered_replica_forms_new_cluster_isolated_from_old_one() {
         .command(&["recover", "--accept-data-loss"])
         .await;
     assert_eq!(running.code, EXIT_REFUSED, "the replica is running: {running:?}");
+    let term = cluster.replica("a").status().await.unwrap().term;
     for name in cluster.names() {
         cluster.replica_mut(&name).kill().await;
     }
@@ -35,6 +36,11 @@ async fn recovered_replica_forms_new_cluster_isolated_from_old_one() {
     let asked = cluster.replica("a").command(&["recover"]).await;
     assert_eq!(asked.code, EXIT_REFUSED, "{asked:?}");
     assert!(asked.stdout.contains("removed     b, c"), "{asked:?}");
+    assert!(
+        asked.stdout.contains(&format!("up to term {term}, index ")),
+        "{asked:?}"
+    );
+    assert!(asked.stdout.contains("Choose the highest term"), "{asked:?}");
     assert!(asked.stderr.contains("--accept-data-loss"), "{asked:?}");
     let done = cluster
         .replica("a")

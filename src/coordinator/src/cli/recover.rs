@@ -13,9 +13,9 @@ use crate::config::{ConfigArgs, DatabaseEngine};
 
 /// Recover from a permanently lost quorum: create a cluster of one from this replica's data
 ///
-/// Stop the remaining replicas, and run this on the one with the highest index. Writes that only the lost replicas had
-/// are lost. The new cluster has a new id: delete the data of all other replicas before you start them, so that they
-/// join it.
+/// Stop the remaining replicas, and run this on the one with the highest term and, among those, the highest index.
+/// Writes that only the lost replicas had are lost. The new cluster has a new id: move the data of all other replicas
+/// away before you start them, so that they join it.
 #[derive(Args)]
 pub(crate) struct RecoverCommand {
     #[command(flatten)]
@@ -67,6 +67,7 @@ fn report(recovered: &Recovered, name: &str, is_done: bool) -> String {
     let Recovered {
         old_cluster,
         new_cluster,
+        last_term,
         last_index,
         left_behind,
     } = recovered;
@@ -74,7 +75,7 @@ fn report(recovered: &Recovered, name: &str, is_done: bool) -> String {
         "no other members".to_owned()
     } else {
         let names = left_behind.join(", ");
-        format!("{names}; delete their data before you start them, so that they can join again")
+        format!("{names}; move their data away before you start them, so that they can join again")
     };
     let mut text = String::new();
     let verb = if is_done { "is now" } else { "would become" };
@@ -82,12 +83,16 @@ fn report(recovered: &Recovered, name: &str, is_done: bool) -> String {
     let _ = write!(
         text,
         "{name} {verb} the only member of a new cluster.\n\
-         \x20 kept        everything up to index {last_index} of cluster {old_cluster}\n\
+         \x20 kept        everything up to term {last_term}, index {last_index} of cluster {old_cluster}\n\
          \x20 lost        writes that only other replicas had, possibly including acknowledged ones\n\
          \x20 removed     {others}\n",
     );
     if is_done {
         let _ = writeln!(text, "  new cluster {new_cluster}");
+    } else {
+        text.push_str(
+            "Compare all remaining replicas. Choose the highest term and, among those, the highest index.\n",
+        );
     }
     text
 }
