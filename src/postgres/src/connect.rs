@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use sqlx::postgres::{PgConnectOptions, PgConnection, PgSslMode};
-use sqlx::{ConnectOptions as _, Executor as _, Row as _, raw_sql};
+use sqlx::{AssertSqlSafe, ConnectOptions as _, Executor as _, Row as _, raw_sql};
 
 use crate::error::StoreError;
 use crate::session::Session;
@@ -43,8 +43,7 @@ struct State {
     servers: Servers,
     /// Number of the server that accepted the last connection.
     last: AtomicUsize,
-    /// A pooler assigns a server process to each transaction.
-    is_pooled: AtomicBool,
+    has_logged_pooler: AtomicBool,
 }
 
 impl Connector {
@@ -52,37 +51,24 @@ impl Connector {
         Self(Arc::new(State {
             servers,
             last: AtomicUsize::new(0),
-            is_pooled: AtomicBool::new(false),
+            has_logged_pooler: AtomicBool::new(false),
         }))
     }
 
     /// Opens a connection with the session settings. `statement_timeout` is the timeout of a statement; zero means none.
     pub(crate) async fn connect(&self, statement_timeout: Duration) -> Result<Session, StoreError> {
-        let connection = self.open().await?;
-        self.prepare(connection, statement_timeout).await
-    }
-
-    /// Opens a connection after finding out whether a pooler assigns a server process to each transaction. This comes
-    /// before other connections, and again after an outage, because the address may lead elsewhere.
-    pub(crate) async fn connect_first(&self, statement_timeout: Duration) -> Result<Session, StoreError> {
-        let mut connection = self.open().await?;
-        // Without a second connection nothing is certain, and what was found before is likely still true.
-        if let Ok(mut other) = self.open().await {
-            let checking = share_processes(&mut connection, &mut other);
-            let is_pooled = self.with_timeout(async { Ok(checking.await?) }).await?;
-            if is_pooled && !self.0.is_pooled.load(Ordering::Relaxed) {
-                tracing::info!(
-                    "There is a pooler in transaction mode in front of the database; session mode or a direct \
-                     connection would be faster"
-                );
-            }
-            self.0.is_pooled.store(is_pooled, Ordering::Relaxed);
-        }
-        self.prepare(connection, statement_timeout).await
+        let mut session = self.open().await?;
+        let mut settings = SESSION_SETTINGS
+            .map(|(name, value)| (name, value.to_owned()))
+            .to_vec();
+        settings.push(("statement_timeout", statement_timeout.as_millis().to_string()));
+        self.with_timeout(async { Ok(session.set(&settings).await?) })
+            .await?;
+        Ok(session)
     }
 
     /// Connects to the first server that accepts a connection, beginning with the one that did so last.
-    async fn open(&self) -> Result<PgConnection, StoreError> {
+    async fn open(&self) -> Result<Session, StoreError> {
         let servers = &self.0.servers.servers;
         let first = self.0.last.load(Ordering::Relaxed);
         let mut failures: Vec<(String, StoreError)> = Vec::new();
@@ -101,7 +87,11 @@ impl Connector {
         Err(joined(failures))
     }
 
-    async fn open_one(&self, server: &PgConnectOptions) -> Result<PgConnection, StoreError> {
+    /// Opens a session. It keeps state on the server only with proof that it has a server process of its own.
+    async fn open_one(&self, server: &PgConnectOptions) -> Result<Session, StoreError> {
+        let name = server.get_application_name().unwrap_or_default();
+        let nonce = format!("zephyrfs-coordinator connecting {:016x}", rand::random::<u64>());
+        let server = &server.clone().application_name(&nonce);
         let mut connected = server.connect().await;
         // sqlx does not encrypt with `allow`. As with `psql`, a server that insists on TLS gets it.
         if matches!(server.get_ssl_mode(), PgSslMode::Allow)
@@ -113,25 +103,18 @@ impl Connector {
         if self.has_several() {
             reject_read_only(&mut connection).await?;
         }
-        Ok(connection)
-    }
-
-    async fn prepare(
-        &self,
-        connection: PgConnection,
-        statement_timeout: Duration,
-    ) -> Result<Session, StoreError> {
-        let mut session = match self.0.is_pooled.load(Ordering::Relaxed) {
-            true => Session::pooled(connection),
-            false => Session::lasting(connection),
-        };
-        let mut settings = SESSION_SETTINGS
-            .map(|(name, value)| (name, value.to_owned()))
-            .to_vec();
-        settings.push(("statement_timeout", statement_timeout.as_millis().to_string()));
-        self.with_timeout(async { Ok(session.set(&settings).await?) })
+        let is_direct = is_started_as(&mut connection, &nonce).await?;
+        let name = name.replace('\\', "\\\\").replace('\'', "''");
+        connection
+            .execute(AssertSqlSafe(format!("SET application_name = E'{name}'")))
             .await?;
-        Ok(session)
+        if is_direct && !self.0.servers.has_pooler {
+            return Ok(Session::lasting(connection));
+        }
+        if !self.0.has_logged_pooler.swap(true, Ordering::Relaxed) {
+            tracing::info!("There is a pooler in front of the database; a direct connection would be faster");
+        }
+        Ok(Session::pooled(connection))
     }
 
     fn has_several(&self) -> bool {
@@ -182,21 +165,15 @@ async fn reject_read_only(connection: &mut PgConnection) -> Result<(), StoreErro
     }
 }
 
-/// Returns true if two connections share server processes. A pooler assigns the process that became free last or first,
-/// so one of these transactions gets a process that it would not get from the server itself.
-async fn share_processes(first: &mut PgConnection, second: &mut PgConnection) -> Result<bool, sqlx::Error> {
-    let before = process(first).await?;
-    let other = process(second).await?;
-    let other_again = process(second).await?;
-    let after = process(first).await?;
-    // Databases that only speak the protocol of PostgreSQL may not number their processes.
-    Ok(before > 0 && (before != after || other != other_again || before == other))
-}
-
-/// Id of the server process that runs a transaction.
-async fn process(connection: &mut PgConnection) -> Result<i32, sqlx::Error> {
-    let row = connection.fetch_one(raw_sql("SELECT pg_backend_pid()")).await?;
-    row.try_get(0)
+/// Returns true if the server process was started with this application name, and therefore for this connection. A pooler
+/// starts its processes itself and passes names on with `SET`, which does not change `reset_val`.
+async fn is_started_as(connection: &mut PgConnection, name: &str) -> Result<bool, sqlx::Error> {
+    let question = raw_sql("SELECT reset_val FROM pg_catalog.pg_settings WHERE name = 'application_name'");
+    match connection.fetch_optional(question).await {
+        Ok(Some(row)) => Ok(row.try_get::<Option<&str>, _>(0)? == Some(name)),
+        Ok(None) | Err(sqlx::Error::Database(_)) => Ok(false),
+        Err(error) => Err(error),
+    }
 }
 
 /// Classifies a failed connection attempt. sqlx reports certificate errors as I/O errors, but waiting does not fix

@@ -57,7 +57,8 @@ const CONNECTION_PARAMETERS: [&str; 14] = [
 ];
 
 /// Parameters that are read here.
-const OWN_PARAMETERS: [&str; 6] = [
+const OWN_PARAMETERS: [&str; 7] = [
+    "pgbouncer",
     "host",
     "hostaddr",
     "port",
@@ -67,7 +68,7 @@ const OWN_PARAMETERS: [&str; 6] = [
 ];
 
 /// Parameters of `psql` and others that change nothing about the data. Any value is accepted.
-const IGNORED_PARAMETERS: [&str; 12] = [
+const IGNORED_PARAMETERS: [&str; 11] = [
     "client_encoding",
     "fallback_application_name",
     "gssencmode",
@@ -76,7 +77,6 @@ const IGNORED_PARAMETERS: [&str; 12] = [
     "keepalives_idle",
     "keepalives_interval",
     "load_balance_hosts",
-    "pgbouncer",
     "sslcompression",
     "sslsni",
     "tcp_user_timeout",
@@ -89,6 +89,8 @@ pub(crate) struct Servers {
     pub(crate) servers: Vec<PgConnectOptions>,
     /// Maximum time to connect to one server; `None` for the default.
     pub(crate) connect_timeout: Option<Duration>,
+    /// The URL says that there is a pooler.
+    pub(crate) has_pooler: bool,
 }
 
 /// Returns true if the URL has an `@` after the host name. No valid URL has one there, so an unescaped character in the
@@ -336,6 +338,7 @@ pub(crate) fn from_url(url: &str, password: Option<&str>, name: &str) -> Result<
     Ok(Servers {
         servers: urls.into_iter().map(options_of).collect::<Result<_, _>>()?,
         connect_timeout,
+        has_pooler: parameter(url, &["pgbouncer"]) == Some("true"),
     })
 }
 

@@ -182,7 +182,7 @@ impl PostgresEngine {
     /// Connects, and creates or migrates the tables if necessary.
     async fn connect(&self) -> Result<Session, StoreError> {
         // No statement timeout, because migrations may take long.
-        let connected = self.connector.connect_first(Duration::ZERO).await;
+        let connected = self.connector.connect(Duration::ZERO).await;
         let mut connection = connected.map_err(|error| self.handle_schema_error(error.into()))?;
         let mut usable = with_timeout(async { Ok(schema::check(&mut connection).await) }).await?;
         let previous = self.last_poll.borrow().clone();

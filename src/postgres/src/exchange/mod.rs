@@ -116,7 +116,7 @@ impl Access {
     async fn connect(&self) -> Result<Session, ExchangeError> {
         let servers = url::from_url(&self.url, self.password.as_deref(), &self.name)?;
         // Zero means no timeout.
-        let mut connection = Connector::new(servers).connect_first(Duration::ZERO).await?;
+        let mut connection = Connector::new(servers).connect(Duration::ZERO).await?;
         // Autovacuum may hold a lock. The server cancels it well within this time.
         let settings = [
             ("idle_in_transaction_session_timeout", "0"),

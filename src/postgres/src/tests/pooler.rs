@@ -8,6 +8,7 @@ use zephyrfs_core::Engine as _;
 use zephyrfs_core::units::AppliedIndex;
 
 use super::support::{FAST_SETTINGS, MAX_WAIT, file, has_file, leader, register_nodes, start};
+use crate::connect::Connector;
 use crate::exchange::{Access, ExchangeError, Export, Import};
 use crate::testing::Server;
 use crate::url::from_url;
@@ -47,6 +48,7 @@ async fn serves_two_instances(pooler_settings: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test pgbouncer"]
 async fn import_through_a_pooler_keeps_its_lock() {
     let server = Server::start(&FAST_SETTINGS);
     server.url("imported");
@@ -72,16 +74,46 @@ async fn import_through_a_pooler_keeps_its_lock() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test pgbouncer"]
 async fn session_mode_works_without_settings() {
     serves_two_instances("").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test pgbouncer"]
 async fn transaction_mode_is_recognized() {
     serves_two_instances("pool_mode=transaction\ndefault_pool_size=5").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test pgbouncer"]
 async fn transaction_mode_is_recognized_with_rotating_servers() {
     serves_two_instances("pool_mode=transaction\ndefault_pool_size=3\nserver_round_robin=1").await;
+}
+
+/// Returns true if a new session leaves prepared statements on its server process.
+async fn keeps_statements(connector: &Connector) -> bool {
+    let mut session = connector.connect(MAX_WAIT).await.unwrap();
+    let question =
+        sqlx::query_as("SELECT count(*), current_setting('application_name') FROM pg_prepared_statements");
+    let (kept, name): (i64, String) = question.fetch_one(&mut session).await.unwrap();
+    assert_eq!(name, r"zephyrfs-coordinator it's\");
+    kept > 0
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test pgbouncer"]
+async fn only_direct_connections_keep_statements() {
+    let server = Server::start(&FAST_SETTINGS);
+    let connector = |url: &str| Connector::new(from_url(url, None, r"it's\").unwrap());
+    let direct = server.url("busy");
+    assert!(keeps_statements(&connector(&direct)).await);
+    assert!(!keeps_statements(&connector(&format!("{direct}?pgbouncer=true"))).await);
+    let pooler = server.pooler("pool_mode=transaction\ndefault_pool_size=3");
+    // Concurrent clients get server processes in any order.
+    let connectors: Vec<_> = (0..30).map(|_| connector(&pooler.url("busy"))).collect();
+    assert_eq!(
+        join_all(connectors.iter().map(keeps_statements)).await,
+        [false; 30]
+    );
 }
