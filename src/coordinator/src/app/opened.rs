@@ -1,13 +1,12 @@
 //! The configured engine, with the operations for startup and shutdown that are not part of the `Engine` trait.
 
-use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::FutureExt as _;
 use zephyrfs_core::Engine;
 use zephyrfs_postgres::{Observer, PostgresEngine, StartError};
 use zephyrfs_raft::DurableEngine;
+use zephyrfs_server::panics;
 
 use super::error::AppError;
 use super::tls::Tls;
@@ -134,7 +133,7 @@ async fn open_raft(
         metrics,
         tls,
     )?);
-    match AssertUnwindSafe(opening).catch_unwind().await {
+    match panics::isolate(opening).await {
         Ok(opened) => Ok(opened?),
         Err(_) => Err(AppError::Damaged {
             path: config.database_path(),

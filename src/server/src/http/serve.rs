@@ -4,8 +4,11 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use axum::Router;
-use axum::middleware::from_fn;
+use axum::extract::Request;
+use axum::http::StatusCode;
+use axum::middleware::{Next, from_fn};
+use axum::response::{IntoResponse as _, Response};
+use axum::{Json, Router};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::sync::CancellationToken;
@@ -15,6 +18,7 @@ use super::ServerOptions;
 use super::connection::{self, StopSignals};
 use super::slots::Slots;
 use super::unread_body::read_rest;
+use crate::panics::isolate;
 use crate::throttle::Throttle;
 
 /// Delay before the next attempt after `accept` failed, usually because no file descriptors are left.
@@ -26,7 +30,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(30);
 /// Serves `app` until `shutdown` is cancelled. Then it accepts no further connections, closes idle ones, waits up to
 /// `drain_timeout` for requests to finish, and returns.
 pub async fn serve(listener: TcpListener, app: Router, options: ServerOptions, shutdown: CancellationToken) {
-    let app = app.layer(from_fn(read_rest));
+    let app = app.layer(from_fn(answer_panic)).layer(from_fn(read_rest));
     let options = Arc::new(options);
     let slots = Slots::new(options.name, options.max_connections);
     let connections = TaskTracker::new();
@@ -44,10 +48,11 @@ pub async fn serve(listener: TcpListener, app: Router, options: ServerOptions, s
             Ok((stream, slot)) => {
                 let (app, options, stop) = (app.clone(), Arc::clone(&options), stop.clone());
                 let slot_needed = slots.needed();
-                connections.spawn(async move {
+                // A panic while a body is sent closes the connection.
+                connections.spawn(isolate(async move {
                     connection::serve(stream, app, &options, slot_needed, &stop).await;
                     drop(slot);
-                });
+                }));
             }
             Err(error) if is_connection_error(&error) => {
                 tracing::debug!(listener = options.name, %error, "Connection closed before it was accepted");
@@ -77,6 +82,14 @@ pub async fn serve(listener: TcpListener, app: Router, options: ServerOptions, s
         stop.immediate.cancel();
         connections.wait().await;
     }
+}
+
+/// Responds with status 500 if a handler panics.
+async fn answer_panic(request: Request, next: Next) -> Response {
+    isolate(next.run(request)).await.unwrap_or_else(|panicked| {
+        let body = serde_json::json!({"error": "internal error", "details": panicked.to_string()});
+        (StatusCode::INTERNAL_SERVER_ERROR, Json(body)).into_response()
+    })
 }
 
 /// Accepts the next connection and waits until it has a slot. Further ones wait in the kernel's queue, which is also bounded.

@@ -5,7 +5,7 @@ use std::panic::{self, PanicHookInfo};
 
 use tracing::error;
 
-/// Installs a panic hook that logs each panic.
+/// Installs a panic hook that logs each panic, and aborts the process unless the panic is [isolated](crate::panics).
 pub(crate) fn install() {
     panic::set_hook(Box::new(report));
 }
@@ -17,4 +17,7 @@ fn report(info: &PanicHookInfo<'_>) {
     let backtrace = Backtrace::capture();
     let backtrace = (backtrace.status() == BacktraceStatus::Captured).then(|| backtrace.to_string());
     error!(location, backtrace, "panicked: {message}");
+    if !crate::panics::is_isolated() {
+        std::process::abort();
+    }
 }

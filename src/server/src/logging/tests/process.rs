@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, Write};
+use std::os::unix::process::ExitStatusExt as _;
 use std::process::{Child, Command, ExitStatus, Stdio};
 
 use serde_json::Value as Json;
@@ -11,15 +12,12 @@ use super::super::init;
 use super::super::init::LoggingError;
 use crate::logging::{Log, LogFormat, LogLevel};
 
-const MARK: &str = "ZEPHYRFS_TEST_LOGGING_CHILD";
-
-/// Body of the child process of the tests below; does nothing in a normal test run. It waits for a line on stdin first.
+/// Body of the child process of the tests below. It waits for a line on stdin first.
 #[test]
+#[ignore = "manual: other tests start it as a process"]
 fn child() {
-    if std::env::var_os(MARK).is_none() {
-        return;
-    }
-    io::stdin().lock().read_line(&mut String::new()).unwrap();
+    let mut order = String::new();
+    io::stdin().lock().read_line(&mut order).unwrap();
     let environment: BTreeMap<String, String> = std::env::vars().collect();
     let log = Log {
         level: LogLevel::Info,
@@ -32,19 +30,22 @@ fn child() {
     ));
     debug!("quiet");
     info!(node_id = "n", "started");
-    std::panic::catch_unwind(|| panic!("on\npurpose")).unwrap_err();
+    crate::panics::catch(|| panic!("on\npurpose")).unwrap_err();
+    if order.trim() == "crash" {
+        std::thread::spawn(|| panic!("not isolated")).join().unwrap_err();
+    }
     info!("ended");
 }
 
 fn start(rust_log: &str) -> Child {
     Command::new(std::env::current_exe().unwrap())
         .args([
+            "--ignored",
             "--exact",
             "logging::tests::process::child",
             "--nocapture",
             "--test-threads=1",
         ])
-        .env(MARK, "1")
         .env("RUST_LOG", rust_log)
         .env("RUST_BACKTRACE", "0")
         .stdin(Stdio::piped())
@@ -109,4 +110,18 @@ fn process_survives_closed_stderr() {
     drop(child.stderr.take());
     go(&mut child);
     assert!(child.wait().unwrap().success());
+}
+
+#[test]
+fn panic_without_isolation_aborts_the_process() {
+    const SIGABRT: i32 = 6;
+    let mut child = start("info");
+    writeln!(child.stdin.take().unwrap(), "crash").unwrap();
+    let ended = child.wait_with_output().unwrap();
+    assert_eq!(ended.status.signal(), Some(SIGABRT));
+    let log = String::from_utf8(ended.stderr).unwrap();
+    assert!(
+        log.lines().last().unwrap().contains("panicked: not isolated"),
+        "{log}"
+    );
 }
