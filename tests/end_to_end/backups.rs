@@ -47,6 +47,7 @@ fn field<'o>(output: &'o str, name: &str) -> &'o str {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test s3"]
 async fn backup_on_s3_is_restored_after_a_dry_run() {
     let server = S3Server::start("backups").await;
     let environment = server.environment();
@@ -154,6 +155,78 @@ async fn unusable_location_is_explained() {
     .await;
     assert_eq!(failed.code, Some(4), "{failed:?}");
     assert!(failed.stderr.contains("/dev/null"), "{failed:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn invalid_s3_variable_is_named_at_start() {
+    let data = TempDir::new().unwrap();
+    for (name, value) in [
+        ("AWS_ACCESS_KEY_ID", "hidden\n"),
+        ("AWS_ACCESS_KEY_ID", "\u{feff}hidden"),
+        ("AWS_SECRET_ACCESS_KEY", "hidden "),
+        ("AWS_SESSION_TOKEN", "hid\r\nden"),
+        ("AWS_REGION", "us east"),
+        ("AWS_ENDPOINT_URL", "127.0.0.1:1"),
+        ("AWS_ENDPOINT_URL", "http://127.0.0.1:99999"),
+        ("AWS_ENDPOINT_URL", "\"http://127.0.0.1:1\""),
+        ("AWS_UNSIGNED_PAYLOAD", "perhaps"),
+    ] {
+        let environment = [
+            ("DATA_PATH", data.path().to_str().unwrap()),
+            ("BACKUP_LOCATION", "s3://backups"),
+            ("AWS_ENDPOINT_URL", "http://127.0.0.1:1"),
+            ("AWS_ACCESS_KEY_ID", "hidden"),
+            ("AWS_SECRET_ACCESS_KEY", "hidden"),
+            (name, value),
+        ];
+        for command in [&["serve"][..], &["backup", "list"]] {
+            let refused = run_to_end("coordinator", command, &environment).await;
+            assert_eq!(refused.code, Some(1), "{refused:?}");
+            assert!(
+                refused.stderr.contains(name) && !refused.stderr.contains("hidden"),
+                "{refused:?}"
+            );
+        }
+    }
+}
+
+/// A key that arrives at run time cannot be checked at start. The S3 library panics on this one.
+#[tokio::test(flavor = "multi_thread")]
+async fn panic_in_a_backup_does_not_stop_the_replica() {
+    let key = json!({"AccessKeyId": "key\n", "SecretAccessKey": "s", "Token": "t", "Expiration": "2999-01-01T00:00:00Z"});
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    tokio::spawn(axum::serve(listener, axum::Router::new().fallback(axum::Json(key))).into_future());
+    let token = tempfile::NamedTempFile::new().unwrap();
+    let environment = [
+        ("BACKUP_LOCATION", "s3://backups"),
+        ("BACKUP_INTERVAL", "1s"),
+        ("AWS_ENDPOINT_URL", &url),
+        ("AWS_METADATA_ENDPOINT", &url),
+        ("AWS_CONTAINER_CREDENTIALS_FULL_URI", &url),
+        (
+            "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
+            token.path().to_str().unwrap(),
+        ),
+    ];
+    let mut node = TestNode::start_with(&environment, &[]).await;
+    until("several backups have panicked", async || {
+        (node
+            .log()
+            .iter()
+            .filter(|line| line.contains("panicked: "))
+            .count()
+            > 2)
+        .then_some(())
+    })
+    .await;
+    let failed = node
+        .rest()
+        .post("/api/v1/admin/database/backup", &json!({}))
+        .await;
+    assert!(failed.status >= 500, "{failed:?}");
+    node.register_nodes(1).await;
+    assert_eq!(node.stop().await, Some(0));
 }
 
 /// Names of the backups in a directory.

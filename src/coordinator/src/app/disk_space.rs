@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 use zephyrfs_core::Engine;
 use zephyrfs_core::engine::ClusterChange;
 use zephyrfs_raft::{DatabaseKind, Disk as _, DiskSpace, Files};
+use zephyrfs_server::panics;
 
 use crate::metrics::DiskMetrics;
 
@@ -33,7 +33,7 @@ pub(super) async fn watch(
     while stop.run_until_cancelled(ticks.tick()).await.is_some() {
         let (path, files) = (path.clone(), files.clone());
         // A disk that hangs must not block other tasks.
-        let measured = spawn_blocking(move || {
+        let measured = panics::blocking(move || {
             let sizes = [DatabaseKind::Log, DatabaseKind::State].map(|kind| files.size(kind));
             DiskSpace::of(&path).map(|space| (space, sizes))
         });

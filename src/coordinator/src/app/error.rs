@@ -36,6 +36,9 @@ pub(crate) enum AppError {
     /// The certificates cannot be used.
     #[error(transparent)]
     Tls(#[from] zephyrfs_tls::TlsError),
+    /// The settings for backups are invalid.
+    #[error(transparent)]
+    Backup(#[from] crate::backups::BackupError),
     /// Spans cannot be exported.
     #[error(transparent)]
     Spans(#[from] crate::spans::SpansError),

@@ -8,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use zephyrfs_core::Engine;
 use zephyrfs_raft::{Files, StartError, serve_peers};
-use zephyrfs_server::http;
+use zephyrfs_server::{http, panics};
 use zephyrfs_tls::Port;
 
 use super::error::AppError;
@@ -43,6 +43,7 @@ pub(super) async fn run(config: &Config, mut signals: StopSignals) -> Result<(),
     let connections =
         descriptors::connection_limits(config.limits.max_connections, apis, !config.has_peers());
     let tls = Tls::load(config)?;
+    config.backup_location().check_settings()?;
     let listeners = Listeners::bind(config)?;
     let metrics = Metrics::new()?;
     let collector = config.spans.collector.as_deref();
@@ -78,8 +79,10 @@ pub(super) async fn run(config: &Config, mut signals: StopSignals) -> Result<(),
     tasks.spawn(async move { http::serve(listeners.health, health_app, options, health_stop).await });
 
     if tls.is_used() {
-        let (watched, shown) = (tls.clone(), metrics.certificates()?);
-        tasks.spawn(watched.watch(shown, tasks.stop.clone()));
+        let (watched, shown, stop) = (tls.clone(), metrics.certificates()?, tasks.stop.clone());
+        tasks.spawn(panics::supervise("certificates", move || {
+            watched.clone().watch(shown.clone(), stop.clone())
+        }));
     }
 
     let ports = settings::BoundPorts {
@@ -111,12 +114,26 @@ pub(super) async fn run(config: &Config, mut signals: StopSignals) -> Result<(),
     if let OpenedEngine::Raft(_) = &opened {
         let files = Files::new(config.database_path()).map_err(StartError::from)?;
         let (path, shown, stop) = (config.data_path.clone(), metrics.disk()?, tasks.stop.clone());
-        tasks.spawn(disk_space::watch(path, files, shown, Arc::clone(&engine), stop));
+        let engine = Arc::clone(&engine);
+        tasks.spawn(panics::supervise("disk space", move || {
+            disk_space::watch(
+                path.clone(),
+                files.clone(),
+                shown.clone(),
+                Arc::clone(&engine),
+                stop.clone(),
+            )
+        }));
     }
     metrics.observe(&engine)?;
     checks.observe(Arc::clone(&engine));
     let (counted, counter, stop) = (Arc::clone(&engine), metrics.clone(), tasks.stop.clone());
-    tasks.spawn(async move { counter.count_removed_nodes(&*counted, stop).await });
+    tasks.spawn(async move {
+        panics::supervise("removed nodes", || {
+            counter.count_removed_nodes(&*counted, stop.clone())
+        })
+        .await;
+    });
     let service = Arc::new(Service::new(
         Arc::clone(&engine),
         settings::limits(config),
@@ -130,7 +147,9 @@ pub(super) async fn run(config: &Config, mut signals: StopSignals) -> Result<(),
     metrics.observe_repair(&service)?;
     let beats = Arc::clone(&service);
     let beats_stop = tasks.beats_stop.clone();
-    tasks.spawn(async move { beats.flush_heartbeats_until(beats_stop).await });
+    tasks.spawn(async move {
+        panics::supervise("heartbeats", || beats.flush_heartbeats_until(beats_stop.clone())).await;
+    });
 
     let jobs = Jobs::new(Arc::clone(&engine), tasks.stop.clone());
     let (limit, interval, stop) = (
@@ -138,7 +157,9 @@ pub(super) async fn run(config: &Config, mut signals: StopSignals) -> Result<(),
         config.health.check_interval,
         tasks.stop.clone(),
     );
-    tasks.spawn(memory::watch(limit, interval, stop));
+    tasks.spawn(panics::supervise("memory", move || {
+        memory::watch(limit, interval, stop.clone())
+    }));
 
     let grpc_port = port_of(&listeners.grpc);
     let up = lifecycle.listener_up("grpc");

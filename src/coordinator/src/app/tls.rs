@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use tokio_util::sync::CancellationToken;
+use zephyrfs_server::panics;
 use zephyrfs_tls::{Acceptor, Certificates, Connector, Expiry, Failures, NewFiles, Port, TlsFiles, Validity};
 
 use super::error::AppError;
@@ -97,7 +98,7 @@ impl Tls {
                 () = stop.cancelled() => return,
             }
             let reloading = certificates.clone();
-            let Ok(found) = tokio::task::spawn_blocking(move || reloading.reload()).await else {
+            let Ok(found) = panics::blocking(move || reloading.reload()).await else {
                 continue;
             };
             match found {

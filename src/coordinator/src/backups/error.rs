@@ -27,8 +27,16 @@ pub enum BackupError {
         /// Bucket.
         location: String,
     },
-    /// The authorities in `AWS_CA_BUNDLE` cannot be used.
-    #[error(transparent)]
+    /// An environment variable is invalid. Its value may be a secret.
+    #[error("the environment variable {name} {problem}; correct it, or change backup.location")]
+    Variable {
+        /// Name of the variable.
+        name: String,
+        /// Description of the mistake.
+        problem: &'static str,
+    },
+    /// The CA certificates in `AWS_CA_BUNDLE` cannot be used.
+    #[error("cannot set up TLS for the bucket; check AWS_CA_BUNDLE: {0}")]
     Tls(#[from] TlsError),
     /// The directory or the server failed.
     #[error("cannot access the backups in {location}: {source}")]

@@ -5,25 +5,17 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
-use object_store::client::{ClientOptions, HttpClient, HttpConnector};
 use object_store::local::LocalFileSystem;
 use object_store::prefix::PrefixStore;
 use object_store::{ObjectStore, path};
 use serde::Deserialize;
-use zephyrfs_tls::{ClientFiles, TlsError};
 
+use super::bucket;
 use super::error::BackupError;
 use super::leftovers::delete_leftovers;
 
 const S3: &str = "s3://";
-
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Maximum time without any progress of a request.
-const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Place of backups.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -86,6 +78,21 @@ impl Location {
         prepared.map_err(|source| unusable(path, source))
     }
 
+    /// Checks the environment variables of a bucket, without connecting to it.
+    ///
+    /// # Errors
+    /// [`BackupError::Variable`]. Other problems are logged: a server can run without backups.
+    pub fn check_settings(&self) -> Result<(), BackupError> {
+        if let Self::Bucket { .. } = self {
+            match self.open() {
+                Ok(_) => {}
+                Err(error @ BackupError::Variable { .. }) => return Err(error),
+                Err(error) => tracing::error!(%error, "Backups will fail"),
+            }
+        }
+        Ok(())
+    }
+
     /// Opens the place.
     pub(super) fn open(&self) -> Result<Arc<dyn ObjectStore>, BackupError> {
         let failed = |source: object_store::Error| BackupError::Access {
@@ -99,28 +106,8 @@ impl Location {
                 Ok(Arc::new(store.with_fsync(true)))
             }
             Self::Bucket { name, folder } => {
-                let builder = AmazonS3Builder::from_env().with_bucket_name(name);
-                // Without any of these, the client would ask the cloud's metadata service, which most machines do not have.
-                let has_credentials = [
-                    AmazonS3ConfigKey::AccessKeyId,
-                    AmazonS3ConfigKey::WebIdentityTokenFile,
-                    AmazonS3ConfigKey::ContainerCredentialsRelativeUri,
-                    AmazonS3ConfigKey::ContainerCredentialsFullUri,
-                    AmazonS3ConfigKey::MetadataEndpoint,
-                ];
-                if !has_credentials
-                    .iter()
-                    .any(|key| builder.get_config_value(key).is_some())
-                {
-                    return Err(BackupError::NoCredentials {
-                        location: self.to_string(),
-                    });
-                }
-                let store = builder.with_http_connector(Connector::new()?).build();
-                Ok(Arc::new(PrefixStore::new(
-                    store.map_err(failed)?,
-                    folder.as_str(),
-                )))
+                let store = bucket::open(name, self.to_string())?;
+                Ok(Arc::new(PrefixStore::new(store, folder.as_str())))
             }
         }
     }
@@ -148,31 +135,6 @@ impl fmt::Display for Location {
             Self::Bucket { name, folder } if folder.is_empty() => write!(f, "{S3}{name}"),
             Self::Bucket { name, folder } => write!(f, "{S3}{name}/{folder}"),
         }
-    }
-}
-
-/// Connects to the server with the same TLS library as all other connections.
-#[derive(Debug)]
-struct Connector(reqwest::Client);
-
-impl Connector {
-    fn new() -> Result<Self, BackupError> {
-        let files = ClientFiles {
-            ca: std::env::var_os("AWS_CA_BUNDLE").map(PathBuf::from),
-            identity: None,
-        };
-        let client = reqwest::Client::builder()
-            .tls_backend_preconfigured(files.config("http/1.1")?)
-            .connect_timeout(CONNECT_TIMEOUT)
-            .read_timeout(READ_TIMEOUT)
-            .build();
-        Ok(Self(client.map_err(|error| TlsError::Setup(error.to_string()))?))
-    }
-}
-
-impl HttpConnector for Connector {
-    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(HttpClient::new(self.0.clone()))
     }
 }
 

@@ -4,6 +4,7 @@
 //! A backup is a dump `NAME.dump` (see [`crate::dump_file`]) and its description `NAME.json`. The description is written
 //! last, after the dump was read back completely. So a dump without one is not verified.
 
+mod bucket;
 mod description;
 mod error;
 mod leftovers;

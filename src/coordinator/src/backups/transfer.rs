@@ -12,6 +12,7 @@ use object_store::buffered::BufWriter;
 use object_store::path::Path;
 use tokio::io::AsyncWriteExt as _;
 use tokio::runtime::Builder;
+use zephyrfs_server::panics;
 
 use super::error::BackupError;
 use super::location::Location;
@@ -108,7 +109,8 @@ impl Download {
         let (location, path) = (location.clone(), Path::from(file));
         let (sender, pieces) = sync_channel(QUEUE);
         in_thread(async move || {
-            if let Err(error) = download(&location, &path, &sender).await {
+            let ended = panics::isolate(download(&location, &path, &sender)).await;
+            if let Err(error) = ended.map_err(io::Error::other).flatten() {
                 // Fails only if there is no reader any more.
                 let _ = sender.send(Err(error));
             }
@@ -143,11 +145,12 @@ fn in_thread<F: Future<Output = io::Result<()>>>(
     let runtime = Builder::new_multi_thread()
         .worker_threads(1)
         .thread_name("backup")
+        .on_thread_start(panics::isolate_thread)
         .enable_all()
         .build()?;
     std::thread::Builder::new()
         .name("backup".to_owned())
-        .spawn(move || runtime.block_on(transfer()))
+        .spawn(move || panics::catch(|| runtime.block_on(transfer())).map_err(io::Error::other)?)
 }
 
 async fn upload(location: &Location, path: Path, pieces: &Receiver<Piece>) -> io::Result<()> {

@@ -4,11 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use tokio::sync::Mutex;
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use zephyrfs_core::Engine;
 use zephyrfs_core::engine::EngineError;
+use zephyrfs_server::panics;
 
 use crate::service::ServiceError;
 
@@ -59,12 +61,14 @@ impl Jobs {
         }
     }
 
-    /// Starts a job.
+    /// Starts a job. It restarts with backoff if it panics.
     pub fn start(&self, job: impl Job) {
         let engine = Arc::clone(&self.engine);
         let stop = self.stop.clone();
         self.tasks.spawn(async move {
-            stop.run_until_cancelled(run_while_leading(engine, job)).await;
+            let (name, job) = (job.name(), Mutex::new(job));
+            let run = || async { run_while_leading(&*engine, &mut *job.lock().await).await };
+            stop.run_until_cancelled(panics::supervise(name, run)).await;
         });
     }
 
@@ -75,7 +79,7 @@ impl Jobs {
     }
 }
 
-async fn run_while_leading(engine: Arc<dyn Engine>, mut job: impl Job) {
+async fn run_while_leading(engine: &dyn Engine, job: &mut impl Job) {
     let mut ticks = tokio::time::interval(job.interval());
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut leading: Option<(u64, Instant)> = None;
@@ -94,7 +98,7 @@ async fn run_while_leading(engine: Arc<dyn Engine>, mut job: impl Job) {
         let result = tokio::select! {
             result = job.run(since.elapsed()) => result,
             // Commands that are already proposed may still be applied, but the job proposes no others.
-            () = until_leadership_lost(&*engine, status.term) => continue,
+            () = until_leadership_lost(engine, status.term) => continue,
         };
         if let Err(error) = result {
             tracing::warn!(job = job.name(), %error, "A job failed; it will be retried");

@@ -9,6 +9,7 @@ use zephyrfs_core::Engine;
 use zephyrfs_core::engine::{At, EngineError};
 use zephyrfs_core::row::Row;
 use zephyrfs_core::units::Timestamp;
+use zephyrfs_server::panics;
 
 use super::deadline::wait_until;
 use super::engine_error::translate;
@@ -138,7 +139,7 @@ async fn in_thread<T: Send + 'static>(
     work: impl AsyncFnOnce() -> Result<T, WriteFailed> + Send + 'static,
 ) -> Result<T, ServiceError> {
     let runtime = Handle::current();
-    let ended = tokio::task::spawn_blocking(move || runtime.block_on(work())).await;
+    let ended = panics::blocking(move || runtime.block_on(work())).await;
     let result = ended.map_err(|error| {
         error!(%error, "The backup thread panicked");
         ServiceError::Internal

@@ -14,6 +14,7 @@ use zephyrfs_core::repair::{Brake, BrakePolicy, NodeLiveness, NodeLookup, brake}
 use zephyrfs_core::row::{HeartbeatRow, NodeRow};
 use zephyrfs_core::units::{Millis, Timestamp};
 use zephyrfs_core::{Engine, ReadSet};
+use zephyrfs_server::panics;
 
 use super::freshness::local;
 use super::reservations::{Ledger, Reservations};
@@ -115,7 +116,7 @@ impl NodeMap {
             return Ok(build_map());
         }
         // This takes tenths of a second with very many nodes and must not block the async runtime.
-        tokio::task::spawn_blocking(build_map)
+        panics::blocking(build_map)
             .await
             .map_err(|error| EngineError::Failed {
                 reason: format!("cannot build the node map: {error}"),

@@ -9,6 +9,7 @@ use axum::http::{Request, Response};
 use opentelemetry_http::{HttpClient, HttpError};
 use reqwest::redirect::Policy;
 use tokio::runtime::Handle;
+use zephyrfs_server::panics;
 use zephyrfs_tls::{ClientFiles, TlsError};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -57,12 +58,12 @@ impl Collector {
 impl HttpClient for Collector {
     async fn send_bytes(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
         let http = self.http.clone();
-        let sending = self.runtime.spawn(async move {
+        let sending = self.runtime.spawn(panics::isolate(async move {
             let response = http.execute(request.try_into()?).await?;
             // The content says nothing that the status does not.
             Ok::<_, reqwest::Error>(response.status())
-        });
-        match sending.await? {
+        }));
+        match sending.await?? {
             Ok(status) => {
                 self.report((!status.is_success()).then(|| status.to_string()));
                 let mut response = Response::new(Bytes::new());

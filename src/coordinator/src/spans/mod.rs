@@ -13,8 +13,10 @@ use opentelemetry::{Context, KeyValue};
 use opentelemetry_http::HeaderExtractor;
 use opentelemetry_otlp::{Protocol, SpanExporter, WithExportConfig as _, WithHttpConfig as _};
 use opentelemetry_sdk::Resource;
+use opentelemetry_sdk::error::{OTelSdkError, OTelSdkResult};
 use opentelemetry_sdk::propagation::TraceContextPropagator;
-use opentelemetry_sdk::trace::{SdkTracer, SdkTracerProvider};
+use opentelemetry_sdk::trace::{SdkTracer, SdkTracerProvider, SpanData};
+use zephyrfs_server::panics;
 use zephyrfs_tls::TlsError;
 use zephyrfs_trace::{Stage, Trace};
 
@@ -83,7 +85,7 @@ impl SpanExport {
             resource = resource.with_service_name(SERVICE);
         }
         let provider = SdkTracerProvider::builder()
-            .with_batch_exporter(exporter)
+            .with_batch_exporter(IsolatedExporter(exporter))
             .with_resource(resource.build())
             .build();
         TRACER.get_or_init(|| provider.tracer(SERVICE));
@@ -92,10 +94,25 @@ impl SpanExport {
 
     /// Sends the last spans, if the collector answers soon.
     pub(crate) async fn stop(self) {
-        let sent = tokio::task::spawn_blocking(move || self.0.shutdown_with_timeout(LAST_EXPORT)).await;
+        let sent = panics::blocking(move || self.0.shutdown_with_timeout(LAST_EXPORT)).await;
         if !matches!(sent, Ok(Ok(()))) {
             tracing::warn!("The last spans were not sent to the collector");
         }
+    }
+}
+
+/// An exporter that loses only one batch if it panics.
+#[derive(Debug)]
+struct IsolatedExporter(SpanExporter);
+
+impl opentelemetry_sdk::trace::SpanExporter for IsolatedExporter {
+    async fn export(&self, batch: Vec<SpanData>) -> OTelSdkResult {
+        let exported = panics::isolate(self.0.export(batch)).await;
+        exported.map_err(|panicked| OTelSdkError::InternalFailure(panicked.to_string()))?
+    }
+
+    fn set_resource(&mut self, resource: &Resource) {
+        self.0.set_resource(resource);
     }
 }
 

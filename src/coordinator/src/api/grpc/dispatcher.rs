@@ -17,6 +17,7 @@ use tonic::server::NamedService;
 use tonic::service::Routes;
 use tower::Service;
 use zephyrfs_proto::coordinator::coordinator_service_server::CoordinatorServiceServer;
+use zephyrfs_server::panics;
 use zephyrfs_tls::ClientInfo;
 use zephyrfs_trace::Trace;
 
@@ -159,7 +160,9 @@ impl Service<Request<Body>> for Dispatcher {
 
     fn call(&mut self, request: Request<Body>) -> Followed {
         let trace = start_trace(request.headers());
-        let response = trace.within(|| self.accept(request, trace.clone()));
+        let response = trace.within(|| panics::catch(|| self.accept(request, trace.clone())));
+        let response =
+            response.unwrap_or_else(|_| ready(Ok(status(ServiceError::Internal).into_http())).boxed());
         Followed::new(trace, response)
     }
 }

@@ -10,9 +10,12 @@ use pin_project_lite::pin_project;
 use tokio::task::futures::TaskLocalFuture;
 use tonic::Status;
 use tonic::body::Body;
+use zephyrfs_server::panics;
 use zephyrfs_trace::Trace;
 
+use super::status::status;
 use crate::request_trace::add_request_id;
+use crate::service::ServiceError;
 
 pub(super) type ResponseFuture = BoxFuture<'static, Result<Response<Body>, Infallible>>;
 
@@ -39,7 +42,9 @@ impl Future for Followed {
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let this = self.project();
-        let Ok(mut response) = ready!(this.response.poll(context));
+        let polled = panics::catch(|| this.response.poll(context));
+        let Ok(mut response) =
+            ready!(polled.unwrap_or_else(|_| Poll::Ready(Ok(status(ServiceError::Internal).into_http()))));
         // Errors of unary calls have their status in the headers.
         let is_error = response.headers().contains_key(Status::GRPC_STATUS);
         add_request_id(response.headers_mut(), this.trace, is_error);

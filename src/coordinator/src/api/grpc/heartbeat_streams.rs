@@ -17,6 +17,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 use zephyrfs_proto::coordinator as wire;
+use zephyrfs_server::panics;
 
 use super::convert::acknowledgement;
 use super::middleware::{Deadline, MessageMemory, StreamMemory, decoding_error, wait_until};
@@ -132,8 +133,12 @@ async fn forward_acks(
     loop {
         let next = tokio::select! {
             biased;
-            () = sender.closed() => None,
-            ack = acks.next() => ack,
+            () = sender.closed() => return,
+            ack = panics::isolate(acks.next()) => ack,
+        };
+        let Ok(next) = next else {
+            final_status.send(Err(status(crate::service::ServiceError::Internal)));
+            return;
         };
         let Some(ack) = next else {
             return;

@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::{mpsc, oneshot};
 use zephyrfs_core::units::AppliedIndex;
+use zephyrfs_server::panics;
 
 pub use details::{ChangeDetails, ChangedReplica, WatchItem};
 pub(super) use recent::RecentChanges;
@@ -86,7 +87,8 @@ impl Service {
             leaderless_since: None,
         };
         tokio::spawn(async move {
-            if let Some(error) = feed.run().await {
+            let ended = panics::isolate(feed.run()).await;
+            if let Some(error) = ended.unwrap_or(Some(ServiceError::Internal)) {
                 // The receiver is gone if the watcher disconnected.
                 let _ = end_sender.send(error);
             }

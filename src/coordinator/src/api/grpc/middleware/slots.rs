@@ -11,6 +11,7 @@ use pin_project_lite::pin_project;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::Status;
 use tonic::body::Body;
+use zephyrfs_server::panics;
 
 /// Slots for concurrent requests.
 #[derive(Clone)]
@@ -64,7 +65,9 @@ impl http_body::Body for SlotBody {
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        self.project().body.poll_frame(context)
+        // The handler of a stream runs here.
+        let polled = panics::catch(|| self.project().body.poll_frame(context));
+        polled.unwrap_or_else(|panicked| Poll::Ready(Some(Err(Status::internal(panicked.to_string())))))
     }
 
     fn is_end_stream(&self) -> bool {

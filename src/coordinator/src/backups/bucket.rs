@@ -1,0 +1,147 @@
+//! Client of an S3 bucket, configured by the `AWS_*` environment variables.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Key};
+use object_store::client::{ClientOptions, HttpClient, HttpConnector};
+use zephyrfs_tls::{ClientFiles, TlsError};
+
+use super::error::BackupError;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Maximum time without any progress of a request.
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Without any of these, the client would ask the cloud's metadata service, which most machines do not have.
+const CREDENTIALS: [Key; 5] = [
+    Key::AccessKeyId,
+    Key::WebIdentityTokenFile,
+    Key::ContainerCredentialsRelativeUri,
+    Key::ContainerCredentialsFullUri,
+    Key::MetadataEndpoint,
+];
+
+/// An environment variable that the client knows.
+struct Variable {
+    name: String,
+    key: Key,
+    value: String,
+}
+
+/// Creates the client of a bucket. `location` describes it in errors.
+pub(super) fn open(bucket: &str, location: String) -> Result<AmazonS3, BackupError> {
+    let variables = variables()?;
+    let has = |key: Key| variables.iter().any(|variable| variable.key == key);
+    if !CREDENTIALS.into_iter().any(has) || has(Key::AccessKeyId) != has(Key::SecretAccessKey) {
+        return Err(BackupError::NoCredentials { location });
+    }
+    let connector = Connector::new()?;
+    let build_without = |omitted: Option<Key>| {
+        let mut builder = AmazonS3Builder::new();
+        for variable in variables.iter().filter(|variable| Some(variable.key) != omitted) {
+            builder = builder.with_config(variable.key, &variable.value);
+        }
+        builder
+            .with_bucket_name(bucket)
+            .with_http_connector(connector.clone())
+            .build()
+    };
+    build_without(None).map_err(|source| {
+        // The library's error does not name the setting.
+        match variables
+            .iter()
+            .find(|variable| build_without(Some(variable.key)).is_ok())
+        {
+            Some(variable) => BackupError::Variable {
+                name: variable.name.clone(),
+                problem: "has an unsupported value",
+            },
+            None => BackupError::Access { location, source },
+        }
+    })
+}
+
+/// Reads and checks the variables. Empty ones count as not set.
+fn variables() -> Result<Vec<Variable>, BackupError> {
+    let mut variables = Vec::new();
+    for (name, value) in std::env::vars_os() {
+        let [name, value] = [name, value].map(|text| text.to_string_lossy().into_owned());
+        if name.starts_with("AWS_")
+            && !value.is_empty()
+            && let Ok(key) = name.to_ascii_lowercase().parse()
+        {
+            if let Some(problem) = problem(key, &value) {
+                return Err(BackupError::Variable { name, problem });
+            }
+            variables.push(Variable { name, key, value });
+        }
+    }
+    Ok(variables)
+}
+
+/// Describes the mistake in a value. The library puts values into URLs and headers unchecked, and panics if they do not fit.
+fn problem(key: Key, value: &str) -> Option<&'static str> {
+    let is_region = |character: char| character.is_ascii_alphanumeric() || "-_.".contains(character);
+    Some(match key {
+        // The connector ignores these.
+        Key::Client(_) => return None,
+        _ if value.contains(char::is_control) => "contains a line break or another control character",
+        _ if value.trim() != value => "begins or ends with a space",
+        _ if ['"', '\'']
+            .iter()
+            .any(|quote| value.starts_with(*quote) && value.ends_with(*quote)) =>
+        {
+            "is enclosed in quotes"
+        }
+        Key::Endpoint
+        | Key::S3Endpoint
+        | Key::StsEndpoint
+        | Key::MetadataEndpoint
+        | Key::ContainerCredentialsFullUri
+            if !is_url(value) =>
+        {
+            "must be a URL such as https://s3.example:9000"
+        }
+        Key::Region | Key::DefaultRegion if !value.chars().all(is_region) => {
+            "must be a region such as us-east-1"
+        }
+        Key::AccessKeyId | Key::Token if !value.is_ascii() => "contains a character that is not ASCII",
+        _ => return None,
+    })
+}
+
+/// The library parses URLs with both of these parsers.
+fn is_url(value: &str) -> bool {
+    let uri = value.parse::<hyper::Uri>();
+    uri.is_ok_and(|uri| matches!(uri.scheme_str(), Some("http" | "https")))
+        && reqwest::Url::parse(value).is_ok()
+}
+
+/// Connects to the server with the same TLS library as all other connections.
+#[derive(Debug, Clone)]
+struct Connector(reqwest::Client);
+
+impl Connector {
+    fn new() -> Result<Self, BackupError> {
+        let files = ClientFiles {
+            ca: std::env::var_os("AWS_CA_BUNDLE")
+                .filter(|path| !path.is_empty())
+                .map(PathBuf::from),
+            identity: None,
+        };
+        let client = reqwest::Client::builder()
+            .tls_backend_preconfigured(files.config("http/1.1")?)
+            .connect_timeout(CONNECT_TIMEOUT)
+            .read_timeout(READ_TIMEOUT)
+            .build();
+        Ok(Self(client.map_err(|error| TlsError::Setup(error.to_string()))?))
+    }
+}
+
+impl HttpConnector for Connector {
+    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(HttpClient::new(self.0.clone()))
+    }
+}
