@@ -6,7 +6,6 @@ use std::ops::Bound;
 
 use redb::backends::FileBackend;
 use redb::{BackendError, StorageBackend};
-use rustix::fs::{Advice, fadvise};
 
 /// A database file.
 ///
@@ -30,12 +29,22 @@ impl DatabaseFile {
     /// Returns the result of a write, and removes the cached pages if it failed.
     fn check(&self, written: io::Result<()>) -> io::Result<()> {
         if written.is_err()
-            && let Err(error) = fadvise(&self.file, 0, None, Advice::DontNeed)
+            && let Err(error) = drop_cached_pages(&self.file)
         {
             tracing::warn!(%error, "Cannot remove a database from the page cache after a failed write");
         }
         written
     }
+}
+
+#[cfg(target_os = "linux")]
+fn drop_cached_pages(file: &File) -> io::Result<()> {
+    Ok(rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed)?)
+}
+
+#[cfg(not(target_os = "linux"))]
+fn drop_cached_pages(_: &File) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
 }
 
 impl StorageBackend for DatabaseFile {

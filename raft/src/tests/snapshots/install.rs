@@ -28,6 +28,7 @@ async fn receive(view: &SnapshotView, to: &StateStore) -> SnapshotView {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 fn readers_of_the_old_state_finish_before_its_space_is_freed() {
     let directory = tempfile::TempDir::new().unwrap();
     let disk = Files::new(directory.path().join("coordinator.db")).unwrap();
@@ -159,6 +160,7 @@ fn writes_and_dumps_continue_during_and_after_an_installation() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 fn snapshots_can_be_installed_repeatedly() {
     let directory = tempfile::TempDir::new().unwrap();
     let disk = Files::new(directory.path().join("coordinator.db")).unwrap();

@@ -13,9 +13,6 @@ const LIMIT_FILES: [&str; 2] = [
     "/sys/fs/cgroup/memory/memory.limit_in_bytes",
 ];
 
-/// Size of a memory page in bytes on all supported platforms. `/proc/self/statm` counts pages.
-const PAGE_BYTES: u64 = 4_096;
-
 /// Checks the memory usage every `interval` until `stop` is cancelled. The limit is `configured` in bytes, or the limit
 /// of the control group, if any, if `configured` is 0.
 pub(super) async fn watch(configured: u64, interval: Duration, stop: CancellationToken) {
@@ -45,8 +42,14 @@ fn group_limit() -> Option<u64> {
         .find_map(|file| std::fs::read_to_string(file).ok()?.trim().parse().ok())
 }
 
+#[cfg(not(target_os = "linux"))]
+const fn resident() -> Option<u64> {
+    None
+}
+
+#[cfg(target_os = "linux")]
 fn resident() -> Option<u64> {
     let statm = std::fs::read_to_string("/proc/self/statm").ok()?;
     let pages: u64 = statm.split_whitespace().nth(1)?.parse().ok()?;
-    Some(pages * PAGE_BYTES)
+    Some(pages * rustix::param::page_size() as u64)
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+#[cfg(target_os = "linux")]
 use prometheus::process_collector::ProcessCollector;
 use prometheus::{
     Encoder, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, Opts, Registry, TextEncoder,
@@ -98,6 +99,7 @@ impl Metrics {
         registry.register(Box::new(metrics.commands.clone()))?;
         registry.register(Box::new(metrics.heartbeats.clone()))?;
         registry.register(Box::new(build))?;
+        #[cfg(target_os = "linux")]
         registry.register(Box::new(ProcessCollector::for_self()))?;
         Ok(metrics)
     }

@@ -53,7 +53,9 @@ async fn requests_and_commands_are_counted_with_bounded_labels() {
         .unwrap();
     let shown: u64 = value(&text, "coordinator_applied_index");
     assert!(shown > 0 && shown <= applied);
+    #[cfg(target_os = "linux")]
     assert!(value::<f64>(&text, "process_resident_memory_bytes") > 1e6);
+    #[cfg(target_os = "linux")]
     assert!(value::<u64>(&text, "process_open_fds") > 0);
     server.end().await;
 }
