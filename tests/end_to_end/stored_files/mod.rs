@@ -3,6 +3,7 @@
 mod access;
 mod chaos;
 mod disks;
+mod downloads;
 mod nodes;
 mod transfers;
 

@@ -44,7 +44,7 @@ pub(super) struct Network {
     memory: Semaphore,
 }
 
-/// Active storage nodes that serve chunks over HTTP, by id.
+/// Storage nodes that serve chunks over HTTP, by id.
 #[derive(Debug, Default)]
 pub(super) struct Nodes(HashMap<String, Node>);
 
@@ -53,6 +53,8 @@ pub(super) struct Nodes(HashMap<String, Node>);
 pub(super) struct Node {
     pub(super) id: String,
     pub(super) address: String,
+    /// Only active nodes get new chunks. Others may still serve theirs.
+    pub(super) is_active: bool,
     domain: [String; DOMAINS.len()],
 }
 
@@ -65,6 +67,7 @@ struct NodePage {
 #[derive(Deserialize)]
 struct NodeItem {
     node_id: String,
+    status: String,
     #[serde(default)]
     addresses: Vec<String>,
     #[serde(default)]
@@ -126,9 +129,7 @@ impl Network {
         let mut nodes = HashMap::new();
         let mut token = None;
         loop {
-            let mut request = Request::get(["nodes"])
-                .query("limit", "1000")
-                .query("status", "active");
+            let mut request = Request::get(["nodes"]).query("limit", "1000");
             if let Some(token) = token {
                 request = request.query("page_token", token);
             }
@@ -151,12 +152,14 @@ impl Node {
     fn of(item: NodeItem) -> Option<Self> {
         let NodeItem {
             node_id,
+            status,
             addresses,
             mut capabilities,
         } = item;
         capabilities.remove(CHUNKS_HTTP)?;
         Some(Self {
             id: node_id,
+            is_active: status == "active",
             address: addresses.into_iter().next()?,
             domain: DOMAINS.map(|level| capabilities.remove(level).unwrap_or_default()),
         })
@@ -174,9 +177,16 @@ impl Nodes {
         self.0.get(id)
     }
 
-    /// Returns a node that was not tried yet, in other failure domains than those that have the chunk, if possible.
+    pub(super) fn all(&self) -> impl Iterator<Item = &Node> {
+        self.0.values()
+    }
+
+    /// Returns an active node that was not tried yet, in other failure domains than those that have the chunk, if possible.
     pub(super) fn substitute(&self, tried: &[String], holders: &[Node]) -> Option<&Node> {
-        let mut left: Vec<&Node> = self.0.values().filter(|node| !tried.contains(&node.id)).collect();
+        let mut left: Vec<&Node> = self
+            .all()
+            .filter(|node| node.is_active && !tried.contains(&node.id))
+            .collect();
         left.shuffle(&mut rand::rng());
         left.into_iter().min_by_key(|node| {
             let shared = holders.iter().map(|holder| node.levels_shared_with(holder));
@@ -192,6 +202,7 @@ mod tests {
     fn item(id: &str, zone: &str) -> NodeItem {
         NodeItem {
             node_id: id.to_owned(),
+            status: "active".to_owned(),
             addresses: vec![format!("http://{id}")],
             capabilities: [(CHUNKS_HTTP, "1"), ("zone", zone)]
                 .map(|(key, value)| (key.to_owned(), value.to_owned()))

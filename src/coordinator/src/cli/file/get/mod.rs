@@ -1,14 +1,19 @@
 //! `coordinator file get`: reads files from storage nodes.
 
+mod content;
+mod destination;
 mod download;
-mod target;
+mod partial;
 
+use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
+use std::sync::Mutex;
 
 use clap::Args;
 use futures::{StreamExt as _, stream};
 use indicatif::ProgressBar;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use zephyrfs_client::{ClientError, Request, StatusCode};
 
@@ -18,6 +23,8 @@ use crate::cli::display;
 use crate::cli::exit::CliError;
 use crate::cli::session::Session;
 use crate::cli::values;
+use content::FileInfo;
+use destination::Destination;
 
 /// Files that are read at the same time.
 const DOWNLOADS: usize = 32;
@@ -31,36 +38,20 @@ pub(crate) struct GetArgs {
     /// File id, or the common start of the ids of a folder
     #[arg(value_parser = values::id)]
     id: String,
-    /// New local file or folder. In an existing folder, the file keeps its name
+    /// Local file, folder, pipe or device. In an existing folder, the file keeps its name
     #[arg(long, value_name = "PATH")]
     to: PathBuf,
+    /// Replace local files with other content, also if this command does not name them
+    #[arg(long)]
+    overwrite: bool,
+    /// Do not take an id of 64 hex digits for the hash of the content
+    #[arg(long)]
+    opaque_id: bool,
 }
 
 #[derive(Deserialize)]
 struct FileResponse {
     file_info: FileInfo,
-}
-
-/// A file with its chunks.
-#[derive(Debug, Deserialize)]
-struct FileInfo {
-    file_id: String,
-    #[serde(default)]
-    file_name: String,
-    file_size: u64,
-    chunks: Vec<ChunkInfo>,
-}
-
-/// A chunk and its nodes.
-#[derive(Debug, Clone, Deserialize)]
-struct ChunkInfo {
-    chunk_id: String,
-    hash: String,
-    size: u64,
-    #[serde(default)]
-    index: u64,
-    #[serde(default)]
-    stored_at_nodes: Vec<String>,
 }
 
 #[derive(Deserialize)]
@@ -87,6 +78,10 @@ struct ReadFiles {
 struct Downloads {
     network: Network,
     bar: ProgressBar,
+    overwrite: bool,
+    opaque_id: bool,
+    /// Ids of nodes that did not answer. They are asked last.
+    unreachable: Mutex<HashSet<String>>,
 }
 
 /// Reads a file or a folder.
@@ -94,17 +89,31 @@ struct Downloads {
 /// # Errors
 /// The first failure, after all files were tried.
 pub(super) async fn run(args: GetArgs, session: &mut Session<'_>) -> Result<(), CliError> {
-    let GetArgs { id, to } = args;
+    let GetArgs {
+        id,
+        to,
+        overwrite,
+        opaque_id,
+    } = args;
     let downloads = Downloads {
         network: Network::new(session.clients()?),
         bar: transfer_bar(),
+        overwrite,
+        opaque_id,
+        unreachable: Mutex::default(),
     };
     let result = match downloads.find(&id).await? {
         Some(file) => {
-            let path = target::of_file(&to, &file.file_name, &id)?;
+            let destination = Destination::of_file(&to, &file.file_name, &id)?;
+            let (path, is_stdout) = (destination.path(), destination.stdout().is_some());
             downloads.bar.set_length(file.file_size);
             let size = file.file_size;
-            downloads.read(file, &path).await?;
+            downloads.read(file, destination).await?;
+            if is_stdout {
+                // A summary would become part of the content.
+                downloads.bar.finish_and_clear();
+                return Ok(());
+            }
             ReadFiles {
                 path: path.display().to_string(),
                 files: 1,
@@ -120,7 +129,11 @@ pub(super) async fn run(args: GetArgs, session: &mut Session<'_>) -> Result<(), 
             for (id, error) in failures.iter().take(MAX_SHOWN) {
                 session.output.note(&format!("{}: {error}", display::text(id)));
             }
+            let failed = failures.len() as u64;
             if let Some((_, error)) = failures.into_iter().next() {
+                session
+                    .output
+                    .note(&format!("{failed} of {} files were not written", failed + files));
                 return Err(error);
             }
             ReadFiles {
@@ -147,8 +160,13 @@ fn render(read: &ReadFiles) -> String {
 impl Downloads {
     /// Returns a file; `None` if it does not exist.
     async fn find(&self, id: &str) -> Result<Option<FileInfo>, CliError> {
-        match self.network.ask(&Request::get(["files", id])).await {
-            Ok(response) => Ok(Some(response.read::<FileResponse>()?.file_info)),
+        let found = self.look_up::<FileResponse>(&Request::get(["files", id])).await?;
+        Ok(found.map(|found| found.file_info))
+    }
+
+    async fn look_up<T: DeserializeOwned>(&self, request: &Request<'_>) -> Result<Option<T>, CliError> {
+        match self.network.ask(request).await {
+            Ok(response) => Ok(Some(response.read()?)),
             Err(ClientError::Rejected {
                 status: StatusCode::NOT_FOUND,
                 ..
@@ -186,13 +204,18 @@ impl Downloads {
         to: &Path,
     ) -> (u64, u64, Vec<(String, CliError)>) {
         self.bar.set_length(files.iter().map(|file| file.file_size).sum());
+        // A stored file could have the name of an incomplete one. Random names cannot collide.
+        let may_resume = !files
+            .iter()
+            .any(|file| file.file_id.to_lowercase().contains(partial::PREFIX));
         let reading = stream::iter(files).map(|file| async move {
             let read = async {
-                let path = target::in_folder(to, folder, &file.file_id)?;
+                let mut destination = Destination::in_folder(to, folder, &file.file_id)?;
+                destination.may_resume = may_resume;
                 let found = self.find(&file.file_id).await?;
                 let found =
                     found.ok_or_else(|| CliError::NotFound("it was deleted in the meantime".to_owned()))?;
-                self.read(found, &path).await
+                self.read(found, destination).await
             };
             (read.await, file)
         });

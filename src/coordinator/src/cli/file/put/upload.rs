@@ -62,7 +62,10 @@ impl Uploads {
         let content = local_files::read(&file.path, chunk).await?;
         let known = self.network.nodes().await?;
         let mut tried: Vec<String> = targets.to_vec();
-        let mut next: Vec<Node> = targets.iter().filter_map(|id| known.find(id).cloned()).collect();
+        let mut next: Vec<Node> = targets
+            .iter()
+            .filter_map(|id| known.find(id).filter(|node| node.is_active).cloned())
+            .collect();
         let (mut holders, mut failures) = (Vec::new(), Vec::new());
         let begin = Instant::now();
         loop {

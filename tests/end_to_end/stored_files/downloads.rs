@@ -1,0 +1,186 @@
+//! `file get` returns the right bytes or fails, and harms no other local file.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::{FileTypeExt as _, PermissionsExt as _, symlink};
+use std::process::Command;
+
+use serde_json::json;
+use zephyrfs_tests::ProcessOutput;
+
+use super::{StorageNetwork, chunk_ids};
+
+impl StorageNetwork {
+    async fn get_to(&self, id: &str, to: &str, options: &[&str], code: i32) -> ProcessOutput {
+        let to = self.path(to).display().to_string();
+        let read = self
+            .run(&[&["file", "get", id, "--to", &to], options].concat())
+            .await;
+        assert_eq!(read.code, Some(code), "{read:?}");
+        read
+    }
+
+    fn read(&self, name: &str) -> Vec<u8> {
+        fs::read(self.path(name)).unwrap()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn folder_replaces_local_files_only_on_request_and_follows_no_link() {
+    let network = StorageNetwork::start(2).await;
+    fs::create_dir_all(network.path("d/sub")).unwrap();
+    let files = [("video", 9 << 20), ("video.part", 6), ("sub/x", 1)]
+        .map(|(name, size)| (name, network.create(&format!("d/{name}"), size)));
+    network.put("d", &[]).await;
+    for _ in 0..2 {
+        network.get_to("d", "copy", &[], 0).await;
+        assert!(
+            files
+                .iter()
+                .all(|(name, content)| network.read(&format!("copy/{name}")) == *content)
+        );
+        assert_eq!(network.path("copy").read_dir().unwrap().count(), 3);
+    }
+    let mine = network.create("copy/video.part", 6);
+    assert!(
+        network
+            .get_to("d", "copy", &[], 1)
+            .await
+            .stderr
+            .contains("--overwrite")
+    );
+    assert_eq!(network.read("copy/video.part"), mine);
+    network.get_to("d", "copy", &["--overwrite"], 0).await;
+    assert_eq!(network.read("copy/video.part"), files[1].1);
+
+    fs::create_dir(network.path("links")).unwrap();
+    let mine = network.create("x", 5);
+    symlink("..", network.path("links/sub")).unwrap();
+    symlink("../x", network.path("links/video.part")).unwrap();
+    network.get_to("d", "links", &["--overwrite"], 1).await;
+    assert_eq!(network.read("x"), mine);
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stored_name_neither_replaces_a_file_nor_controls_the_terminal() {
+    let network = StorageNetwork::start(1).await;
+    let name = ".profile\x1b[31m";
+    let mine = network.create(name, 4);
+    let file = json!({"file_id": "report", "file_name": name, "file_size": 0, "file_hash": "", "chunks": []});
+    assert_eq!(
+        network.rest().post("/api/v1/files/register", &file).await.status,
+        201
+    );
+    assert!(!network.get_to("report", "", &[], 1).await.stderr.contains('\x1b'));
+    assert_eq!(network.read(name), mine);
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn existing_target_keeps_its_mode_and_type() {
+    let network = StorageNetwork::start(2).await;
+    let text: String = (0..500_000).map(|line| format!("{line}\n")).collect();
+    fs::write(network.path("f"), &text).unwrap();
+    network.put("f", &["--chunk-size", "1MiB"]).await;
+    symlink("target", network.path("link")).unwrap();
+    for (to, mode) in [("target", 0o600), ("link", 0o750), ("target", 0o400)] {
+        network.create("target", 10);
+        fs::set_permissions(network.path("target"), Permissions::from_mode(mode)).unwrap();
+        network.get_to("f", to, &[], 0).await;
+        assert_eq!(
+            network.path("target").metadata().unwrap().permissions().mode() & 0o777,
+            mode
+        );
+        assert!(network.read("target") == text.as_bytes());
+    }
+    assert!(network.get_to("f", "/dev/fd/1", &[], 0).await.stdout == text);
+    let pipe = network.path("pipe");
+    assert!(Command::new("mkfifo").arg(&pipe).status().unwrap().success());
+    let reader = std::thread::spawn(|| fs::read_to_string(pipe).unwrap());
+    network.get_to("f", "pipe", &[], 0).await;
+    assert!(network.path("pipe").metadata().unwrap().file_type().is_fifo());
+    assert!(reader.join().unwrap() == text);
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn other_content_under_a_hash_is_refused() {
+    let sha256 = "2cf24dba5fb0a30e26e83b2ac5b9e29e1b161e5c1fa7425e73043362938b9824";
+    for id in [&blake3::hash(b"hello").to_string(), sha256] {
+        let network = StorageNetwork::start(2).await;
+        for (content, code, printed) in [("hello", 0, "hello"), ("other", 2, ""), ("", 2, "")] {
+            fs::write(network.path(id), content).unwrap();
+            network.put(id, &[]).await;
+            network.get_to(id, "copy", &[], code).await;
+            assert_eq!(network.read("copy"), b"hello");
+            assert_eq!(network.get_to(id, "/dev/fd/1", &[], code).await.stdout, printed);
+        }
+        network.get_to(id, "copy", &["--opaque-id"], 0).await;
+        network.end().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn copies_are_read_whatever_the_coordinator_says_about_their_node() {
+    let network = StorageNetwork::start(1).await;
+    let content = network.create("f", 100);
+    network.put("f", &["--durability", "1"]).await;
+    let node = network.stores[0].id();
+    for command in [
+        &["node", "maintenance", node, "--for", "1h"][..],
+        &["node", "activate", node],
+        &["node", "drain", node, "--force"],
+    ] {
+        let changed = network.run(command).await;
+        assert_eq!(changed.code, Some(0), "{changed:?}");
+        network.get_to("f", command[1], &[], 0).await;
+        assert_eq!(network.read(command[1]), content);
+    }
+    let path = format!("/api/v1/chunks/{}/locations", blake3::hash(&content));
+    let forgotten = network
+        .rest()
+        .request(
+            "PUT",
+            &path,
+            Some(&json!({"node_ids": [node], "operation": "remove"})),
+        )
+        .await;
+    assert_eq!(forgotten.status, 200);
+    assert_eq!(network.get("f").await, content);
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn failed_download_continues_with_the_missing_chunks() {
+    let network = StorageNetwork::start(1).await;
+    // The last chunk starts only after another one is complete.
+    let content = network.create("f", 17 << 20);
+    network
+        .put("f", &["--durability", "1", "--chunk-size", "1MiB"])
+        .await;
+    let last = &network.stores[0].chunks()[&chunk_ids(&content, 1 << 20)[16]];
+    fs::remove_file(last).unwrap();
+    network.get_to("f", "to/f", &[], 2).await;
+    assert!(!network.path("to/f").exists());
+    let partial = fs::read(
+        network
+            .path("to")
+            .read_dir()
+            .unwrap()
+            .next()
+            .unwrap()
+            .unwrap()
+            .path(),
+    )
+    .unwrap();
+    let mut received = network.stores[0].chunks();
+    let ids = chunk_ids(&partial, 1 << 20);
+    received.retain(|id, _| ids.contains(id));
+    assert!(!received.is_empty());
+    received.values().for_each(|path| fs::remove_file(path).unwrap());
+    fs::write(last, &content[16 << 20..]).unwrap();
+    network.get_to("f", "to/f", &[], 0).await;
+    assert!(network.read("to/f") == content);
+    assert_eq!(network.path("to").read_dir().unwrap().count(), 1);
+    network.end().await;
+}
