@@ -12,7 +12,7 @@ use zephyrfs_core::engine::{
     EventsError, Freshness, KnownNode, NodeWithHeartbeat, Page, ScanCursor, StorageReport, TaskKey,
 };
 use zephyrfs_core::id::{ChunkId, FileId, NodeId, RequestId};
-use zephyrfs_core::row::{ChunkRow, FileRow, RequestRow, Row, TaskRow, TokenRow};
+use zephyrfs_core::row::{ChunkRow, FileRow, Row, TaskRow, TokenRow};
 use zephyrfs_core::store::RowStore;
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
 use zephyrfs_core::{Proposal, ReadSet, Response, Totals, View};
@@ -172,17 +172,13 @@ impl<R: AsyncRuntime, D: Disk> Engine for RaftEngine<R, D> {
         Ok(At { index, value })
     }
 
-    async fn requests(
+    async fn request_expiries(
         &self,
         after: Option<String>,
         limit: usize,
-    ) -> Result<Page<String, RequestRow>, EngineError> {
-        let page = self.read(|state| {
-            state
-                .pages()
-                .requests_after(after.as_deref(), limit.saturating_add(1))
-        })?;
-        Ok(to_page(page.value, limit))
+    ) -> Result<Page<String, Timestamp>, EngineError> {
+        let page = self.read(|state| state.pages().expiries_after(after.as_deref(), limit))?;
+        Ok(page.value)
     }
 
     async fn tokens(

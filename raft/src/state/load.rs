@@ -8,7 +8,7 @@ use zephyrfs_core::{ReadSet, View};
 
 use super::registry::Registry;
 use super::usages::Usages;
-use super::{chunks, decode, files, sharers, tasks};
+use super::{chunks, decode, decode_expiry, files, sharers, tasks};
 use crate::error::StoreError;
 use crate::kv::{LayeredTables, Table};
 
@@ -40,6 +40,7 @@ impl Loader<'_> {
             node_tasks,
             usage,
             requests,
+            request_expiries,
             tokens,
             // Part of the header.
             cluster: _,
@@ -111,6 +112,11 @@ impl Loader<'_> {
             if let Some(bytes) = self.tables.get(Table::Requests, key.as_bytes())? {
                 view.requests
                     .insert(key.clone(), decode(Table::Requests, &bytes)?);
+            }
+        }
+        for key in request_expiries {
+            if let Some(bytes) = self.tables.get(Table::Requests, key.as_bytes())? {
+                view.request_expiries.insert(key.clone(), decode_expiry(&bytes)?);
             }
         }
         for id in tokens {

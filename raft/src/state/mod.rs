@@ -25,6 +25,8 @@ pub(crate) use store::State;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use zephyrfs_core::encoding::{self, Mark};
+use zephyrfs_core::row::RequestRow;
+use zephyrfs_core::units::Timestamp;
 
 use crate::error::StoreError;
 use crate::kv::Table;
@@ -44,6 +46,11 @@ fn encode(table: Table, value: &impl Serialize) -> Result<Vec<u8>, StoreError> {
 
 fn decode<T: DeserializeOwned>(table: Table, bytes: &[u8]) -> Result<T, StoreError> {
     encoding::decode_marked(bytes, mark(table)).map_err(|error| StoreError::corrupt(table.name(), error))
+}
+
+fn decode_expiry(request: &[u8]) -> Result<Timestamp, StoreError> {
+    let table = Table::Requests;
+    RequestRow::decode_expiry(request, mark(table)).map_err(|error| StoreError::corrupt(table.name(), error))
 }
 
 /// Reads a key that is a UTF-8 string.

@@ -2,14 +2,18 @@
 
 use std::ops::Bound;
 
-use zephyrfs_core::engine::{ChunkScan, ScanCursor, TaskKey};
+use zephyrfs_core::engine::{ChunkScan, Page, ScanCursor, TaskKey};
 use zephyrfs_core::id::{ChunkId, FileId, NodeId, RequestId};
-use zephyrfs_core::row::{ChunkRow, FileRow, RequestRow, TaskRow, TokenRow};
+use zephyrfs_core::row::{ChunkRow, FileRow, TaskRow, TokenRow};
+use zephyrfs_core::units::Timestamp;
 
 use super::registry::Registry;
-use super::{chunks, decode, dump, files, tasks, text_key};
+use super::{chunks, decode, decode_expiry, dump, files, tasks, text_key};
 use crate::error::StoreError;
 use crate::kv::{LayeredTables, Table};
+
+/// A page of requests ends after the row that reaches this size. Writes wait while a page is read or deleted.
+const REQUEST_PAGE_BYTES: usize = 4 << 20;
 
 /// A page of files ends after the file that reaches this number of chunks.
 const MAX_CHUNKS_PER_PAGE: usize = 1 << 16;
@@ -63,21 +67,26 @@ impl Pages<'_> {
         Ok(orphans)
     }
 
-    /// Returns remembered requests after an idempotency key.
-    pub(crate) fn requests_after(
+    /// Returns the expiry times of remembered requests after an idempotency key.
+    pub(crate) fn expiries_after(
         &self,
         after: Option<&str>,
         limit: usize,
-    ) -> Result<Vec<(String, RequestRow)>, StoreError> {
-        let page = self.tables.range(Table::Requests, after_text(after))?.take(limit);
-        page.map(|pair| {
+    ) -> Result<Page<String, Timestamp>, StoreError> {
+        let (mut items, mut bytes) = (Vec::<(String, Timestamp)>::new(), 0);
+        for pair in self.tables.range(Table::Requests, after_text(after))? {
+            if items.len() >= limit || bytes >= REQUEST_PAGE_BYTES {
+                let next = items.last().map(|(key, _)| key.clone());
+                return Ok(Page { items, next });
+            }
             let (key, value) = pair?;
-            Ok((
+            bytes += value.len();
+            items.push((
                 text_key(Table::Requests, &key)?.to_owned(),
-                decode(Table::Requests, &value)?,
-            ))
-        })
-        .collect()
+                decode_expiry(&value)?,
+            ));
+        }
+        Ok(Page { items, next: None })
     }
 
     /// Returns tokens after an id.

@@ -29,6 +29,12 @@ impl Context {
         self.version >= Version(5)
     }
 
+    /// Returns true if a file with this hash meets the condition of a request. An empty `expected` means that the file must
+    /// not exist. Before version 6, it also matched a file without a hash.
+    pub(crate) fn is_expected_hash(&self, hash: &ContentHash, expected: &ContentHash) -> bool {
+        self.is_same_hash(hash, expected) && (self.version < Version(6) || !expected.as_str().is_empty())
+    }
+
     /// Returns true if two hashes are equal. Since the version that requires proof, hexadecimal hashes may be written in
     /// capitals.
     pub fn is_same_hash(&self, one: &ContentHash, other: &ContentHash) -> bool {

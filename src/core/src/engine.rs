@@ -12,7 +12,7 @@ use crate::event::EventGroup;
 use crate::id::{ChunkId, FileId, NodeId, RequestId};
 use crate::rejection::Rejection;
 use crate::response::Response;
-use crate::row::{ChunkRow, FileRow, HeartbeatRow, NodeRow, RequestRow, Row, TaskRow, TokenRow};
+use crate::row::{ChunkRow, FileRow, HeartbeatRow, NodeRow, Row, TaskRow, TokenRow};
 use crate::totals::Totals;
 use crate::units::{AppliedIndex, Timestamp};
 use crate::view::{ReadSet, View};
@@ -406,15 +406,15 @@ pub trait Engine: Send + Sync + 'static {
         freshness: Freshness,
     ) -> Result<At<Page<TaskKey, TaskRow>>, EngineError>;
 
-    /// Returns a page of remembered requests, from this replica's state, for cleanup.
+    /// Returns a page of idempotency keys with their expiry times, from this replica's state. It may be shorter than `limit`.
     ///
     /// # Errors
     /// Same as [`Engine::view`].
-    async fn requests(
+    async fn request_expiries(
         &self,
         after: Option<String>,
         limit: usize,
-    ) -> Result<Page<String, RequestRow>, EngineError>;
+    ) -> Result<Page<String, Timestamp>, EngineError>;
 
     /// Returns a page of tokens by ascending id, from this replica's state.
     ///

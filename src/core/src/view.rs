@@ -8,6 +8,7 @@ use crate::row::Usage;
 use crate::row::{
     ChunkRow, ClusterRow, FileRow, HeartbeatRow, NodeRow, ReleaseRow, RequestRow, TaskRow, TokenRow,
 };
+use crate::units::Timestamp;
 
 /// Keys of the rows that an engine loads before a decision. They follow from the command alone.
 ///
@@ -41,6 +42,8 @@ pub struct ReadSet {
     pub usage: Vec<NodeId>,
     /// Idempotency keys of remembered requests. Expired requests are loaded too: the decision checks the expiry.
     pub requests: Vec<String>,
+    /// Idempotency keys whose expiry times to load, without the responses, which can have megabytes.
+    pub request_expiries: Vec<String>,
     /// Tokens of clients. Expired ones are loaded too.
     pub tokens: Vec<String>,
     /// Load the state of the whole cluster.
@@ -68,6 +71,8 @@ pub struct View {
     pub usage: BTreeMap<NodeId, Usage>,
     /// Remembered requests.
     pub requests: BTreeMap<String, RequestRow>,
+    /// Expiry times of remembered requests.
+    pub request_expiries: BTreeMap<String, Timestamp>,
     /// Tokens of clients.
     pub tokens: BTreeMap<String, TokenRow>,
     /// State of the whole cluster; `None` if no leader has supervised it yet.

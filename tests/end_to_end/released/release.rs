@@ -2,14 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::fs::Permissions;
 use std::io::Write as _;
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
-use tempfile::{NamedTempFile, TempDir, TempPath};
+use tempfile::{NamedTempFile, TempDir};
 use zephyrfs_tests::{PostgresServer, Rest, TestNode, run_to_end};
 
 /// Keeps the rows as they are: nodes need no heartbeats, and the two silent nodes in the data stop repair.
@@ -97,7 +95,13 @@ impl fmt::Display for Release {
 }
 
 /// Fields that were added to answers since the first release. Existing clients ignore them.
-const ADDED_FIELDS: [&str; 4] = ["open_addresses", "raft_id_text", "removed", "removed_nodes"];
+const ADDED_FIELDS: [&str; 5] = [
+    "heartbeat_interval_ms",
+    "open_addresses",
+    "raft_id_text",
+    "removed",
+    "removed_nodes",
+];
 
 impl Release {
     /// A release whose data does not expire.
@@ -125,17 +129,9 @@ impl Release {
         found.unwrap_or_else(|| panic!("{self} has no {name}")).path()
     }
 
-    /// Unpacks the coordinator program.
-    pub(super) fn program(&self) -> TempPath {
-        let program = NamedTempFile::new().unwrap();
-        let mut zstd = Command::new("zstd");
-        zstd.arg("-dcq").arg(self.find("coordinator.zst"));
-        zstd.stdout(program.reopen().unwrap());
-        assert!(zstd.status().unwrap().success(), "{zstd:?} failed");
-        let executable = Permissions::from_mode(0o755);
-        std::fs::set_permissions(program.path(), executable).unwrap();
-        // An open file could not be executed.
-        program.into_temp_path()
+    /// Returns the coordinator binary.
+    pub(super) fn program(&self) -> PathBuf {
+        self.directory.join("coordinator")
     }
 
     /// Unpacks an archive with a directory `data`.

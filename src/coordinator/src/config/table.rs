@@ -60,7 +60,7 @@ pub(crate) static SETTINGS: &[Setting] = &[
     Setting::new("coordinator.max_nodes_per_chunk", "10", count(1, 100))
         .meaning("maximum number of replicas of a chunk"),
     Setting::new("coordinator.heartbeat_interval", "10s", duration(ms(10), DAY))
-        .meaning("expected interval between heartbeats of a node; set the same interval on the nodes"),
+        .meaning("expected interval between heartbeats of a node; `store` follows it, other nodes may need the same setting"),
     Setting::new("coordinator.heartbeat_flush", "1s", duration(ms(1), MINUTE))
         .meaning("interval at which received heartbeats are written, as one batch"),
     Setting::new("coordinator.node_inactive_after", "60s", duration(ms(10), MONTH))

@@ -1,6 +1,6 @@
 //! Queries and deletion of files.
 
-use zephyrfs_core::command::DeleteFile;
+use zephyrfs_core::command::{DeleteFile, DeleteFileIf};
 use zephyrfs_core::engine::At;
 use zephyrfs_core::id::{ChunkId, ContentHash, FileId, NodeId};
 use zephyrfs_core::row::FileRow;
@@ -93,10 +93,37 @@ impl Service {
         file_id: String,
         context: RequestContext,
     ) -> Result<At<()>, ServiceError> {
+        self.delete_file_if(file_id, None, context).await
+    }
+
+    /// Deletes a file like [`Self::delete_file`]. With `expected_hash`, the file must have this hash.
+    ///
+    /// # Errors
+    /// [`ServiceError`]; `Rejected` if the file does not exist or has another hash.
+    pub async fn delete_file_if(
+        &self,
+        file_id: String,
+        expected_hash: Option<String>,
+        context: RequestContext,
+    ) -> Result<At<()>, ServiceError> {
         let file: FileId = validate::id(&self.limits, "file_id", file_id)?;
-        let fingerprint = Fingerprinter::of("delete_file").text(file.as_str()).finish();
-        let idempotency = self.idempotency(&context, fingerprint)?;
-        let command = Command::DeleteFile(DeleteFile { file });
+        let fingerprint = Fingerprinter::of("delete_file").text(file.as_str());
+        let deletion = DeleteFile { file };
+        let (fingerprint, command) = match expected_hash {
+            None => (fingerprint, Command::DeleteFile(deletion)),
+            Some(hash) => {
+                let hash = ContentHash::from(validate::plain_text(
+                    "expected_hash",
+                    hash,
+                    self.limits.max_id_length,
+                )?);
+                (
+                    fingerprint.text(hash.as_str()),
+                    Command::DeleteFileIf(DeleteFileIf { deletion, hash }),
+                )
+            }
+        };
+        let idempotency = self.idempotency(&context, fingerprint.finish())?;
         let At { index, value } = self.propose(command, idempotency, context.deadline).await?;
         let Response::FileDeleted = value else {
             return Err(unexpected_response("delete_file"));

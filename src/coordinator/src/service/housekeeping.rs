@@ -77,12 +77,14 @@ impl<'a> Round<'a> {
     async fn forget_requests(&mut self) -> Result<(), ServiceError> {
         let mut after = None;
         loop {
-            let page = self.service.engine.requests(after, PAGE).await.map_err(unkeyed)?;
+            let page = self
+                .service
+                .engine
+                .request_expiries(after, PAGE)
+                .await
+                .map_err(unkeyed)?;
             let now = self.service.engine.now();
-            let expired = page
-                .items
-                .into_iter()
-                .filter(|(_, request)| request.expires_at <= now);
+            let expired = page.items.into_iter().filter(|(_, expiry)| *expiry <= now);
             self.forget(ForgetExpired {
                 requests: expired.map(|(key, _)| key).collect(),
             })
@@ -91,6 +93,7 @@ impl<'a> Round<'a> {
                 Some(last) => after = Some(last),
                 None => return Ok(()),
             }
+            tokio::task::yield_now().await;
         }
     }
 

@@ -36,6 +36,8 @@ pub struct RegisteredNode {
     pub known: bool,
     /// Id of the cluster.
     pub cluster_id: String,
+    /// See [`Service::heartbeat_interval_ms`].
+    pub heartbeat_interval_ms: u32,
 }
 
 /// Capability with the id of the cluster in which the node last registered.
@@ -139,8 +141,14 @@ impl Service {
             peers,
             known,
             cluster_id,
+            heartbeat_interval_ms: self.heartbeat_interval_ms(),
         };
         Ok(At { index, value })
+    }
+
+    /// Returns the interval at which nodes should send heartbeats, in milliseconds.
+    pub fn heartbeat_interval_ms(&self) -> u32 {
+        u32::try_from(self.configured.heartbeat_interval.as_millis()).unwrap_or(u32::MAX)
     }
 
     /// Puts the copies of a node in doubt that last registered in another cluster, or before the state was restored.

@@ -15,6 +15,7 @@ mod heartbeat_streams;
 mod jobs;
 mod leader;
 mod metrics;
+mod panics;
 mod readiness;
 mod repair;
 mod replica;

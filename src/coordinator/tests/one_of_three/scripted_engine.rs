@@ -15,7 +15,7 @@ use zephyrfs_core::engine::{
 use zephyrfs_core::event::{Change, ClusterChanged, EventGroup};
 use zephyrfs_core::id::{ChunkId, FileId, NodeId, RequestId};
 use zephyrfs_core::model::Model;
-use zephyrfs_core::row::{ChunkRow, FileRow, HeartbeatRow, RequestRow, Row, TaskRow, TokenRow};
+use zephyrfs_core::row::{ChunkRow, FileRow, HeartbeatRow, Row, TaskRow, TokenRow};
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
 use zephyrfs_core::{Engine, Envelope, Proposal, ReadSet, Response, Totals, View};
 
@@ -41,6 +41,8 @@ pub(crate) struct Script {
     pub(crate) loses_writes: bool,
     /// A scan of all chunks never returns its second page.
     pub(crate) scan_hangs: bool,
+    /// Reads panic.
+    pub(crate) panics: bool,
     /// Writes fail immediately.
     pub(crate) rejects_writes: bool,
     /// Events up to this index were discarded.
@@ -81,6 +83,7 @@ impl ScriptedEngine {
                 waits_for_leader: false,
                 loses_writes: false,
                 scan_hangs: false,
+                panics: false,
                 rejects_writes: false,
                 discarded_through: 0,
                 has_endless_events: false,
@@ -128,6 +131,7 @@ impl ScriptedEngine {
     /// Fails reads that need a leader while there is none, and waits forever for an index that has not been applied.
     async fn freshen(&self, freshness: Freshness) -> Result<(), EngineError> {
         let script = self.script();
+        assert!(!script.panics, "on purpose");
         if freshness.consistency != Consistency::Local && script.leader.is_none() {
             if script.waits_for_leader {
                 self.blocked_read.notify_one();
@@ -293,7 +297,11 @@ impl Engine for ScriptedEngine {
         Ok(self.read(|_| Page { items, next }))
     }
 
-    async fn requests(&self, _: Option<String>, _: usize) -> Result<Page<String, RequestRow>, EngineError> {
+    async fn request_expiries(
+        &self,
+        _: Option<String>,
+        _: usize,
+    ) -> Result<Page<String, Timestamp>, EngineError> {
         let (items, next) = (Vec::new(), None);
         Ok(Page { items, next })
     }

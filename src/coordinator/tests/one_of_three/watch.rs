@@ -258,9 +258,12 @@ async fn idle_watcher_receives_progress() {
     // A rejected command: its index has no event.
     let mut grpc = replica.grpc();
     let file_id = "unknown".to_owned();
-    grpc.delete_file(wire::DeleteFileRequest { file_id })
-        .await
-        .unwrap();
+    grpc.delete_file(wire::DeleteFileRequest {
+        file_id,
+        expected_hash: None,
+    })
+    .await
+    .unwrap();
     while watch.next().await.unwrap().unwrap().resume_after.get() < 3 {}
 }
 

@@ -174,3 +174,58 @@ async fn file_is_replaced_only_if_it_has_not_changed() {
     assert_eq!(refused.status, 412, "{refused:?}");
     server.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn false_condition_changes_nothing_on_any_route() {
+    let server = Server::start().await;
+    server.register_node("n1").await;
+    let version = |id: &str, hash: &str| {
+        let mut body = file(id, &[&format!("chunk-{hash}")]);
+        body["file_hash"] = hash.into();
+        body
+    };
+    let batch = |files| {
+        server
+            .request(Method::POST, "/api/v1/files")
+            .json(&json!({"files": files}))
+    };
+    send(batch(vec![version("f", "1"), version("no-hash", "")])).await;
+    let files = ["f", "no-hash", "new"].map(|id| version(id, "2")).to_vec();
+    let results = send(batch(files).header("If-None-Match", "*")).await.body;
+    assert_eq!(
+        [0, 1, 2].map(|at| results["results"][at]["status"].clone()),
+        [412, 412, 201]
+    );
+    let mut contradicting = version("f", "2");
+    contradicting["replaces"] = "0".into();
+    assert_eq!(
+        send(batch(vec![contradicting]).header("If-Match", "\"1\""))
+            .await
+            .status,
+        412
+    );
+
+    let delete = |name, value| {
+        server
+            .request(Method::DELETE, "/api/v1/files/f")
+            .header(name, value)
+    };
+    for (request, status) in [
+        (delete("If-Match", "\"2\""), 412),
+        (delete("If-None-Match", "*"), 412),
+        (delete("If-None-Match", "\"1\""), 400),
+        (delete("If-Match", "\"1\"").header("If-None-Match", "*"), 412),
+        (delete("If-Match", "\"1\""), 200),
+        (delete("If-Match", "*"), 404),
+        (
+            server
+                .request(Method::POST, "/api/v1/nodes/n1/drain")
+                .header("If-Match", "\"1\""),
+            400,
+        ),
+    ] {
+        let response = send(request).await;
+        assert_eq!(response.status, status, "{response:?}");
+    }
+    server.end().await;
+}

@@ -93,7 +93,7 @@ async fn cleanup_removes_only_expired_requests() {
     assert_eq!(reclaimed.index, replica.engine.totals().index);
     let again = service.cleanup(plain()).await.unwrap().value;
     assert_eq!(again.requests, 0);
-    let remembered = replica.engine.requests(None, 10).await.unwrap();
+    let remembered = replica.engine.request_expiries(None, 10).await.unwrap();
     assert_eq!(remembered.items.len(), 1);
     assert_eq!(remembered.items[0].0, "new");
 }

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::{PAGE, release};
 use crate::context::Context;
 use crate::effects::{Effects, Mutation};
-use crate::id::{FileId, RequestId};
+use crate::id::{ContentHash, FileId, RequestId};
 use crate::rejection::Rejection;
 use crate::response::Response;
 use crate::view::{ReadSet, View};
@@ -40,6 +40,29 @@ impl DeleteFile {
             mutations,
             response: Response::FileDeleted,
         })
+    }
+}
+
+/// Deletes a file only if it is the version that the client knows.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeleteFileIf {
+    /// The deletion.
+    pub deletion: DeleteFile,
+    /// Hash that the file must have. An empty one matches no file.
+    pub hash: ContentHash,
+}
+
+impl DeleteFileIf {
+    pub(super) fn decide(&self, id: RequestId, view: &View, context: &Context) -> Result<Effects, Rejection> {
+        if let Some(file) = view.files.get(&self.deletion.file)
+            && !context.is_expected_hash(&file.hash, &self.hash)
+        {
+            return Err(Rejection::FileChanged {
+                file: self.deletion.file.clone(),
+                hash: Some(file.hash.clone()),
+            });
+        }
+        self.deletion.decide(id, view, context)
     }
 }
 

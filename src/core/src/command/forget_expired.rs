@@ -20,15 +20,15 @@ pub struct ForgetExpired {
 impl ForgetExpired {
     pub(super) fn reads(&self) -> ReadSet {
         ReadSet {
-            requests: self.requests.clone(),
+            request_expiries: self.requests.clone(),
             ..ReadSet::default()
         }
     }
 
     pub(super) fn decide(&self, view: &View, context: &Context) -> Effects {
         let expired = |key: &&String| {
-            let request = view.requests.get(*key);
-            request.is_some_and(|request| request.expires_at <= context.now)
+            let expiry = view.request_expiries.get(*key);
+            expiry.is_some_and(|expiry| *expiry <= context.now)
         };
         let keys: BTreeSet<_> = self.requests.iter().filter(expired).collect();
         Effects {

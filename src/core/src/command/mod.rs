@@ -36,7 +36,7 @@ pub use abandon_tasks::{AbandonTasks, UNREGISTERED_TASK_LIFETIME};
 pub use assign_replicas::{AssignReplicas, CopyPlan};
 pub use change_token::{ChangeToken, TokenChange};
 pub use delete_copies::DeleteCopies;
-pub use delete_file::DeleteFile;
+pub use delete_file::{DeleteFile, DeleteFileIf};
 pub use expire_nodes::ExpireNodes;
 pub use finish_drains::FinishDrains;
 pub use forget_expired::ForgetExpired;
@@ -118,9 +118,12 @@ pub enum Command {
     /// Creates, revokes or assigns a token.
     #[serde(rename = "ChangeToken@4")]
     ChangeToken(ChangeToken),
+    /// Deletes a file unless it has changed.
+    #[serde(rename = "DeleteFileIf@6")]
+    DeleteFileIf(DeleteFileIf),
     /// Deletes a remembered request.
     #[cfg(any(test, feature = "next-version"))]
-    #[serde(rename = "ForgetRequest@6")]
+    #[serde(rename = "ForgetRequest@7")]
     ForgetRequest(ForgetRequest),
 }
 
@@ -135,6 +138,7 @@ impl Command {
             Self::ExpireNodes(command) => command.reads(),
             Self::RegisterFile(command) => command.reads(),
             Self::DeleteFile(command) => command.reads(),
+            Self::DeleteFileIf(command) => command.deletion.reads(),
             Self::UpdateChunkLocations(command) => command.reads(),
             Self::ReleaseChunks(command) => command.reads(),
             Self::ForgetExpired(command) => command.reads(),
@@ -165,7 +169,7 @@ impl Command {
             Self::RecordHeartbeats(_) => "record_heartbeats",
             Self::ExpireNodes(_) => "expire_nodes",
             Self::RegisterFile(_) => "register_file",
-            Self::DeleteFile(_) => "delete_file",
+            Self::DeleteFile(_) | Self::DeleteFileIf(_) => "delete_file",
             Self::UpdateChunkLocations(_) => "update_chunk_locations",
             Self::ReleaseChunks(_) => "release_chunks",
             Self::ForgetExpired(_) => "forget_expired",
@@ -206,6 +210,7 @@ impl Command {
             Self::ExpireNodes(command) => Ok(command.decide(view, context)),
             Self::RegisterFile(command) => command.decide(id, view, context),
             Self::DeleteFile(command) => command.decide(id, view, context),
+            Self::DeleteFileIf(command) => command.decide(id, view, context),
             Self::UpdateChunkLocations(command) => command.decide(view, context),
             Self::ReleaseChunks(command) => command.decide(view, context),
             Self::ForgetExpired(command) => Ok(command.decide(view, context)),

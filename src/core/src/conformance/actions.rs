@@ -8,8 +8,8 @@ use proptest::sample::select;
 
 use super::sample_ids::{self, CHUNK_COUNT, chunk, file, key, node, some_chunk, some_chunks};
 use crate::command::{
-    AssignReplicas, ChangeToken, ChunkPlan, Command, CopyPlan, DeleteFile, FinishDrains, Heartbeat,
-    HeldChunk, LocationChange, NodeStateChange, RecordHeartbeats, RecordInventory, RegisterFile,
+    AssignReplicas, ChangeToken, ChunkPlan, Command, CopyPlan, DeleteFile, DeleteFileIf, FinishDrains,
+    Heartbeat, HeldChunk, LocationChange, NodeStateChange, RecordHeartbeats, RecordInventory, RegisterFile,
     RegisterNode, Repeat, ReviewDisks, SetNodeState, TokenChange, UnregisterNode, UpdateChunkLocations,
     UpdateCluster, WriteOffNodes,
 };
@@ -382,7 +382,16 @@ fn plan(number: usize, content: u8, index: u32, targets: Vec<u32>) -> ChunkPlan 
 }
 
 fn delete_file(file: impl Strategy<Value = FileId>) -> impl Strategy<Value = Action> {
-    file.prop_map(|file| Action::Command(Command::DeleteFile(DeleteFile { file })))
+    (file, option::weighted(0.2, 0..2_u8)).prop_map(|(file, hash)| {
+        let deletion = DeleteFile { file };
+        Action::Command(match hash {
+            None => Command::DeleteFile(deletion),
+            Some(hash) => Command::DeleteFileIf(DeleteFileIf {
+                deletion,
+                hash: format!("{hash:02x}").into(),
+            }),
+        })
+    })
 }
 
 fn update_locations() -> impl Strategy<Value = Action> {

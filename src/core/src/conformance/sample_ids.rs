@@ -91,6 +91,7 @@ pub(super) fn read_sets() -> Vec<ReadSet> {
             files: files().collect(),
             chunks: chunks().collect(),
             usage: NODES.into_iter().map(NodeId::from).collect(),
+            request_expiries: KEYS.into_iter().map(str::to_owned).collect(),
             requests: KEYS.into_iter().map(str::to_owned).collect(),
             cluster: true,
             ..ReadSet::default()

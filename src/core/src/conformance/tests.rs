@@ -46,6 +46,7 @@ fn sequences_produce_every_response_and_rejection() {
         "DisksReviewed",
         "Drained",
         "DuplicateChunk",
+        "FileChanged",
         "FileDeleted",
         "FileNotFound",
         "FileRegistered",

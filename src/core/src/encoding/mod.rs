@@ -128,9 +128,21 @@ pub fn encode_marked<T: Serialize + ?Sized>(value: &T, mark: Mark) -> Result<Vec
 /// # Errors
 /// [`DecodeError`].
 pub fn decode_marked<'a, T: Deserialize<'a>>(bytes: &'a [u8], mark: Mark) -> Result<T, DecodeError> {
-    let (version, bytes) = match bytes.strip_prefix(mark.bytes()) {
-        Some(rest) => decode_prefix(rest, Version::FIRST)?,
-        None => (Version::FIRST, bytes),
-    };
+    let (version, bytes) = split_mark(bytes, mark)?;
     decode(bytes, version)
+}
+
+/// Splits the result of [`encode_marked`] into the version and the value.
+pub(crate) fn split_mark(bytes: &[u8], mark: Mark) -> Result<(Version, &[u8]), DecodeError> {
+    match bytes.strip_prefix(mark.bytes()) {
+        Some(rest) => decode_prefix(rest, Version::FIRST),
+        None => Ok((Version::FIRST, bytes)),
+    }
+}
+
+/// Reads the positive number that a value ends with, if it is between 2^32 and 2^48, as times are. Numbers have variable
+/// length, but only these end with two zero bytes.
+pub(crate) fn last_number(bytes: &[u8]) -> Option<u64> {
+    let last = bytes.last_chunk::<9>().filter(|last| last.ends_with(&[0, 0]))?;
+    decode(last, Version::FIRST).ok()
 }

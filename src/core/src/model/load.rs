@@ -55,6 +55,11 @@ impl Model {
                 view.requests.insert(key.clone(), request.clone());
             }
         }
+        for key in &reads.request_expiries {
+            if let Some(request) = self.requests.get(key) {
+                view.request_expiries.insert(key.clone(), request.expires_at);
+            }
+        }
         for id in &reads.tokens {
             if let Some(token) = self.tokens.get(id) {
                 view.tokens.insert(id.clone(), token.clone());

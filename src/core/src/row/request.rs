@@ -4,6 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::encoding::{self, DecodeError, Mark, Version};
 use crate::response::Response;
 use crate::units::Timestamp;
 
@@ -39,6 +40,20 @@ impl RequestRow {
             note: None,
         }
     }
+
+    /// Reads the expiry time of an encoded row. A large response would take milliseconds and megabytes to decode.
+    ///
+    /// # Errors
+    /// [`DecodeError`].
+    pub fn decode_expiry(bytes: &[u8], mark: Mark) -> Result<Timestamp, DecodeError> {
+        /// Up to this version, the time is known to be the last field.
+        const ENDS_WITH_EXPIRY: Version = Version(6);
+        let (version, bytes) = encoding::split_mark(bytes, mark)?;
+        match encoding::last_number(bytes).filter(|_| version <= ENDS_WITH_EXPIRY) {
+            Some(millis) => Ok(Timestamp::from_millis(millis)),
+            None => encoding::decode(bytes, version).map(|row: Self| row.expires_at),
+        }
+    }
 }
 
 /// Digest of a client's request, without anything that the coordinator chose.
@@ -64,5 +79,34 @@ impl fmt::Debug for Fingerprint {
             "{:02x}{:02x}{:02x}{:02x}",
             self.0[0], self.0[1], self.0[2], self.0[3]
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Fingerprint, Mark, RequestRow, Response, Timestamp, encoding};
+
+    fn encoded(millis: u64) -> Vec<u8> {
+        // The response ends like a time.
+        let response = Response::Forgotten { requests: 1 << 40 };
+        let row = RequestRow::new(Fingerprint([1; 32]), response, Timestamp::from_millis(millis));
+        encoding::encode_marked(&row, Mark::Block).unwrap()
+    }
+
+    #[test]
+    fn expiry_of_any_size_is_read() {
+        for millis in (0..64).flat_map(|bit| [1 << bit, u64::MAX >> bit]) {
+            let expiry = RequestRow::decode_expiry(&encoded(millis), Mark::Block);
+            assert_eq!(expiry.unwrap(), Timestamp::from_millis(millis));
+        }
+    }
+
+    #[test]
+    fn expiry_is_read_without_decoding_the_response() {
+        let mut bytes = encoded(1_800_000_000_000);
+        bytes[32] = 200;
+        assert!(encoding::decode_marked::<RequestRow>(&bytes, Mark::Block).is_err());
+        let expiry = RequestRow::decode_expiry(&bytes, Mark::Block);
+        assert_eq!(expiry.unwrap(), Timestamp::from_millis(1_800_000_000_000));
     }
 }

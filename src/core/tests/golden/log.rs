@@ -1,11 +1,11 @@
 //! Encodings of log entries and responses.
 
 use zephyrfs_core::command::{
-    AbandonTasks, AssignReplicas, ChangeToken, ChunkPlan, CopyPlan, DeleteCopies, DeleteFile, ExpireNodes,
-    FinishDrains, ForgetExpired, ForgetReplicas, Heartbeat, HeldChunk, LocationChange, NodeStateChange,
-    RecordHeartbeats, RecordInventory, RegisterFile, RegisterNode, ReleaseChunks, RenewTasks, ReviewDisks,
-    SetNodeState, StartDeletions, TaskRef, TokenChange, TrimCopies, TrimPlan, UnregisterNode,
-    UpdateChunkLocations, UpdateCluster, WriteOffNodes,
+    AbandonTasks, AssignReplicas, ChangeToken, ChunkPlan, CopyPlan, DeleteCopies, DeleteFile, DeleteFileIf,
+    ExpireNodes, FinishDrains, ForgetExpired, ForgetReplicas, Heartbeat, HeldChunk, LocationChange,
+    NodeStateChange, RecordHeartbeats, RecordInventory, RegisterFile, RegisterNode, ReleaseChunks,
+    RenewTasks, ReviewDisks, SetNodeState, StartDeletions, TaskRef, TokenChange, TrimCopies, TrimPlan,
+    UnregisterNode, UpdateChunkLocations, UpdateCluster, WriteOffNodes,
 };
 use zephyrfs_core::row::{AfterDrain, DataSettings, Fingerprint, NodeStatus, TaskKind, TaskReason};
 use zephyrfs_core::units::{ByteSize, Millis};
@@ -165,6 +165,10 @@ golden!(commands, "command", Command {
             valid_for: Some(Millis::new(86_400_000)),
             node: Some(node("node-1")),
         },
+    }),
+    Command::DeleteFileIf(_) => Command::DeleteFileIf(DeleteFileIf {
+        deletion: DeleteFile { file: file_id() },
+        hash: "9f86d081".into(),
     }),
     #[cfg(feature = "next-version")] Command::ForgetRequest(_),
 });

@@ -232,6 +232,7 @@ impl Origin {
 
 fn accepted(tasks: Vec<String>) -> NodeHeartbeatResponse {
     NodeHeartbeatResponse {
+        heartbeat_interval_ms: 0,
         success: true,
         message: String::new(),
         tasks,

@@ -141,6 +141,7 @@ impl State {
         };
         self.nodes.insert(assigned_node_id.clone(), node);
         RegisterNodeResponse {
+            heartbeat_interval_ms: 0,
             success: true,
             message: "registered".to_owned(),
             assigned_node_id,
@@ -153,6 +154,7 @@ impl State {
         let Some(node) = self.nodes.get_mut(&request.node_id) else {
             let message = format!("no such node: {}", request.node_id);
             return NodeHeartbeatResponse {
+                heartbeat_interval_ms: 0,
                 success: false,
                 message,
                 tasks: Vec::new(),
@@ -161,6 +163,7 @@ impl State {
         node.stats = request.stats;
         let tasks = node.tasks.iter().map(|(_, _, task)| task.clone()).collect();
         NodeHeartbeatResponse {
+            heartbeat_interval_ms: 0,
             success: true,
             message: String::new(),
             tasks,
@@ -190,6 +193,7 @@ impl State {
                 at: Instant::now(),
             })?;
             let NodeHeartbeatResponse {
+                heartbeat_interval_ms: _,
                 success,
                 message,
                 tasks,

@@ -11,7 +11,7 @@ use zephyrfs_core::engine::{
     Freshness, KnownNode, NodeWithHeartbeat, Page, ScanCursor, StorageReport, TaskKey,
 };
 use zephyrfs_core::id::{ChunkId, FileId, NodeId, RequestId};
-use zephyrfs_core::row::{ChunkRow, FileRow, RequestRow, Row, TaskRow, TokenRow};
+use zephyrfs_core::row::{ChunkRow, FileRow, Row, TaskRow, TokenRow};
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
 use zephyrfs_core::{Proposal, ReadSet, Response, Totals, View};
 
@@ -186,11 +186,11 @@ impl Engine for PostgresEngine {
         Ok(At { index, value })
     }
 
-    async fn requests(
+    async fn request_expiries(
         &self,
         after: Option<String>,
         limit: usize,
-    ) -> Result<Page<String, RequestRow>, EngineError> {
+    ) -> Result<Page<String, Timestamp>, EngineError> {
         let after = after.unwrap_or_default();
         let query = async |connection: &mut Session| requests_after(connection, &after, limit).await;
         self.read("requests", query).await

@@ -9,7 +9,7 @@ use sqlx::{AssertSqlSafe, Executor as _, Row as _, query, query_scalar};
 use zephyrfs_core::command::ExpireNodes;
 use zephyrfs_core::engine::{At, KnownNode, NodeWithHeartbeat, Page, StorageReport, TaskKey};
 use zephyrfs_core::id::{ChunkId, FileId, NodeId, RequestId};
-use zephyrfs_core::row::{ChunkRow, FileRow, RequestRow, Row, TaskRow, TokenRow};
+use zephyrfs_core::row::{ChunkRow, FileRow, Row, TaskRow, TokenRow};
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
 use zephyrfs_core::{ReadSet, View};
 
@@ -160,13 +160,13 @@ pub(super) async fn requests_after(
     connection: &mut Session,
     after: &str,
     limit: usize,
-) -> Result<Page<String, RequestRow>, StoreError> {
+) -> Result<Page<String, Timestamp>, StoreError> {
     let sql = format!(
         "SELECT {} FROM requests WHERE request_key > $1 ORDER BY request_key LIMIT $2",
-        requests::COLUMNS
+        requests::EXPIRY_COLUMNS
     );
     let rows = query(AssertSqlSafe(sql)).bind(after).bind(with_extra_row(limit));
-    page(&rows.fetch_all(connection).await?, limit, requests::read)
+    page(&rows.fetch_all(connection).await?, limit, requests::read_expiry)
 }
 
 pub(super) async fn tokens_after(

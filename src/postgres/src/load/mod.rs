@@ -86,7 +86,16 @@ pub(crate) async fn load(
         load.replica_nodes().await?;
     }
     load.usage(&reads.usage).await?;
-    load.requests(&reads.requests).await?;
+    load.loaded.view.requests = load
+        .requests(&reads.requests, requests::COLUMNS, requests::read)
+        .await?;
+    load.loaded.view.request_expiries = load
+        .requests(
+            &reads.request_expiries,
+            requests::EXPIRY_COLUMNS,
+            requests::read_expiry,
+        )
+        .await?;
     load.tokens(&reads.tokens).await?;
     if reads.cluster {
         load.loaded.view.cluster = cluster::read(load.connection).await?;
@@ -342,28 +351,26 @@ impl Load<'_> {
         Ok(())
     }
 
-    async fn requests(&mut self, keys: &[String]) -> Result<(), StoreError> {
+    async fn requests<T>(
+        &mut self,
+        keys: &[String],
+        columns: &str,
+        read: impl Fn(&PgRow) -> Result<(String, T), StoreError>,
+    ) -> Result<BTreeMap<String, T>, StoreError> {
         let keys = without_nul(keys.iter().map(String::as_str));
         if keys.is_empty() {
-            return Ok(());
+            return Ok(BTreeMap::new());
         }
         let lock = match self.mode {
             LoadMode::Snapshot | LoadMode::SnapshotWithoutTime => "",
             LoadMode::LockNodesAndRequests => " ORDER BY request_key FOR UPDATE",
         };
-        let sql = format!(
-            "SELECT {} FROM requests WHERE request_key = ANY($1){lock}",
-            requests::COLUMNS
-        );
+        let sql = format!("SELECT {columns} FROM requests WHERE request_key = ANY($1){lock}");
         let rows = query(AssertSqlSafe(sql))
             .bind(&keys)
             .fetch_all(&mut *self.connection)
             .await?;
-        for row in &rows {
-            let (key, request) = requests::read(row)?;
-            self.loaded.view.requests.insert(key, request);
-        }
-        Ok(())
+        rows.iter().map(read).collect()
     }
 
     async fn tokens(&mut self, ids: &[String]) -> Result<(), StoreError> {

@@ -3,6 +3,7 @@
 use sqlx::Row;
 use sqlx::postgres::PgRow;
 use zephyrfs_core::row::{Fingerprint, RequestRow};
+use zephyrfs_core::units::Timestamp;
 
 use crate::columns::{Time, decode, encode};
 use crate::error::StoreError;
@@ -10,15 +11,24 @@ use crate::statement::Statement;
 
 pub(crate) const COLUMNS: &str = "request_key, fingerprint, response, expires_at";
 
+pub(crate) const EXPIRY_COLUMNS: &str = "request_key, expires_at";
+
+pub(crate) fn read_expiry(row: &PgRow) -> Result<(String, Timestamp), StoreError> {
+    Ok((
+        row.try_get("request_key")?,
+        row.try_get::<Time, _>("expires_at")?.0,
+    ))
+}
+
 pub(crate) fn read(row: &PgRow) -> Result<(String, RequestRow), StoreError> {
     let fingerprint: &[u8] = row.try_get("fingerprint")?;
     let fingerprint = fingerprint
         .try_into()
         .map_err(|_| StoreError::corrupt("the fingerprint of a request does not have 32 bytes"))?;
     let response = decode("a stored response", row.try_get("response")?)?;
-    let expires_at = row.try_get::<Time, _>("expires_at")?.0;
+    let (key, expires_at) = read_expiry(row)?;
     let request = RequestRow::new(Fingerprint::from_bytes(fingerprint), response, expires_at);
-    Ok((row.try_get("request_key")?, request))
+    Ok((key, request))
 }
 
 /// Adds a new response. This conflicts if another transaction has inserted the key since it was read.

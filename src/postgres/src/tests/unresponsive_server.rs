@@ -91,7 +91,7 @@ pub(super) fn all_operations(engine: &PostgresEngine) -> Vec<(&'static str, BoxF
         ),
         (
             "requests",
-            Box::pin(async move { engine.requests(None, 10).await.map(drop) }),
+            Box::pin(async move { engine.request_expiries(None, 10).await.map(drop) }),
         ),
         (
             "releases",
@@ -109,6 +109,7 @@ pub(super) fn all_operations(engine: &PostgresEngine) -> Vec<(&'static str, BoxF
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn operations_fail_when_server_stops_responding() {
     let (proxy_url, faults) = faulty_proxy(&database("silent")).await;
     let mut config = options(&proxy_url, "one");
@@ -186,6 +187,7 @@ async fn execute_until_frozen(url: &str, after: usize, command: Proposal) -> Res
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn command_fails_at_any_step_when_server_stops_responding() {
     let url = database("silenced");
     let engine = start(&url, "one").await;

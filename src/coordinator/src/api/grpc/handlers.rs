@@ -16,6 +16,7 @@ use super::stream_age::end_of_stream;
 use super::watch_stream::{WatchStream, watch_events};
 use crate::api::response_message::ResponseMessage;
 use crate::service::{ChunkDescription, FileRegistration, NodeStateRequest, Service};
+use zephyrfs_core::engine::At;
 
 /// The RPCs of `CoordinatorService`.
 pub(super) struct Handlers {
@@ -79,7 +80,12 @@ impl CoordinatorService for Handlers {
         request: Request<wire::NodeHeartbeatRequest>,
     ) -> RpcResult<wire::NodeHeartbeatResponse> {
         let (context, message) = accept(request)?;
-        respond_or_reject(self.service.heartbeat(message.into(), context).await)
+        let tasks = self.service.heartbeat(message.into(), context).await;
+        let interval = self.service.heartbeat_interval_ms();
+        respond_or_reject(tasks.map(|At { index, value }| At {
+            index,
+            value: (value, interval),
+        }))
     }
 
     async fn register_file(
@@ -134,8 +140,14 @@ impl CoordinatorService for Handlers {
         &self,
         request: Request<wire::DeleteFileRequest>,
     ) -> RpcResult<wire::DeleteFileResponse> {
-        let (context, wire::DeleteFileRequest { file_id }) = accept(request)?;
-        respond_or_reject(self.service.delete_file(file_id, context).await)
+        let (
+            context,
+            wire::DeleteFileRequest {
+                file_id,
+                expected_hash,
+            },
+        ) = accept(request)?;
+        respond_or_reject(self.service.delete_file_if(file_id, expected_hash, context).await)
     }
 
     async fn list_files(

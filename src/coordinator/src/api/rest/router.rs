@@ -23,7 +23,7 @@ use super::leader::add_leader_header;
 use super::openapi;
 use super::options::RestOptions;
 use super::page;
-use super::request::set_deadline;
+use super::request::{refuse_unsupported_conditions, set_deadline};
 use super::routes::{
     admin, chunks, cluster, deletions, files, network, node_states, nodes, repair, tasks, tokens, watch,
     welcome, why,
@@ -85,6 +85,7 @@ impl Rest {
         // The last layer sees a request first. So all requests are counted, and error responses have CORS headers too.
         let router = router
             .with_state(state.clone())
+            .route_layer(map_request(refuse_unsupported_conditions))
             .layer(from_fn_with_state(access, check_access))
             .merge(openapi::routes(&description)?)
             .merge(page::routes())

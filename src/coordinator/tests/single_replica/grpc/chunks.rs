@@ -37,6 +37,7 @@ async fn chunk_locations_follow_node_reports_until_file_is_deleted() {
 
     let deletion = wire::DeleteFileRequest {
         file_id: "f".to_owned(),
+        expected_hash: None,
     };
     client.delete_file(deletion).await.unwrap();
     let found = client.find_chunk_locations(find(0)).await.unwrap();

@@ -62,7 +62,16 @@ async fn file_is_registered_read_and_deleted() {
 
     let deletion = wire::DeleteFileRequest {
         file_id: "f".to_owned(),
+        expected_hash: None,
     };
+    let stale = wire::DeleteFileRequest {
+        expected_hash: Some("stale".to_owned()),
+        ..deletion.clone()
+    };
+    assert_eq!(
+        client.delete_file(stale).await.unwrap_err().code(),
+        tonic::Code::Aborted
+    );
     let deleted = client.delete_file(deletion.clone()).await.unwrap();
     assert!(deleted.into_inner().success);
     let deleted = client.delete_file(deletion).await.unwrap();

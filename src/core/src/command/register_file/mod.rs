@@ -70,7 +70,7 @@ impl RegisterFile {
             return Ok(());
         };
         let is_expected = match known {
-            Some(known) => context.is_same_hash(&known.hash, expected),
+            Some(known) => context.is_expected_hash(&known.hash, expected),
             None => expected.as_str().is_empty(),
         };
         if is_expected {

@@ -35,6 +35,7 @@ impl ResponseMessage<RegisteredNode> for wire::RegisterNodeResponse {
             peers,
             known,
             cluster_id,
+            heartbeat_interval_ms,
         } = registered;
         let message = if known {
             "node registered again"
@@ -47,6 +48,7 @@ impl ResponseMessage<RegisteredNode> for wire::RegisterNodeResponse {
             assigned_node_id: node.into(),
             bootstrap_peers: peers,
             cluster_id,
+            heartbeat_interval_ms,
         }
     }
 }
@@ -77,12 +79,13 @@ copy_fields!(NodeStats => ReportedStats {
     uptime_seconds
 });
 
-impl ResponseMessage<Vec<String>> for wire::NodeHeartbeatResponse {
-    fn success(tasks: Vec<String>) -> Self {
+impl ResponseMessage<(Vec<String>, u32)> for wire::NodeHeartbeatResponse {
+    fn success((tasks, heartbeat_interval_ms): (Vec<String>, u32)) -> Self {
         Self {
             success: true,
             message: "heartbeat received".to_owned(),
             tasks,
+            heartbeat_interval_ms,
         }
     }
 }

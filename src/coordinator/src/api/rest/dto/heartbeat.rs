@@ -98,14 +98,17 @@ pub(in crate::api::rest) struct NodeHeartbeatResponse {
     /// Tasks that the node should execute now. Each string is a JSON object:
     /// `{"id","type","chunk_id","hash","size","sources":[{"node_id","address"}],"deadline"}`.
     tasks: Vec<String>,
+    /// Interval at which the node should send heartbeats, in milliseconds; 0 if the node is not registered.
+    heartbeat_interval_ms: u32,
 }
 
 impl NodeHeartbeatResponse {
-    pub(in crate::api::rest) fn received(tasks: Vec<String>) -> Self {
+    pub(in crate::api::rest) fn received(tasks: Vec<String>, heartbeat_interval_ms: u32) -> Self {
         Self {
             success: true,
             message: "Heartbeat received".to_owned(),
             tasks,
+            heartbeat_interval_ms,
         }
     }
 }
@@ -116,6 +119,7 @@ impl RejectionMessage for NodeHeartbeatResponse {
             success: false,
             message,
             tasks: Vec::new(),
+            heartbeat_interval_ms: 0,
         }
     }
 }

@@ -2,7 +2,6 @@
 
 use axum::extract::FromRequestParts;
 use axum::http::HeaderName;
-use axum::http::header::{IF_MATCH, IF_NONE_MATCH};
 use axum::http::request::Parts;
 use serde::Deserialize;
 use utoipa::{IntoParams, ToSchema};
@@ -11,7 +10,7 @@ use super::deadline::Deadline;
 use super::query::QueryPairs;
 use crate::api::freshness::{Parameter, parse_freshness};
 use crate::api::rest::api_error::ApiError;
-use crate::api::rest::dto::{AnyVersion, BatchIdempotencyKey, FileTag, IdempotencyKey, Span};
+use crate::api::rest::dto::{BatchIdempotencyKey, IdempotencyKey, Span};
 use crate::api::rest::span::parse_span;
 use crate::api::rest::state::RestState;
 use crate::service::{Freshness, RequestContext, Scope};
@@ -72,49 +71,6 @@ pub(in crate::api::rest) struct BatchIdempotencyParams {
     /// same order.
     #[param(rename = "Idempotency-Key", value_type = Option<BatchIdempotencyKey>)]
     idempotency_key: Option<String>,
-}
-
-/// Header parameters for conditional registrations.
-#[derive(IntoParams)]
-#[into_params(parameter_in = Header)]
-#[allow(dead_code, reason = "describes what `ReplacedVersion` reads")]
-pub(in crate::api::rest) struct ConditionParams {
-    /// Hash of the file that may be replaced, in quotes.
-    #[param(rename = "If-Match", value_type = FileTag, required = false)]
-    if_match: Option<String>,
-    /// `*`: the file must not exist. Ignored together with `If-Match`.
-    #[param(rename = "If-None-Match", value_type = AnyVersion, required = false)]
-    if_none_match: Option<String>,
-}
-
-/// Extracts the hash of the file that a request may replace; empty if it must not exist.
-pub(in crate::api::rest) struct ReplacedVersion(pub(in crate::api::rest) Option<String>);
-
-impl FromRequestParts<RestState> for ReplacedVersion {
-    type Rejection = ApiError;
-
-    async fn from_request_parts(parts: &mut Parts, _: &RestState) -> Result<Self, ApiError> {
-        let header = |name: HeaderName| -> Result<Option<String>, ApiError> {
-            let problem = || ApiError::invalid(format!("{name}: must consist of printable ASCII characters"));
-            let value = parts.headers.get(&name);
-            let text = value.map(|value| value.to_str().map(|text| text.trim().to_owned()));
-            text.transpose().map_err(|_| problem())
-        };
-        match (header(IF_MATCH)?, header(IF_NONE_MATCH)?) {
-            (None, None) => Ok(Self(None)),
-            (None, Some(any)) if any == "*" => Ok(Self(Some(String::new()))),
-            (Some(tag), _) if tag != "*" => {
-                let hash = tag.strip_prefix('"').and_then(|tag| tag.strip_suffix('"'));
-                match hash.unwrap_or(&tag) {
-                    "" => Err(ApiError::invalid("If-Match: must contain the hash of the file")),
-                    hash => Ok(Self(Some(hash.to_owned()))),
-                }
-            }
-            _ => Err(ApiError::invalid(
-                "only If-Match with the hash of the file, or If-None-Match: * is supported",
-            )),
-        }
-    }
 }
 
 /// Extracts the context of a read.

@@ -1,6 +1,7 @@
 //! Parses the path, query, headers and body of requests. Errors name the invalid part.
 
 mod body;
+mod condition;
 mod context;
 mod deadline;
 mod json;
@@ -8,9 +9,9 @@ mod path;
 mod query;
 
 pub(super) use body::{JsonBody, OptionalJsonBody};
+pub(super) use condition::{Condition, ConditionParams, refuse_unsupported_conditions};
 pub(super) use context::{
-    BatchIdempotencyParams, ConditionParams, FreshnessParams, IdempotencyParams, ReadContext,
-    ReplacedVersion, WriteContext,
+    BatchIdempotencyParams, FreshnessParams, IdempotencyParams, ReadContext, WriteContext,
 };
 pub(super) use deadline::{ClientDeadline, Deadline, set_deadline};
 pub(super) use path::PathId;

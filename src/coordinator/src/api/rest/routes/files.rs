@@ -12,8 +12,8 @@ use crate::api::rest::dto::{
     RegisterFileResponse, RegisterFileResult, RegisterFilesRequest, RegisterFilesResponse, Success,
 };
 use crate::api::rest::request::{
-    BatchIdempotencyParams, ConditionParams, FreshnessParams, FromQuery, IdempotencyParams, JsonBody, PathId,
-    Query, QueryPairs, ReadContext, ReplacedVersion, WriteContext,
+    BatchIdempotencyParams, Condition, ConditionParams, FreshnessParams, FromQuery, IdempotencyParams,
+    JsonBody, PathId, Query, QueryPairs, ReadContext, WriteContext,
 };
 use crate::api::rest::response::{ApiResult, JsonResponse, respond, respond_or_reject};
 use crate::api::rest::state::RestState;
@@ -33,11 +33,10 @@ use crate::service::{At, FileListQuery, FileRegistration, Limits, PageQuery, Reg
 pub(in crate::api::rest) async fn register(
     State(state): State<RestState>,
     WriteContext(context): WriteContext,
-    ReplacedVersion(replaced): ReplacedVersion,
+    condition: Condition,
     JsonBody(body): JsonBody<RegisterFileRequest>,
 ) -> ApiResult<RegisterFileResponse> {
-    let mut registration = FileRegistration::from(body);
-    registration.replaces = replaced.or(registration.replaces);
+    let registration = condition.add_to(FileRegistration::from(body))?;
     respond_to_registration(state.service.register_file(registration, context).await)
 }
 
@@ -54,18 +53,25 @@ fn respond_to_registration(
 ///
 /// The files are registered concurrently, and one that fails does not affect the others. Each result has the status and the
 /// body that a request with only this file would have. A file that is not registered before the deadline has an error
-/// status too.
+/// status too. `If-Match` and `If-None-Match` apply to each file.
 #[utoipa::path(
     post, path = "/api/v1/files", operation_id = "register_files", tag = "files",
-    params(BatchIdempotencyParams), request_body = RegisterFilesRequest,
-    responses((status = 200, description = "A result for each file", body = RegisterFilesResponse)),
+    params(BatchIdempotencyParams, ConditionParams), request_body = RegisterFilesRequest,
+    responses(
+        (status = 200, description = "A result for each file", body = RegisterFilesResponse),
+        (status = 412, description = "The conditions contradict each other. No file was registered.", body = ErrorBody),
+    ),
 )]
 pub(in crate::api::rest) async fn register_many(
     State(state): State<RestState>,
     WriteContext(context): WriteContext,
+    condition: Condition,
     JsonBody(body): JsonBody<RegisterFilesRequest>,
 ) -> ApiResult<RegisterFilesResponse> {
-    let files = Vec::from(body).into_iter().map(Ok).collect();
+    let files = Vec::from(body)
+        .into_iter()
+        .map(|file| condition.add_to(file).map(Ok));
+    let files = files.collect::<Result<_, _>>()?;
     let registered = state.service.register_files(files, context).await?;
     let index = registered.index();
     let results = registered.results.into_iter().map(file_result).collect();
@@ -113,18 +119,23 @@ pub(in crate::api::rest) async fn one(
 /// Delete a file and release its chunks
 #[utoipa::path(
     delete, path = "/api/v1/files/{id}", operation_id = "delete_file", tag = "files",
-    params(("id" = Id, Path, description = "Id of the file"), IdempotencyParams),
+    params(("id" = Id, Path, description = "Id of the file"), IdempotencyParams, ConditionParams),
     responses(
         (status = 200, description = "The file is deleted.", body = Success),
         (status = 404, description = "The file is unknown.", body = Success),
+        (status = 412, description = "The file is not the version to delete.", body = ErrorBody),
     ),
 )]
 pub(in crate::api::rest) async fn delete(
     State(state): State<RestState>,
     PathId(file): PathId,
     WriteContext(context): WriteContext,
+    condition: Condition,
 ) -> ApiResult<Success> {
-    let done = state.service.delete_file(file, context).await;
+    let done = state
+        .service
+        .delete_file_if(file, condition.expected_hash(), context)
+        .await;
     respond_or_reject(StatusCode::OK, done, |()| Success::new("File deleted"))
 }
 

@@ -63,7 +63,9 @@ pub(in crate::api::rest) async fn heartbeat(
     JsonBody(body): JsonBody<NodeHeartbeatRequest>,
 ) -> ApiResult<NodeHeartbeatResponse> {
     let tasks = state.service.heartbeat(body.with_id(node), context).await;
-    respond_or_reject(StatusCode::OK, tasks, NodeHeartbeatResponse::received)
+    respond_or_reject(StatusCode::OK, tasks, |tasks| {
+        NodeHeartbeatResponse::received(tasks, state.service.heartbeat_interval_ms())
+    })
 }
 
 /// Unregister a node; its chunks are copied to other nodes
