@@ -20,7 +20,7 @@ pub struct TestStore {
 }
 
 impl TestStore {
-    /// Starts a node with one directory and frequent heartbeats. `coordinators` are gRPC URLs.
+    /// Starts a node with one directory. `coordinators` are gRPC URLs.
     pub async fn start(coordinators: &[String], arguments: &[&str]) -> Self {
         Self::start_with_disks(coordinators, 1, arguments).await
     }
@@ -33,16 +33,9 @@ impl TestStore {
     pub async fn start_with_disks(coordinators: &[String], disks: usize, arguments: &[&str]) -> Self {
         let data =
             TempDir::new().unwrap_or_else(|error| panic!("cannot create a temporary directory: {error}"));
-        let mut all: Vec<String> = [
-            "--listen",
-            "127.0.0.1:0",
-            "--heartbeat",
-            "300ms",
-            "--log-format",
-            "json",
-        ]
-        .map(str::to_owned)
-        .into();
+        let mut all: Vec<String> = ["--listen", "127.0.0.1:0", "--log-format", "json"]
+            .map(str::to_owned)
+            .into();
         for coordinator in coordinators {
             all.extend(["--coordinator".to_owned(), coordinator.clone()]);
         }
@@ -63,8 +56,12 @@ impl TestStore {
         node
     }
 
+    /// Waits until the node is registered.
+    ///
+    /// # Panics
+    /// If it exits.
     #[allow(clippy::panic, reason = "a program that does not start fails the test")]
-    async fn ready(&mut self) {
+    pub async fn ready(&mut self) {
         let log = self.process.log.clone();
         let registered = until("the storage node is registered", async || {
             if let Ok(Some(status)) = self.process.child.try_wait() {
@@ -130,8 +127,13 @@ impl TestStore {
 
     /// Starts the node again on the same disks. It may have another port.
     pub async fn start_again(&mut self) {
-        self.process = spawn(&self.arguments);
+        self.launch();
         self.ready().await;
+    }
+
+    /// Starts the node again without waiting for it.
+    pub fn launch(&mut self) {
+        self.process = spawn(&self.arguments);
     }
 }
 

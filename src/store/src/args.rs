@@ -55,9 +55,12 @@ pub(crate) struct Args {
     /// Host of the node [default: the host name]
     #[arg(long, env = "STORE_HOST")]
     pub(crate) host: Option<String>,
-    /// Time between two heartbeats
-    #[arg(long, env = "STORE_HEARTBEAT", value_name = "TIME", default_value = "10s", value_parser = duration)]
-    pub(crate) heartbeat: Duration,
+    /// Maximum size of the chunks on all disks together, such as 500GB [default: the free space]
+    #[arg(long, env = "STORE_MAX_SIZE", value_name = "SIZE", value_parser = size)]
+    pub(crate) max_size: Option<u64>,
+    /// Maximum time between two heartbeats [default: the coordinator's interval]
+    #[arg(long, env = "STORE_HEARTBEAT", value_name = "TIME", value_parser = duration)]
+    pub(crate) heartbeat: Option<Duration>,
     /// Time in which all chunks are read once, to find damaged ones
     #[arg(long, env = "STORE_SCRUB", value_name = "TIME", default_value = "14d", value_parser = duration)]
     pub(crate) scrub: Duration,
@@ -129,6 +132,16 @@ fn coordinator(text: &str) -> Result<Uri, String> {
         return Err("must be a URL such as http://localhost:8080".to_owned());
     }
     Ok(uri)
+}
+
+fn size(text: &str) -> Result<u64, String> {
+    let size = text
+        .trim()
+        .parse::<bytesize::ByteSize>()
+        .ok()
+        .map(|size| size.as_u64());
+    size.filter(|size| *size > 0)
+        .ok_or_else(|| "must be a size above zero, such as 500GB or 2TiB".to_owned())
 }
 
 fn duration(text: &str) -> Result<Duration, String> {

@@ -20,10 +20,10 @@ impl ChunkId {
         self.0.as_bytes()[0]
     }
 
-    /// Returns a number that is evenly distributed.
-    pub(crate) fn number(&self) -> usize {
-        let [_, one, other, ..] = self.0.as_bytes();
-        usize::from(*one) << 8 | usize::from(*other)
+    /// Returns the first two bytes as a number. It is evenly distributed.
+    pub(crate) fn position(&self) -> u16 {
+        let [first, second, ..] = *self.0.as_bytes();
+        u16::from_be_bytes([first, second])
     }
 
     /// Returns true if content with this hash belongs to the id.

@@ -1,18 +1,25 @@
-//! All disks of the node.
+//! All disks of the node. A failure of one does not affect the others.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
-use rand::RngExt as _;
+use rand::seq::IndexedRandom as _;
 
 use crate::chunk_id::ChunkId;
-use crate::disk::{ChunkReader, Directory, DiskError, Identity, Incoming, StoredChunk};
+use crate::disk::{ChunkReader, Directory, DiskError, FileSystem, Finding, Incoming, Mounts, StoredChunk};
 
 /// The disks of the node.
 #[derive(Debug)]
 pub(crate) struct Disks {
     directories: Vec<Arc<Directory>>,
+    /// Set before the first disk can be used.
+    node_id: OnceLock<String>,
+    /// Limit for the size of all chunks, in bytes.
+    max_size: Option<u64>,
+    /// Bytes of chunks that are being written.
+    reserved: AtomicU64,
 }
 
 /// A new chunk, and the disk that it is written to.
@@ -20,6 +27,16 @@ pub(crate) struct Disks {
 pub(crate) struct NewChunk {
     directory: Arc<Directory>,
     incoming: Incoming,
+    reservation: Reservation,
+}
+
+/// A part of the maximum size, held until it is dropped.
+#[derive(Debug)]
+struct Reservation {
+    disks: Arc<Disks>,
+    /// Size of the copy that the chunk replaces.
+    replaced: u64,
+    bytes: u64,
 }
 
 /// Space and content of all usable disks.
@@ -30,192 +47,240 @@ pub(crate) struct DiskUsage {
     pub(crate) used: u64,
     /// Space for new chunks in bytes.
     pub(crate) available: u64,
-}
-
-/// The disks, and what they say about the node.
-#[derive(Debug)]
-pub(crate) struct Opened {
-    pub(crate) disks: Disks,
-    pub(crate) node_id: String,
-    /// Cluster that the node registered in last; may be empty.
-    pub(crate) cluster_id: String,
+    /// Space that the node offers in bytes, including the used one.
+    pub(crate) capacity: u64,
 }
 
 impl Disks {
-    /// Opens directories. `id` is that of the node; without it, the disks decide, and new disks get a new one.
-    pub(crate) fn open(roots: &[PathBuf], id: Option<&str>) -> Result<Opened, DiskError> {
-        let found = roots
-            .iter()
-            .map(|root| Identity::read(root))
-            .collect::<Result<Vec<_>, _>>()?;
-        let known = found.iter().flatten().next();
-        let node_id = match (id, known) {
-            (Some(id), _) => id.to_owned(),
-            (None, Some(known)) => known.node_id.clone(),
-            (None, None) => format!("{:032x}", rand::random::<u128>()),
+    /// Opens the directories that have a disk of this node. Empty ones wait for [`Self::recall`]. Without `id`, the disks decide.
+    pub(crate) fn open(
+        files: &Arc<dyn FileSystem>,
+        roots: &[PathBuf],
+        id: Option<&str>,
+        max_size: Option<u64>,
+    ) -> Result<Arc<Self>, DiskError> {
+        let disks = Self {
+            directories: roots
+                .iter()
+                .map(|root| Arc::new(Directory::new(Arc::clone(files), root.clone())))
+                .collect(),
+            node_id: id.map_or_else(OnceLock::new, |id| id.to_owned().into()),
+            max_size,
+            reserved: AtomicU64::new(0),
         };
-        let mut directories = Vec::new();
-        for (root, identity) in roots.iter().zip(&found) {
-            let identity = match identity {
-                Some(identity) if identity.node_id != node_id => {
-                    return Err(DiskError::ForeignDisk {
-                        path: root.clone(),
-                        owner: identity.node_id.clone(),
-                        node: node_id,
-                    });
-                }
-                Some(identity) => identity.clone(),
-                None => {
-                    if known.is_some() {
-                        tracing::warn!(disk = %root.display(), "New disk; chunks of the one that it replaces are copied again");
-                    }
-                    Identity::new(&node_id)
-                }
-            };
-            directories.push(Arc::new(Directory::open(root, identity)?));
+        disks.check_at_start()?;
+        Ok(Arc::new(disks))
+    }
+
+    /// Sets the mounts that the node registered before, and begins to use empty directories that were not among them.
+    pub(crate) fn recall(&self, former: &Mounts) -> Result<(), DiskError> {
+        for directory in &self.directories {
+            directory.volume.recall(former.of(directory.volume.root()));
         }
-        Ok(Opened {
-            disks: Self { directories },
-            cluster_id: known.map(|known| known.cluster_id.clone()).unwrap_or_default(),
-            node_id,
-        })
+        self.check_at_start()
+    }
+
+    /// Fails if a setting is wrong, or if all disks have failed.
+    fn check_at_start(&self) -> Result<(), DiskError> {
+        let mut failures = Vec::new();
+        for directory in &self.directories {
+            match self.check(directory) {
+                Ok(()) | Err(DiskError::NotReady | DiskError::Missing { .. }) => {}
+                Err(error) if error.is_wrong_setting() => return Err(error),
+                // A read-only disk may have last copies.
+                Err(_) if directory.volume.is_present() => {}
+                Err(error) => failures.push(error),
+            }
+        }
+        let is_all = failures.len() == self.directories.len();
+        failures.pop().filter(|_| is_all).map_or(Ok(()), Err)
+    }
+
+    /// Checks one disk. The error says why it cannot be used, and was logged.
+    pub(crate) fn check(&self, directory: &Directory) -> Result<(), DiskError> {
+        if self.node_id().is_none() && !self.directories.iter().any(|any| any.volume.may_have_identity()) {
+            self.node_id
+                .get_or_init(|| format!("{:032x}", rand::random::<u128>()));
+        }
+        directory.check(&self.node_id)
+    }
+
+    pub(crate) fn directories(&self) -> &[Arc<Directory>] {
+        &self.directories
+    }
+
+    pub(crate) fn node_id(&self) -> Option<&str> {
+        self.node_id.get().map(String::as_str)
+    }
+
+    /// Returns the cluster that the node registered in before, which may be empty; `None` if there is no disk.
+    pub(crate) fn cluster_id(&self) -> Option<String> {
+        self.directories
+            .iter()
+            .filter_map(|directory| directory.volume.cluster_id())
+            .min_by_key(String::is_empty)
     }
 
     /// Records the cluster that the node registered in.
     pub(crate) fn set_cluster(&self, cluster_id: &str) {
-        for directory in self.usable() {
-            if let Err(error) = directory.set_cluster(cluster_id) {
+        for directory in self.current() {
+            if let Err(error) = directory.volume.set_cluster(cluster_id) {
                 tracing::warn!(%error, "Cannot record the cluster; the node sends its inventory again after a restart");
             }
         }
     }
 
-    /// Checks all disks. Returns true if one was lost, or can be used again.
-    pub(crate) fn check(&self) -> bool {
-        let changed = self.directories.iter().filter(|directory| directory.check());
-        changed.count() > 0
+    /// Returns the mounts to remember, also those of missing disks.
+    pub(crate) fn mounts(&self) -> Mounts {
+        let mut mounts = Mounts::default();
+        for directory in &self.directories {
+            mounts.insert(directory.volume.root(), directory.volume.mount());
+        }
+        mounts
+    }
+
+    /// Returns true once after a disk has come or gone, or another program has changed its chunks.
+    pub(crate) fn take_news(&self) -> bool {
+        self.directories
+            .iter()
+            .filter(|directory| directory.take_news())
+            .count()
+            > 0
     }
 
     /// Begins a chunk of this size, or of unknown size, on a disk with space. A chunk that exists is replaced.
-    pub(crate) fn begin(&self, id: ChunkId, size: Option<u64>) -> Result<NewChunk, DiskError> {
-        if let Some(directory) = self.usable().find(|directory| directory.contains(id)) {
-            return Ok(NewChunk {
-                incoming: directory.begin()?,
-                directory: Arc::clone(directory),
-            });
-        }
-        let needed = size.unwrap_or(1);
-        let spaces = self.usable().filter_map(|directory| {
-            let space = directory.space().ok()?;
-            (space.available >= needed).then_some((directory, space.available))
+    pub(crate) fn begin(self: &Arc<Self>, id: ChunkId, size: Option<u64>) -> Result<NewChunk, DiskError> {
+        let size = size.unwrap_or_default();
+        let candidates = self.current().filter_map(|directory| {
+            let (available, replaced) = (directory.space().ok()?.available, directory.size_of(id));
+            // A replacement may use the reserve, because it returns the space.
+            (available.saturating_add(replaced.unwrap_or_default()) >= size.max(1))
+                .then_some((directory, available, replaced))
         });
-        let spaces: Vec<_> = spaces.collect();
-        let sum: u128 = spaces.iter().map(|(_, available)| u128::from(*available)).sum();
-        if sum == 0 {
-            return Err(DiskError::Full);
-        }
-        let mut at = rand::rng().random_range(0..sum);
-        for (directory, available) in spaces {
-            if at < u128::from(available) {
-                return Ok(NewChunk {
-                    incoming: directory.begin()?,
-                    directory: Arc::clone(directory),
-                });
-            }
-            at -= u128::from(available);
-        }
-        Err(DiskError::Full)
-    }
-
-    /// Opens a chunk; `None` if no disk has it.
-    pub(crate) fn read(&self, id: ChunkId) -> Result<Option<ChunkReader>, DiskError> {
-        self.first(|directory| directory.read(id))
-    }
-
-    /// Deletes a chunk. Returns false if no disk has it.
-    pub(crate) fn delete(&self, id: ChunkId) -> Result<bool, DiskError> {
-        self.remove(|directory| directory.delete(id))
-    }
-
-    /// Moves a damaged chunk away.
-    pub(crate) fn set_aside(&self, id: ChunkId) -> Result<bool, DiskError> {
-        self.remove(|directory| directory.set_aside(id))
-    }
-
-    /// Lists the chunks on usable disks whose ids begin with this byte. A disk that fails now is lost.
-    pub(crate) fn scan(&self, prefix: u8) -> Vec<StoredChunk> {
-        let mut chunks = Vec::new();
-        for directory in self.usable() {
-            match directory.scan(prefix) {
-                Ok(found) => chunks.extend(found),
-                Err(error) => {
-                    tracing::warn!(%error, "Cannot list chunks");
-                    directory.check();
+        let mut candidates: Vec<_> = candidates.collect();
+        let mut failure = DiskError::Full;
+        // A disk may have failed since its last check.
+        loop {
+            let holder = candidates.iter().find(|(.., replaced)| replaced.is_some());
+            let by_space = || {
+                candidates
+                    .choose_weighted(&mut rand::rng(), |(_, available, _)| u128::from(*available))
+                    .ok()
+            };
+            let Some(&(directory, _, replaced)) = holder.or_else(by_space) else {
+                return Err(failure);
+            };
+            let mut reservation = Reservation {
+                disks: Arc::clone(self),
+                replaced: replaced.unwrap_or_default(),
+                bytes: 0,
+            };
+            reservation.grow_to(size)?;
+            match directory.volume.begin() {
+                Ok(incoming) => {
+                    return Ok(NewChunk {
+                        directory: Arc::clone(directory),
+                        incoming,
+                        reservation,
+                    });
                 }
+                Err(error) => failure = error,
+            }
+            candidates.retain(|(other, ..)| !Arc::ptr_eq(other, directory));
+        }
+    }
+
+    /// Opens a chunk; `None` if no disk has it. Disks that cannot be used are the last resort: the content is checked anyway.
+    pub(crate) fn read(&self, id: ChunkId) -> Result<Option<ChunkReader>, DiskError> {
+        let mut directories: Vec<_> = self.directories.iter().collect();
+        directories.sort_by_cached_key(|directory| (directory.is_unreadable(id), !directory.is_usable()));
+        let mut failure = None;
+        for directory in directories {
+            match directory.read(id) {
+                Ok(Some(found)) => return Ok(Some(found)),
+                Err(error) if directory.is_usable() => failure = Some(error),
+                Ok(None) | Err(_) => {}
             }
         }
-        chunks
+        failure.map_or(Ok(None), Err)
     }
 
-    /// Returns the usage of all usable disks; `None` before they were scanned.
-    pub(crate) fn usage(&self) -> Option<DiskUsage> {
-        let mut usage = DiskUsage::default();
-        for directory in self.usable() {
-            let totals = directory.totals()?;
-            usage.chunks += totals.chunks;
-            usage.used += totals.bytes;
+    /// Reads each copy of a chunk that counts. There may be several if a disk was away for a while.
+    pub(crate) fn verify(&self, id: ChunkId) -> Result<Vec<Finding>, DiskError> {
+        self.current().map(|directory| directory.verify(id)).collect()
+    }
+
+    /// Makes an existing chunk durable. The process that wrote it may have been killed before it did.
+    pub(crate) fn sync(&self, id: ChunkId) -> Result<(), DiskError> {
+        self.current()
+            .filter(|directory| directory.size_of(id).is_some())
+            .try_for_each(|directory| directory.sync_name(id))
+    }
+
+    /// Deletes all copies of a chunk that count. Returns false if there is none.
+    pub(crate) fn delete(&self, id: ChunkId) -> Result<bool, DiskError> {
+        self.current()
+            .try_fold(false, |any, directory| Ok(directory.delete(id)? || any))
+    }
+
+    /// Lists the chunks on usable disks whose ids begin with this byte.
+    pub(crate) fn scan(&self, prefix: u8) -> Result<Vec<StoredChunk>, DiskError> {
+        let (mut chunks, mut seen) = (Vec::new(), HashSet::new());
+        for directory in &self.directories {
+            chunks.extend(
+                directory
+                    .scan(prefix)?
+                    .into_iter()
+                    .filter(|chunk| seen.insert(chunk.id)),
+            );
         }
-        usage.available = self.available();
-        Some(usage)
+        Ok(chunks)
     }
 
-    /// Returns the space for new chunks in bytes. Directories on one file system share it.
-    pub(crate) fn available(&self) -> u64 {
-        let spaces = self.usable().filter_map(|directory| directory.space().ok());
-        let spaces: BTreeMap<u64, u64> = spaces.map(|space| (space.file_system, space.available)).collect();
-        spaces.values().sum()
+    /// Returns the usage of all usable disks; `None` before their chunks are counted.
+    pub(crate) fn usage(&self) -> Option<DiskUsage> {
+        let (mut chunks, mut used) = (0, 0);
+        // Directories on one file system share its space.
+        let mut spaces = BTreeMap::new();
+        for directory in self.current() {
+            let totals = directory.totals()?;
+            chunks += totals.chunks;
+            used += totals.bytes;
+            spaces.extend(
+                directory
+                    .space()
+                    .map(|space| (space.file_system, space.available)),
+            );
+        }
+        let capacity = spaces
+            .into_values()
+            .fold(used, u64::saturating_add)
+            .min(self.max_size.unwrap_or(u64::MAX));
+        Some(DiskUsage {
+            chunks,
+            used,
+            available: capacity.saturating_sub(used),
+            capacity,
+        })
     }
 
     /// Returns each directory, and whether its disk can be used.
     pub(crate) fn states(&self) -> impl Iterator<Item = (&Path, bool)> {
         self.directories
             .iter()
-            .map(|directory| (directory.root(), directory.is_usable()))
+            .map(|directory| (directory.volume.root(), directory.is_usable()))
     }
 
-    fn usable(&self) -> impl Iterator<Item = &Arc<Directory>> {
-        self.directories.iter().filter(|directory| directory.is_usable())
-    }
-
-    /// Returns the first result. Fails only if no disk has one, and one of them failed.
-    fn first<T>(
-        &self,
-        get: impl Fn(&Directory) -> Result<Option<T>, DiskError>,
-    ) -> Result<Option<T>, DiskError> {
-        let mut failure = None;
-        for directory in &self.directories {
-            match get(directory) {
-                Ok(Some(found)) => return Ok(Some(found)),
-                Ok(None) => {}
-                Err(error) => failure = Some(error),
-            }
-        }
-        failure.map_or(Ok(None), Err)
-    }
-
-    /// A chunk may be on several disks if one of them was away for a while.
-    fn remove(&self, remove: impl Fn(&Directory) -> Result<bool, DiskError>) -> Result<bool, DiskError> {
-        let mut is_removed = false;
-        for directory in &self.directories {
-            is_removed |= remove(directory)?;
-        }
-        Ok(is_removed)
+    fn current(&self) -> impl Iterator<Item = &Arc<Directory>> {
+        self.directories.iter().filter(|directory| directory.is_current())
     }
 }
 
 impl NewChunk {
     /// Appends a part of the content.
     pub(crate) fn write(&mut self, part: &[u8]) -> Result<(), DiskError> {
+        self.reservation
+            .grow_to(self.incoming.size() + part.len() as u64)?;
         self.incoming.write(part)
     }
 
@@ -227,155 +292,31 @@ impl NewChunk {
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use std::fs;
-    use std::path::PathBuf;
-
-    use tempfile::TempDir;
-
-    use super::{Disks, Opened};
-    use crate::chunk_id::ChunkId;
-    use crate::disk::DiskError;
-
-    fn id_of(content: &[u8]) -> ChunkId {
-        blake3::hash(content).to_string().parse().unwrap()
-    }
-
-    fn store(disks: &Disks, content: &[u8]) -> ChunkId {
-        let mut chunk = disks.begin(id_of(content), Some(content.len() as u64)).unwrap();
-        for part in content.chunks(100_003) {
-            chunk.write(part).unwrap();
-        }
-        let id = id_of(content);
-        assert_eq!(chunk.finish(id).unwrap(), content.len() as u64);
-        id
-    }
-
-    fn content(disks: &Disks, id: ChunkId) -> Option<Vec<u8>> {
-        let mut reader = disks.read(id).unwrap()?;
-        let mut content = Vec::new();
-        let mut part = Vec::new();
-        loop {
-            reader.read(&mut part).unwrap();
-            if part.is_empty() {
-                return Some(content);
-            }
-            content.extend_from_slice(&part);
+impl Reservation {
+    /// Reserves space for a chunk of this size.
+    fn grow_to(&mut self, size: u64) -> Result<(), DiskError> {
+        let more = size.saturating_sub(self.replaced + self.bytes);
+        let Some(max_size) = self.disks.max_size.filter(|_| more > 0) else {
+            return Ok(());
+        };
+        self.bytes += more;
+        // In this order, a chunk that is completed in between counts twice instead of not at all.
+        let reserved = self
+            .disks
+            .reserved
+            .fetch_add(more, Ordering::SeqCst)
+            .saturating_add(more);
+        let used = self.disks.usage().ok_or(DiskError::NotReady)?.used;
+        if used.saturating_add(reserved) > max_size {
+            Err(DiskError::Limit)
+        } else {
+            Ok(())
         }
     }
+}
 
-    fn scan(disks: &Disks) -> usize {
-        (0..=u8::MAX).map(|prefix| disks.scan(prefix).len()).sum()
-    }
-
-    fn file_of(root: &TempDir, id: ChunkId) -> PathBuf {
-        root.path().join(format!("chunks/{:02x}/{id}", id.prefix()))
-    }
-
-    #[test]
-    fn chunks_survive_a_restart_and_are_counted() {
-        let roots = [TempDir::new().unwrap(), TempDir::new().unwrap()];
-        let paths = [roots[0].path().to_owned(), roots[1].path().to_owned()];
-        let Opened { disks, node_id, .. } = Disks::open(&paths, None).unwrap();
-        assert_eq!(disks.usage(), None, "unknown before the first scan");
-        scan(&disks);
-        let large = vec![7; 3 << 20];
-        let ids = [store(&disks, b""), store(&disks, b"hello"), store(&disks, &large)];
-        store(&disks, b"hello");
-        let before = disks.usage().unwrap();
-        let in_use = Disks::open(&paths, None).unwrap_err();
-        assert!(matches!(in_use, DiskError::InUse { .. }), "{in_use}");
-        drop(disks);
-
-        fs::write(roots[0].path().join("incoming/left"), "x").unwrap();
-        let opened = Disks::open(&paths, None).unwrap();
-        assert_eq!(opened.node_id, node_id);
-        let disks = opened.disks;
-        assert_eq!(scan(&disks) as u64, disks.usage().unwrap().chunks);
-        assert_eq!((before.chunks, before.used), (3, large.len() as u64 + 5));
-        assert_eq!(content(&disks, ids[0]).unwrap(), b"");
-        assert_eq!(content(&disks, ids[2]).unwrap(), large);
-        assert!(disks.delete(ids[1]).unwrap() && !disks.delete(ids[1]).unwrap());
-        assert_eq!(content(&disks, ids[1]), None);
-        assert_eq!(fs::read_dir(roots[0].path().join("incoming")).unwrap().count(), 0);
-    }
-
-    /// Never change this test: disks of released programs look like this.
-    #[test]
-    fn disk_of_format_1_opens() {
-        let root = TempDir::new().unwrap();
-        let hash = "ea8f163db38682925e4491c5e58d4bb3506ef8c14eb78a86e908c5624a67200f";
-        fs::create_dir_all(root.path().join("chunks/ea")).unwrap();
-        fs::write(root.path().join("chunks/ea").join(hash), "hello").unwrap();
-        let identity = r#"{"format": 1, "node_id": "n", "disk_id": "d", "cluster_id": "c"}"#;
-        fs::write(root.path().join("store.json"), identity).unwrap();
-        let paths = [root.path().to_owned()];
-        let Opened {
-            disks,
-            node_id,
-            cluster_id,
-        } = Disks::open(&paths, None).unwrap();
-        assert_eq!((&*node_id, &*cluster_id, scan(&disks)), ("n", "c", 1));
-        assert_eq!(content(&disks, hash.parse().unwrap()).unwrap(), b"hello");
-        drop(disks);
-        fs::write(root.path().join("store.json"), identity.replace('1', "2")).unwrap();
-        let newer = Disks::open(&paths, None).unwrap_err();
-        assert!(newer.to_string().contains("start a newer one"), "{newer}");
-    }
-
-    #[test]
-    fn damaged_or_wrong_content_is_never_returned_completely() {
-        let root = TempDir::new().unwrap();
-        let disks = Disks::open(&[root.path().to_owned()], Some("n")).unwrap().disks;
-        let mut wrong = disks.begin(id_of(b"hello"), None).unwrap();
-        wrong.write(b"other").unwrap();
-        let refused = wrong.finish(id_of(b"hello")).unwrap_err();
-        assert!(matches!(refused, DiskError::WrongContent { .. }));
-
-        let large = vec![7; 1 << 20];
-        let id = store(&disks, &large);
-        let mut flipped = large.clone();
-        flipped[1000] ^= 1;
-        for damaged in [&flipped[..], &large[1..], b""] {
-            fs::write(file_of(&root, id), damaged).unwrap();
-            let mut reader = disks.read(id).unwrap().unwrap();
-            let (mut received, mut part) = (0, Vec::new());
-            let error = loop {
-                match reader.read(&mut part) {
-                    Ok(()) => received += part.len(),
-                    Err(error) => break error,
-                }
-            };
-            assert_eq!(error.kind(), std::io::ErrorKind::InvalidData);
-            assert!(received < damaged.len().max(1));
-        }
-        assert!(disks.set_aside(id).unwrap());
-        assert_eq!(content(&disks, id), None);
-    }
-
-    #[test]
-    fn lost_disk_is_noticed_and_used_again_when_it_returns() {
-        let roots = [TempDir::new().unwrap(), TempDir::new().unwrap()];
-        let paths = [roots[0].path().to_owned(), roots[1].path().to_owned()];
-        let disks = Disks::open(&paths, None).unwrap().disks;
-        assert!(!disks.check());
-        let (here, away) = (paths[0].join("store.json"), paths[0].join("away"));
-        fs::rename(&here, &away).unwrap();
-        assert!(disks.check() && !disks.check());
-        scan(&disks);
-        for number in 0..20 {
-            let id = store(&disks, format!("{number}").as_bytes());
-            assert!(file_of(&roots[1], id).exists(), "written to the other disk");
-        }
-        fs::rename(&away, &here).unwrap();
-        assert!(disks.check());
-        drop(disks);
-
-        let other = Disks::open(&paths, Some("other")).unwrap_err();
-        assert!(matches!(other, DiskError::ForeignDisk { .. }), "{other}");
-        fs::write(&here, "{").unwrap();
-        let damaged = Disks::open(&paths, None).unwrap_err();
-        assert!(damaged.to_string().contains("store.json is damaged"), "{damaged}");
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        self.disks.reserved.fetch_sub(self.bytes, Ordering::SeqCst);
     }
 }

@@ -6,13 +6,15 @@ use std::net::SocketAddr;
 use zephyrfs_tls::TlsError;
 
 use crate::disk::DiskError;
-use crate::node::LinksError;
+use crate::node::{LinksError, NodeError};
 
 /// Error at start.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum StartError {
     #[error(transparent)]
     Disk(#[from] DiskError),
+    #[error(transparent)]
+    Node(#[from] NodeError),
     #[error(transparent)]
     Tls(#[from] TlsError),
     #[error(transparent)]

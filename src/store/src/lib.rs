@@ -12,6 +12,8 @@ mod disks;
 mod error;
 mod metrics;
 mod node;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, HashMap};
 use std::process::ExitCode;
@@ -23,14 +25,16 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 use zephyrfs_server::http::{self, ServerOptions};
 use zephyrfs_server::logging::{self, Log};
+use zephyrfs_server::panics::supervise;
 use zephyrfs_tls::{Acceptor, Certificates, Credentials, NewFiles, Port, TlsFiles};
 
 use api::Gate;
 use args::{Access, Args, Request};
-use disks::{Disks, Opened};
+use disk::{FileSystem, LocalFileSystem};
+use disks::Disks;
 use error::StartError;
 use metrics::Metrics;
-use node::{Links, Node, Registration, SharedLinks, scrub, take_part};
+use node::{Links, Node, Registration, SharedLinks, keep_up, take_part};
 
 /// Interval between checks for new certificates.
 const CERTIFICATE_INTERVAL: Duration = Duration::from_secs(5);
@@ -115,17 +119,15 @@ async fn run(args: Args) -> Result<(), StartError> {
     if access == Access::Everybody {
         tracing::warn!(address = %listening, "Everybody who reaches this address can read and store chunks; use --cert-file, --key-file and --ca-file to change that");
     }
-    let Opened {
-        disks,
-        node_id,
-        cluster_id,
-    } = Disks::open(&args.data, args.id.as_deref())?;
+    let files: Arc<dyn FileSystem> = Arc::new(LocalFileSystem);
+    // An empty variable means no id.
+    let id = args.id.as_deref().filter(|id| !id.is_empty());
+    let disks = Disks::open(&files, &args.data, id, args.max_size)?;
     let links = SharedLinks::new(Links::new(&args.coordinator, &credentials)?);
-    let node = Arc::new(Node::new(node_id, disks, links.clone(), Metrics::new()?));
+    let node = Arc::new(Node::new(disks, links.clone(), Metrics::new()?));
     let registration = Registration {
         address: own_url(&args, listening, certificates.is_some()),
         capabilities: capabilities(&args),
-        cluster_id,
         heartbeat: args.heartbeat,
     };
     let tls = match &certificates {
@@ -145,28 +147,27 @@ async fn run(args: Args) -> Result<(), StartError> {
     zephyrfs_server::report_started();
     let renewal = async {
         match certificates {
-            Some(certificates) => renew(certificates, &args, &credentials, &links).await,
+            Some(certificates) => {
+                supervise("certificates", || {
+                    renew(&certificates, &args, &credentials, &links)
+                })
+                .await
+            }
             None => std::future::pending().await,
         }
     };
-    let background = async {
-        tokio::join!(
-            take_part(Arc::clone(&node), registration),
-            scrub(node, args.scrub),
-            renewal
-        );
-    };
     let stopping = async {
-        tokio::select! {
-            _ = terminate.recv() => {}
-            _ = interrupt.recv() => {}
-            () = background => {}
-        }
+        let ended = tokio::select! {
+            _ = terminate.recv() => Ok(()),
+            _ = interrupt.recv() => Ok(()),
+            Err(error) = take_part(Arc::clone(&node), registration) => Err(error.into()),
+            _ = futures::future::join(keep_up(&node, args.scrub), renewal) => Ok(()),
+        };
         tracing::info!("Storage node stopping");
         stop.cancel();
+        ended
     };
-    tokio::join!(serving, stopping);
-    Ok(())
+    tokio::join!(serving, stopping).1
 }
 
 fn certificates(credentials: &Credentials) -> Result<Option<Certificates>, StartError> {
@@ -178,7 +179,7 @@ fn certificates(credentials: &Credentials) -> Result<Option<Certificates>, Start
 }
 
 /// Uses new certificates when their files change.
-async fn renew(certificates: Certificates, args: &Args, credentials: &Credentials, links: &SharedLinks) {
+async fn renew(certificates: &Certificates, args: &Args, credentials: &Credentials, links: &SharedLinks) {
     let mut ticks = tokio::time::interval(CERTIFICATE_INTERVAL);
     loop {
         ticks.tick().await;

@@ -78,8 +78,8 @@ impl Metrics {
         if let Some(usage) = disks.usage() {
             self.chunks.set(signed(usage.chunks));
             self.used.set(signed(usage.used));
+            self.available.set(signed(usage.available));
         }
-        self.available.set(signed(disks.available()));
         for (root, is_usable) in disks.states() {
             let gauge = self.disk_up.with_label_values(&[&root.display().to_string()]);
             gauge.set(if is_usable { 1.0 } else { 0.0 });

@@ -10,15 +10,15 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures::stream::try_unfold;
-use http_range_header::parse_range_header;
+use http_range_header::{EndPosition, StartPosition, parse_range_header};
 use tokio::sync::OwnedSemaphorePermit;
-use tokio::task::spawn_blocking;
+use zephyrfs_server::panics;
 
 use super::error::ApiError;
 use super::state::ApiState;
 use crate::chunk_id::ChunkId;
 use crate::disk::{ChunkReader, PART, RangeReader};
-use crate::node::Node;
+use crate::node::{Node, NodeError};
 
 /// Stores the body. The response comes when it is durable and the coordinator knows it.
 pub(super) async fn put(
@@ -70,13 +70,13 @@ pub(super) async fn get(
     let reader = state.node.open(id).await?.ok_or_else(ApiError::not_found)?;
     let size = reader.size();
     let memory = state.reserve(Some(size)).await?;
-    let Some(range) = headers.get(header::RANGE).and_then(|range| range.to_str().ok()) else {
-        return Ok(with_length(whole(state.node, reader, memory), size));
-    };
-    match requested_range(range, size) {
-        Requested::Whole => Ok(with_length(whole(state.node, reader, memory), size)),
-        Requested::Part(range) => part(&state.node, reader, range, memory).await,
+    let range = headers.get(header::RANGE).and_then(|range| range.to_str().ok());
+    match range.map_or(Requested::Whole, |range| requested_range(range, size)) {
+        Requested::Whole => Ok(with_length(stream(state.node, id, reader, memory), size)),
+        Requested::Part(range) => part(&state.node, id, reader, range, memory).await,
         Requested::Nothing => {
+            // The file may be shorter than the chunk.
+            restrict(&state.node, id, reader, 0..0).await?;
             let length = [(header::CONTENT_RANGE, format!("bytes */{size}"))];
             Ok((StatusCode::RANGE_NOT_SATISFIABLE, length).into_response())
         }
@@ -109,37 +109,56 @@ fn requested_range(header: &str, size: u64) -> Requested {
     let Ok(parsed) = parse_range_header(header) else {
         return Requested::Whole;
     };
-    match parsed.validate(size).as_deref() {
-        Ok([range]) => Requested::Part(*range.start()..range.end() + 1),
-        Ok(_) => Requested::Whole,
-        Err(_) => Requested::Nothing,
+    let [range] = parsed.ranges[..] else {
+        return Requested::Whole;
+    };
+    let start = match range.start {
+        StartPosition::Index(start) => start,
+        StartPosition::FromLast(_) if size == 0 => return Requested::Whole,
+        StartPosition::FromLast(length) => size.saturating_sub(length),
+    };
+    let end = match range.end {
+        EndPosition::Index(last) => last.saturating_add(1).min(size),
+        EndPosition::LastByte => size,
+    };
+    if start < end {
+        Requested::Part(start..end)
+    } else {
+        Requested::Nothing
     }
 }
 
-fn whole(node: Arc<Node>, reader: ChunkReader, memory: OwnedSemaphorePermit) -> Body {
-    stream(node, reader, memory, |node, reader, error| {
-        if error.kind() == io::ErrorKind::InvalidData {
-            report_damage(node, reader.id());
-        }
+/// Checks a whole chunk, and returns a reader for a part of it.
+async fn restrict(
+    node: &Node,
+    id: ChunkId,
+    reader: ChunkReader,
+    range: Range<u64>,
+) -> Result<RangeReader, ApiError> {
+    let checked = panics::blocking(move || reader.restrict(range))
+        .await
+        .map_err(NodeError::from)?;
+    checked.map_err(|error| {
+        node.suspect(id);
+        ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, &error)
     })
 }
 
 async fn part(
     node: &Arc<Node>,
+    id: ChunkId,
     reader: ChunkReader,
     range: Range<u64>,
     memory: OwnedSemaphorePermit,
 ) -> Result<Response, ApiError> {
-    let (id, size) = (reader.id(), reader.size());
-    let content_range = format!("bytes {}-{}/{size}", range.start, range.end - 1);
+    let content_range = format!("bytes {}-{}/{}", range.start, range.end - 1, reader.size());
     let length = range.end - range.start;
-    let checked = spawn_blocking(move || reader.restrict(range)).await;
-    let failed = |error: &dyn ToString| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string());
-    let reader = checked.map_err(|error| failed(&error))?.map_err(|error| {
-        report_damage(node, id);
-        failed(&error)
-    })?;
-    let body = stream(Arc::clone(node), reader, memory, |_, _, _| {});
+    let body = stream(
+        Arc::clone(node),
+        id,
+        restrict(node, id, reader, range).await?,
+        memory,
+    );
     let mut response = with_length(body, length);
     *response.status_mut() = StatusCode::PARTIAL_CONTENT;
     if let Ok(value) = HeaderValue::try_from(content_range) {
@@ -166,19 +185,16 @@ impl Parts for RangeReader {
 }
 
 /// Sends all parts. The memory for them is allocated here, because threads that only allocate keep too much of it.
-fn stream<R: Parts>(
-    node: Arc<Node>,
-    reader: R,
-    memory: OwnedSemaphorePermit,
-    on_error: fn(&Arc<Node>, &R, &io::Error),
-) -> Body {
+fn stream<R: Parts>(node: Arc<Node>, id: ChunkId, reader: R, memory: OwnedSemaphorePermit) -> Body {
     Body::from_stream(try_unfold(
         (node, reader, memory),
         move |(node, mut reader, memory)| async move {
             let mut part = Vec::with_capacity(PART);
-            let (read, part, reader) = spawn_blocking(move || (reader.read(&mut part), part, reader)).await?;
+            let (read, part, reader) = panics::blocking(move || (reader.read(&mut part), part, reader))
+                .await
+                .map_err(io::Error::other)?;
             if let Err(error) = read {
-                on_error(&node, &reader, &error);
+                node.suspect(id);
                 return Err(error);
             }
             node.metrics().sent(part.len() as u64);
@@ -186,15 +202,6 @@ fn stream<R: Parts>(
             Ok((!is_end).then(|| (Bytes::from(part), (node, reader, memory))))
         },
     ))
-}
-
-fn report_damage(node: &Arc<Node>, id: ChunkId) {
-    let node = Arc::clone(node);
-    tokio::spawn(async move {
-        if let Err(error) = node.check_damage(id).await {
-            tracing::warn!(%error, chunk_id = %id, "Cannot replace a damaged chunk yet");
-        }
-    });
 }
 
 fn with_length(body: Body, length: u64) -> Response {
@@ -220,6 +227,10 @@ mod tests {
             ("bytes=2-", Requested::Part(2..10)),
             ("bytes=-3", Requested::Part(7..10)),
             ("bytes=5-99", Requested::Part(5..10)),
+            ("bytes=-100", Requested::Part(0..10)),
+            ("bytes=0-18446744073709551615", Requested::Part(0..10)),
+            ("bytes=0-1,50-60", Requested::Whole),
+            ("bytes=0-5,2-7", Requested::Whole),
             ("bytes=10-", Requested::Nothing),
             ("bytes=0-1,4-5", Requested::Whole),
             ("lines=1-2", Requested::Whole),
@@ -227,5 +238,7 @@ mod tests {
         ] {
             assert_eq!(requested_range(header, 10), expected, "{header}");
         }
+        assert_eq!(requested_range("bytes=0-", 0), Requested::Nothing);
+        assert_eq!(requested_range("bytes=-1", 0), Requested::Whole);
     }
 }

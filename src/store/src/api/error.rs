@@ -55,17 +55,17 @@ impl From<Denied> for ApiError {
 impl From<NodeError> for ApiError {
     fn from(error: NodeError) -> Self {
         let status = match &error {
-            NodeError::Disk(DiskError::Full) => StatusCode::INSUFFICIENT_STORAGE,
+            NodeError::Disk(DiskError::Full | DiskError::Limit) => StatusCode::INSUFFICIENT_STORAGE,
             NodeError::Disk(DiskError::WrongContent { .. }) | NodeError::Incomplete(_) => {
                 StatusCode::BAD_REQUEST
             }
             NodeError::Rejected | NodeError::Needed { .. } | NodeError::Expired => StatusCode::CONFLICT,
-            NodeError::Unrecorded(_) | NodeError::Unanswered(_) | NodeError::Stopping(_) => {
+            NodeError::Unrecorded(_) | NodeError::Unanswered(_) | NodeError::Disk(DiskError::NotReady) => {
                 StatusCode::SERVICE_UNAVAILABLE
             }
-            NodeError::Disk(_) => StatusCode::INTERNAL_SERVER_ERROR,
+            NodeError::Disk(_) | NodeError::Panicked(_) => StatusCode::INTERNAL_SERVER_ERROR,
         };
-        if status == StatusCode::INTERNAL_SERVER_ERROR {
+        if status == StatusCode::INTERNAL_SERVER_ERROR && matches!(error, NodeError::Disk(_)) {
             tracing::error!(%error, "A disk failed");
         }
         Self::new(status, &error)

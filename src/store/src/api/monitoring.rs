@@ -5,9 +5,11 @@ use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use serde_json::json;
+use zephyrfs_server::panics;
 
 use super::error::ApiError;
 use super::state::ApiState;
+use crate::node::NodeError;
 
 /// Returns 200 while at least one disk can be used.
 pub(super) async fn health(State(state): State<ApiState>) -> Response {
@@ -23,7 +25,8 @@ pub(super) async fn health(State(state): State<ApiState>) -> Response {
 }
 
 pub(super) async fn metrics(State(state): State<ApiState>) -> Result<Response, ApiError> {
-    let text = state.node.metrics().render(state.node.disks());
+    let render = move || state.node.metrics().render(state.node.disks());
+    let text = panics::blocking(render).await.map_err(NodeError::from)?;
     let text = text.map_err(|error| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, &error))?;
     Ok(([(header::CONTENT_TYPE, prometheus::TEXT_FORMAT)], text).into_response())
 }

@@ -1,32 +1,43 @@
-//! One directory with chunks.
+//! The chunks in one directory.
 
-use std::fs::{self, File, TryLockError};
-use std::io;
-use std::os::unix::fs::MetadataExt as _;
-use std::path::{Path, PathBuf};
+use std::collections::HashSet;
+use std::io::ErrorKind;
+use std::mem::{Discriminant, discriminant};
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use super::error::DiskError;
-use super::identity::Identity;
-use super::incoming::{Incoming, sync_directory};
+use super::file_system::{FileSystem, Space, optional};
+use super::incoming::Incoming;
 use super::reader::ChunkReader;
 use super::totals::{Totals, TotalsByPrefix};
+use super::volume::{DAMAGED, Volume};
 use crate::chunk_id::ChunkId;
 
 /// Share of a disk that stays free, as a divisor, and its maximum in bytes. File systems slow down when they are full.
 const RESERVE_SHARE: u64 = 20;
 const MAX_RESERVE: u64 = 1 << 30;
 
+/// A disk with this many unreadable chunks has failed.
+const MAX_UNREADABLE: usize = 10_000;
+
+/// File with the position of the scrub.
+const SCRUB: &str = "scrub";
+
 /// A directory with chunks, usually on its own disk.
 #[derive(Debug)]
 pub(crate) struct Directory {
-    root: PathBuf,
-    identity: Identity,
+    pub(crate) volume: Volume,
     totals: TotalsByPrefix,
-    /// The disk failed or is not mounted. Its chunks are not reported, and new ones go to other disks.
-    is_lost: AtomicBool,
-    /// Keeps other processes away until it is dropped.
-    _lock: File,
+    /// Result of the last check. Chunks on other disks are served if possible, but they do not count as copies.
+    is_usable: AtomicBool,
+    /// Chunks have appeared or disappeared without a report to the coordinator.
+    has_news: AtomicBool,
+    /// Bad copies that are still in place. They do not count.
+    unreadable: Mutex<HashSet<ChunkId>>,
+    /// Kind of the problem that was logged last. Locked during a check.
+    problem: Mutex<Option<Discriminant<DiskError>>>,
 }
 
 /// A chunk that a scan found.
@@ -36,123 +47,118 @@ pub(crate) struct StoredChunk {
     pub(crate) size: u64,
 }
 
-/// Space of a file system, in bytes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Space {
-    /// Identifies the file system. Several directories may share one.
-    pub(crate) file_system: u64,
-    /// Space for new chunks.
-    pub(crate) available: u64,
+/// Result of reading a whole chunk, from the least to the most significant among several disks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Finding {
+    Absent,
+    /// The copy no longer counts.
+    Damaged,
+    Good {
+        size: u64,
+    },
 }
 
 impl Directory {
-    /// Opens a directory and creates what is missing.
-    pub(crate) fn open(root: &Path, identity: Identity) -> Result<Self, DiskError> {
-        fs::create_dir_all(root).map_err(DiskError::at(root))?;
-        let path = root.join("lock");
-        let lock = File::create(&path).map_err(DiskError::at(&path))?;
-        lock.try_lock().map_err(|error| match error {
-            TryLockError::WouldBlock => DiskError::InUse {
-                path: root.to_owned(),
-            },
-            TryLockError::Error(source) => DiskError::at(&path)(source),
-        })?;
-        let directory = Self {
-            root: root.to_owned(),
-            identity,
+    /// Creates a directory that is unusable until it is checked.
+    pub(crate) fn new(files: Arc<dyn FileSystem>, root: PathBuf) -> Self {
+        Self {
+            volume: Volume::new(files, root),
             totals: TotalsByPrefix::unknown(),
-            is_lost: AtomicBool::new(false),
-            _lock: lock,
-        };
-        directory.prepare()?;
-        Ok(directory)
+            is_usable: AtomicBool::new(false),
+            has_news: AtomicBool::new(false),
+            unreadable: Mutex::default(),
+            problem: Mutex::default(),
+        }
     }
 
-    fn prepare(&self) -> Result<(), DiskError> {
-        // Chunks that were not complete when the process ended.
-        let incoming = self.incoming();
-        match fs::remove_dir_all(&incoming) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                return Err(DiskError::at(&incoming)(error));
+    /// Returns true if the disk could be used at the last check.
+    pub(crate) fn is_usable(&self) -> bool {
+        self.is_usable.load(Ordering::Relaxed)
+    }
+
+    /// Returns true if the disk can be used, and has not been unmounted since the last check.
+    pub(crate) fn is_current(&self) -> bool {
+        self.is_usable() && self.volume.is_present()
+    }
+
+    /// Returns true once if the coordinator needs an inventory.
+    pub(crate) fn take_news(&self) -> bool {
+        self.has_news.swap(false, Ordering::Relaxed)
+    }
+
+    /// Checks if the disk is there and can be written, and logs changes. The error says why it cannot be used.
+    pub(crate) fn check(&self, node_id: &OnceLock<String>) -> Result<(), DiskError> {
+        let mut logged = self.problem.lock().unwrap_or_else(PoisonError::into_inner);
+        let checked = self.attach_and_probe(node_id);
+        if checked.as_ref().is_err_and(DiskError::is_overload) {
+            return checked;
+        }
+        self.set_usable(checked.is_ok());
+        let disk = self.volume.root.display();
+        match &checked {
+            Err(DiskError::NotReady) => {}
+            Err(error) if logged.replace(discriminant(error)) != Some(discriminant(error)) => {
+                tracing::error!(%error, %disk, "A disk cannot be used; its chunks are copied elsewhere. Replace it, or mount it again");
             }
+            Ok(()) if logged.take().is_some() => tracing::info!(%disk, "A disk can be used again"),
             Ok(()) | Err(_) => {}
         }
-        fs::create_dir_all(&incoming).map_err(DiskError::at(&incoming))?;
-        for prefix in 0..=u8::MAX {
-            let path = self.directory_of(prefix);
-            fs::create_dir_all(&path).map_err(DiskError::at(&path))?;
+        checked
+    }
+
+    fn attach_and_probe(&self, node_id: &OnceLock<String>) -> Result<(), DiskError> {
+        if self.volume.attach(node_id)? {
+            self.set_usable(false);
+            self.unreadable().clear();
         }
-        // Otherwise a power cut could take a directory with its chunks.
-        for path in [self.root.join("chunks"), self.root.clone()] {
-            sync_directory(&path).map_err(DiskError::at(&path))?;
+        if self.unreadable().len() >= MAX_UNREADABLE {
+            return Err(self.volume.error()(std::io::Error::other(
+                "too many chunks cannot be read",
+            )));
         }
-        self.identity.write(&self.root)
+        // The second attempt restores directories that the first one missed.
+        match self.volume.probe().or_else(|_| self.volume.probe()) {
+            // A full disk still keeps its chunks.
+            Err(DiskError::Full) => Ok(()),
+            probed => probed,
+        }
     }
 
-    /// Records the cluster that the node registered in.
-    pub(crate) fn set_cluster(&self, cluster_id: &str) -> Result<(), DiskError> {
-        self.identity.in_cluster(cluster_id).write(&self.root)
-    }
-
-    /// Returns the path of the directory.
-    pub(crate) fn root(&self) -> &Path {
-        &self.root
-    }
-
-    /// Returns true if the disk can be used.
-    pub(crate) fn is_usable(&self) -> bool {
-        !self.is_lost.load(Ordering::Relaxed)
-    }
-
-    /// Checks if the disk is still there and can be written. Returns true if that has changed.
-    pub(crate) fn check(&self) -> bool {
-        let identified = Identity::read(&self.root).and_then(|found| match found {
-            Some(found) if found.disk_id == self.identity.disk_id => {
-                let mut probe = Incoming::create(&self.incoming())?;
-                probe.write(b"probe")?;
-                probe.sync()
+    fn set_usable(&self, is_usable: bool) {
+        if self.is_usable() != is_usable {
+            if is_usable {
+                self.totals.forget();
             }
-            Some(_) | None => Err(DiskError::Identity {
-                path: self.root.clone(),
-                reason: "another disk is mounted here, or none".to_owned(),
-            }),
-        });
-        let is_lost = match identified {
-            // A full disk still serves its chunks.
-            Ok(()) | Err(DiskError::Full) => false,
-            Err(error) => {
-                if self.is_usable() {
-                    tracing::error!(%error, disk = %self.root.display(), "A disk cannot be used; its chunks are copied elsewhere. Replace it, or mount it again");
-                }
-                true
-            }
-        };
-        let was_lost = self.is_lost.swap(is_lost, Ordering::Relaxed);
-        if was_lost && !is_lost {
-            tracing::info!(disk = %self.root.display(), "A disk can be used again");
+            self.is_usable.store(is_usable, Ordering::Relaxed);
+            self.has_news.store(true, Ordering::Relaxed);
         }
-        was_lost != is_lost
     }
 
     /// Returns the space for new chunks.
     pub(crate) fn space(&self) -> Result<Space, DiskError> {
-        let found = rustix::fs::statvfs(&self.root).map_err(io::Error::from);
-        let found = found.map_err(DiskError::at(&self.root))?;
-        let reserve = (found.f_blocks * found.f_frsize / RESERVE_SHARE).min(MAX_RESERVE);
-        Ok(Space {
-            file_system: fs::metadata(&self.root).map_err(DiskError::at(&self.root))?.dev(),
-            available: (found.f_bavail * found.f_frsize).saturating_sub(reserve),
-        })
+        let mut space = self
+            .files()
+            .space(&self.volume.root)
+            .map_err(self.volume.error())?;
+        space.available = space
+            .available
+            .saturating_sub((space.total / RESERVE_SHARE).min(MAX_RESERVE));
+        Ok(space)
     }
 
-    /// Returns the number and size of the chunks; `None` before the first scan is complete.
+    /// Returns the number and size of the chunks; `None` before they are counted.
     pub(crate) fn totals(&self) -> Option<Totals> {
         self.totals.sum()
     }
 
-    /// Begins a new chunk.
-    pub(crate) fn begin(&self) -> Result<Incoming, DiskError> {
-        Incoming::create(&self.incoming())
+    /// Counts the chunks unless their totals are known.
+    pub(crate) fn count(&self) -> Result<(), DiskError> {
+        for prefix in 0..=u8::MAX {
+            if self.totals.lock(prefix).is_none() {
+                self.scan(prefix)?;
+            }
+        }
+        Ok(())
     }
 
     /// Stores a complete chunk durably. Replaces an existing copy, which may be damaged.
@@ -162,93 +168,205 @@ impl Directory {
             return Err(DiskError::WrongContent { chunk: id, found });
         }
         incoming.sync()?;
-        let (path, size) = (self.path_of(id), incoming.size());
-        {
-            let mut totals = self.totals.lock(id.prefix());
-            let replaced = fs::metadata(&path).ok().map(|metadata| metadata.len());
-            incoming.rename(&path).map_err(DiskError::at(&path))?;
-            if let Some(totals) = &mut *totals {
-                totals.chunks += u64::from(replaced.is_none());
-                totals.bytes = (totals.bytes + size).saturating_sub(replaced.unwrap_or_default());
-            }
-        }
-        let directory = self.directory_of(id.prefix());
-        sync_directory(&directory).map_err(DiskError::at(&directory))
+        self.change(id, || {
+            incoming
+                .rename(&self.path_of(id))
+                .inspect_err(|error| self.volume.note_failure(error))?;
+            self.unreadable().remove(&id);
+            Ok(())
+        })?;
+        self.sync_name(id)
     }
 
-    /// Returns true if a chunk is here.
-    pub(crate) fn contains(&self, id: ChunkId) -> bool {
-        self.path_of(id).exists()
+    /// Makes the name of a chunk durable.
+    pub(crate) fn sync_name(&self, id: ChunkId) -> Result<(), DiskError> {
+        let directory = self.volume.directory_of(id.prefix());
+        self.files()
+            .sync_directory(&directory)
+            .map_err(DiskError::at(&directory))?;
+        if self.volume.is_present() {
+            Ok(())
+        } else {
+            Err(self.volume.missing())
+        }
+    }
+
+    /// Returns the size of a chunk; `None` if there is no copy that counts.
+    pub(crate) fn size_of(&self, id: ChunkId) -> Option<u64> {
+        self.files()
+            .size(&self.path_of(id))
+            .ok()
+            .filter(|_| !self.is_unreadable(id))
+    }
+
+    /// Returns true if the last attempt to verify a chunk failed.
+    pub(crate) fn is_unreadable(&self, id: ChunkId) -> bool {
+        self.unreadable().contains(&id)
     }
 
     /// Opens a chunk; `None` if it is not here.
     pub(crate) fn read(&self, id: ChunkId) -> Result<Option<ChunkReader>, DiskError> {
         let path = self.path_of(id);
-        match File::open(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            file => file
-                .and_then(|file| ChunkReader::new(id, file))
-                .map(Some)
-                .map_err(DiskError::at(&path)),
+        optional(
+            self.files()
+                .open(&path)
+                .and_then(|file| ChunkReader::new(id, file)),
+        )
+        .map_err(DiskError::at(&path))
+    }
+
+    /// Reads a whole chunk. A damaged one is moved away, where an operator can still look at it.
+    pub(crate) fn verify(&self, id: ChunkId) -> Result<Finding, DiskError> {
+        let path = self.path_of(id);
+        let read = || -> Result<Finding, DiskError> {
+            let Some(mut reader) = self.read(id)? else {
+                return Ok(Finding::Absent);
+            };
+            reader.verify().map_err(DiskError::at(&path))?;
+            Ok(Finding::Good { size: reader.size() })
+        };
+        let error = match read().or_else(|_| read()) {
+            Ok(finding) => {
+                if self.is_unreadable(id) {
+                    self.change(id, || self.unreadable().remove(&id));
+                    self.has_news.store(true, Ordering::Relaxed);
+                }
+                return Ok(finding);
+            }
+            Err(error) if error.is_overload() => return Err(error),
+            Err(error) => error,
+        };
+        // After any other error, the content may be good, and the last copy.
+        let is_wrong =
+            matches!(&error, DiskError::Io { source, .. } if source.kind() == ErrorKind::InvalidData);
+        let aside = self.volume.root.join(DAMAGED).join(id.to_string());
+        let is_new = !self.is_unreadable(id);
+        self.change(id, || {
+            let is_moved = is_wrong
+                && self.is_current()
+                && self
+                    .files()
+                    .rename(&path, &aside)
+                    .map_err(DiskError::at(&aside))
+                    .inspect_err(|error| self.volume.note_failure(error))
+                    .is_ok();
+            let mut unreadable = self.unreadable();
+            if !is_moved && unreadable.len() < MAX_UNREADABLE {
+                unreadable.insert(id);
+            }
+        });
+        if !is_new {
+            return Ok(Finding::Absent);
         }
+        tracing::error!(%error, chunk_id = %id, "A chunk is damaged, and is copied from another node; if this happens often, replace the disk");
+        Ok(Finding::Damaged)
     }
 
     /// Deletes a chunk. Returns false if it is not here.
     pub(crate) fn delete(&self, id: ChunkId) -> Result<bool, DiskError> {
-        self.remove(id, |path| fs::remove_file(path))
-    }
-
-    /// Moves a damaged chunk away, so that it is no longer served. An operator can still look at it.
-    pub(crate) fn set_aside(&self, id: ChunkId) -> Result<bool, DiskError> {
-        let target = self.root.join("damaged");
-        fs::create_dir_all(&target).map_err(DiskError::at(&target))?;
-        self.remove(id, |path| fs::rename(path, target.join(id.to_string())))
-    }
-
-    fn remove(&self, id: ChunkId, remove: impl Fn(&Path) -> io::Result<()>) -> Result<bool, DiskError> {
         let path = self.path_of(id);
-        let mut totals = self.totals.lock(id.prefix());
-        let size = match fs::metadata(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
-            metadata => metadata.map_err(DiskError::at(&path))?.len(),
-        };
-        remove(&path).map_err(DiskError::at(&path))?;
-        if let Some(totals) = &mut *totals {
-            totals.chunks = totals.chunks.saturating_sub(1);
-            totals.bytes = totals.bytes.saturating_sub(size);
+        // A read-only disk refuses to delete even what it does not have.
+        if optional(self.files().size(&path))
+            .map_err(DiskError::at(&path))?
+            .is_none()
+        {
+            return Ok(false);
         }
+        self.change(id, || self.files().remove(&path))
+            .map_err(DiskError::at(&path))?;
         Ok(true)
     }
 
-    /// Lists the chunks whose ids begin with this byte.
-    pub(crate) fn scan(&self, prefix: u8) -> Result<Vec<StoredChunk>, DiskError> {
-        let path = self.directory_of(prefix);
-        let mut totals = self.totals.lock(prefix);
-        let mut chunks = Vec::new();
-        for entry in fs::read_dir(&path).map_err(DiskError::at(&path))? {
-            let entry = entry.map_err(DiskError::at(&path))?;
-            let id = entry.file_name().to_str().and_then(|name| name.parse().ok());
-            // Other files are none of ours.
-            let Some(id) = id else { continue };
-            let size = entry.metadata().map_err(DiskError::at(&path))?.len();
-            chunks.push(StoredChunk { id, size });
+    /// Changes a chunk, and keeps the totals correct.
+    fn change<T>(&self, id: ChunkId, change: impl FnOnce() -> T) -> T {
+        let mut totals = self.totals.lock(id.prefix());
+        let before = self.size_of(id);
+        let result = change();
+        let after = self.size_of(id);
+        if let Some(Totals { chunks, bytes }) = &mut *totals {
+            *chunks = (*chunks + u64::from(after.is_some())).saturating_sub(before.is_some().into());
+            *bytes = (*bytes + after.unwrap_or_default()).saturating_sub(before.unwrap_or_default());
         }
-        *totals = Some(Totals {
+        result
+    }
+
+    /// Lists the chunks that count and whose ids begin with this byte. Fails only if the process is overloaded.
+    pub(crate) fn scan(&self, prefix: u8) -> Result<Vec<StoredChunk>, DiskError> {
+        if !self.is_usable() {
+            return Ok(Vec::new());
+        }
+        let path = self.volume.directory_of(prefix);
+        let mut totals = self.totals.lock(prefix);
+        let names = match self.files().list(&path).map_err(DiskError::at(&path)) {
+            _ if !self.volume.is_present() => Vec::new(),
+            Ok(names) => names,
+            Err(error) if error.is_overload() => return Err(error),
+            Err(error) => {
+                tracing::warn!(%error, "Cannot list chunks");
+                self.volume.note_failure(&error);
+                Vec::new()
+            }
+        };
+        // Other files are none of ours.
+        let ids = names
+            .iter()
+            .filter_map(|name| name.to_str()?.parse::<ChunkId>().ok());
+        let chunks: Vec<_> = ids
+            .filter(|id| id.prefix() == prefix)
+            .filter_map(|id| {
+                Some(StoredChunk {
+                    id,
+                    size: self.size_of(id)?,
+                })
+            })
+            .collect();
+        let found = Totals {
             chunks: chunks.len() as u64,
             bytes: chunks.iter().map(|chunk| chunk.size).sum(),
-        });
+        };
+        if totals
+            .replace(found)
+            .is_some_and(|expected| expected.chunks != found.chunks)
+        {
+            self.has_news.store(true, Ordering::Relaxed);
+        }
         Ok(chunks)
     }
 
-    fn incoming(&self) -> PathBuf {
-        self.root.join("incoming")
+    /// Lists the chunks to scrub whose ids begin with this byte. Unreadable ones get another attempt.
+    pub(crate) fn to_scrub(&self, prefix: u8) -> Result<Vec<ChunkId>, DiskError> {
+        let mut ids: Vec<_> = self.scan(prefix)?.iter().map(|chunk| chunk.id).collect();
+        ids.extend(self.unreadable().iter().filter(|id| id.prefix() == prefix));
+        Ok(ids)
     }
 
-    fn directory_of(&self, prefix: u8) -> PathBuf {
-        self.root.join(format!("chunks/{prefix:02x}"))
+    /// Returns the [position](ChunkId::position) at which the scrub continues; `None` if it is unknown.
+    pub(crate) fn scrub_position(&self) -> Option<u16> {
+        let mut digits = [0; 4];
+        let file = self.files().open(&self.volume.root.join(SCRUB)).ok()?;
+        file.read_exact_at(&mut digits, 0).ok()?;
+        u16::from_str_radix(str::from_utf8(&digits).ok()?, 16).ok()
+    }
+
+    /// Overwrites the position in place, which also works on a full disk. Losing the write only repeats some work.
+    pub(crate) fn save_scrub_position(&self, position: u16) -> Result<(), DiskError> {
+        if !self.is_current() {
+            return Err(self.volume.missing());
+        }
+        let file = self.files().create(&self.volume.root.join(SCRUB));
+        file.and_then(|file| file.write_all_at(format!("{position:04x}\n").as_bytes(), 0))
+            .map_err(self.volume.error())
+    }
+
+    fn files(&self) -> &dyn FileSystem {
+        &*self.volume.files
+    }
+
+    fn unreadable(&self) -> MutexGuard<'_, HashSet<ChunkId>> {
+        self.unreadable.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn path_of(&self, id: ChunkId) -> PathBuf {
-        self.directory_of(id.prefix()).join(id.to_string())
+        self.volume.directory_of(id.prefix()).join(id.to_string())
     }
 }

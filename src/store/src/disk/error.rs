@@ -13,6 +13,18 @@ pub(crate) enum DiskError {
     /// The disk has too little space.
     #[error("no disk has enough space")]
     Full,
+    /// The chunk would exceed `--max-size`.
+    #[error("the node has reached its --max-size")]
+    Limit,
+    /// The node has just started.
+    #[error("the disks are not ready yet; try again")]
+    NotReady,
+    /// The directory no longer leads to its disk.
+    #[error("the disk of {0} is missing; mount it, or create the file {0}/new-disk to use the directory as it is", path.display())]
+    Missing {
+        /// The directory.
+        path: PathBuf,
+    },
     /// The content does not belong to the id.
     #[error("the content has the hash {found}, not {chunk}")]
     WrongContent {
@@ -28,7 +40,7 @@ pub(crate) enum DiskError {
         path: PathBuf,
     },
     /// A file identifies the directory, but cannot be understood.
-    #[error("{} is damaged: {reason}; restore it, or move the directory away to start without its chunks", path.display())]
+    #[error("{} is damaged: {reason}; restore it, or delete it and restart with --id: the chunks are kept", path.display())]
     Identity {
         /// The file.
         path: PathBuf,
@@ -64,6 +76,19 @@ pub(crate) enum DiskError {
 }
 
 impl DiskError {
+    /// Returns true if `--data` or `--id` is wrong, and not the disk.
+    pub(crate) const fn is_wrong_setting(&self) -> bool {
+        matches!(
+            self,
+            Self::InUse { .. } | Self::Format { .. } | Self::ForeignDisk { .. }
+        )
+    }
+
+    /// Returns true if the process lacks descriptors or memory, which says nothing about a disk or a chunk.
+    pub(super) fn is_overload(&self) -> bool {
+        matches!(self, Self::Io { source, .. } if matches!(Errno::from_io_error(source), Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM)))
+    }
+
     /// Returns what converts an I/O error at `path`.
     pub(super) fn at(path: &Path) -> impl Fn(io::Error) -> Self + '_ {
         |source| match Errno::from_io_error(&source) {

@@ -1,15 +1,18 @@
 //! The file that says which node a disk belongs to.
 
-use std::fs;
-use std::io;
 use std::path::Path;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use super::error::DiskError;
-use super::incoming::write_durably;
+use super::file_system::{FileSystem, optional};
+use super::incoming::Incoming;
 
 const FILE: &str = "store.json";
+
+/// Only this many bytes of the file are read.
+const MAX_SIZE: u64 = 64 << 10;
 
 /// Format of the directories. Older programs must not change newer ones.
 const FORMAT: u32 = 1;
@@ -47,12 +50,18 @@ impl Identity {
     }
 
     /// Reads the identity of a disk; `None` if it has none yet.
-    pub(crate) fn read(root: &Path) -> Result<Option<Self>, DiskError> {
+    pub(crate) fn read(files: &dyn FileSystem, root: &Path) -> Result<Option<Self>, DiskError> {
         let path = root.join(FILE);
-        let text = match fs::read_to_string(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            text => text.map_err(DiskError::at(&path))?,
+        let Some(file) = optional(files.open(&path)).map_err(DiskError::at(&path))? else {
+            return Ok(None);
         };
+        let mut content = vec![0; file.size().map_err(DiskError::at(&path))?.min(MAX_SIZE) as usize];
+        file.read_exact_at(&mut content, 0)
+            .map_err(DiskError::at(&path))?;
+        let text = String::from_utf8(content).map_err(|error| DiskError::Identity {
+            path: path.clone(),
+            reason: error.to_string(),
+        })?;
         let identity: Self = serde_json::from_str(text.trim_start_matches('\u{feff}')).map_err(|error| {
             DiskError::Identity {
                 path: path.clone(),
@@ -72,12 +81,16 @@ impl Identity {
         Ok(Some(identity))
     }
 
-    pub(crate) fn write(&self, root: &Path) -> Result<(), DiskError> {
+    pub(crate) fn write(&self, files: &Arc<dyn FileSystem>, root: &Path) -> Result<(), DiskError> {
         let path = root.join(FILE);
         let text = serde_json::to_string_pretty(self).map_err(|error| DiskError::Identity {
             path: path.clone(),
             reason: error.to_string(),
         })?;
-        write_durably(&path, text.as_bytes()).map_err(DiskError::at(&path))
+        let mut new = Incoming::create(files, root)?;
+        new.write(text.as_bytes())?;
+        new.sync()?;
+        new.rename(&path)?;
+        files.sync_directory(root).map_err(DiskError::at(root))
     }
 }

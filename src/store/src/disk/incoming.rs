@@ -1,50 +1,51 @@
-//! Chunks that are being written.
+//! Files that are being written.
 
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use blake3::Hasher;
 
 use super::error::DiskError;
+use super::file_system::{FileSystem, OpenFile};
 
-/// A new chunk in a temporary file, which is deleted unless the chunk is complete.
+/// Directory of temporary files. It exists only on the disk, so writes fail once the disk is unmounted.
+pub(super) const INCOMING: &str = "incoming";
+
+/// A temporary file, which is deleted unless it is renamed.
 #[derive(Debug)]
 pub(crate) struct Incoming {
+    files: Arc<dyn FileSystem>,
     path: PathBuf,
-    file: File,
+    file: Box<dyn OpenFile>,
     hasher: Hasher,
-    size: u64,
     is_kept: bool,
 }
 
 impl Incoming {
-    pub(super) fn create(directory: &Path) -> Result<Self, DiskError> {
+    pub(super) fn create(files: &Arc<dyn FileSystem>, root: &Path) -> Result<Self, DiskError> {
+        let directory = root.join(INCOMING);
         let path = directory.join(format!("{:032x}", rand::random::<u128>()));
-        let file = OpenOptions::new()
-            .write(true)
-            .create_new(true)
-            .open(&path)
-            .map_err(DiskError::at(&path))?;
         Ok(Self {
+            file: files.create(&path).map_err(DiskError::at(&directory))?,
+            files: Arc::clone(files),
             path,
-            file,
             hasher: Hasher::new(),
-            size: 0,
             is_kept: false,
         })
     }
 
     /// Appends a part of the content.
     pub(crate) fn write(&mut self, part: &[u8]) -> Result<(), DiskError> {
+        self.file
+            .write_all_at(part, self.size())
+            .map_err(DiskError::at(&self.path))?;
         self.hasher.update(part);
-        self.size += part.len() as u64;
-        self.file.write_all(part).map_err(DiskError::at(&self.path))
+        Ok(())
     }
 
     /// Returns the number of bytes so far.
-    pub(crate) const fn size(&self) -> u64 {
-        self.size
+    pub(crate) fn size(&self) -> u64 {
+        self.hasher.count()
     }
 
     pub(super) fn hash(&self) -> blake3::Hash {
@@ -53,11 +54,13 @@ impl Incoming {
 
     /// Makes the content durable. The file does not have its final name yet.
     pub(super) fn sync(&self) -> Result<(), DiskError> {
-        self.file.sync_data().map_err(DiskError::at(&self.path))
+        self.file.sync().map_err(DiskError::at(&self.path))
     }
 
-    pub(super) fn rename(mut self, target: &Path) -> io::Result<()> {
-        fs::rename(&self.path, target)?;
+    pub(super) fn rename(mut self, target: &Path) -> Result<(), DiskError> {
+        self.files
+            .rename(&self.path, target)
+            .map_err(DiskError::at(target))?;
         self.is_kept = true;
         Ok(())
     }
@@ -67,25 +70,7 @@ impl Drop for Incoming {
     fn drop(&mut self) {
         if !self.is_kept {
             // What remains is deleted at the next start.
-            let _deleted = fs::remove_file(&self.path);
+            let _deleted = self.files.remove(&self.path);
         }
     }
-}
-
-/// Replaces a small file as a whole.
-pub(super) fn write_durably(path: &Path, content: &[u8]) -> io::Result<()> {
-    let new = path.with_added_extension("new");
-    let mut file = File::create(&new)?;
-    file.write_all(content)?;
-    file.sync_all()?;
-    fs::rename(&new, path)?;
-    match path.parent() {
-        Some(directory) => sync_directory(directory),
-        None => Ok(()),
-    }
-}
-
-/// Makes new names in a directory durable.
-pub(super) fn sync_directory(path: &Path) -> io::Result<()> {
-    File::open(path)?.sync_all()
 }

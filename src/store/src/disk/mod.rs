@@ -5,13 +5,19 @@
 
 mod directory;
 mod error;
+mod file_system;
 mod identity;
 mod incoming;
+mod mount;
 mod reader;
 mod totals;
+mod volume;
 
-pub(crate) use directory::{Directory, StoredChunk};
+pub(crate) use directory::{Directory, Finding, StoredChunk};
 pub(crate) use error::DiskError;
-pub(crate) use identity::Identity;
+pub(crate) use file_system::{FileSystem, LocalFileSystem};
+#[cfg(test)]
+pub(crate) use file_system::{Lock, OpenFile, Space};
 pub(crate) use incoming::Incoming;
+pub(crate) use mount::Mounts;
 pub(crate) use reader::{ChunkReader, PART, RangeReader};

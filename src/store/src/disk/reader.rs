@@ -1,11 +1,11 @@
 //! Reads chunks and checks their content.
 
-use std::fs::File;
-use std::io::{self, Read as _, Seek as _, SeekFrom};
+use std::io;
 use std::ops::Range;
 
 use blake3::Hasher;
 
+use super::file_system::OpenFile;
 use crate::chunk_id::ChunkId;
 
 /// Maximum length of the parts, in bytes.
@@ -15,15 +15,15 @@ pub(crate) const PART: usize = 256 << 10;
 #[derive(Debug)]
 pub(crate) struct ChunkReader {
     id: ChunkId,
-    file: File,
+    file: Box<dyn OpenFile>,
     hasher: Hasher,
     size: u64,
     position: u64,
 }
 
 impl ChunkReader {
-    pub(super) fn new(id: ChunkId, file: File) -> io::Result<Self> {
-        let size = file.metadata()?.len();
+    pub(super) fn new(id: ChunkId, file: Box<dyn OpenFile>) -> io::Result<Self> {
+        let size = file.size()?;
         Ok(Self {
             id,
             file,
@@ -31,10 +31,6 @@ impl ChunkReader {
             size,
             position: 0,
         })
-    }
-
-    pub(crate) const fn id(&self) -> ChunkId {
-        self.id
     }
 
     pub(crate) const fn size(&self) -> u64 {
@@ -46,7 +42,7 @@ impl ChunkReader {
     /// # Errors
     /// `InvalidData` if the content is damaged, or another error of the disk.
     pub(crate) fn read(&mut self, part: &mut Vec<u8>) -> io::Result<()> {
-        read_part(&mut self.file, self.size - self.position, part)?;
+        read_part(&*self.file, self.position..self.size, part)?;
         self.hasher.update(part);
         self.position += part.len() as u64;
         if self.position == self.size && !self.id.is_hash(&self.hasher.finalize()) {
@@ -72,10 +68,9 @@ impl ChunkReader {
     /// Checks the whole content, and then reads only a part of it.
     pub(crate) fn restrict(mut self, range: Range<u64>) -> io::Result<RangeReader> {
         self.verify()?;
-        self.file.seek(SeekFrom::Start(range.start))?;
         Ok(RangeReader {
             file: self.file,
-            left: range.end - range.start,
+            left: range,
         })
     }
 }
@@ -83,21 +78,24 @@ impl ChunkReader {
 /// Reads a part of a chunk that was checked.
 #[derive(Debug)]
 pub(crate) struct RangeReader {
-    file: File,
-    left: u64,
+    file: Box<dyn OpenFile>,
+    left: Range<u64>,
 }
 
 impl RangeReader {
     /// Replaces the content of `part` with the next part, which is empty at the end.
     pub(crate) fn read(&mut self, part: &mut Vec<u8>) -> io::Result<()> {
-        read_part(&mut self.file, self.left, part)?;
-        self.left -= part.len() as u64;
+        read_part(&*self.file, self.left.clone(), part)?;
+        self.left.start += part.len() as u64;
         Ok(())
     }
 }
 
-/// Reads a part of at most `left` bytes. Fails if the file is shorter.
-fn read_part(file: &mut File, left: u64, part: &mut Vec<u8>) -> io::Result<()> {
-    part.resize(usize::try_from(left).map_or(PART, |left| left.min(PART)), 0);
-    file.read_exact(part)
+/// Reads the first part of `left`. Fails if the file is shorter.
+fn read_part(file: &dyn OpenFile, left: Range<u64>, part: &mut Vec<u8>) -> io::Result<()> {
+    part.resize(
+        usize::try_from(left.end - left.start).map_or(PART, |left| left.min(PART)),
+        0,
+    );
+    file.read_exact_at(part, left.start)
 }

@@ -25,6 +25,13 @@ impl TotalsByPrefix {
             .unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Forgets all totals, because the disk may have changed.
+    pub(super) fn forget(&self) {
+        for prefix in 0..=u8::MAX {
+            *self.lock(prefix) = None;
+        }
+    }
+
     /// Returns the totals of the disk; `None` if it was not scanned completely yet.
     pub(super) fn sum(&self) -> Option<Totals> {
         (0..=u8::MAX).try_fold(Totals::default(), |sum, prefix| {

@@ -5,9 +5,11 @@ use std::sync::Arc;
 
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use zephyrfs_proto::coordinator as wire;
+use zephyrfs_server::panics;
 
 use super::links::SharedLinks;
 use crate::chunk_id::ChunkId;
+use crate::disks::Disks;
 
 /// Maximum number of chunks in one request, set by the API.
 const MAX_CHUNKS: usize = 1_000;
@@ -33,9 +35,9 @@ pub(super) enum Unconfirmed {
 }
 
 impl Confirmations {
-    pub(super) fn start(node_id: String, links: SharedLinks) -> Self {
+    pub(super) fn start(disks: Arc<Disks>, links: SharedLinks) -> Self {
         let (sender, receiver) = mpsc::channel(MAX_CHUNKS);
-        tokio::spawn(confirm_all(node_id, links, receiver));
+        tokio::spawn(confirm_all(disks, links, receiver));
         Self(sender)
     }
 
@@ -54,7 +56,7 @@ impl Confirmations {
     }
 }
 
-async fn confirm_all(node_id: String, links: SharedLinks, mut stored: mpsc::Receiver<Stored>) {
+async fn confirm_all(disks: Arc<Disks>, links: SharedLinks, mut stored: mpsc::Receiver<Stored>) {
     let requests = Arc::new(Semaphore::new(MAX_REQUESTS));
     loop {
         let Ok(request) = Arc::clone(&requests).acquire_owned().await else {
@@ -64,11 +66,11 @@ async fn confirm_all(node_id: String, links: SharedLinks, mut stored: mpsc::Rece
         if stored.recv_many(&mut batch, MAX_CHUNKS).await == 0 {
             return;
         }
-        let (node_id, links) = (node_id.clone(), links.clone());
-        tokio::spawn(async move {
+        let (node_id, links) = (disks.node_id().unwrap_or_default().to_owned(), links.clone());
+        tokio::spawn(panics::isolate(async move {
             confirm_batch(node_id, &links, batch).await;
             drop(request);
-        });
+        }));
     }
 }
 

@@ -4,8 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::mpsc;
-use tokio::task::spawn_blocking;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status};
 use zephyrfs_proto::coordinator as wire;
@@ -22,9 +21,10 @@ const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// Interval between two inventories, in case one of both sides made a mistake.
 const INTERVAL: Duration = Duration::from_hours(6);
 
-/// Sends inventories until the future is dropped, beginning now.
+/// Sends an inventory now, then on demand and at an interval, until the future is dropped.
 pub(super) async fn send_inventories(node: Arc<Node>) {
     loop {
+        let began = Instant::now();
         match send_inventory(&node).await {
             Ok(response) => {
                 let wire::ReportInventoryResponse {
@@ -34,7 +34,9 @@ pub(super) async fn send_inventories(node: Arc<Node>) {
                     ..
                 } = response;
                 tracing::info!(chunks, found, missing, "Inventory sent");
-                sleep(INTERVAL).await;
+                // A disk that keeps changing must not occupy the coordinator.
+                sleep(began.elapsed() * 2).await;
+                let _is_needed = timeout(INTERVAL, node.needs_inventory.notified()).await;
             }
             // Coordinators take few inventories at a time.
             Err(error) if error.code() == Code::Unavailable => {
@@ -73,7 +75,7 @@ async fn send_inventory(node: &Arc<Node>) -> Result<wire::ReportInventoryRespons
 /// Lists all chunks. Ends early if nothing receives the pages.
 async fn scan(node: &Arc<Node>, pages: &mpsc::Sender<wire::InventoryPage>) {
     let page = |chunks: &[StoredChunk]| wire::InventoryPage {
-        node_id: node.id.clone(),
+        node_id: node.id(),
         chunks: chunks.iter().map(held).collect(),
     };
     if pages.send(page(&[])).await.is_err() {
@@ -81,11 +83,16 @@ async fn scan(node: &Arc<Node>, pages: &mpsc::Sender<wire::InventoryPage>) {
     }
     let mut found = Vec::new();
     for prefix in 0..=u8::MAX {
-        let disks = Arc::clone(&node.disks);
-        let Ok(more) = spawn_blocking(move || disks.scan(prefix)).await else {
-            return;
-        };
-        found.extend(more);
+        // Ending the stream after a failure would report the remaining chunks as missing.
+        loop {
+            if let Ok(Ok(more)) = node.on_disks(move |disks| disks.scan(prefix)).await {
+                found.extend(more);
+                break;
+            }
+            if timeout(RETRY_DELAY, pages.closed()).await.is_ok() {
+                return;
+            }
+        }
         while found.len() >= PAGE || (prefix == u8::MAX && !found.is_empty()) {
             let rest = found.split_off(found.len().min(PAGE));
             if pages.send(page(&found)).await.is_err() {

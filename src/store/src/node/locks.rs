@@ -18,6 +18,6 @@ impl Default for ChunkLocks {
 
 impl ChunkLocks {
     pub(super) async fn lock(&self, id: ChunkId) -> MutexGuard<'_, ()> {
-        self.0[id.number() % COUNT].lock().await
+        self.0[usize::from(id.position()) % COUNT].lock().await
     }
 }

@@ -1,20 +1,28 @@
 //! Registration and heartbeats.
 
 use std::collections::HashMap;
-use std::future::pending;
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::task::{AbortHandle, spawn_blocking};
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
-use tonic::Status;
+use tokio::time::{Instant, sleep, timeout};
+use tonic::{Code, Status};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_server::Throttle;
+use zephyrfs_server::panics::supervise;
 
-use super::Node;
 use super::inventory::send_inventories;
 use super::system::{cpu_usage, memory_usage};
 use super::tasks::Tasks;
+use super::{DEFAULT_HEARTBEAT, Node, NodeError};
+use crate::disk::Mounts;
+use crate::disks::DiskUsage;
+
+/// Maximum time that the first registration waits until the chunks are counted. Large disks take minutes.
+const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Minimum number of heartbeat intervals before another capacity is registered.
+const CAPACITY_INTERVALS: u32 = 3;
 
 /// Delay before another attempt to register.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -32,117 +40,255 @@ pub(crate) struct Registration {
     pub(crate) address: String,
     /// Capabilities, with the failure domains.
     pub(crate) capabilities: HashMap<String, String>,
-    /// Cluster that the node registered in last; may be empty.
-    pub(crate) cluster_id: String,
-    /// Interval between heartbeats.
-    pub(crate) heartbeat: Duration,
+    /// Maximum interval between heartbeats.
+    pub(crate) heartbeat: Option<Duration>,
 }
 
-/// Takes part in the storage network until the future is dropped.
-pub(crate) async fn take_part(node: Arc<Node>, mut registration: Registration) {
-    let started = Instant::now();
+/// The part of a registration that depends on the disks.
+#[derive(Default)]
+struct Offer {
+    /// In bytes. With 0, the coordinator goes by the heartbeats.
+    capacity: u64,
+    mounts: Mounts,
+}
+
+/// The node as a member of the storage network.
+struct Member {
+    node: Arc<Node>,
+    registration: Registration,
+    tasks: Arc<Tasks>,
+    started: Instant,
+}
+
+/// Takes part in the storage network until the future is dropped. Fails if the data directories turn out to be unusable.
+pub(crate) async fn take_part(node: Arc<Node>, registration: Registration) -> Result<Infallible, NodeError> {
     let tasks = Arc::new(Tasks::new(Arc::clone(&node)));
+    let member = Member {
+        node,
+        registration,
+        tasks,
+        started: Instant::now(),
+    };
+    let Offer { capacity, mounts } = until_accepted(async || match member.former_offer().await {
+        // A join token allows nothing but the first registration.
+        Err(error) if error.code() == Code::PermissionDenied => Ok(Offer::default()),
+        offer => offer,
+    })
+    .await;
+    member.node.on_disks(move |disks| disks.recall(&mounts)).await??;
     loop {
-        registration.cluster_id = register(&node, &registration).await;
-        let inventories = Inventories::start(&node);
-        send_heartbeats(&node, &tasks, registration.heartbeat, started, inventories).await;
+        supervise("heartbeats", || member.stay_registered(capacity)).await;
     }
 }
 
-/// Registers the node and returns the id of the cluster.
-async fn register(node: &Arc<Node>, registration: &Registration) -> String {
+/// Repeats a step of the registration until it succeeds.
+async fn until_accepted<T>(attempt: impl AsyncFn() -> Result<T, Status>) -> T {
     let log_throttle = Throttle::new(LOG_INTERVAL);
     loop {
-        let (capacity, usage) = (node.disks.available(), node.disks.usage().unwrap_or_default());
+        match attempt().await {
+            Ok(result) => return result,
+            Err(error) if log_throttle.allows(std::time::Instant::now()) => {
+                tracing::warn!(problem = error.message(), "Cannot register; trying again");
+            }
+            Err(_) => {}
+        }
+        sleep(RETRY_DELAY).await;
+    }
+}
+
+impl Member {
+    /// Asks the coordinator what this node registered before.
+    async fn former_offer(&self) -> Result<Offer, Status> {
+        let (links, mut offer) = (self.node.links(), Offer::default());
+        if self.node.disks.node_id().is_some() {
+            let question = wire::GetNodeRequest {
+                node_id: self.node.id(),
+            };
+            let known = links.coordinators.call(question, async |mut client, request| {
+                client.get_node(request).await
+            });
+            if let Some(known) = known.await?.node {
+                offer.capacity = known.storage_capacity.try_into().unwrap_or_default();
+                offer.mounts.read(&known.capabilities);
+            }
+            return Ok(offer);
+        }
+        // The id may be on a disk that is not mounted, so any node of this host may be this one.
+        let Registration {
+            address,
+            capabilities,
+            ..
+        } = &self.registration;
+        let mut question = wire::ListNodesRequest {
+            limit: 500,
+            ..Default::default()
+        };
+        loop {
+            let page = links
+                .coordinators
+                .call(question.clone(), async |mut client, request| {
+                    client.list_nodes(request).await
+                });
+            let page = page.await?;
+            for known in page.items.iter().filter(|known| !known.removed) {
+                if known.addresses.contains(address)
+                    || known.capabilities.get("host") == capabilities.get("host")
+                {
+                    offer.mounts.read(&known.capabilities);
+                }
+            }
+            if page.next_page_token.is_empty() {
+                return Ok(offer);
+            }
+            question.page_token = page.next_page_token;
+        }
+    }
+
+    /// Registers, and does so again whenever necessary. `capacity` applies until the chunks are counted.
+    async fn stay_registered(&self, mut capacity: u64) {
+        let node = &self.node;
+        // Without any disk the node stays silent, so that its chunks are repaired like those of a dead node.
+        let mut cluster_id = loop {
+            match node.disks.cluster_id() {
+                Some(cluster_id) => break cluster_id,
+                None => sleep(MIN_INTERVAL).await,
+            }
+        };
+        let counting = node.on_disks(|disks| {
+            disks
+                .directories()
+                .iter()
+                .try_for_each(|directory| directory.count())
+        });
+        // The checks of the disks finish what is left.
+        let _is_counted = timeout(COUNT_TIMEOUT, counting).await;
+        loop {
+            capacity = self.usage().await.map_or(capacity, |usage| usage.capacity);
+            let offer = Offer {
+                capacity,
+                mounts: node.disks.mounts(),
+            };
+            cluster_id = until_accepted(async || self.register(&offer, &cluster_id).await).await;
+            // The first inventory covers them.
+            node.disks.take_news();
+            tokio::select! {
+                () = supervise("inventories", || send_inventories(Arc::clone(node))) => {}
+                () = self.send_heartbeats(&offer) => {}
+            }
+        }
+    }
+
+    /// Registers the node and returns the id of the cluster.
+    async fn register(&self, offer: &Offer, cluster_id: &str) -> Result<String, Status> {
+        let Self {
+            node, registration, ..
+        } = self;
         let mut capabilities = registration.capabilities.clone();
-        if !registration.cluster_id.is_empty() {
-            capabilities.insert("cluster_id".to_owned(), registration.cluster_id.clone());
+        capabilities.extend(offer.mounts.capabilities());
+        if !cluster_id.is_empty() {
+            capabilities.insert("cluster_id".to_owned(), cluster_id.to_owned());
         }
         let request = wire::RegisterNodeRequest {
-            node_id: node.id.clone(),
+            node_id: node.id(),
             addresses: vec![registration.address.clone()],
-            storage_capacity: signed(capacity.saturating_add(usage.used)),
+            storage_capacity: signed(offer.capacity),
             capabilities,
         };
         let links = node.links();
         let registered = links.coordinators.call(request, async |mut client, request| {
             client.register_node(request).await
         });
-        let problem = match registered.await {
-            Ok(response) if response.success => {
-                tracing::info!(node_id = node.id, address = registration.address, "Registered");
-                let (disks, cluster_id) = (Arc::clone(&node.disks), response.cluster_id.clone());
-                // If this fails, the disks have logged it.
-                let _recorded = spawn_blocking(move || disks.set_cluster(&cluster_id)).await;
-                return response.cluster_id;
-            }
-            Ok(response) => response.message,
-            Err(error) => error.message().to_owned(),
-        };
-        if log_throttle.allows(std::time::Instant::now()) {
-            tracing::warn!(problem, "Cannot register; trying again");
+        let response = registered.await?;
+        if !response.success {
+            return Err(Status::aborted(response.message));
         }
-        sleep(RETRY_DELAY).await;
+        tracing::info!(node_id = node.id(), address = registration.address, "Registered");
+        self.set_interval(response.heartbeat_interval_ms);
+        let cluster_id = response.cluster_id.clone();
+        // A failure was logged.
+        let _recorded = node.on_disks(move |disks| disks.set_cluster(&cluster_id)).await;
+        Ok(response.cluster_id)
+    }
+
+    /// Follows the coordinator's interval, unless `--heartbeat` is shorter. A longer one would make the node look dead.
+    fn set_interval(&self, millis: u32) {
+        let requested = (millis > 0).then(|| Duration::from_millis(millis.into()));
+        let interval = requested
+            .into_iter()
+            .chain(self.registration.heartbeat)
+            .min()
+            .unwrap_or(DEFAULT_HEARTBEAT);
+        self.node
+            .heartbeat
+            .send_if_modified(|current| std::mem::replace(current, interval) != interval);
+    }
+
+    async fn usage(&self) -> Option<DiskUsage> {
+        self.node.on_disks(|disks| disks.usage()).await.ok()?
+    }
+
+    /// Sends heartbeats until the coordinator no longer knows the node, or the offer is out of date.
+    async fn send_heartbeats(&self, offer: &Offer) {
+        let Self {
+            node, tasks, started, ..
+        } = self;
+        let (registered, log_throttle) = (Instant::now(), Throttle::new(LOG_INTERVAL));
+        loop {
+            let (began, usage) = (Instant::now(), self.usage().await);
+            let is_settled = registered.elapsed() / CAPACITY_INTERVALS >= *node.heartbeat.borrow();
+            if node.disks.mounts() != offer.mounts
+                || (is_settled && usage.is_some_and(|usage| differs(usage.capacity, offer.capacity)))
+            {
+                return;
+            }
+            if node.disks.take_news() {
+                node.needs_inventory.notify_one();
+            }
+            let stats = usage.map(|usage| wire::NodeStats {
+                storage_used: signed(usage.used),
+                storage_available: signed(usage.available),
+                chunks_stored: signed(usage.chunks),
+                bandwidth_up: 0,
+                bandwidth_down: 0,
+                cpu_usage: cpu_usage(),
+                memory_usage: memory_usage(),
+                uptime_seconds: signed(started.elapsed().as_secs()),
+            });
+            match send_heartbeat(node, stats).await {
+                Ok(response) if response.success => {
+                    node.metrics.heartbeats.inc();
+                    self.set_interval(response.heartbeat_interval_ms);
+                    tasks.start(&response.tasks);
+                }
+                Ok(response) => {
+                    tracing::warn!(
+                        reason = response.message,
+                        "The coordinator refused a heartbeat; registering again"
+                    );
+                    return;
+                }
+                Err(error) if log_throttle.allows(std::time::Instant::now()) => {
+                    tracing::warn!(
+                        error = error.message(),
+                        "No coordinator accepts heartbeats; trying again"
+                    );
+                }
+                Err(_) => {}
+            }
+            let rest = node.heartbeat.borrow().saturating_sub(began.elapsed());
+            tokio::select! {
+                () = sleep(rest) => {}
+                () = async { tasks.finished.notified().await; sleep(MIN_INTERVAL).await } => {}
+            }
+        }
     }
 }
 
-/// Sends heartbeats until the coordinator no longer knows the node.
-async fn send_heartbeats(
-    node: &Arc<Node>,
-    tasks: &Arc<Tasks>,
-    every: Duration,
-    started: Instant,
-    mut inventories: Inventories,
-) {
-    let log_throttle = Throttle::new(LOG_INTERVAL);
-    let mut ticks = interval(every);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
-        tokio::select! {
-            _ = ticks.tick() => {}
-            () = async { tasks.finished.notified().await; sleep(MIN_INTERVAL).await } => {}
-        }
-        let disks = Arc::clone(&node.disks);
-        let (has_changed, usage) = match spawn_blocking(move || (disks.check(), disks.usage())).await {
-            Ok(checked) => checked,
-            // The process is stopping.
-            Err(_) => pending().await,
-        };
-        if has_changed {
-            inventories = Inventories::start(node);
-        }
-        let stats = usage.map(|usage| wire::NodeStats {
-            storage_used: signed(usage.used),
-            storage_available: signed(usage.available),
-            chunks_stored: signed(usage.chunks),
-            bandwidth_up: 0,
-            bandwidth_down: 0,
-            cpu_usage: cpu_usage(),
-            memory_usage: memory_usage(),
-            uptime_seconds: signed(started.elapsed().as_secs()),
-        });
-        match send_heartbeat(node, stats).await {
-            Ok(response) if response.success => {
-                node.metrics.heartbeats.inc();
-                tasks.start(&response.tasks);
-            }
-            Ok(response) => {
-                tracing::warn!(
-                    reason = response.message,
-                    "The coordinator refused a heartbeat; registering again"
-                );
-                drop(inventories);
-                return;
-            }
-            Err(error) if log_throttle.allows(std::time::Instant::now()) => {
-                tracing::warn!(
-                    error = error.message(),
-                    "No coordinator accepts heartbeats; trying again"
-                );
-            }
-            Err(_) => {}
-        }
-    }
+/// Returns true if a capacity is worth another registration. Space above the registered capacity is never used, whereas
+/// heartbeats already show if there is less.
+fn differs(capacity: u64, registered: u64) -> bool {
+    capacity > 0
+        && !(registered - registered / 10..=registered.saturating_add(registered / 50)).contains(&capacity)
 }
 
 async fn send_heartbeat(
@@ -150,7 +296,7 @@ async fn send_heartbeat(
     stats: Option<wire::NodeStats>,
 ) -> Result<wire::NodeHeartbeatResponse, Status> {
     let beat = wire::NodeHeartbeatRequest {
-        node_id: node.id.clone(),
+        node_id: node.id(),
         stats,
     };
     let links = node.links();
@@ -158,21 +304,6 @@ async fn send_heartbeat(
         client.node_heartbeat(request).await
     });
     sent.await
-}
-
-/// Inventories in the background, until this is dropped.
-struct Inventories(AbortHandle);
-
-impl Inventories {
-    fn start(node: &Arc<Node>) -> Self {
-        Self(tokio::spawn(send_inventories(Arc::clone(node))).abort_handle())
-    }
-}
-
-impl Drop for Inventories {
-    fn drop(&mut self) {
-        self.0.abort();
-    }
 }
 
 fn signed(value: u64) -> i64 {

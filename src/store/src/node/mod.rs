@@ -5,40 +5,53 @@ mod inventory;
 mod links;
 mod locks;
 mod membership;
-mod scrub;
 mod system;
 mod tasks;
+mod upkeep;
 
+use std::collections::HashSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
-use tokio::task::{JoinError, spawn_blocking};
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tonic::Status;
 use zephyrfs_proto::coordinator as wire;
+use zephyrfs_server::panics::{self, Panicked};
 
 use crate::chunk_id::ChunkId;
-use crate::disk::{ChunkReader, DiskError};
+use crate::disk::{ChunkReader, DiskError, Finding};
 use crate::disks::{Disks, NewChunk};
 use crate::metrics::Metrics;
 use confirmations::{Confirmations, Unconfirmed};
 pub(crate) use links::{Links, LinksError, SharedLinks};
 use locks::ChunkLocks;
 pub(crate) use membership::{Registration, take_part};
-pub(crate) use scrub::scrub;
+pub(crate) use upkeep::keep_up;
 
 /// Content is written in parts of about this size, in bytes.
 const PART: usize = 256 << 10;
 
+/// Interval between heartbeats if the coordinator names none.
+const DEFAULT_HEARTBEAT: Duration = Duration::from_secs(10);
+
+/// Further chunks that cannot be read are left to the next read, or to the scrub.
+const MAX_SUSPECTS: usize = 10_000;
+
 /// The storage node.
 pub(crate) struct Node {
-    id: String,
     disks: Arc<Disks>,
     links: SharedLinks,
     confirmations: Confirmations,
     locks: ChunkLocks,
     metrics: Metrics,
+    /// Chunks that could not be read, and were not examined yet.
+    suspects: watch::Sender<HashSet<ChunkId>>,
+    needs_inventory: Notify,
+    /// Interval between heartbeats, and between checks of the disks.
+    heartbeat: watch::Sender<Duration>,
 }
 
 /// Failure to store, read or delete a chunk.
@@ -70,22 +83,38 @@ pub(crate) enum NodeError {
     /// The task is too old.
     #[error("the task has expired")]
     Expired,
-    /// The process is stopping.
-    #[error("the node is stopping")]
-    Stopping(#[from] JoinError),
+    /// A bug.
+    #[error(transparent)]
+    Panicked(#[from] Panicked),
 }
 
 impl Node {
     /// Creates the node. Must be called within a tokio runtime.
-    pub(crate) fn new(id: String, disks: Disks, links: SharedLinks, metrics: Metrics) -> Self {
+    pub(crate) fn new(disks: Arc<Disks>, links: SharedLinks, metrics: Metrics) -> Self {
         Self {
-            confirmations: Confirmations::start(id.clone(), links.clone()),
-            disks: Arc::new(disks),
+            confirmations: Confirmations::start(Arc::clone(&disks), links.clone()),
             locks: ChunkLocks::default(),
-            id,
+            suspects: watch::Sender::default(),
+            needs_inventory: Notify::new(),
+            heartbeat: watch::Sender::new(DEFAULT_HEARTBEAT),
+            disks,
             links,
             metrics,
         }
+    }
+
+    /// Returns the id. It is empty only while the node has no disk, and so nothing to report.
+    fn id(&self) -> String {
+        self.disks.node_id().unwrap_or_default().to_owned()
+    }
+
+    /// Works with the disks on a thread that may block.
+    async fn on_disks<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Arc<Disks>) -> T + Send + 'static,
+    ) -> Result<T, Panicked> {
+        let disks = Arc::clone(&self.disks);
+        panics::blocking(move || work(&disks)).await
     }
 
     pub(crate) fn disks(&self) -> &Disks {
@@ -116,23 +145,40 @@ impl Node {
             parts.push(part);
             if pending >= PART {
                 pending = 0;
-                let (disks, parts) = (Arc::clone(&self.disks), std::mem::take(&mut parts));
-                chunk = Some(spawn_blocking(move || write(&disks, id, size, chunk, &parts)).await??);
+                let parts = std::mem::take(&mut parts);
+                chunk = Some(
+                    self.on_disks(move |disks| write(disks, id, size, chunk, &parts))
+                        .await??,
+                );
             }
         }
         // A task to delete the chunk must not come between.
         let _lock = self.locks.lock(id).await;
-        let disks = Arc::clone(&self.disks);
-        let finish = move || write(&disks, id, size, chunk, &parts)?.finish(id);
-        let size = spawn_blocking(finish).await??;
+        let size = self
+            .on_disks(move |disks| write(disks, id, size, chunk, &parts)?.finish(id))
+            .await??;
         self.metrics.received(size);
         self.report(id, size).await
     }
 
-    /// Opens a chunk; `None` if the node does not have it.
+    /// Opens a chunk; `None` if the node does not have it. The coordinator learns if it should have.
     pub(crate) async fn open(&self, id: ChunkId) -> Result<Option<ChunkReader>, NodeError> {
-        let disks = Arc::clone(&self.disks);
-        Ok(spawn_blocking(move || disks.read(id)).await??)
+        // An empty file is never read, so its hash is checked here.
+        let is_plausible = |reader: &ChunkReader| reader.size() > 0 || id.is_hash(&blake3::hash(b""));
+        let opened = self
+            .on_disks(move |disks| disks.read(id))
+            .await?
+            .map(|found| found.filter(is_plausible));
+        if !matches!(opened, Ok(Some(_))) {
+            self.suspect(id);
+        }
+        Ok(opened?)
+    }
+
+    /// Has a chunk examined in the background, because reading it failed.
+    pub(crate) fn suspect(&self, id: ChunkId) {
+        self.suspects
+            .send_if_modified(|suspects| suspects.len() < MAX_SUSPECTS && suspects.insert(id));
     }
 
     /// Deletes a chunk for the coordinator. After `deadline`, the coordinator may have changed its mind.
@@ -141,14 +187,21 @@ impl Node {
         if Instant::now() >= deadline {
             return Err(NodeError::Expired);
         }
-        let disks = Arc::clone(&self.disks);
-        spawn_blocking(move || disks.delete(id)).await??;
+        self.on_disks(move |disks| disks.delete(id)).await??;
         self.report_removal(id).await
     }
 
     /// Deletes a chunk for an operator, unless a file needs it. Returns false if the node does not have it.
     pub(crate) async fn delete_unneeded(&self, id: ChunkId) -> Result<bool, NodeError> {
         let _lock = self.locks.lock(id).await;
+        prove_unneeded(self.look_up(id).await?)?;
+        let is_deleted = self.on_disks(move |disks| disks.delete(id)).await??;
+        self.report_removal(id).await?;
+        Ok(is_deleted)
+    }
+
+    /// Asks the coordinator about a chunk.
+    async fn look_up(&self, id: ChunkId) -> Result<wire::GetChunkResponse, NodeError> {
         let question = wire::GetChunkRequest {
             chunk_id: id.to_string(),
         };
@@ -156,48 +209,31 @@ impl Node {
         let known = links.coordinators.call(question, async |mut client, request| {
             client.get_chunk(request).await
         });
-        prove_unneeded(known.await.map_err(|error| unanswered(&error))?)?;
-        let disks = Arc::clone(&self.disks);
-        let is_deleted = spawn_blocking(move || disks.delete(id)).await??;
-        self.report_removal(id).await?;
-        Ok(is_deleted)
+        known.await.map_err(|error| unanswered(&error))
     }
 
     /// Confirms a chunk that the node has already. Returns false if it does not have it.
     pub(crate) async fn confirm(&self, id: ChunkId) -> Result<bool, NodeError> {
         let _lock = self.locks.lock(id).await;
-        let Some(size) = self.verified_size(id).await? else {
+        let Finding::Good { size } = self.verify(id).await? else {
             return Ok(false);
         };
+        self.on_disks(move |disks| disks.sync(id)).await??;
         self.report(id, size).await?;
         Ok(true)
     }
 
-    /// Reads a chunk again whose content seemed to be damaged. If it is, the chunk is copied from another node.
-    pub(crate) async fn check_damage(&self, id: ChunkId) -> Result<(), NodeError> {
-        let _lock = self.locks.lock(id).await;
-        self.verified_size(id).await.map(drop)
-    }
-
-    /// Reads a chunk and returns its size; `None` if the node has no undamaged copy. The caller has the lock.
-    async fn verified_size(&self, id: ChunkId) -> Result<Option<u64>, NodeError> {
-        let disks = Arc::clone(&self.disks);
-        let (size, is_damaged) = spawn_blocking(move || {
-            let Some(mut reader) = disks.read(id)? else {
-                return Ok((None, false));
-            };
-            match reader.verify() {
-                Ok(()) => Ok((Some(reader.size()), false)),
-                Err(_) => disks.set_aside(id).map(|is_damaged| (None, is_damaged)),
-            }
-        })
-        .await??;
-        if is_damaged {
+    /// Reads a whole chunk, and reports it if it is damaged. The caller has the lock.
+    async fn verify(&self, id: ChunkId) -> Result<Finding, NodeError> {
+        let findings = self.on_disks(move |disks| disks.verify(id)).await??;
+        if findings.contains(&Finding::Damaged) {
             self.metrics.damaged.inc();
-            tracing::error!(chunk_id = %id, "A chunk is damaged, and is copied from another node; if this happens often, replace the disk");
+        }
+        let best = findings.into_iter().max().unwrap_or(Finding::Absent);
+        if best == Finding::Damaged {
             self.report_removal(id).await?;
         }
-        Ok(size)
+        Ok(best)
     }
 
     /// Waits until the coordinator has recorded that the node has a chunk.
@@ -213,7 +249,7 @@ impl Node {
     async fn report_removal(&self, id: ChunkId) -> Result<(), NodeError> {
         let update = wire::UpdateChunkLocationsRequest {
             chunk_id: id.to_string(),
-            node_ids: vec![self.id.clone()],
+            node_ids: vec![self.id()],
             operation: "remove".to_owned(),
             hash: String::new(),
         };
@@ -222,7 +258,11 @@ impl Node {
             client.update_chunk_locations(request).await
         });
         // If the coordinator does not know the chunk, nothing is left to record.
-        reported.await.map(drop).map_err(|error| unanswered(&error))
+        reported.await.map(drop).map_err(|error| {
+            // An inventory is repeated until it arrives.
+            self.needs_inventory.notify_one();
+            unanswered(&error)
+        })
     }
 }
 
@@ -243,7 +283,7 @@ fn unanswered(error: &Status) -> NodeError {
 }
 
 fn write(
-    disks: &Disks,
+    disks: &Arc<Disks>,
     id: ChunkId,
     size: Option<u64>,
     chunk: Option<NewChunk>,

@@ -9,9 +9,11 @@ use serde::Deserialize;
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::Instant;
 use zephyrfs_client::NodeError as TransferError;
+use zephyrfs_server::panics;
 
 use super::{Node, NodeError};
 use crate::chunk_id::{ChunkId, InvalidId};
+use crate::disk::DiskError;
 
 /// Copies at the same time.
 const MAX_COPIES: usize = 8;
@@ -96,11 +98,16 @@ impl Tasks {
     }
 
     async fn run(self: Arc<Self>, task: Task, received: Instant) {
-        let result = match task.kind.as_str() {
-            "replicate" => self.copy(&task).await,
-            "delete" => self.delete(&task, received + DELETION_TIME).await,
-            _ => Err(TaskError::Unknown),
-        };
+        let result = panics::isolate(async {
+            match task.kind.as_str() {
+                "replicate" => self.copy(&task).await,
+                "delete" => self.delete(&task, received + DELETION_TIME).await,
+                _ => Err(TaskError::Unknown),
+            }
+        });
+        let result = result
+            .await
+            .unwrap_or_else(|panicked| Err(NodeError::from(panicked).into()));
         self.node.metrics.task(&task.kind, result.is_ok());
         if let Err(error) = result {
             // The coordinator repeats the task, or gives it to another node.
@@ -126,7 +133,7 @@ impl Tasks {
         let others = task
             .sources
             .iter()
-            .filter(|source| source.node_id != self.node.id);
+            .filter(|source| source.node_id != self.node.id());
         for Source { address, .. } in others {
             let download = match links.nodes.get(address, &task.chunk_id).await {
                 Ok(download) => download,
@@ -141,7 +148,9 @@ impl Tasks {
             });
             match self.node.store(id, Some(task.size), Box::pin(content)).await {
                 Ok(()) => return Ok(()),
-                Err(error @ NodeError::Incomplete(_)) => failures.push(error.to_string()),
+                Err(error @ (NodeError::Incomplete(_) | NodeError::Disk(DiskError::WrongContent { .. }))) => {
+                    failures.push(error.to_string())
+                }
                 Err(error) => return Err(error.into()),
             }
         }

@@ -1,0 +1,176 @@
+//! Operations on files. Tests replace them with a simulation that loses power, fills up and fails.
+
+use std::ffi::OsString;
+use std::fmt::Debug;
+use std::fs::{self, File, Metadata};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::{FileExt, MetadataExt as _};
+use std::path::{Path, PathBuf};
+
+use super::mount;
+
+/// The mounted file systems. Content and names are durable only after their sync.
+pub(crate) trait FileSystem: Debug + Send + Sync {
+    /// Opens a file for writing, and creates it if it is missing.
+    fn create(&self, path: &Path) -> io::Result<Box<dyn OpenFile>>;
+    fn open(&self, path: &Path) -> io::Result<Box<dyn OpenFile>>;
+    /// Locks a file, and creates it if it is missing. Fails with `WouldBlock` if it is locked.
+    fn lock(&self, path: &Path) -> io::Result<Box<dyn Lock>>;
+    /// Returns the size of a regular file. Anything else is `NotFound`.
+    fn size(&self, path: &Path) -> io::Result<u64>;
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
+    fn remove(&self, path: &Path) -> io::Result<()>;
+    /// Creates a directory unless it exists. Its parent must exist.
+    fn create_directory(&self, path: &Path) -> io::Result<()>;
+    fn list(&self, directory: &Path) -> io::Result<Vec<OsString>>;
+    fn sync_directory(&self, path: &Path) -> io::Result<()>;
+    fn space(&self, path: &Path) -> io::Result<Space>;
+    /// See [`mount::level`].
+    fn mount_level(&self, path: &Path) -> io::Result<usize>;
+}
+
+/// An open file.
+pub(crate) trait OpenFile: Debug + Send {
+    fn size(&self) -> io::Result<u64>;
+    fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()>;
+    fn write_all_at(&self, content: &[u8], offset: u64) -> io::Result<()>;
+    fn sync(&self) -> io::Result<()>;
+}
+
+/// Keeps other processes away until it is dropped.
+pub(crate) trait Lock: Debug + Send + Sync {
+    /// Returns true if the path still leads to the locked file.
+    fn is_in_place(&self) -> bool;
+}
+
+/// Space of a file system, in bytes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Space {
+    /// Identifies the file system. Several directories may share one.
+    pub(crate) file_system: u64,
+    pub(crate) total: u64,
+    pub(crate) available: u64,
+}
+
+/// Turns the error for a missing file into `None`.
+pub(super) fn optional<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+/// The file systems of this machine.
+#[derive(Debug)]
+pub(crate) struct LocalFileSystem;
+
+fn create(path: &Path) -> io::Result<File> {
+    File::options()
+        .write(true)
+        .create(true)
+        .truncate(false)
+        .open(path)
+}
+
+impl FileSystem for LocalFileSystem {
+    fn create(&self, path: &Path) -> io::Result<Box<dyn OpenFile>> {
+        Ok(Box::new(create(path)?))
+    }
+
+    fn open(&self, path: &Path) -> io::Result<Box<dyn OpenFile>> {
+        // Opening a pipe would block.
+        self.size(path)?;
+        Ok(Box::new(File::open(path)?))
+    }
+
+    fn lock(&self, path: &Path) -> io::Result<Box<dyn Lock>> {
+        // NFS locks only files that are open for writing, which a read-only disk refuses.
+        let file = create(path).or_else(|error| File::open(path).map_err(|_| error))?;
+        file.try_lock()?;
+        Ok(Box::new(LockedFile {
+            path: path.to_owned(),
+            locked: file.metadata()?,
+            _file: file,
+        }))
+    }
+
+    fn size(&self, path: &Path) -> io::Result<u64> {
+        let found = fs::metadata(path)?;
+        found
+            .is_file()
+            .then_some(found.len())
+            .ok_or_else(|| ErrorKind::NotFound.into())
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        fs::rename(from, to)
+    }
+
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        fs::remove_file(path)
+    }
+
+    fn create_directory(&self, path: &Path) -> io::Result<()> {
+        fs::create_dir(path).or_else(|error| if path.is_dir() { Ok(()) } else { Err(error) })
+    }
+
+    fn list(&self, directory: &Path) -> io::Result<Vec<OsString>> {
+        fs::read_dir(directory)?
+            .map(|entry| Ok(entry?.file_name()))
+            .collect()
+    }
+
+    fn sync_directory(&self, path: &Path) -> io::Result<()> {
+        File::open(path)?.sync_all()
+    }
+
+    fn space(&self, path: &Path) -> io::Result<Space> {
+        let found = rustix::fs::statvfs(path)?;
+        let has_inodes = found.f_files == 0 || found.f_favail > 0;
+        Ok(Space {
+            file_system: fs::metadata(path)?.dev(),
+            total: found.f_blocks.saturating_mul(found.f_frsize),
+            available: if has_inodes {
+                found.f_bavail.saturating_mul(found.f_frsize)
+            } else {
+                0
+            },
+        })
+    }
+
+    fn mount_level(&self, path: &Path) -> io::Result<usize> {
+        mount::level(path)
+    }
+}
+
+impl OpenFile for File {
+    fn size(&self) -> io::Result<u64> {
+        Ok(self.metadata()?.len())
+    }
+
+    fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
+        FileExt::read_exact_at(self, buffer, offset)
+    }
+
+    fn write_all_at(&self, content: &[u8], offset: u64) -> io::Result<()> {
+        FileExt::write_all_at(self, content, offset)
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        self.sync_data()
+    }
+}
+
+#[derive(Debug)]
+struct LockedFile {
+    path: PathBuf,
+    locked: Metadata,
+    _file: File,
+}
+
+impl Lock for LockedFile {
+    fn is_in_place(&self) -> bool {
+        fs::metadata(&self.path)
+            .is_ok_and(|found| (found.dev(), found.ino()) == (self.locked.dev(), self.locked.ino()))
+    }
+}

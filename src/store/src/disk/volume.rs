@@ -1,0 +1,282 @@
+//! Finds out which disk is behind a data directory, and if it can be written.
+
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+
+use super::error::DiskError;
+use super::file_system::{FileSystem, Lock};
+use super::identity::Identity;
+use super::incoming::{INCOMING, Incoming};
+use super::mount::Mount;
+
+/// Directory of damaged chunks.
+pub(super) const DAMAGED: &str = "damaged";
+
+/// An operator creates this file to accept a directory that looks like a missing disk.
+const NEW_DISK: &str = "new-disk";
+
+/// A data directory. Disks come and go behind it.
+#[derive(Debug)]
+pub(crate) struct Volume {
+    pub(super) files: Arc<dyn FileSystem>,
+    pub(super) root: PathBuf,
+    /// Never locked during I/O.
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    attached: Option<Arc<Attached>>,
+    /// A disk was attached since the process started.
+    was_attached: bool,
+    /// All subdirectories exist durably.
+    is_prepared: bool,
+    /// The last known disk; `None` until the coordinator was asked for it.
+    former: Option<Mount>,
+}
+
+/// A disk of this node that this process has locked.
+#[derive(Debug)]
+struct Attached {
+    identity: Identity,
+    mount: Mount,
+    lock: Box<dyn Lock>,
+}
+
+impl Volume {
+    pub(super) fn new(files: Arc<dyn FileSystem>, root: PathBuf) -> Self {
+        Self {
+            files,
+            root,
+            state: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn root(&self) -> &Path {
+        &self.root
+    }
+
+    /// Sets the disk that the directory had before this process started.
+    pub(crate) fn recall(&self, former: Mount) {
+        self.state().former = Some(former);
+    }
+
+    /// Returns the last known disk.
+    pub(crate) fn mount(&self) -> Mount {
+        self.state().former.clone().unwrap_or_default()
+    }
+
+    /// Returns the cluster that the disk named when it was attached; `None` without a disk.
+    pub(crate) fn cluster_id(&self) -> Option<String> {
+        Some(self.attached()?.identity.cluster_id.clone())
+    }
+
+    /// Records the cluster that the node registered in.
+    pub(crate) fn set_cluster(&self, cluster_id: &str) -> Result<(), DiskError> {
+        match Identity::read(&*self.files, &self.root)? {
+            Some(found) if found.cluster_id != cluster_id && self.is_present() => {
+                found.in_cluster(cluster_id).write(&self.files, &self.root)
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Returns true if the directory leads to the attached disk right now.
+    pub(crate) fn is_present(&self) -> bool {
+        self.attached().is_some_and(|disk| disk.lock.is_in_place())
+    }
+
+    /// Returns true if the directory may have been in use, so that the node may have an id.
+    pub(crate) fn may_have_identity(&self) -> bool {
+        !matches!(self.examine(), Ok((None, _)))
+    }
+
+    /// Attaches the disk that is there now, if it belongs to this node or is new. Returns true unless it was attached already.
+    /// The first disk with an identity sets `node_id`.
+    pub(super) fn attach(&self, node_id: &OnceLock<String>) -> Result<bool, DiskError> {
+        let examined = self.examine();
+        let kept = self.attached().filter(|disk| match &examined {
+            Ok((Some(found), _)) => found.disk_id == disk.identity.disk_id && disk.lock.is_in_place(),
+            Ok((None, _)) => false,
+            Err(error) => error.is_overload(),
+        });
+        // This releases the lock of a disk that is gone, so that it can be mounted again.
+        self.state().attached.clone_from(&kept);
+        let (found, level) = examined?;
+        let is_other = kept.is_none();
+        let disk = match kept {
+            Some(disk) => disk,
+            None => Arc::new(self.claim(found, level, node_id)?),
+        };
+        let mut state = self.state();
+        if let Some(former) = &mut state.former {
+            former.clone_from(&disk.mount);
+        }
+        state.is_prepared &= !is_other;
+        state.was_attached = true;
+        state.attached = Some(disk);
+        Ok(is_other)
+    }
+
+    /// Returns the identity and the mount level of what is there now, unless that shows that the disk is missing.
+    fn examine(&self) -> Result<(Option<Identity>, usize), DiskError> {
+        let level = self.files.mount_level(&self.root).map_err(self.error())?;
+        let found = Identity::read(&*self.files, &self.root)?;
+        let is_accepted = self.is_accepted();
+        let mount = Mount::new(level, found.as_ref().map_or("", |found| &found.disk_id));
+        let state = self.state();
+        let is_missing = match &state.former {
+            None if found.is_none() => return Err(DiskError::NotReady),
+            None => false,
+            Some(former) => mount.is_below(former) || (found.is_none() && state.was_attached),
+        };
+        if is_missing && !is_accepted {
+            return Err(self.missing());
+        }
+        Ok((found, level))
+    }
+
+    fn is_accepted(&self) -> bool {
+        self.files.size(&self.root.join(NEW_DISK)).is_ok()
+    }
+
+    fn claim(
+        &self,
+        found: Option<Identity>,
+        level: usize,
+        node_id: &OnceLock<String>,
+    ) -> Result<Attached, DiskError> {
+        let identity = match &found {
+            Some(found) => found.clone(),
+            None => Identity::new(node_id.get().ok_or(DiskError::NotReady)?),
+        };
+        let node = node_id.get_or_init(|| identity.node_id.clone());
+        if identity.node_id != *node {
+            return Err(DiskError::ForeignDisk {
+                path: self.root.clone(),
+                owner: identity.node_id,
+                node: node.clone(),
+            });
+        }
+        if found.is_none() {
+            let incoming = std::path::absolute(self.root.join(INCOMING));
+            incoming
+                .and_then(|path| self.create_durably(&path))
+                .map_err(self.error())?;
+        }
+        let lock = self
+            .files
+            .lock(&self.root.join("lock"))
+            .map_err(|error| match error.kind() {
+                ErrorKind::WouldBlock => DiskError::InUse {
+                    path: self.root.clone(),
+                },
+                _ => self.error()(error),
+            })?;
+        // Another disk may have been mounted in the meantime.
+        if self.examine()? != (found.clone(), level) {
+            return Err(DiskError::NotReady);
+        }
+        if found.is_none() {
+            identity.write(&self.files, &self.root)?;
+            tracing::info!(disk = %self.root.display(), "New disk");
+        }
+        Ok(Attached {
+            mount: Mount::new(level, &identity.disk_id),
+            identity,
+            lock,
+        })
+    }
+
+    /// Creates a directory with its parents.
+    fn create_durably(&self, path: &Path) -> io::Result<()> {
+        let Some(parent) = path.parent() else {
+            return Ok(());
+        };
+        match self.files.create_directory(path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => {
+                self.create_durably(parent)?;
+                self.files.create_directory(path)?;
+            }
+            created => created?,
+        }
+        self.files.sync_directory(parent)
+    }
+
+    /// Tests if the attached disk can be written.
+    pub(super) fn probe(&self) -> Result<(), DiskError> {
+        if !self.state().is_prepared {
+            self.prepare().map_err(self.error())?;
+            self.state().is_prepared = true;
+        }
+        // The acceptance must not cover a later absence of the disk.
+        if self.is_accepted() && self.state().former.is_some() {
+            self.files
+                .remove(&self.root.join(NEW_DISK))
+                .map_err(self.error())?;
+        }
+        let mut probe = self.begin()?;
+        probe.write(b"probe")?;
+        probe.sync()
+    }
+
+    /// Creates missing directories, and deletes incomplete chunks. Needs no space on a disk that was in use.
+    fn prepare(&self) -> io::Result<()> {
+        let [incoming, damaged, chunks] = [INCOMING, DAMAGED, "chunks"].map(|name| self.root.join(name));
+        self.files.create_directory(&incoming)?;
+        for name in self.files.list(&incoming)? {
+            if let Err(error) = self.files.remove(&incoming.join(name)) {
+                tracing::debug!(%error, "Cannot delete an incomplete chunk");
+            }
+        }
+        self.files.create_directory(&damaged)?;
+        self.files.create_directory(&chunks)?;
+        for prefix in 0..=u8::MAX {
+            self.files.create_directory(&self.directory_of(prefix))?;
+        }
+        // Otherwise a power cut could take a directory with its chunks.
+        self.files.sync_directory(&chunks)?;
+        self.files.sync_directory(&self.root)
+    }
+
+    /// Begins a new file on the attached disk.
+    pub(crate) fn begin(&self) -> Result<Incoming, DiskError> {
+        if !self.is_present() {
+            return Err(self.missing());
+        }
+        if !self.state().is_prepared {
+            return Err(DiskError::NotReady);
+        }
+        Incoming::create(&self.files, &self.root).inspect_err(|error| self.note_failure(error))
+    }
+
+    /// Makes the next probe restore the subdirectories if an error shows that one was deleted.
+    pub(super) fn note_failure(&self, error: &DiskError) {
+        if matches!(error, DiskError::Io { source, .. } if source.kind() == ErrorKind::NotFound) {
+            self.state().is_prepared = false;
+        }
+    }
+
+    pub(super) fn directory_of(&self, prefix: u8) -> PathBuf {
+        self.root.join(format!("chunks/{prefix:02x}"))
+    }
+
+    pub(super) fn missing(&self) -> DiskError {
+        DiskError::Missing {
+            path: self.root.clone(),
+        }
+    }
+
+    pub(super) fn error(&self) -> impl Fn(io::Error) -> DiskError {
+        DiskError::at(&self.root)
+    }
+
+    fn attached(&self) -> Option<Arc<Attached>> {
+        self.state().attached.clone()
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,161 @@
+//! Finds failed disks and bad chunks in the background, while other copies exist.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use futures::{StreamExt as _, stream};
+use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
+use zephyrfs_proto::coordinator as wire;
+use zephyrfs_server::panics::{blocking, supervise};
+
+use super::{DEFAULT_HEARTBEAT, Node, NodeError, unanswered};
+use crate::chunk_id::ChunkId;
+use crate::disk::{Directory, Finding};
+
+/// Delay before another attempt to use a disk.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// Suspect chunks that are examined at the same time.
+const EXAMINATIONS: usize = 4;
+
+/// Runs until the future is dropped. Each disk has its own jobs, so that a slow one delays neither others nor heartbeats.
+pub(crate) async fn keep_up(node: &Node, scrub_period: Duration) {
+    let of_disks = node.disks.directories().iter().map(async |directory| {
+        tokio::join!(
+            supervise("disk check", || watch(node, directory)),
+            supervise("scrub", || scrub(node, directory, scrub_period)),
+        );
+    });
+    tokio::join!(
+        join_all(of_disks),
+        supervise("failed reads", || examine_suspects(node))
+    );
+}
+
+async fn watch(node: &Node, directory: &Arc<Directory>) {
+    let mut heartbeat = node.heartbeat.subscribe();
+    loop {
+        let directory = Arc::clone(directory);
+        let checked = node.on_disks(move |disks| disks.check(&directory).and_then(|()| directory.count()));
+        let delay = match checked.await {
+            Ok(Ok(())) => DEFAULT_HEARTBEAT.min(*heartbeat.borrow()),
+            Ok(Err(_)) | Err(_) => RETRY_DELAY,
+        };
+        let _has_changed = timeout(delay, heartbeat.changed()).await;
+    }
+}
+
+/// Reads all chunks of a disk once in each `period`.
+async fn scrub(node: &Node, directory: &Arc<Directory>, period: Duration) {
+    loop {
+        if let Err(error) = scrub_while_usable(node, directory, period).await {
+            tracing::warn!(%error, "The scrub was interrupted, and will continue");
+        }
+        sleep(RETRY_DELAY).await;
+    }
+}
+
+/// Goes through the ids in equal steps, and records each step on the disk.
+async fn scrub_while_usable(
+    node: &Node,
+    directory: &Arc<Directory>,
+    period: Duration,
+) -> Result<(), NodeError> {
+    let width: u16 = if period > Duration::from_hours(24) { 1 } else { 256 };
+    let mut steps = interval((period / (1 << 16) * width.into()).max(Duration::from_millis(1)));
+    steps.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let disk = Arc::clone(directory);
+    // A random start reaches all chunks in the end, even if the position can never be saved.
+    let mut position = blocking(move || disk.scrub_position())
+        .await?
+        .unwrap_or_else(rand::random)
+        / width
+        * width;
+    let (mut listed, mut ids) = (None, Vec::new());
+    while directory.is_usable() {
+        let [prefix, _] = position.to_be_bytes();
+        if listed.replace(prefix) != Some(prefix) {
+            let disk = Arc::clone(directory);
+            ids = blocking(move || disk.to_scrub(prefix)).await??;
+        }
+        for &id in ids.iter().filter(|id| id.position() / width == position / width) {
+            examine(node, id).await;
+        }
+        position = position.wrapping_add(width);
+        let disk = Arc::clone(directory);
+        if let Err(error) = blocking(move || disk.save_scrub_position(position)).await? {
+            tracing::debug!(%error, "Cannot save the position of the scrub");
+        }
+        steps.tick().await;
+    }
+    Ok(())
+}
+
+async fn examine_suspects(node: &Node) {
+    let mut suspects = node.suspects.subscribe();
+    while suspects.wait_for(|ids| !ids.is_empty()).await.is_ok() {
+        let ids = node.suspects.send_replace(Default::default());
+        stream::iter(ids)
+            .for_each_concurrent(EXAMINATIONS, |id| examine(node, id))
+            .await;
+    }
+}
+
+/// Reads a chunk, and reports it if it is damaged or missing.
+async fn examine(node: &Node, id: ChunkId) {
+    let _lock = node.locks.lock(id).await;
+    let examined = match node.verify(id).await {
+        Ok(Finding::Absent) => report_if_lost(node, id).await,
+        verified => verified.map(drop),
+    };
+    if let Err(error) = examined {
+        tracing::warn!(%error, chunk_id = %id, "Cannot check or report a chunk yet");
+    }
+}
+
+/// Reports an absent chunk if the coordinator counts on it. Clients also ask for chunks that have not arrived yet.
+async fn report_if_lost(node: &Node, id: ChunkId) -> Result<(), NodeError> {
+    let is_confirmed = is_confirmed(node, id).await;
+    if matches!(is_confirmed, Ok(false)) {
+        return Ok(());
+    }
+    // A scan that misses chunks causes an inventory. That finds further losses, and is repeated until it arrives.
+    let has_all_disks = node.on_disks(move |disks| {
+        disks
+            .scan(id.prefix())
+            .map(|_| disks.directories().iter().all(|directory| directory.is_current()))
+    });
+    // The chunk may be on a disk that is away. The coordinator has its own delays for that.
+    if has_all_disks.await?? && is_confirmed? {
+        node.metrics.damaged.inc();
+        tracing::error!(chunk_id = %id, "A chunk is missing, and is copied from another node; find out what deleted it");
+        node.report_removal(id).await?;
+    }
+    Ok(())
+}
+
+/// Returns true if the coordinator has a confirmed copy on this node.
+async fn is_confirmed(node: &Node, id: ChunkId) -> Result<bool, NodeError> {
+    let own = node.id();
+    // This question is cheaper, but its answer includes copies that are only assigned.
+    if !node
+        .look_up(id)
+        .await?
+        .chunk
+        .is_some_and(|chunk| chunk.stored_at_nodes.contains(&own))
+    {
+        return Ok(false);
+    }
+    let links = node.links();
+    let question = wire::ExplainChunkRequest {
+        chunk_id: id.to_string(),
+    };
+    let explained = links.coordinators.call(question, async |mut client, request| {
+        client.explain_chunk(request).await
+    });
+    let copies = explained.await.map_err(|error| unanswered(&error))?.replicas;
+    Ok(copies
+        .iter()
+        .any(|copy| copy.node_id == own && copy.state == "stored"))
+}

@@ -1,0 +1,153 @@
+//! Disks that are full, read-only or damaged.
+
+use rustix::io::Errno;
+
+use super::simulation::{Machine, SIZE};
+use super::{check, content, id_of, scan, store, try_store};
+use crate::disk::{DiskError, Finding, Mounts};
+
+#[test]
+fn bad_disk_affects_no_other_and_still_serves_its_chunks() {
+    for (is_full, is_restarted) in [(false, false), (false, true), (true, false), (true, true)] {
+        let machine = Machine::new(2);
+        let mut disks = machine.start();
+        let old: Vec<_> = (0..30).map(|number| store(&disks, &[number])).collect();
+        machine.disk(0).state().is_full = is_full;
+        machine.disk(0).state().is_read_only = !is_full;
+        if is_restarted {
+            disks = machine.start();
+        }
+        for number in 30..60 {
+            assert!(disks.delete(store(&disks, &[number])).unwrap());
+        }
+        assert_eq!(check(&disks), [is_full, true]);
+        assert!(old.iter().all(|id| content(&disks, *id).is_some()));
+        assert_eq!(
+            scan(&disks) == 30,
+            is_full,
+            "copies on a read-only disk do not count"
+        );
+        machine.disk(0).state().is_read_only = false;
+        assert_eq!((check(&disks), scan(&disks)), (vec![true, true], 30));
+    }
+}
+
+#[test]
+fn new_disk_that_is_full_is_used_once_it_has_space() {
+    let machine = Machine::new(2);
+    machine.disk(0).state().is_full = true;
+    let disks = machine.start();
+    assert_eq!(check(&disks), [false, true]);
+    machine.disk(0).state().is_full = false;
+    assert_eq!(check(&disks), [true, true]);
+}
+
+#[test]
+fn capacity_includes_chunks_and_leaves_a_reserve() {
+    let machine = Machine::new(1);
+    let disks = machine.start();
+    let empty = disks.usage().unwrap();
+    store(&disks, &vec![1; SIZE as usize / 2]);
+    assert!(matches!(
+        try_store(&disks, &vec![2; SIZE as usize * 47 / 100]),
+        Err(DiskError::Full)
+    ));
+    let restarted = machine.start().usage().unwrap();
+    assert_eq!((restarted.capacity, restarted.used), (empty.capacity, SIZE / 2));
+}
+
+#[test]
+fn max_size_holds_for_concurrent_chunks_and_unknown_sizes() {
+    let machine = Machine::new(2);
+    let disks = machine.open(None, Some(1_000));
+    disks.recall(&Mounts::default()).unwrap();
+    assert!(
+        matches!(try_store(&disks, b"x"), Err(DiskError::NotReady)),
+        "not counted yet"
+    );
+    check(&disks);
+    let pending = disks.begin(id_of(b"a"), Some(600)).unwrap();
+    assert!(matches!(try_store(&disks, &[1; 401]), Err(DiskError::Limit)));
+    let mut unknown = disks.begin(id_of(b"b"), None).unwrap();
+    unknown.write(&[0; 400]).unwrap();
+    assert!(matches!(unknown.write(&[0]), Err(DiskError::Limit)));
+    drop((pending, unknown));
+    // Storing a chunk again takes no further space.
+    assert_eq!(store(&disks, &[1; 1_000]), store(&disks, &[1; 1_000]));
+
+    let lowered = machine.open(None, Some(500));
+    check(&lowered);
+    let usage = lowered.usage().unwrap();
+    assert_eq!((usage.used, usage.available, usage.capacity), (1_000, 0, 500));
+}
+
+#[test]
+fn damage_on_one_disk_spares_the_copy_on_another() {
+    let machine = Machine::new(2);
+    let disks = machine.start();
+    for away in [0, 1] {
+        let disk = machine.mount(away, None);
+        store(&disks, b"twice");
+        machine.mount(away, disk);
+    }
+    assert_eq!(scan(&disks), 1);
+    let id = id_of(b"twice");
+    machine.damage(0, id);
+    assert_eq!(
+        disks.verify(id).unwrap(),
+        [Finding::Damaged, Finding::Good { size: 5 }]
+    );
+    assert_eq!(content(&disks, id).unwrap(), b"twice");
+}
+
+#[test]
+fn damaged_chunk_that_cannot_be_moved_does_not_count_until_it_is_replaced() {
+    let machine = Machine::new(1);
+    let disks = machine.start();
+    let id = store(&disks, b"hello");
+    machine.damage(0, id);
+    machine.disk(0).state().is_full = true;
+    assert_eq!(disks.verify(id).unwrap(), [Finding::Damaged]);
+    assert_eq!((disks.usage().unwrap().chunks, scan(&disks)), (0, 0));
+    machine.disk(0).state().is_full = false;
+    store(&disks, b"hello");
+    assert_eq!((disks.usage().unwrap().chunks, scan(&disks)), (1, 1));
+}
+
+#[test]
+fn chunk_counts_again_after_a_temporary_read_error() {
+    let machine = Machine::new(1);
+    let disks = machine.start();
+    let id = store(&disks, b"hello");
+    machine.disk(0).state().read_error = Some(Errno::IO);
+    assert_eq!(
+        (disks.verify(id).unwrap(), scan(&disks)),
+        (vec![Finding::Damaged], 0)
+    );
+    machine.disk(0).state().read_error = None;
+    disks.take_news();
+    assert_eq!(disks.directories()[0].to_scrub(id.prefix()).unwrap(), [id]);
+    assert_eq!(disks.verify(id).unwrap(), [Finding::Good { size: 5 }]);
+    assert_eq!((disks.take_news(), scan(&disks)), (true, 1));
+}
+
+#[test]
+fn lack_of_descriptors_condemns_neither_chunk_nor_disk() {
+    let machine = Machine::new(1);
+    let disks = machine.start();
+    let id = store(&disks, b"hello");
+    machine.disk(0).state().read_error = Some(Errno::MFILE);
+    disks.verify(id).unwrap_err();
+    check(&disks);
+    assert_eq!(scan(&disks), 1);
+}
+
+#[test]
+fn scrub_position_survives_a_restart_on_a_full_disk() {
+    let machine = Machine::new(1);
+    let disks = machine.start();
+    disks.directories()[0].save_scrub_position(1).unwrap();
+    machine.disk(0).state().is_full = true;
+    disks.directories()[0].save_scrub_position(0xabcd).unwrap();
+    assert_eq!(machine.start().directories()[0].scrub_position(), Some(0xabcd));
+}

@@ -1,0 +1,59 @@
+//! Tests of the disks, on real files and on simulated disks with faults.
+
+mod faults;
+mod files;
+mod mounts;
+mod sequences;
+mod simulation;
+
+use std::sync::Arc;
+
+use crate::chunk_id::ChunkId;
+use crate::disk::DiskError;
+use crate::disks::Disks;
+
+fn id_of(content: &[u8]) -> ChunkId {
+    blake3::hash(content).to_string().parse().unwrap()
+}
+
+fn try_store(disks: &Arc<Disks>, content: &[u8]) -> Result<ChunkId, DiskError> {
+    let id = id_of(content);
+    let mut chunk = disks.begin(id, Some(content.len() as u64))?;
+    for part in content.chunks(content.len() / 3 + 1) {
+        chunk.write(part)?;
+    }
+    assert_eq!(chunk.finish(id)?, content.len() as u64);
+    Ok(id)
+}
+
+fn store(disks: &Arc<Disks>, content: &[u8]) -> ChunkId {
+    try_store(disks, content).unwrap()
+}
+
+/// Returns the content of a chunk, which must not be damaged.
+fn content(disks: &Disks, id: ChunkId) -> Option<Vec<u8>> {
+    let mut reader = disks.read(id).unwrap()?;
+    let (mut content, mut part) = (Vec::new(), Vec::new());
+    loop {
+        reader.read(&mut part).unwrap();
+        if part.is_empty() {
+            return Some(content);
+        }
+        content.extend_from_slice(&part);
+    }
+}
+
+/// Returns the number of chunks in an inventory.
+fn scan(disks: &Disks) -> usize {
+    (0..=u8::MAX)
+        .map(|prefix| disks.scan(prefix).unwrap().len())
+        .sum()
+}
+
+/// Checks and counts each disk, and returns which ones can be used.
+fn check(disks: &Disks) -> Vec<bool> {
+    let directories = disks.directories().iter();
+    directories
+        .map(|directory| disks.check(directory).and_then(|()| directory.count()).is_ok())
+        .collect()
+}

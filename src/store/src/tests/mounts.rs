@@ -1,0 +1,84 @@
+//! Disks that are mounted late, replaced or mixed up.
+
+use std::path::Path;
+
+use super::simulation::{Disk, Machine};
+use super::{check, content, scan, store, try_store};
+use crate::disk::{FileSystem as _, Mounts};
+
+#[test]
+fn node_waits_for_its_only_disk_with_and_without_an_id() {
+    for id in [None, Some("n")] {
+        let machine = Machine::new(1);
+        let first = machine.start();
+        store(&first, b"hello");
+        let disk = machine.mount(0, None);
+        let disks = machine.open(id, None);
+        disks.recall(&first.mounts()).unwrap();
+        assert_eq!((check(&disks), disks.mounts()), (vec![false], first.mounts()));
+        try_store(&disks, b"other").unwrap_err();
+        assert_eq!(machine.disk(0).state().changes, 0);
+        machine.mount(0, disk);
+        assert_eq!(
+            (check(&disks), disks.node_id(), scan(&disks)),
+            (vec![true], Some("n"), 1)
+        );
+    }
+}
+
+#[test]
+fn replacement_is_used_when_it_is_mounted() {
+    let machine = Machine::new(2);
+    let former = machine.start().mounts();
+    machine.mount(0, Some(Disk::new()));
+    machine.mount(1, None);
+    let disks = machine.start_after(&former);
+    assert_eq!(check(&disks), [true, false]);
+    machine.mount(1, Some(Disk::new()));
+    assert_eq!(check(&disks), [true, true]);
+}
+
+#[test]
+fn operator_accepts_a_former_mount_point_once() {
+    let machine = Machine::new(1);
+    let disks = machine.start();
+    machine.mount(0, None);
+    assert_eq!(check(&disks), [false]);
+    machine.create(Path::new("/0/new-disk")).unwrap();
+    assert_eq!(check(&disks), [true]);
+    machine.size(Path::new("/0/new-disk")).unwrap_err();
+    assert_eq!(check(&machine.start_after(&disks.mounts())), [true]);
+}
+
+#[test]
+fn old_data_below_the_mount_point_is_not_taken_for_the_disk() {
+    let machine = Machine::new(1);
+    let disk = machine.mount(0, None);
+    machine.start();
+    machine.mount(0, disk);
+    let disks = machine.start();
+    machine.mount(0, None);
+    try_store(&disks, b"hello").unwrap_err();
+    assert_eq!(check(&disks), [false]);
+    assert_eq!(check(&machine.start_after(&disks.mounts())), [false]);
+}
+
+#[test]
+fn disk_of_another_node_is_never_changed_or_counted() {
+    let (machine, other) = (Machine::new(1), Machine::new(1));
+    let owner = other.open(Some("other"), None);
+    owner.recall(&Mounts::default()).unwrap();
+    let id = store(&owner, b"hello");
+    let disks = machine.start();
+    let changes = other.disk(0).state().changes;
+    machine.mount(0, Some(other.disk(0)));
+    // Before and after the node notices it.
+    for _ in 0..2 {
+        disks.set_cluster("cluster");
+        try_store(&disks, b"other").unwrap_err();
+        assert!(!disks.delete(id).unwrap() && disks.verify(id).unwrap().is_empty());
+        assert_eq!((scan(&disks), check(&disks)), (0, vec![false]));
+    }
+    assert_eq!(other.disk(0).state().changes, changes);
+    assert_eq!(content(&owner, id).unwrap(), b"hello");
+}

@@ -1,0 +1,293 @@
+//! A machine in memory with the data directories `/0`, `/1` and so on. A power cut keeps a random part of what was not synced.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use rand::RngExt as _;
+use rand::rngs::StdRng;
+use rustix::io::Errno;
+
+use crate::chunk_id::ChunkId;
+use crate::disk::{FileSystem, Lock, Mounts, OpenFile, Space};
+use crate::disks::Disks;
+
+/// Size of each disk in bytes.
+pub(super) const SIZE: u64 = 100_000;
+
+#[derive(Debug, Clone)]
+pub(super) struct Machine(Arc<Mutex<State>>);
+
+#[derive(Debug)]
+struct State {
+    /// The disk at each mount point, and the file system below it.
+    points: Vec<(Option<Disk>, Disk)>,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Disk(Arc<Mutex<DiskState>>);
+
+#[derive(Debug, Default)]
+pub(super) struct DiskState {
+    /// The first one is the root directory.
+    inodes: Vec<Inode>,
+    pub(super) is_full: bool,
+    pub(super) is_read_only: bool,
+    pub(super) read_error: Option<Errno>,
+    /// Number of changes and syncs so far.
+    pub(super) changes: usize,
+    /// The changes with these numbers fail.
+    pub(super) failing: std::ops::Range<usize>,
+}
+
+#[derive(Debug, Default)]
+struct Inode {
+    content: Vec<u8>,
+    synced_content: Vec<u8>,
+    names: BTreeMap<OsString, usize>,
+    synced_names: BTreeMap<OsString, usize>,
+}
+
+impl Machine {
+    pub(super) fn new(disks: usize) -> Self {
+        let points = (0..disks).map(|_| (Some(Disk::new()), Disk::new())).collect();
+        Self(Arc::new(Mutex::new(State { points })))
+    }
+
+    pub(super) fn open(&self, id: Option<&str>, max_size: Option<u64>) -> Arc<Disks> {
+        let count = self.0.lock().unwrap().points.len();
+        let roots: Vec<_> = (0..count).map(|number| format!("/{number}").into()).collect();
+        let files: Arc<dyn FileSystem> = Arc::new(self.clone());
+        Disks::open(&files, &roots, id, max_size).unwrap()
+    }
+
+    /// Starts a node that registered these mounts before.
+    pub(super) fn start_after(&self, former: &Mounts) -> Arc<Disks> {
+        let disks = self.open(Some("n"), None);
+        disks.recall(former).unwrap();
+        super::check(&disks);
+        disks
+    }
+
+    pub(super) fn start(&self) -> Arc<Disks> {
+        self.start_after(&Mounts::default())
+    }
+
+    /// Returns what is visible at a mount point.
+    pub(super) fn disk(&self, number: usize) -> Disk {
+        let (mounted, below) = self.0.lock().unwrap().points[number].clone();
+        mounted.unwrap_or(below)
+    }
+
+    /// Replaces what is mounted, and returns it.
+    pub(super) fn mount(&self, number: usize, disk: Option<Disk>) -> Option<Disk> {
+        std::mem::replace(&mut self.0.lock().unwrap().points[number].0, disk)
+    }
+
+    pub(super) fn damage(&self, disk: usize, id: ChunkId) {
+        let file = self
+            .find(Path::new(&format!("/{disk}/chunks/{:02x}/{id}", id.prefix())))
+            .unwrap();
+        file.disk.state().inodes[file.inode].content[0] ^= 1;
+    }
+
+    fn find(&self, path: &Path) -> io::Result<Handle> {
+        let (disk, mut inode) = (self.disk(number_of(path)), 0);
+        for name in path.iter().skip(2) {
+            inode = *disk.state().inodes[inode].names.get(name).ok_or(Errno::NOENT)?;
+        }
+        Ok(Handle { disk, inode })
+    }
+
+    fn parent(&self, path: &Path) -> io::Result<(Handle, OsString)> {
+        Ok((
+            self.find(path.parent().unwrap())?,
+            path.file_name().unwrap().to_owned(),
+        ))
+    }
+
+    fn find_or_create(&self, path: &Path) -> io::Result<Handle> {
+        if self.find(path).is_err() {
+            let (parent, name) = self.parent(path)?;
+            let mut disk = parent.disk.change(true)?;
+            let inode = disk.inodes.len();
+            disk.inodes.push(Inode::default());
+            disk.inodes[parent.inode].names.insert(name, inode);
+        }
+        self.find(path)
+    }
+}
+
+fn number_of(path: &Path) -> usize {
+    path.iter().nth(1).unwrap().to_str().unwrap().parse().unwrap()
+}
+
+impl Disk {
+    pub(super) fn new() -> Self {
+        Self(Arc::new(Mutex::new(DiskState {
+            inodes: vec![Inode::default()],
+            ..DiskState::default()
+        })))
+    }
+
+    pub(super) fn state(&self) -> MutexGuard<'_, DiskState> {
+        self.0.lock().unwrap()
+    }
+
+    pub(super) fn cut_power(&self, random: &mut StdRng) {
+        let mut disk = self.state();
+        disk.failing = 0..0;
+        for inode in &mut disk.inodes {
+            if inode.content != inode.synced_content {
+                inode
+                    .content
+                    .truncate(random.random_range(0..=inode.content.len()));
+            }
+            inode.synced_content.clone_from(&inode.content);
+            inode
+                .synced_names
+                .retain(|name, _| inode.names.contains_key(name) || random.random());
+            inode
+                .synced_names
+                .extend(inode.names.clone().into_iter().filter(|_| random.random()));
+            inode.names.clone_from(&inode.synced_names);
+        }
+    }
+
+    fn change(&self, needs_space: bool) -> io::Result<MutexGuard<'_, DiskState>> {
+        let mut disk = self.state();
+        disk.changes += 1;
+        let faults = [
+            (disk.failing.contains(&disk.changes), Errno::IO),
+            (disk.is_read_only, Errno::ROFS),
+            (disk.is_full && needs_space, Errno::NOSPC),
+        ];
+        faults
+            .into_iter()
+            .find(|(applies, _)| *applies)
+            .map_or(Ok(disk), |(_, error)| Err(error.into()))
+    }
+}
+
+impl DiskState {
+    fn used(&self, inode: usize) -> u64 {
+        let inode = &self.inodes[inode];
+        inode.content.len() as u64 + inode.names.values().map(|child| self.used(*child)).sum::<u64>()
+    }
+}
+
+impl FileSystem for Machine {
+    fn create(&self, path: &Path) -> io::Result<Box<dyn OpenFile>> {
+        Ok(Box::new(self.find_or_create(path)?))
+    }
+
+    fn open(&self, path: &Path) -> io::Result<Box<dyn OpenFile>> {
+        Ok(Box::new(self.find(path)?))
+    }
+
+    fn lock(&self, path: &Path) -> io::Result<Box<dyn Lock>> {
+        Ok(Box::new(Locked(
+            self.clone(),
+            path.to_owned(),
+            self.find_or_create(path)?.disk,
+        )))
+    }
+
+    fn size(&self, path: &Path) -> io::Result<u64> {
+        self.find(path)?.size()
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        let ((source, old), (target, new)) = (self.parent(from)?, self.parent(to)?);
+        let mut disk = source.disk.change(true)?;
+        let inode = disk.inodes[source.inode].names.remove(&old).ok_or(Errno::NOENT)?;
+        disk.inodes[target.inode].names.insert(new, inode);
+        Ok(())
+    }
+
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        let (parent, name) = self.parent(path)?;
+        parent.disk.change(false)?.inodes[parent.inode]
+            .names
+            .remove(&name)
+            .ok_or(Errno::NOENT)?;
+        Ok(())
+    }
+
+    fn create_directory(&self, path: &Path) -> io::Result<()> {
+        self.find_or_create(path).map(drop)
+    }
+
+    fn list(&self, directory: &Path) -> io::Result<Vec<OsString>> {
+        let found = self.find(directory)?;
+        Ok(found.disk.state().inodes[found.inode]
+            .names
+            .keys()
+            .cloned()
+            .collect())
+    }
+
+    fn sync_directory(&self, path: &Path) -> io::Result<()> {
+        self.find(path)?.sync()
+    }
+
+    fn space(&self, path: &Path) -> io::Result<Space> {
+        let disk = self.disk(number_of(path));
+        let disk = disk.state();
+        let available = if disk.is_full { 0 } else { SIZE - disk.used(0) };
+        Ok(Space {
+            file_system: number_of(path) as u64,
+            total: SIZE,
+            available,
+        })
+    }
+
+    fn mount_level(&self, path: &Path) -> io::Result<usize> {
+        Ok(self.0.lock().unwrap().points[number_of(path)].0.is_some().into())
+    }
+}
+
+#[derive(Debug)]
+struct Handle {
+    disk: Disk,
+    inode: usize,
+}
+
+impl OpenFile for Handle {
+    fn size(&self) -> io::Result<u64> {
+        Ok(self.disk.state().inodes[self.inode].content.len() as u64)
+    }
+
+    fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
+        let disk = self.disk.state();
+        disk.read_error.map_or(Ok(()), Err)?;
+        io::Read::read_exact(&mut &disk.inodes[self.inode].content[offset as usize..], buffer)
+    }
+
+    fn write_all_at(&self, content: &[u8], offset: u64) -> io::Result<()> {
+        let mut disk = self.disk.change(offset + content.len() as u64 > self.size()?)?;
+        let mut file = io::Cursor::new(&mut disk.inodes[self.inode].content);
+        file.set_position(offset);
+        io::Write::write_all(&mut file, content)
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        let inode = &mut self.disk.change(false)?.inodes[self.inode];
+        inode.synced_content.clone_from(&inode.content);
+        inode.synced_names.clone_from(&inode.names);
+        Ok(())
+    }
+}
+
+#[derive(Debug)]
+struct Locked(Machine, PathBuf, Disk);
+
+impl Lock for Locked {
+    fn is_in_place(&self) -> bool {
+        self.0
+            .find(&self.1)
+            .is_ok_and(|found| Arc::ptr_eq(&found.disk.0, &self.2.0))
+    }
+}
