@@ -146,6 +146,7 @@ fn names() -> BTreeSet<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test alerts"]
 async fn every_alert_fires_when_its_fault_happens() {
     let mut prometheus = Prometheus::start();
     prometheus.until_fired(&["CoordinatorMissing"]).await;
@@ -188,9 +189,7 @@ fn address(host: impl std::fmt::Display, port: u16) -> String {
 }
 
 /// The only node with a chunk is silent. The small disk of another one fills up, has a damaged chunk, and disappears.
-async fn store_with_broken_disk(
-    prometheus: &mut Prometheus,
-) -> (TestNode, TestStore, Option<SmallDisk>, TempDir) {
+async fn store_with_broken_disk(prometheus: &mut Prometheus) -> (TestNode, TestStore, SmallDisk, TempDir) {
     let settings = ["coordinator.brake_ratio=1", "coordinator.replication_factor=1"];
     let coordinator = start(prometheus, "network", &settings).await;
     let directory = TempDir::new().unwrap();
@@ -220,10 +219,9 @@ async fn store_with_broken_disk(
     assert!(read.is_err(), "{read:?}");
     prometheus.until_fired(&["StoreChunksDamaged"]).await;
     assert_eq!(http.put(&url).body(content).send().await.unwrap().status(), 201);
-    if let Some(disk) = &disk {
-        disk.fill(0);
-        prometheus.until_fired(&["StoreFillsUp"]).await;
-    }
+
+    disk.fill(0);
+    prometheus.until_fired(&["StoreFillsUp"]).await;
     fs::remove_file(directory.path().join("store.json")).unwrap();
     (coordinator, store, disk, directory)
 }

@@ -45,6 +45,7 @@ async fn instance(server: &PostgresServer) -> TestNode {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn database_operations_are_counted_and_timed() {
     let server = PostgresServer::start(&["fsync=off"]);
     let mut node = instance(&server).await;
@@ -85,6 +86,7 @@ async fn database_operations_are_counted_and_timed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn database_retries_are_counted_by_cause() {
     let server = Arc::new(PostgresServer::start(&["fsync=off"]));
     let mut node = instance(&server).await;

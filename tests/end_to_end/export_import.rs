@@ -67,6 +67,7 @@ fn assert_refused(ended: &ProcessOutput, code: i32, reason: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn export_and_import_keep_all_rows_between_engines() {
     let scratch = TempDir::new().unwrap();
     let dump = |name: &str| scratch.path().join(name);
@@ -182,6 +183,7 @@ async fn failed_export_or_import_explains_the_reason() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn data_of_the_previous_server_is_imported() {
     let database = PostgresServer::start(&["fsync=off"]);
     let url = database.url("old");

@@ -48,6 +48,7 @@ fn assert_all_stored(server: &PostgresServer, files: &[&str]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn killed_instance_loses_no_acknowledged_write_and_fails_no_request_elsewhere() {
     let server = PostgresServer::start(&[]);
     let url = server.url("zephyrfs");
@@ -89,6 +90,7 @@ async fn killed_instance_loses_no_acknowledged_write_and_fails_no_request_elsewh
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn database_crash_loses_no_acknowledged_write_and_service_resumes() {
     let mut server = PostgresServer::start(&[]);
     let url = server.url("zephyrfs");
@@ -142,6 +144,7 @@ async fn database_crash_loses_no_acknowledged_write_and_service_resumes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn raft_commands_are_rejected_on_postgres_with_alternative() {
     let server = PostgresServer::start(&[]);
     let url = server.url("zephyrfs");
@@ -181,6 +184,7 @@ async fn raft_commands_are_rejected_on_postgres_with_alternative() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn duplicate_instance_name_logs_warning() {
     let server = PostgresServer::start(&["fsync=off"]);
     let url = server.url("zephyrfs");

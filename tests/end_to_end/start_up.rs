@@ -173,11 +173,10 @@ async fn configuration_error_names_key_and_suggestion() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test root"]
 async fn full_disk_refuses_new_files_until_there_is_space() {
     let directory = TempDir::new().unwrap();
-    let Some(small) = SmallDisk::mount(directory.path(), 48) else {
-        return;
-    };
+    let small = SmallDisk::mount(directory.path(), 48);
     let mut node = TestNode::start_at(small.path()).await;
     node.register_nodes(3).await;
     // A quarter of such a small disk is reserved.

@@ -4,17 +4,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use tokio::process::{Child, Command};
-use zephyrfs_tests::{TestNode, binary, until};
-
-/// Sends a signal to a process.
-async fn send(signal: &str, process: u32) {
-    let sent = Command::new("kill")
-        .args([signal, &process.to_string()])
-        .status()
-        .await
-        .unwrap();
-    assert!(sent.success());
-}
+use zephyrfs_tests::{TestNode, binary, send_signal, until};
 
 /// Starts a coordinator command as process 1 of its own process namespace. Returns the program that waits for it, and its
 /// process id outside.
@@ -47,7 +37,7 @@ async fn start_first(arguments: &[&str], environment: &[(&str, &str)]) -> (Child
 async fn connections_are_accepted_until_load_balancers_have_noticed() {
     let mut node = TestNode::start_with(&[("SHUTDOWN_DELAY", "3s")], &[]).await;
     node.register_nodes(1).await;
-    send("-TERM", node.pid().unwrap()).await;
+    assert!(send_signal("TERM", node.pid().unwrap()));
     until("the replica is not ready", async || {
         (node.health().get("/ready").await.status == 503).then_some(())
     })
@@ -65,7 +55,7 @@ async fn connections_are_accepted_until_load_balancers_have_noticed() {
 async fn second_signal_ends_the_delay() {
     let mut node = TestNode::start_with(&[("SHUTDOWN_DELAY", "1h")], &[]).await;
     let process = node.pid().unwrap();
-    send("-TERM", process).await;
+    assert!(send_signal("TERM", process));
     until("the coordinator stops", async || {
         node.events("Coordinator stopping").pop()
     })
@@ -74,11 +64,12 @@ async fn second_signal_ends_the_delay() {
         (node.health().get("/ready").await.status == 503).then_some(())
     })
     .await;
-    send("-TERM", process).await;
+    assert!(send_signal("TERM", process));
     assert_eq!(node.wait_for_exit().await, Some(0));
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test root"]
 async fn commands_end_as_process_one() {
     let node = TestNode::start().await;
     let endpoint = node.rest().base().to_owned();
@@ -97,14 +88,14 @@ async fn commands_end_as_process_one() {
     ];
     let watch = ["watch", "--endpoint", &endpoint];
     let status = ["cluster", "status", "--watch", "--endpoint", &endpoint];
-    for (signal, code) in [("-TERM", 143), ("-INT", 130)] {
+    for (signal, code) in [("TERM", 143), ("INT", 130)] {
         for arguments in [&watch[..], &status] {
             let (mut waiting, first) = start_first(arguments, &[]).await;
-            send(signal, first).await;
+            assert!(send_signal(signal, first));
             assert_eq!(waiting.wait().await.unwrap().code(), Some(code), "{arguments:?}");
         }
         let (mut waiting, first) = start_first(&[], &alone).await;
-        send(signal, first).await;
+        assert!(send_signal(signal, first));
         let ended = waiting.wait().await.unwrap().code();
         assert!(ended == Some(0) || ended == Some(code), "{ended:?}");
     }

@@ -147,8 +147,7 @@ async fn chunks_regain_all_copies_after_node_loss() {
     })
     .await;
     let pid = fleet.id().unwrap().to_string();
-    let signalled = std::process::Command::new("kill").args(["-TERM", &pid]).status();
-    assert!(signalled.unwrap().success());
+    assert!(zephyrfs_tests::send_signal("TERM", pid));
     let ended = fleet.wait_with_output().await.unwrap();
     let summary: Value = serde_json::from_slice(&ended.stdout).unwrap();
     assert!(

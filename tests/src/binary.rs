@@ -52,6 +52,15 @@ pub(crate) fn wrapped_command(wrapper: &[String], program: &Path) -> Command {
     command
 }
 
+/// Sends a signal by name, such as `TERM`, to a process, or to a group with a negative id. Returns false if that fails.
+pub fn send_signal(name: &str, process: impl std::fmt::Display) -> bool {
+    // Small systems have `kill` only as a part of the shell.
+    let sent = std::process::Command::new("sh")
+        .args(["-c", &format!("kill -s {name} -- {process}")])
+        .status();
+    sent.is_ok_and(|status| status.success())
+}
+
 /// Output and exit code of a program.
 #[derive(Debug)]
 pub struct ProcessOutput {

@@ -22,7 +22,7 @@ mod storage;
 mod store;
 mod wait;
 
-pub use binary::{ProcessOutput, binary, run_to_end, run_with_closed_stdout};
+pub use binary::{ProcessOutput, binary, run_to_end, run_with_closed_stdout, send_signal};
 pub use certificates::{TestAuthority, TestIdentity};
 pub use cluster::{ClusterOptions, ClusterStatus, MemberStatus, RowDigest, TestCluster, TestReplica};
 pub use endpoints::Endpoints;

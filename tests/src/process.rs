@@ -1,16 +1,17 @@
 //! A coordinator process and its log.
 
-use std::fs;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 use tokio::task::JoinHandle;
 
+use crate::binary::send_signal;
 use crate::binary::{ProcessOutput, binary, run, wrapped_command};
 use crate::endpoints::Endpoints;
 use crate::wait::until;
@@ -180,23 +181,17 @@ impl Process {
             .child
             .id()
             .unwrap_or_else(|| panic!("the coordinator has exited"));
-        let status = Command::new("kill")
-            .args([format!("-{name}"), id.to_string()])
-            .status()
-            .await;
-        assert!(
-            status.is_ok_and(|status| status.success()),
-            "kill -{name} {id} failed"
-        );
+        assert!(send_signal(name, id), "cannot send {name} to process {id}");
     }
+
     /// Stops the process with SIGSTOP. It keeps its connections and memory and does nothing until SIGCONT.
     pub(crate) async fn freeze(&self) {
         self.signal("STOP").await;
         let pid = self.child.id();
         until("the process is frozen", async || {
-            let status = fs::read_to_string(format!("/proc/{}/stat", pid?)).ok()?;
-            // The state follows the name, which is in parentheses.
-            status.rsplit_once(") ")?.1.starts_with('T').then_some(())
+            let pid = Pid::from_raw(pid?.try_into().ok()?)?;
+            let options = WaitIdOptions::STOPPED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+            waitid(WaitId::Pid(pid), options).ok()?.map(drop)
         })
         .await;
     }

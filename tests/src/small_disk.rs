@@ -9,22 +9,18 @@ use std::process::Command;
 pub struct SmallDisk(PathBuf);
 
 impl SmallDisk {
-    /// Mounts a file system of this size at an existing directory. Returns `None` without root, except in CI: developers without
-    /// root can skip the test.
+    /// Mounts a file system of this size at an existing directory.
     ///
     /// # Panics
-    /// If this fails in CI.
-    pub fn mount(path: &Path, megabytes: u32) -> Option<Self> {
+    /// If this fails.
+    pub fn mount(path: &Path, megabytes: u32) -> Self {
         let is_mounted = run(
             "mount",
             &["-t", "tmpfs", "-o", &format!("size={megabytes}m"), "tmpfs"],
             path,
         );
-        assert!(
-            is_mounted || std::env::var_os("CI").is_none(),
-            "CI must run this test as root"
-        );
-        is_mounted.then(|| Self(path.to_owned()))
+        assert!(is_mounted, "mounting needs root");
+        Self(path.to_owned())
     }
 
     /// Returns the directory.

@@ -289,7 +289,12 @@ fn set_owner(directory: &Path) {
 }
 
 fn is_root() -> bool {
-    std::fs::metadata("/proc/self").is_ok_and(|own| std::os::unix::fs::MetadataExt::uid(&own) == 0)
+    Command::new("id")
+        .arg("-u")
+        .output()
+        .expect("cannot run id")
+        .stdout
+        == b"0\n"
 }
 
 /// Directory of the newest version that Debian packages installed, or of the one in `PATH`.

@@ -4,7 +4,7 @@ use serde_json::json;
 use zephyrfs_tests::{ClusterOptions, SmallDisk, TestCluster, until};
 
 /// Starts a cluster with storage nodes whose replica `c` has a small disk.
-async fn cluster_led_by(leader: &str) -> (TestCluster, Option<SmallDisk>) {
+async fn cluster_led_by(leader: &str) -> (TestCluster, SmallDisk) {
     let options = ClusterOptions::new(3).with_long_election_timeout();
     let mut cluster = TestCluster::prepare(options).await;
     let disk = SmallDisk::mount(cluster.replica("c").data(), 64);
@@ -24,11 +24,9 @@ async fn cluster_led_by(leader: &str) -> (TestCluster, Option<SmallDisk>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test root"]
 async fn follower_with_a_full_disk_waits_for_space() {
     let (cluster, disk) = cluster_led_by("a").await;
-    let Some(disk) = disk else {
-        return cluster.end().await;
-    };
     let rest = cluster.replica("a").rest();
     cluster.until_same_rows().await;
     let other = disk.fill(2);
@@ -70,11 +68,9 @@ async fn follower_with_a_full_disk_waits_for_space() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test root"]
 async fn leader_with_a_full_disk_hands_over() {
     let (mut cluster, disk) = cluster_led_by("c").await;
-    let Some(disk) = disk else {
-        return cluster.end().await;
-    };
     let rest = cluster.replica("a").rest();
     disk.fill(2);
     until("files can be registered with another leader", async || {

@@ -100,6 +100,7 @@ async fn replica_rejoins_at_new_port() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test root"]
 async fn replica_rejoins_at_new_address() {
     check_address_change(ClusterOptions::new(3).with_links()).await;
 }

@@ -11,11 +11,13 @@ async fn run(seed: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test root"]
 async fn history_is_linearizable_under_all_faults() {
     run(2).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test root"]
 async fn history_is_linearizable_when_replicas_need_snapshots() {
     run(1).await;
 }

@@ -8,6 +8,7 @@ use zephyrfs_tests::{ClusterOptions, TestCluster, until, until_ok};
 use super::files::{assert_all_registered, file, register};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test root"]
 async fn isolated_leader_never_returns_stale_reads() {
     let options = ClusterOptions::new(3)
         .with_links()
@@ -83,6 +84,7 @@ async fn isolated_leader_never_returns_stale_reads() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test root"]
 async fn isolated_follower_rejoins_without_election() {
     let options = ClusterOptions::new(3).with_links().with_long_election_timeout();
     let mut cluster = TestCluster::start(options).await;
@@ -131,6 +133,7 @@ async fn isolated_follower_rejoins_without_election() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test root"]
 async fn one_way_partition_replaces_leader_and_loses_no_write() {
     let mut cluster = TestCluster::start(ClusterOptions::new(3).with_links()).await;
     cluster.register_nodes(4).await;

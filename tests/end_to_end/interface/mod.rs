@@ -18,6 +18,7 @@ use zephyrfs_tests::{PostgresServer, TestNode, TestStore};
 type Entries = BTreeSet<String>;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn released_names_still_exist() {
     let node = TestNode::start_with(&[("BACKUP_INTERVAL", "1h")], &[]).await;
     node.register_nodes(3).await;

@@ -9,6 +9,7 @@ mod upgrade;
 
 use std::path::{Path, PathBuf};
 
+use zephyrfs_core::encoding::Version;
 use zephyrfs_tests::{PostgresServer, TestNode};
 
 use release::{Release, Rows, settings_file, start};
@@ -24,9 +25,18 @@ fn subdirectories(directory: &Path) -> Vec<PathBuf> {
 }
 
 /// Returns the releases in this repository.
-fn releases() -> impl Iterator<Item = Release> {
+fn recorded_releases() -> impl Iterator<Item = Release> {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("end_to_end/released");
     subdirectories(&directory).into_iter().map(Release::lasting)
+}
+
+/// Returns the releases that `scripts/releases` has prepared: their binaries and data.
+fn prepared_releases() -> impl Iterator<Item = Release> {
+    let directory = std::env::var_os("RELEASED_DIR")
+        .unwrap_or_else(|| panic!("RELEASED_DIR is not set; run: scripts/test upgrade"));
+    subdirectories(Path::new(&directory))
+        .into_iter()
+        .map(Release::expired)
 }
 
 /// Starts today's program on a data directory, and checks its answers.
@@ -65,22 +75,28 @@ async fn assert_export_opens(release: &Release) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn data_directories_of_releases_open_completely() {
-    for release in releases() {
+    assert_eq!(
+        recorded_releases().count(),
+        Version::NEWEST.0 as usize,
+        "record each data version"
+    );
+    for release in recorded_releases() {
         assert_data_directories_open(&release).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn exports_of_releases_open_completely() {
-    for release in releases() {
+    for release in recorded_releases() {
         assert_export_opens(&release).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn postgres_databases_of_releases_open_completely() {
     let server = PostgresServer::start(&["fsync=off"]);
-    for (number, release) in releases().enumerate() {
+    for (number, release) in recorded_releases().enumerate() {
         let url = server.url(&format!("release_{number}"));
         release.load_database(&server, &url);
         let database = ("DATABASE_URL", url.as_str());
@@ -99,14 +115,10 @@ async fn postgres_databases_of_releases_open_completely() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test upgrade"]
 async fn further_releases_open_completely() {
-    let Some(directory) = std::env::var_os("RELEASED_DIR") else {
-        println!("RELEASED_DIR is not set: no further releases tested");
-        return;
-    };
     let server = PostgresServer::start(&["fsync=off"]);
-    let releases = subdirectories(Path::new(&directory));
-    for (number, release) in releases.into_iter().map(Release::expired).enumerate() {
+    for (number, release) in prepared_releases().enumerate() {
         println!("Testing {release}");
         assert_data_directories_open(&release).await;
         assert_export_opens(&release).await;

@@ -136,8 +136,7 @@ async fn fill(rest: &Rest) {
 
 fn signal(node: &TestNode, name: &str) {
     let pid = node.pid().unwrap().to_string();
-    let sent = Command::new("kill").args([&format!("-{name}"), &pid]).status();
-    assert!(sent.unwrap().success());
+    assert!(zephyrfs_tests::send_signal(name, pid));
 }
 
 fn pack(data: &Path, archive: &Path) {
@@ -233,7 +232,7 @@ async fn record_database(export: &Path, target: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "creates the fixtures of a new release in the directory RECORD_RELEASE"]
+#[ignore = "manual: creates the fixtures of a new release in the directory RECORD_RELEASE"]
 async fn record_release() {
     let target = PathBuf::from(std::env::var_os("RECORD_RELEASE").unwrap());
     std::fs::create_dir_all(&target).unwrap();

@@ -6,31 +6,22 @@ use std::time::Duration;
 
 use rand::seq::SliceRandom as _;
 use tempfile::TempDir;
+use zephyrfs_core::encoding::Version;
 use zephyrfs_tests::{
     ClusterOptions, Load, PostgresServer, TestCluster, TestNode, longest_gap, until, until_ok,
 };
 
-use super::release::{Release, Rows};
-use super::subdirectories;
+use super::prepared_releases;
+use super::release::Rows;
 use crate::cluster::assert_all_registered;
 
 /// Setting with the delay before the data version rises: long enough to roll back before.
 const UPGRADE_AFTER: &str = "cluster.upgrade_after=20s";
 
 /// Data version of this program.
-const NEWEST_VERSION: u32 = 4;
+const NEWEST_VERSION: u32 = Version::NEWEST.0;
 
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(20);
-
-/// Returns the releases outside this repository.
-fn further_releases() -> Vec<Release> {
-    let Some(directory) = std::env::var_os("RELEASED_DIR") else {
-        println!("RELEASED_DIR is not set: no upgrade tested");
-        return Vec::new();
-    };
-    let directories = subdirectories(Path::new(&directory));
-    directories.into_iter().map(Release::expired).collect()
-}
 
 /// Restarts a replica with another program.
 async fn restart(cluster: &mut TestCluster, name: &str, is_killed: bool, program: Option<&Path>) {
@@ -71,6 +62,8 @@ async fn assert_cluster_upgrades(old: &Path) {
     let load = Load::start("f", &cluster.apis(CLIENT_TIMEOUT), 2);
     load.until_acknowledged(20, &names).await;
     let began = load.now();
+    // The first release does not report its version.
+    let old_version = cluster.replica("a").status().await.unwrap().data_version.max(1);
 
     // The leader is killed, the others stop cleanly in random order.
     names.shuffle(&mut rand::rng());
@@ -80,7 +73,7 @@ async fn assert_cluster_upgrades(old: &Path) {
         restart(&mut cluster, name, *name == leader, None).await;
         load.until_acknowledged(20, &cluster.names()).await;
         let version = cluster.replica(name).status().await.unwrap().data_version;
-        assert_eq!(version, 1, "the data version rose too early");
+        assert_eq!(version, old_version, "the data version rose too early");
     }
     // Until the version rises, the old program can be started again.
     restart(&mut cluster, &names[1], true, Some(old)).await;
@@ -92,6 +85,14 @@ async fn assert_cluster_upgrades(old: &Path) {
             .filter(|reason| reason.contains("start the new program"))
     });
     assert!(reason.await.contains(&names[1]));
+    // The old replica could not apply this command.
+    let api = cluster.replica(&names[0]).rest();
+    let conditional = api
+        .http()
+        .delete(format!("{}/api/v1/files/any", api.base()))
+        .header("If-Match", "\"1\"");
+    let refused = conditional.send().await.unwrap().text().await.unwrap();
+    assert!(refused.contains("needs data version"), "{refused}");
     restart(&mut cluster, &names[1], false, None).await;
     until_version(&cluster, NEWEST_VERSION).await;
     load.until_acknowledged(20, &cluster.names()).await;
@@ -149,6 +150,7 @@ async fn assert_instances_upgrade(old: &Path) {
             .sql("upgrade", "SELECT version FROM schema_version")
             .unwrap()
     };
+    let old_version = version();
     let mut number = 0;
     let mut files = Vec::new();
     let mut write = async |nodes: [&TestNode; 2]| {
@@ -177,7 +179,7 @@ async fn assert_instances_upgrade(old: &Path) {
         reason.contains("start the new program on first").then_some(())
     })
     .await;
-    assert_eq!(version().trim(), "1");
+    assert_eq!(version(), old_version);
     first.kill().await;
     let mut first = TestNode::start_with(&environment("first"), &settings).await;
     until("the data version has risen", async || {
@@ -194,16 +196,18 @@ async fn assert_instances_upgrade(old: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test upgrade"]
 async fn cluster_of_a_release_is_upgraded_under_load() {
-    for release in further_releases() {
+    for release in prepared_releases() {
         println!("Upgrading from {release}");
         assert_cluster_upgrades(&release.program()).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test upgrade"]
 async fn instances_of_a_release_are_upgraded_on_postgres() {
-    for release in further_releases() {
+    for release in prepared_releases() {
         println!("Upgrading from {release}");
         assert_instances_upgrade(&release.program()).await;
     }

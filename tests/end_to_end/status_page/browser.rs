@@ -2,9 +2,7 @@
 //! would change features of crates that the coordinator uses.
 
 use std::env;
-use std::fs;
 use std::io::{BufRead as _, BufReader};
-use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
@@ -62,7 +60,7 @@ impl Browser {
             "--disable-sync".to_owned(),
             format!("--user-data-dir={}", profile.path().display()),
         ];
-        if fs::metadata("/proc/self").unwrap().uid() == 0 {
+        if rustix::process::geteuid().is_root() {
             arguments.push("--no-sandbox".to_owned());
         }
         let mut browser = Self {
@@ -195,7 +193,7 @@ impl Drop for Browser {
     fn drop(&mut self) {
         // They may have ended already.
         let group = format!("-{}", self.driver.id());
-        let _killed = Command::new("kill").args(["-KILL", "--", &group]).status();
+        let _killed = zephyrfs_tests::send_signal("KILL", group);
         let _ended = self.driver.wait();
     }
 }

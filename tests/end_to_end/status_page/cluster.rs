@@ -8,6 +8,7 @@ use zephyrfs_tests::{ClusterOptions, Rest, StorageNodes, TestCluster, until};
 use super::browser::Browser;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test browser"]
 async fn operator_sees_and_changes_the_cluster() {
     let mut cluster = TestCluster::start(ClusterOptions::new(3).with_long_election_timeout()).await;
     let apis: Vec<Rest> = cluster.replicas().iter().map(|one| one.rest().clone()).collect();

@@ -21,6 +21,7 @@ async fn register(api: &Rest, id: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test browser"]
 async fn names_are_text_and_everything_fits_on_a_phone() {
     let mut node = TestNode::start_with(&[], &["--set", "limits.max_id_length=1000"]).await;
     let api = node.rest();
@@ -69,6 +70,7 @@ async fn fits(page: &Browser) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test browser"]
 async fn maintenance_is_announced_with_the_keyboard_only() {
     let mut node = TestNode::start().await;
     register(&node.rest(), "n1").await;

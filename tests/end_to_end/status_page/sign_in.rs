@@ -7,6 +7,7 @@ use super::browser::Browser;
 use crate::security::start_protected;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test browser"]
 async fn page_asks_for_a_token_and_names_the_role_that_an_action_needs() {
     let authority = TestAuthority::new();
     let mut node = start_protected(&authority).await;

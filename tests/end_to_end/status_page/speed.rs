@@ -16,6 +16,7 @@ const LIMIT: f64 = 100.0;
 const UPDATES: usize = 40;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test browser"]
 async fn update_with_1000_nodes_takes_less_than_100_ms() {
     let mut node = TestNode::start().await;
     let api = node.rest();

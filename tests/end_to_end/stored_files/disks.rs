@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use zephyrfs_tests::{SmallDisk, TestStore, until_ok};
+use zephyrfs_tests::{SmallDisk, TestStore, until, until_ok};
 
 use super::{StorageNetwork, chunk_ids, flip_bit};
 
@@ -101,12 +101,11 @@ async fn chunks_of_a_replaced_disk_are_copied_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test root"]
 async fn full_disk_sends_chunks_elsewhere() {
     let mut network = StorageNetwork::start(3).await;
     let directory = tempfile::tempdir().unwrap();
-    let Some(disk) = SmallDisk::mount(directory.path(), 8) else {
-        return;
-    };
+    let disk = SmallDisk::mount(directory.path(), 8);
     let data = disk.path().display().to_string();
     network
         .stores
@@ -130,5 +129,141 @@ async fn full_disk_sends_chunks_elsewhere() {
     assert_eq!(refused.status(), 507, "{:?}", refused.text().await);
     let health = http.get(format!("{address}/health")).send().await.unwrap();
     assert_eq!(health.status(), 200);
+    network.end().await;
+}
+
+/// Waits until the coordinator shows a capacity in this range for a node, in MiB.
+async fn until_capacity(network: &StorageNetwork, store: usize, mebibytes: std::ops::RangeInclusive<u64>) {
+    let path = format!("/api/v1/nodes/{}", network.stores[store].id());
+    until_ok("the capacity is registered", async || {
+        let node = network.rest().get(&path).await.body;
+        let capacity = node["storage_capacity"].as_u64().unwrap();
+        mebibytes
+            .contains(&(capacity >> 20))
+            .then_some(())
+            .ok_or(node.to_string())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn max_size_is_the_capacity_also_after_a_restart() {
+    let mut network = StorageNetwork::start(0).await;
+    network
+        .stores
+        .push(TestStore::start(&network.urls(), &["--max-size", "4MiB"]).await);
+    network.create("f", 2 << 20);
+    network.put("f", &["--durability", "1"]).await;
+    network.stores[0].kill().await;
+    network.stores[0].start_again().await;
+    until_capacity(&network, 0, 4..=4).await;
+    let content = super::random((2 << 20) + 1);
+    let url = format!(
+        "{}/chunks/{}",
+        network.stores[0].address(),
+        blake3::hash(&content)
+    );
+    assert_eq!(
+        network
+            .http()
+            .put(url)
+            .body(content)
+            .send()
+            .await
+            .unwrap()
+            .status(),
+        507
+    );
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test root"]
+async fn node_waits_for_its_mount_and_registers_each_new_capacity() {
+    let mut network = StorageNetwork::start(0).await;
+    let point = tempfile::tempdir().unwrap();
+    let disk = SmallDisk::mount(point.path(), 8);
+    let data = point.path().join("data").display().to_string();
+    network
+        .stores
+        .push(TestStore::start_with_disks(&network.urls(), 0, &["--data", &data]).await);
+    disk.resize(16);
+    until_capacity(&network, 0, 15..=16).await;
+    let store = &mut network.stores[0];
+    store.kill().await;
+    drop(disk);
+    store.launch();
+    until("the node misses its disk", async || {
+        store
+            .log()
+            .into_iter()
+            .find(|line| line.contains("is missing; mount it"))
+    })
+    .await;
+    assert_eq!(point.path().read_dir().unwrap().count(), 0);
+    let _replacement = SmallDisk::mount(point.path(), 32);
+    store.ready().await;
+    until_capacity(&network, 0, 30..=32).await;
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn any_read_of_a_missing_or_truncated_chunk_has_it_replaced() {
+    let network = StorageNetwork::start(3).await;
+    for (method, range, length) in [
+        ("GET", "", None),
+        ("HEAD", "", None),
+        ("GET", "", Some(0)),
+        ("GET", "bytes=500-", Some(10)),
+        ("GET", "bytes=0-1", Some(10)),
+    ] {
+        let content = network.create("f", 1_000);
+        network.put("f", &["--durability", "3"]).await;
+        let (store, id) = (&network.stores[0], blake3::hash(&content).to_string());
+        let path = &store.chunks()[&id];
+        match length {
+            Some(length) => fs::write(path, &content[..length]).unwrap(),
+            None => fs::remove_file(path).unwrap(),
+        }
+        let read = network.http().request(
+            method.parse().unwrap(),
+            format!("{}/chunks/{id}", store.address()),
+        );
+        assert!(
+            !read
+                .header("range", range)
+                .send()
+                .await
+                .unwrap()
+                .status()
+                .is_success()
+        );
+        until("the copy is replaced", async || {
+            fs::read(path).ok().filter(|found| *found == content)
+        })
+        .await;
+    }
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn scrub_continues_at_its_position_after_a_restart() {
+    let mut network = StorageNetwork::start(1).await;
+    let id = blake3::hash(&network.create("f", 1_000)).to_string();
+    network.put("f", &["--durability", "1"]).await;
+    let store = &mut network.stores[0];
+    store.kill().await;
+    flip_bit(&store.chunks()[&id]);
+    // From any other position, it would take up to two weeks.
+    let position = store.disk(0).join("scrub");
+    fs::write(&position, &id[..4]).unwrap();
+    store.start_again().await;
+    until("the next position is saved", async || {
+        fs::read_to_string(&position)
+            .ok()
+            .filter(|saved| saved[..4] != id[..4])
+    })
+    .await;
+    assert!(store.disk(0).join("damaged").join(&id).exists());
     network.end().await;
 }

@@ -63,3 +63,26 @@ async fn drained_node_gives_up_all_chunks_and_deleted_files_disappear() {
     assert_eq!(network.get("f").await, content);
     network.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_follows_the_heartbeat_interval_of_the_coordinator() {
+    let network = StorageNetwork::start(0).await;
+    let store = zephyrfs_tests::TestStore::start(&network.urls(), &["--heartbeat", "1h"]).await;
+    zephyrfs_tests::until("several heartbeats are accepted", async || {
+        let metrics = network
+            .http()
+            .get(format!("{}/metrics", store.address()))
+            .send()
+            .await
+            .ok()?
+            .text()
+            .await
+            .ok()?;
+        let count = metrics
+            .lines()
+            .find_map(|line| line.strip_prefix("store_heartbeats_total "))?;
+        count.parse::<u32>().ok().filter(|count| *count > 3)
+    })
+    .await;
+    network.end().await;
+}

@@ -1,14 +1,14 @@
 //! Exclusive use of machine-wide resources by one cluster: ports, addresses, namespace names and a directory.
 //!
-//! A slot is a locked file. The lock ends with its process, however that exits, so the next holder may remove all
+//! A slot is locked by listening at a port. The lock ends with its process, however that exits, so the next holder may remove all
 //! leftovers of the previous one.
 
-use std::fs::{self, File, TryLockError};
+use std::fs;
 use std::io;
-use std::net::{Ipv6Addr, TcpListener};
-use std::os::unix::fs::MetadataExt as _;
+use std::net::{Ipv4Addr, Ipv6Addr, TcpListener};
 use std::path::{Path, PathBuf};
-use std::process::Command;
+
+use crate::binary::send_signal;
 
 /// Maximum number of clusters that run at the same time on one machine.
 const SLOTS: u16 = 64;
@@ -26,23 +26,21 @@ const MARKER: &str = "ZEPHYRFS_TEST_SLOT";
 pub(super) struct Slot {
     number: u16,
     directory: PathBuf,
-    _lock: File,
+    _lock: TcpListener,
 }
 
 impl Slot {
     /// Locks a free slot and cleans it up. `remove_leftovers` removes what this module does not know.
     #[allow(clippy::panic, reason = "a test without a slot fails")]
     pub(super) fn acquire(remove_leftovers: impl Fn(u16)) -> Self {
-        let all =
-            all_slots().unwrap_or_else(|error| panic!("cannot create the directory of the slots: {error}"));
+        let user = rustix::process::geteuid().as_raw();
         for number in 0..SLOTS {
-            let lock = lock(&all.join(format!("{number}.lock")));
-            let Some(lock) = lock.unwrap_or_else(|error| panic!("cannot lock a slot: {error}")) else {
+            let Ok(lock) = TcpListener::bind((Ipv4Addr::LOCALHOST, FIRST_PORT - SLOTS + number)) else {
                 continue;
             };
             let slot = Self {
                 number,
-                directory: all.join(number.to_string()),
+                directory: std::env::temp_dir().join(format!("zephyrfs-tests-{user}-{number}")),
                 _lock: lock,
             };
             kill_processes(number);
@@ -52,7 +50,7 @@ impl Slot {
                 return slot;
             }
         }
-        panic!("all {SLOTS} cluster slots are in use; see {}", all.display())
+        panic!("all {SLOTS} cluster slots are in use")
     }
 
     /// Returns the number of the slot.
@@ -79,7 +77,7 @@ impl Slot {
     /// Moves the files to a directory that is not cleaned up, and returns its path.
     pub(super) fn keep_files(&self) -> io::Result<PathBuf> {
         let kept = self.directory.with_file_name(format!(
-            "failed-{}-{:08x}",
+            "zephyrfs-tests-failed-{}-{:08x}",
             std::process::id(),
             rand::random::<u32>()
         ));
@@ -99,28 +97,14 @@ impl Drop for Slot {
     }
 }
 
-/// Returns the directory of all slots of this user: the same for every test run, whatever its environment.
-fn all_slots() -> io::Result<PathBuf> {
-    let user = fs::metadata("/proc/self")?.uid();
-    let path = PathBuf::from(format!("/tmp/zephyrfs-tests-{user}"));
-    fs::create_dir_all(&path)?;
-    Ok(path)
-}
-
-fn lock(path: &Path) -> io::Result<Option<File>> {
-    let file = File::create(path)?;
-    match file.try_lock() {
-        Ok(()) => Ok(Some(file)),
-        Err(TryLockError::WouldBlock) => Ok(None),
-        Err(TryLockError::Error(error)) => Err(error),
-    }
-}
-
+/// The machine may have no IPv6.
 fn is_free(port: u16) -> bool {
-    TcpListener::bind((Ipv6Addr::UNSPECIFIED, port)).is_ok()
+    let is_taken = TcpListener::bind((Ipv6Addr::UNSPECIFIED, port))
+        .is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse);
+    !is_taken && TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).is_ok()
 }
 
-/// Kills the processes of a slot. A process with an unreadable environment belongs to another user.
+/// Kills the processes of a slot, on Linux. A process with an unreadable environment belongs to another user.
 fn kill_processes(slot: u16) {
     let environment_marker = format!("{MARKER}={slot}");
     for entry in fs::read_dir("/proc").into_iter().flatten().flatten() {
@@ -130,7 +114,7 @@ fn kill_processes(slot: u16) {
             .any(|variable| variable == environment_marker.as_bytes())
         {
             // The process may have exited in the meantime.
-            let _ = Command::new("kill").arg("-KILL").arg(entry.file_name()).status();
+            send_signal("KILL", entry.file_name().display());
         }
     }
 }

@@ -115,7 +115,7 @@ fn transfer(view: &SnapshotView, to: &StateStore) -> SnapshotView {
 }
 
 #[test]
-#[ignore = "prints figures and takes minutes"]
+#[ignore = "manual: prints figures and takes minutes"]
 fn pace() {
     let files: u64 = std::env::var("FILES").map_or(300_000, |files| files.parse().unwrap());
     let directory = tempfile::TempDir::new().unwrap();

@@ -64,7 +64,7 @@ fn describe(name: &str, bytes: usize, mut durations: Vec<f64>) -> f64 {
 
 /// `TMPDIR` selects the disk. Run with `cargo test --release -p zephyrfs-journal -- --ignored --nocapture append_speed`.
 #[test]
-#[ignore = "takes 25 seconds and needs a disk that is otherwise idle"]
+#[ignore = "manual: takes 25 seconds and needs a disk that is otherwise idle"]
 fn append_speed() {
     for bytes in [1 << 10, 64 << 10] {
         let directory = TempDir::new().unwrap();
@@ -98,7 +98,7 @@ fn append_speed() {
 }
 
 #[test]
-#[ignore = "writes 2 GiB"]
+#[ignore = "manual: writes 2 GiB"]
 fn open_speed() {
     let directory = TempDir::new().unwrap();
     let storage = Directory::new(directory.path());

@@ -13,24 +13,21 @@ pub struct SmallDisk {
 }
 
 impl SmallDisk {
-    /// Mounts a file system of this size. Returns `None` without the permission to mount, which only root has.
+    /// Mounts a file system of this size.
     ///
     /// # Panics
-    /// If the directory cannot be created, or if mounting fails in CI.
-    pub fn mount(megabytes: u32) -> Option<Self> {
+    /// If the directory cannot be created, or if mounting fails.
+    pub fn mount(megabytes: u32) -> Self {
         let at = std::env::temp_dir().join(format!("coordinator-disk-{:x}", rand::random::<u64>()));
         std::fs::create_dir(&at).expect("cannot create the mount point");
         let disk = Self { at };
         let size = format!("size={megabytes}m");
-        if disk.run("mount", &["-t", "tmpfs", "-o", &size, "tmpfs"]) {
-            set_owner(&disk.at);
-            return Some(disk);
-        }
         assert!(
-            std::env::var_os("CI").is_none(),
-            "CI must be able to mount a small file system"
+            disk.run("mount", &["-t", "tmpfs", "-o", &size, "tmpfs"]),
+            "mounting needs root"
         );
-        None
+        set_owner(&disk.at);
+        disk
     }
 
     /// A directory in the file system that does not exist yet.

@@ -14,6 +14,7 @@ use crate::session::Session;
 const EVENTS: u64 = 200_000;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn backlog_is_counted_and_numbered_in_order_of_time() {
     let url = database("backlog");
     start(&url, "one").await.stop().await;

@@ -18,6 +18,7 @@ fn set_clock_back(name: &str) -> Timestamp {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn time_of_the_cluster_continues_and_approaches_the_clock() {
     let url = database("clock");
     let one = start(&url, "one").await;
@@ -44,6 +45,7 @@ async fn time_of_the_cluster_continues_and_approaches_the_clock() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn lease_from_before_the_clock_was_set_back_is_taken() {
     let url = database("old_lease");
     let one = start(&url, "one").await;

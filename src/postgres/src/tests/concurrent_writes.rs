@@ -136,6 +136,7 @@ async fn rows(engine: &PostgresEngine) -> (AppliedIndex, Vec<Row>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn concurrent_writes_keep_rows_events_and_totals_consistent() {
     let url = database("hammer");
     let engines = [start(&url, "one").await, start(&url, "other").await];

@@ -143,6 +143,7 @@ impl StoreUnderTest for Tables {
 }
 
 #[test]
+#[ignore = "scripts/test postgres"]
 fn tables_behave_like_the_model() {
     let database = Database::new("conformance");
     if let Err(failure) = run(|| Tables::new(&database)) {
@@ -151,6 +152,7 @@ fn tables_behave_like_the_model() {
 }
 
 #[test]
+#[ignore = "scripts/test postgres"]
 fn tables_follow_histories_with_accidents() {
     let database = Database::new("histories");
     run_histories(1, |sequence| check(&mut Tables::new(&database), sequence)).unwrap();

@@ -26,6 +26,7 @@ fn limited_server() -> (Server, String) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn instance_waits_for_a_free_connection_and_reports_the_limit() {
     let (_server, url) = limited_server();
     let mut taken = Vec::new();
@@ -48,6 +49,7 @@ async fn instance_waits_for_a_free_connection_and_reports_the_limit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn requests_share_the_available_connections() {
     let (_server, url) = limited_server();
     let (mut config, counts) = options_with_counts(&url, "one");
@@ -81,6 +83,7 @@ async fn requests_share_the_available_connections() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn request_without_a_connection_reports_the_limit() {
     let (_server, url) = limited_server();
     let mut config = options(&url, "one");

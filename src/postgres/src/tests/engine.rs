@@ -20,6 +20,7 @@ fn one_file(id: &str) -> ReadSet {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn instances_see_each_others_writes() {
     let url = database("shared");
     let (one, other) = (start(&url, "one").await, start(&url, "other").await);
@@ -55,6 +56,7 @@ async fn instances_see_each_others_writes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn rules_reject_commands_and_a_repeated_key_has_one_effect() {
     let url = database("rules");
     let engine = start(&url, "one").await;
@@ -88,6 +90,7 @@ async fn rules_reject_commands_and_a_repeated_key_has_one_effect() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn registering_a_file_takes_few_statements() {
     let url = database("statements");
     let engine = start(&url, "one").await;
@@ -144,6 +147,7 @@ async fn registering_a_file_takes_few_statements() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn tables_are_readable_with_sql() {
     let url = database("people");
     let engine = start(&url, "one").await;
@@ -166,6 +170,7 @@ async fn tables_are_readable_with_sql() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn large_files_are_replaced_and_deleted_outside_of_batches() {
     let url = database("together_or_alone");
     let engine = start(&url, "one").await;
@@ -202,6 +207,7 @@ async fn large_files_are_replaced_and_deleted_outside_of_batches() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn silent_nodes_and_nodes_after_maintenance_are_due() {
     let url = database("due");
     let engine = start(&url, "one").await;

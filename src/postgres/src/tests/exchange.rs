@@ -85,6 +85,7 @@ fn rows() -> Vec<Row> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn time_continues_after_rows_that_are_in_the_future() {
     let url = database("import_from_the_future");
     let future = "SELECT floor(extract(epoch FROM now() + interval '1 hour') * 1000)::bigint";
@@ -102,6 +103,7 @@ async fn time_continues_after_rows_that_are_in_the_future() {
 }
 
 #[test]
+#[ignore = "scripts/test postgres"]
 fn random_rows_survive_import_and_export() {
     let url = database("exchange");
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -160,6 +162,7 @@ fn random_rows_survive_import_and_export() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn export_during_writes_is_a_snapshot() {
     let url = database("export_of_one_state");
     let engine = filled(&url).await;
@@ -178,6 +181,7 @@ async fn export_during_writes_is_a_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn import_is_rejected_with_running_instances_or_existing_rows() {
     let url = database("import_refused");
     let rows = rows();
@@ -214,6 +218,7 @@ async fn import_is_rejected_with_running_instances_or_existing_rows() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn interrupted_import_is_not_served_and_the_next_starts_over() {
     let url = database("import_cut_short");
     let rows = rows();
@@ -246,6 +251,7 @@ async fn interrupted_import_is_not_served_and_the_next_starts_over() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn inconsistent_rows_are_rejected() {
     let url = database("import_unfit");
     let mut rows = rows();
@@ -268,6 +274,7 @@ async fn inconsistent_rows_are_rejected() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn writes_acknowledged_during_an_import_are_kept() {
     let url = database("import_written");
     let rows = rows();
@@ -314,6 +321,7 @@ async fn writes_acknowledged_during_an_import_are_kept() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn import_without_its_lock_fails() {
     let url = database("import_unlocked");
     let rows = rows();

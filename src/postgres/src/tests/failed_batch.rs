@@ -15,6 +15,7 @@ const DELAY: &str = "CREATE FUNCTION delay() RETURNS trigger LANGUAGE plpgsql AS
     IF NEW.file_id = ''slow'' THEN PERFORM pg_sleep(600); END IF; RETURN NEW; END'";
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn command_succeeds_alone_after_another_one_failed_the_batch() {
     let url = database("company");
     let (mut config, counts) = options_with_counts(&url, "one");

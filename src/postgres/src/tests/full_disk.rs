@@ -55,10 +55,9 @@ async fn read_during_polls(engine: &PostgresEngine, counts: &CountingObserver, i
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres-disk"]
 async fn full_disk_for_tables_fails_writes_but_not_reads() {
-    let Some(disk) = SmallDisk::mount(SIZE) else {
-        return;
-    };
+    let disk = SmallDisk::mount(SIZE);
     let server = Server::start(&["fsync=off"]);
     let (config, counts) = options_with_counts(&server.url_at("small", &disk.path()), "one");
     let engine = start_with(config).await;
@@ -88,10 +87,9 @@ async fn full_disk_for_tables_fails_writes_but_not_reads() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres-disk"]
 async fn full_disk_for_the_log_loses_no_acknowledged_write() {
-    let Some(disk) = SmallDisk::mount(SIZE) else {
-        return;
-    };
+    let disk = SmallDisk::mount(SIZE);
     let mut server = Server::start_with_log_at(&disk.path(), &["fsync=off"]);
     let engine = start(&server.url("small"), "one").await;
     register_nodes(&engine).await;
@@ -129,10 +127,9 @@ async fn full_disk_for_the_log_loses_no_acknowledged_write() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres-disk"]
 async fn server_panic_counts_as_lost_connection() {
-    let Some(disk) = SmallDisk::mount(SIZE) else {
-        return;
-    };
+    let disk = SmallDisk::mount(SIZE);
     let server = Server::start_with_log_at(&disk.path(), &["fsync=off"]);
     let mut connection = PgConnection::connect(&server.url("small")).await.unwrap();
     disk.fill();
@@ -150,6 +147,7 @@ async fn server_panic_counts_as_lost_connection() {
 
 /// Uses triggers instead of a full disk, because free space in the pages of a table would hide the error.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres-disk"]
 async fn instance_with_failing_own_writes_serves_reads_and_recovers() {
     const OWN: [&str; 3] = ["coordinator", "instances", "events"];
     let (config, counts) = options_with_counts(&database("no_room"), "one");

@@ -162,6 +162,7 @@ fn read(log: &str) -> BTreeMap<(String, String), u64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn statements_read_few_rows_of_large_tables() {
     let server = Server::start(&FAST_SETTINGS);
     let url = server.url(NAME);

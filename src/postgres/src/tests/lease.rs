@@ -13,6 +13,7 @@ use crate::engine::{SearchScope, assign_sequence_numbers};
 use crate::session::Session;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn another_instance_takes_over_after_a_handover() {
     let url = database("handover");
     let (one, other) = (start(&url, "one").await, start(&url, "other").await);
@@ -33,6 +34,7 @@ async fn another_instance_takes_over_after_a_handover() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn report_reaches_the_others_and_ends_with_the_leadership() {
     let url = database("reports");
     let (one, other) = (start(&url, "one").await, start(&url, "other").await);
@@ -67,6 +69,7 @@ async fn report_reaches_the_others_and_ends_with_the_leadership() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn replaced_leader_stops_and_assigns_no_sequence_numbers() {
     let url = database("replaced");
     let one = start(&url, "one").await;
@@ -117,6 +120,7 @@ async fn replaced_leader_stops_and_assigns_no_sequence_numbers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn no_instance_leads_or_serves_during_an_import() {
     let url = database("importing");
     let engine = start(&url, "one").await;
@@ -153,6 +157,7 @@ async fn no_instance_leads_or_serves_during_an_import() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn instances_with_the_same_name_do_not_both_lead() {
     let url = database("namesakes");
     let (one, other) = (start(&url, "same").await, start(&url, "same").await);
@@ -175,6 +180,7 @@ async fn instances_with_the_same_name_do_not_both_lead() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn old_events_are_deleted_and_late_watchers_get_an_error() {
     let url = database("forgotten");
     let mut config = options(&url, "one");

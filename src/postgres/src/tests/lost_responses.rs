@@ -44,6 +44,7 @@ async fn execute(engine: &PostgresEngine, command: impl Fn() -> Proposal) -> Res
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn batched_command_is_applied_once_after_a_lost_response() {
     let (url, faults) = faulty_proxy(&database("lost")).await;
     let (config, counts) = options_with_counts(&url, "one");
@@ -73,6 +74,7 @@ async fn batched_command_is_applied_once_after_a_lost_response() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn single_command_is_applied_once_after_a_lost_response() {
     let (url, faults) = faulty_proxy(&database("lost_alone")).await;
     let (config, counts) = options_with_counts(&url, "one");
@@ -151,6 +153,7 @@ async fn register_while_nodes_unregister(name: &str, held: HeldCommits) -> Resul
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn command_is_not_rejected_while_an_earlier_commit_may_succeed() {
     let response = register_while_nodes_unregister("late", HeldCommits::Delivered).await;
     assert!(
@@ -167,6 +170,7 @@ async fn command_is_not_rejected_while_an_earlier_commit_may_succeed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn command_is_rejected_once_the_earlier_commit_cannot_succeed() {
     let response = register_while_nodes_unregister("never", HeldCommits::Dropped).await;
     assert!(
@@ -185,6 +189,7 @@ async fn command_is_rejected_once_the_earlier_commit_cannot_succeed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn tombstones_are_permanent_and_committed_proposals_get_none() {
     let engine = start(&database("ruled_out"), "one").await;
     register_nodes(&engine).await;

@@ -16,6 +16,7 @@ use crate::PostgresEngine;
 use crate::testing::Server;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn instance_refuses_rows_of_another_service() {
     let server = Server::start(&["fsync=off"]);
     let url = server.url("restored");
@@ -107,6 +108,7 @@ fn copy(server: &Server, database: &str, to: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn instance_without_rows_does_not_serve_unfinished_restore() {
     let (server, _, engine, counts) = served("read_in").await;
     copy(&server, "read_in", "backup");
@@ -161,6 +163,7 @@ async fn wait_for_events(engine: &PostgresEngine, changes: u64) -> AppliedIndex 
 const INITIAL_EVENTS: u64 = 4;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn instance_continues_after_failover_with_data_loss_and_watchers_restart() {
     let (server, _, engine, counts) = served("promoted").await;
     wait_for_events(&engine, INITIAL_EVENTS).await;
@@ -192,6 +195,7 @@ async fn instance_continues_after_failover_with_data_loss_and_watchers_restart()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn diverged_database_is_detected_despite_higher_sequence_numbers() {
     let (server, url, engine, counts) = served("forked").await;
     wait_for_events(&engine, INITIAL_EVENTS).await;
@@ -220,6 +224,7 @@ async fn diverged_database_is_detected_despite_higher_sequence_numbers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn requests_fail_on_connections_to_another_service() {
     let (server, other) = (Server::start(&["fsync=off"]), Server::start(&["fsync=off"]));
     let elsewhere = start(&other.url("moved"), "elsewhere").await;
@@ -256,6 +261,7 @@ async fn requests_fail_on_connections_to_another_service() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn second_failover_with_data_loss_is_detected() {
     let (server, _, engine, counts) = served("twice").await;
     wait_for_events(&engine, INITIAL_EVENTS).await;
@@ -283,6 +289,7 @@ async fn second_failover_with_data_loss_is_detected() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn responses_never_exceed_the_polled_index() {
     let (_server, url, engine, _) = served("no_more").await;
     let other = start(&url, "two").await;
@@ -318,6 +325,7 @@ async fn responses_never_exceed_the_polled_index() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn unfinished_restore_is_not_served() {
     let (server, _, engine, _) = served("half_read").await;
     wait_for_events(&engine, INITIAL_EVENTS).await;
@@ -338,6 +346,7 @@ async fn unfinished_restore_is_not_served() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn hidden_tables_are_reported_and_served_again_once_visible() {
     let (server, _, engine, counts) = served("unseen").await;
     let sql = |statement: &str| server.sql("unseen", statement).unwrap();
@@ -371,6 +380,7 @@ async fn hidden_tables_are_reported_and_served_again_once_visible() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn migrated_tables_are_reported_with_the_required_version() {
     let (server, _, engine, _) = served("changed").await;
     server
@@ -388,6 +398,7 @@ async fn migrated_tables_are_reported_with_the_required_version() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn incomplete_tables_are_not_served_when_they_become_visible() {
     let (server, _, engine, _) = served("unseen_half").await;
     let sql = |statement: &str| server.sql("unseen_half", statement).unwrap();

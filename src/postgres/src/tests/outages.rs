@@ -15,6 +15,7 @@ use crate::testing::Server;
 use crate::{PostgresEngine, StartError};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn requests_fail_fast_during_an_outage_and_work_after_it() {
     let mut server = Server::start(&[]);
     let engine = start(&server.url("gone"), "one").await;
@@ -61,6 +62,7 @@ async fn requests_fail_fast_during_an_outage_and_work_after_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn instance_waits_for_the_database_at_the_start() {
     let mut server = Server::start(&["fsync=off"]);
     let url = server.url("later");
@@ -82,6 +84,7 @@ async fn instance_waits_for_the_database_at_the_start() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn tables_of_a_newer_version_are_rejected() {
     let url = database("newer");
     start(&url, "one").await.stop().await;
@@ -100,6 +103,7 @@ async fn tables_of_a_newer_version_are_rejected() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn concurrent_instances_create_the_tables_once() {
     let url = database("together");
     let starts =
@@ -112,6 +116,7 @@ async fn concurrent_instances_create_the_tables_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn read_only_database_refuses_writes_with_the_reason() {
     let url = database("standby");
     let engine = start(&url, "one").await;
@@ -143,6 +148,7 @@ async fn read_only_database_refuses_writes_with_the_reason() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn requests_fail_as_overloaded_when_all_connections_are_in_use() {
     let url = database("busy");
     let mut config = options(&url, "one");
@@ -167,6 +173,7 @@ async fn requests_fail_as_overloaded_when_all_connections_are_in_use() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn slow_statement_times_out_and_the_connection_is_reused() {
     let url = database("slow");
     let mut config = options(&url, "one");
@@ -204,6 +211,7 @@ async fn slow_statement_times_out_and_the_connection_is_reused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn every_conflict_is_counted_as_a_retry() {
     let url = database("in_the_way");
     let (config, counts) = options_with_counts(&url, "one");
@@ -230,6 +238,7 @@ async fn every_conflict_is_counted_as_a_retry() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn wrong_password_fails_the_start_and_is_not_shown() {
     let server = Server::start(&["fsync=off"]);
     let url = server.url("locked");
@@ -263,6 +272,7 @@ async fn wrong_password_fails_the_start_and_is_not_shown() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn secrets_are_never_shown() {
     let url = "postgres://coordinator:hunter2@127.0.0.1:1/nowhere";
     let config = options(url, "one");

@@ -12,6 +12,7 @@ use crate::testing::Server;
 const SOON: Duration = Duration::from_secs(5);
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn writes_resume_when_new_sessions_may_write_again() {
     let server = Server::start(&FAST_SETTINGS);
     let engine = start(&server.url("paused"), "one").await;
@@ -41,6 +42,7 @@ async fn writes_resume_when_new_sessions_may_write_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn read_only_database_is_read() {
     let server = Server::start(&FAST_SETTINGS);
     let engine = start(&server.url("frozen"), "one").await;
@@ -65,6 +67,7 @@ async fn read_only_database_is_read() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn reads_go_on_without_the_synchronous_standby() {
     // Commits wait for a standby only with this setting.
     let server = Server::start(&["fsync=off", "synchronous_commit=on"]);

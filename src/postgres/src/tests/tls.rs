@@ -40,6 +40,7 @@ async fn startup_error(url: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn verify_full_encrypts_all_connections() {
     let server = server();
     let authority = server.offer_tls("localhost");
@@ -54,6 +55,7 @@ async fn verify_full_encrypts_all_connections() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn verify_full_rejects_untrusted_servers() {
     let server = server();
     let plain = server.url("secure");
@@ -90,6 +92,7 @@ async fn verify_full_rejects_untrusted_servers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn instance_recovers_from_an_invalid_certificate() {
     let server = server();
     let authority = server.offer_tls("localhost");

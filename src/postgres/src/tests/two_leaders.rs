@@ -53,6 +53,7 @@ async fn update_locations(engine: &PostgresEngine, chunk: &ChunkId, nodes: &[&st
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn two_leaders_have_the_effect_of_one() {
     let url = database("believers");
     let engines = [start(&url, "one").await, start(&url, "other").await];

@@ -7,6 +7,7 @@ use crate::error::StoreError;
 use crate::{Access, ExchangeError, Export};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn unknown_statement_completion_counts_as_lost_connection() {
     let mut connection = PgConnection::connect(&database("unknown")).await.unwrap();
     let unknown = "DO 'BEGIN RAISE EXCEPTION USING ERRCODE = ''40003''; END'";
@@ -15,6 +16,7 @@ async fn unknown_statement_completion_counts_as_lost_connection() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn invalid_database_setting_fails_the_start() {
     let url = database("set_wrong");
     sql(
@@ -26,6 +28,7 @@ async fn invalid_database_setting_fails_the_start() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn tables_of_another_program_are_rejected_and_not_changed() {
     let url = database("of_another");
     sql("of_another", "CREATE TABLE files (path text)");
@@ -45,6 +48,7 @@ async fn tables_of_another_program_are_rejected_and_not_changed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn foreign_schema_version_table_is_rejected() {
     let url = database("of_a_migrator");
     sql(
@@ -63,6 +67,7 @@ async fn foreign_schema_version_table_is_rejected() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn export_without_tables_is_rejected() {
     let access = Access {
         url: database("never_used"),

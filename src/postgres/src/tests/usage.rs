@@ -51,6 +51,7 @@ async fn finish_drains(engine: &PostgresEngine) -> Vec<NodeId> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn usage_is_exact_before_and_after_events_are_numbered() {
     let url = database("usage");
     let engine = start(&url, "one").await;

@@ -81,6 +81,7 @@ async fn wait_in_queue<'c>(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn first_waiting_caller_is_served_first() {
     let (_server, url) = server();
     let pool = pool_for(&url, 8, MAX_WAIT);
@@ -101,6 +102,7 @@ async fn first_waiting_caller_is_served_first() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn every_caller_gets_the_connection_limit_as_the_reason() {
     let (_server, url) = server();
     let pool = pool_for(&url, 2, Duration::from_millis(500));
@@ -119,6 +121,7 @@ async fn every_caller_gets_the_connection_limit_as_the_reason() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn closed_connection_allows_an_early_attempt() {
     let (_server, url) = server();
     let pool = pool_for(&url, 8, MAX_WAIT);
@@ -137,6 +140,7 @@ async fn closed_connection_allows_an_early_attempt() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn returned_connection_is_used_during_an_attempt_to_open_another() {
     let (_server, url) = server();
     let pool = pool_for(&url, 8, MAX_WAIT);
@@ -150,6 +154,7 @@ async fn returned_connection_is_used_during_an_attempt_to_open_another() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn unresponsive_server_fails_after_the_acquire_timeout() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("postgres://someone@{}/nowhere", listener.local_addr().unwrap());
@@ -162,6 +167,7 @@ async fn unresponsive_server_fails_after_the_acquire_timeout() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn connection_above_the_maximum_is_not_kept() {
     let (_server, url) = server_with(4);
     let pool = pool_for(&url, 1, MAX_WAIT);
@@ -174,6 +180,7 @@ async fn connection_above_the_maximum_is_not_kept() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
 async fn closed_pool_provides_and_keeps_no_connections() {
     let (_server, url) = server();
     let pool = pool_for(&url, 8, MAX_WAIT);

@@ -1,0 +1,60 @@
+#!/usr/bin/env bash
+# Shared by the scripts. Handles --help, which prints the comment at the top of the script. Works with the bash 3.2 of macOS.
+
+if [[ ${1:-} == -h || ${1:-} == --help ]]; then
+    sed -n '2,/^set /{/^set /d;s/^# \{0,1\}//p;}' "$0"
+    exit 0
+fi
+
+repository=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
+cache=${XDG_CACHE_HOME:-$HOME/.cache}/zephyrfs-coordinator
+
+step() { printf '\n== %s\n' "$*"; }
+
+fail() {
+    printf '%s: %s\n' "${0##*/}" "$*" >&2
+    exit 1
+}
+
+# Succeeds if all of these programs exist.
+has() {
+    local program
+    for program in "$@"; do command -v "$program" >/dev/null || return 1; done
+}
+
+has_postgres() { compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || has initdb; }
+
+has_python() { python3 -c 'import ensurepip, sys, venv; sys.exit(sys.version_info < (3, 10))' 2>/dev/null; }
+
+target_directory() {
+    (cd "$repository" && cargo metadata --no-deps --format-version 1) |
+        sed -n 's/.*"target_directory":"\([^"]*\)".*/\1/p'
+}
+
+# Installs scripts/NAME/requirements.txt into the cache, once. Prints the directory of the virtual environment.
+python_tools() {
+    local requirements=$repository/scripts/$1/requirements.txt venv
+    venv=$cache/$1-$(cksum <"$requirements" | cut -d ' ' -f 1)
+    if [[ ! -e $venv/complete ]]; then
+        has_python && python3 -m venv --clear "$venv" >&2 &&
+            "$venv/bin/pip" install --quiet --disable-pip-version-check --requirement "$requirements" >&2 &&
+            touch "$venv/complete" || return 1
+    fi
+    echo "$venv"
+}
+
+# Installs the linters of the status page into the cache, once. Prints their directory.
+page_tools() {
+    local package=$repository/scripts/lint/page tools
+    tools=$cache/lint-page-$(cksum <"$package/package-lock.json" | cut -d ' ' -f 1)
+    if [[ ! -e $tools/complete ]]; then
+        mkdir -p "$tools" && cp "$package/package.json" "$package/package-lock.json" "$tools" &&
+            npm ci --prefix "$tools" --cache "$cache/npm" --silent --no-audit --no-fund --ignore-scripts >&2 &&
+            touch "$tools/complete" || return 1
+    fi
+    echo "$tools"
+}
+
+# .ci/install puts SeaweedFS and Helm into the cache. Debian has PgBouncer and iproute2 in /usr/sbin.
+PATH=$PATH:$cache/seaweedfs-4/bin:$cache/helm-4.2/bin:/usr/sbin
+export PYTHONDONTWRITEBYTECODE=1

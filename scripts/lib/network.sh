@@ -1,0 +1,129 @@
+#!/usr/bin/env bash
+# A coordinator with storage nodes on this machine, for scripts/start and scripts/demo.
+
+# shellcheck source=scripts/lib/common.sh
+source "$(dirname "${BASH_SOURCE[0]}")/common.sh"
+
+readonly ZONES=3 WAIT_SECONDS=60 STOP_SECONDS=20
+export GRPC_PORT=${GRPC_PORT:-8080} HTTP_PORT=${HTTP_PORT:-8090} METRICS_PORT=${METRICS_PORT:-8091}
+readonly STORE_PORT=${STORE_PORT:-9001}
+
+bin=
+data=
+coordinator_pid=
+# Process ids of the storage nodes by number.
+store_pids=()
+
+# Prints the last log lines of a program before the error.
+fail_with_log() {
+    printf '\n---- last log lines of %s\n' "$1" >&2
+    tail -n 20 "$data/$1.log" >&2 || true
+    printf -- '----\n' >&2
+    fail "$2"
+}
+
+is_running() { [[ -n $1 ]] && kill -0 "$1" 2>/dev/null; }
+
+# Stops a program, and kills it if it does not exit in time.
+stop() {
+    local pid=$1 tenths=$((STOP_SECONDS * 10))
+    is_running "$pid" || return 0
+    kill -TERM "$pid" 2>/dev/null || true
+    while is_running "$pid" && ((tenths-- > 0)); do sleep 0.1; done
+    if is_running "$pid"; then
+        printf 'process %s does not stop; killing it\n' "$pid" >&2
+        kill -KILL "$pid" 2>/dev/null || true
+    fi
+    wait "$pid" 2>/dev/null || true
+}
+
+stop_network() {
+    # Stop everything even if the reader of the output has closed the pipe.
+    trap '' INT TERM HUP PIPE
+    if [[ -n $coordinator_pid ]]; then step "Stopping" 2>/dev/null || true; fi
+    local pid
+    for pid in ${store_pids[@]+"${store_pids[@]}"} "$coordinator_pid"; do stop "$pid"; done
+}
+
+is_taken() { (($1)) && (exec 3<>"/dev/tcp/127.0.0.1/$1") 2>/dev/null; }
+
+store_port() { echo $((STORE_PORT ? STORE_PORT + $1 - 1 : 0)); }
+
+# Checks the ports of the coordinator and of this many storage nodes.
+require_free_ports() {
+    local variable number taken=
+    for ((number = 1; number <= $1; number++)); do
+        if is_taken "$(store_port "$number")"; then taken=" STORE_PORT=0"; fi
+    done
+    for variable in GRPC_PORT HTTP_PORT METRICS_PORT; do
+        if is_taken "${!variable}"; then taken+=" $variable=0"; fi
+    done
+    [[ -z $taken ]] || fail "ports are in use. Choose others, or 0 for any free one:$taken $0"
+}
+
+# Uses the binaries in a directory. If it is empty, builds them with a profile: dev or release.
+find_binaries() {
+    bin=$1
+    if [[ -z $bin ]]; then
+        has cargo cc || fail "install Rust (https://rustup.rs) and a C compiler"
+        step "Building (the first build takes several minutes)"
+        (cd "$repository" && cargo build --locked --profile "$2" -p zephyrfs-coordinator -p zephyrfs-store)
+        bin=$(target_directory)/${2/dev/debug}
+    fi
+    [[ -x $bin/coordinator && -x $bin/store ]] || fail "$bin does not contain coordinator and store"
+    bin=$(cd "$bin" && pwd)
+}
+
+# Starts a program in the data directory, without the caller's variables, which may refer to another deployment.
+launch() {
+    local log=$data/$1.log
+    : >"$log"
+    (cd "$data" && exec env -i LOG_FORMAT=json "${@:2}" >"$log" 2>&1) &
+}
+
+# Waits until a program with a name and a process id has logged a message.
+wait_for() {
+    local until=$((SECONDS + WAIT_SECONDS))
+    until grep -q "\"$3\"" "$data/$1.log"; do
+        is_running "$2" || fail_with_log "$1" "$1 has exited"
+        ((SECONDS < until)) || fail_with_log "$1" "$1 is not ready after $WAIT_SECONDS seconds"
+        sleep 0.1
+    done
+}
+
+logged_port() { sed -n "s/.*\"Coordinator ready\".*\"$1\":\([0-9]*\).*/\1/p" "$data/coordinator.log"; }
+
+# Starts the coordinator and this many storage nodes. The caller runs stop_network when it exits.
+start_network() {
+    trap 'exit 130' INT
+    trap 'exit 143' TERM
+    trap 'exit 129' HUP
+    trap 'exit 141' PIPE
+    step "Starting a coordinator and $1 storage nodes in $ZONES zones"
+    launch coordinator DATA_PATH=coordinator SHUTDOWN_DELAY=0s "GRPC_PORT=$GRPC_PORT" "HTTP_PORT=$HTTP_PORT" \
+        "METRICS_PORT=$METRICS_PORT" "$bin/coordinator" --set={grpc,http,health}.listen_address=127.0.0.1
+    coordinator_pid=$!
+    wait_for coordinator "$coordinator_pid" "Coordinator ready"
+    GRPC_PORT=$(logged_port grpcPort) HTTP_PORT=$(logged_port httpPort) METRICS_PORT=$(logged_port metricsPort)
+    local number
+    for ((number = 1; number <= $1; number++)); do
+        launch "store-$number" "$bin/store" --coordinator "http://127.0.0.1:$GRPC_PORT" --data "store-$number" \
+            --listen "127.0.0.1:$(store_port "$number")" --id "store-$number" --zone "zone-$(((number - 1) % ZONES + 1))" \
+            --host "host-$number"
+        store_pids[number]=$!
+        wait_for "store-$number" $! Registered
+    done
+}
+
+print_addresses() {
+    step "Ready"
+    printf '  %-14s %s\n' "Status page" "http://127.0.0.1:$HTTP_PORT" "API docs" "http://127.0.0.1:$HTTP_PORT/docs/" \
+        Metrics "http://127.0.0.1:$METRICS_PORT/metrics" gRPC "127.0.0.1:$GRPC_PORT" "Data and logs" "$data" \
+        "Store a file" "$bin/coordinator file put PATH --endpoint http://127.0.0.1:$HTTP_PORT"
+}
+
+run_until_interrupted() {
+    step "Running until Ctrl-C"
+    while is_running "$coordinator_pid"; do sleep 0.5; done
+    fail_with_log coordinator "the coordinator has exited"
+}
