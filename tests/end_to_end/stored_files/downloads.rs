@@ -184,3 +184,34 @@ async fn failed_download_continues_with_the_missing_chunks() {
     assert_eq!(network.path("to").read_dir().unwrap().count(), 1);
     network.end().await;
 }
+
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test root"]
+async fn existing_target_keeps_its_owner_and_acl() {
+    use std::os::unix::fs::{MetadataExt as _, chown};
+
+    use rustix::fs::{XattrFlags, getxattr, setxattr};
+
+    const NAME: &str = "system.posix_acl_access";
+    let network = StorageNetwork::start(2).await;
+    let content = network.create("f", 10);
+    network.put("f", &[]).await;
+    network.create("target", 10);
+    let target = network.path("target");
+    chown(&target, Some(7), Some(8)).unwrap();
+    // The version, then tag, permissions and id of the owner, user 9, the group, the mask and others.
+    let any = u32::MAX;
+    let acl = [2, 0x6_0001, any, 0x6_0002, 9, 0x4, any, 0x6_0010, any, 0x20, any]
+        .map(u32::to_le_bytes)
+        .concat();
+    setxattr(&target, NAME, &acl, XattrFlags::empty()).unwrap();
+    network.get_to("f", "target", &[], 0).await;
+    let (mut kept, found) = (vec![0; acl.len()], target.metadata().unwrap());
+    getxattr(&target, NAME, &mut kept[..]).unwrap();
+    assert_eq!(
+        (network.read("target"), kept, found.uid(), found.gid()),
+        (content, acl, 7, 8)
+    );
+    network.end().await;
+}

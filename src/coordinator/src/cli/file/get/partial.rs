@@ -98,6 +98,8 @@ impl Partial {
             } else {
                 0o707 | (replaced.mode() & 0o7) << 3
             };
+            #[cfg(target_os = "linux")]
+            copy_acl(&self.path, &self.file)?;
             self.set_mode(replaced.mode() & allowed)?;
         }
         self.file.sync_all()?;
@@ -115,6 +117,28 @@ impl Partial {
             return Ok(());
         }
         self.file.set_permissions(Permissions::from_mode(mode))
+    }
+}
+
+#[cfg(target_os = "linux")]
+const ACL: &str = "system.posix_acl_access";
+
+/// With an ACL, the group bits of the mode are only its mask. Without it, they would let the whole group in.
+#[cfg(target_os = "linux")]
+fn copy_acl(from: &Path, to: &File) -> io::Result<()> {
+    use rustix::fs::{XattrFlags, fremovexattr, fsetxattr, lgetxattr};
+    use rustix::io::Errno;
+
+    let mut acl = vec![0; 64 << 10];
+    let copied = match lgetxattr(from, ACL, &mut acl[..]) {
+        Ok(length) => return Ok(fsetxattr(to, ACL, &acl[..length], XattrFlags::empty())?),
+        // The new file may have inherited one from its folder.
+        Err(Errno::NODATA) => fremovexattr(to, ACL),
+        Err(error) => Err(error),
+    };
+    match copied {
+        Ok(()) | Err(Errno::NODATA | Errno::NOTSUP | Errno::NOENT) => Ok(()),
+        Err(error) => Err(error.into()),
     }
 }
 

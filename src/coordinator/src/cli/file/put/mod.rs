@@ -133,6 +133,14 @@ pub(super) async fn run(args: PutArgs, session: &mut Session<'_>) -> Result<(), 
     if let Some((_, error)) = failures.into_iter().next() {
         return Err(error);
     }
+    if let [file] = &stored[..]
+        && blake3::Hash::from_hex(&file.id).is_ok()
+        && !file.id.eq_ignore_ascii_case(&file.hash)
+    {
+        session.output.note(
+            "the id looks like a hash; unless it is the content's SHA-256, `file get` needs --opaque-id",
+        );
+    }
     let result = StoredFiles {
         files: stored.len() as u64,
         size: stored.iter().map(|file| file.size).sum(),
@@ -163,6 +171,7 @@ fn render(stored: &StoredFiles) -> String {
 
 /// A file that was stored.
 struct StoredFile {
+    hash: String,
     id: String,
     size: u64,
 }
@@ -231,6 +240,7 @@ impl Uploads {
         Ok(StoredFile {
             size: file.size,
             id: file.id,
+            hash: file.hash,
         })
     }
 
