@@ -205,9 +205,23 @@ impl Disks {
         failure.map_or(Ok(None), Err)
     }
 
-    /// Reads each copy of a chunk that counts. There may be several if a disk was away for a while.
+    /// Reads each copy of a chunk that counts, and keeps one good copy. There may be several if a disk was away for a while.
     pub(crate) fn verify(&self, id: ChunkId) -> Result<Vec<Finding>, DiskError> {
-        self.current().map(|directory| directory.verify(id)).collect()
+        let (mut findings, mut kept) = (Vec::new(), None);
+        for directory in self.current() {
+            let finding = directory.verify(id)?;
+            findings.push(finding);
+            match (finding, kept) {
+                (Finding::Good { .. }, None) => kept = Some(directory),
+                (Finding::Good { .. }, Some(kept)) => {
+                    if let Err(error) = directory.delete_duplicate(id, kept) {
+                        tracing::warn!(%error, chunk_id = %id, "Cannot delete a second copy of a chunk");
+                    }
+                }
+                (Finding::Absent | Finding::Damaged, _) => {}
+            }
+        }
+        Ok(findings)
     }
 
     /// Makes an existing chunk durable. The process that wrote it may have been killed before it did.

@@ -277,6 +277,23 @@ impl Directory {
         Ok(true)
     }
 
+    /// Deletes a chunk that was just verified in `kept`.
+    pub(crate) fn delete_duplicate(&self, id: ChunkId, kept: &Self) -> Result<(), DiskError> {
+        kept.sync_name(id)?;
+        // Links or a union mount can make both paths lead to one file. So the other copy must survive a move of this one.
+        let path = self.path_of(id);
+        let moved = path.with_extension("duplicate");
+        let deleted = self.change(id, || {
+            self.files().rename(&path, &moved)?;
+            match kept.read(id) {
+                Ok(Some(_)) => self.files().remove(&moved),
+                Ok(None) | Err(_) => self.files().rename(&moved, &path),
+            }
+        });
+        deleted.map_err(DiskError::at(&path))?;
+        self.sync_name(id)
+    }
+
     /// Changes a chunk, and keeps the totals correct.
     fn change<T>(&self, id: ChunkId, change: impl FnOnce() -> T) -> T {
         let mut totals = self.totals.lock(id.prefix());

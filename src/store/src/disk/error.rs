@@ -56,7 +56,7 @@ pub(crate) enum DiskError {
         found: u32,
     },
     /// The directory belongs to another node.
-    #[error("{} belongs to node {owner}, not {node}; use another directory or --id {owner}", path.display())]
+    #[error("{} belongs to node {owner}, not {node}; use another directory or --id {owner}. If that node never registered, delete store.json there", path.display())]
     ForeignDisk {
         /// The directory.
         path: PathBuf,

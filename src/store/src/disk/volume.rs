@@ -159,7 +159,8 @@ impl Volume {
                 node: node.clone(),
             });
         }
-        if found.is_none() {
+        let is_new = found.is_none();
+        if is_new {
             let incoming = std::path::absolute(self.root.join(INCOMING));
             incoming
                 .and_then(|path| self.create_durably(&path))
@@ -175,10 +176,10 @@ impl Volume {
                 _ => self.error()(error),
             })?;
         // Another disk may have been mounted in the meantime.
-        if self.examine()? != (found.clone(), level) {
+        if self.examine()? != (found, level) {
             return Err(DiskError::NotReady);
         }
-        if found.is_none() {
+        if is_new {
             identity.write(&self.files, &self.root)?;
             tracing::info!(disk = %self.root.display(), "New disk");
         }

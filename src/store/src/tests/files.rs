@@ -154,3 +154,22 @@ fn foreign_and_misplaced_files_are_no_chunks() {
     fs::write(root.path().join("chunks/00/.DS_Store"), "x").unwrap();
     assert_eq!((scan(&disks), content(&disks, id)), (0, None));
 }
+
+#[test]
+fn second_copy_is_deleted_unless_the_first_is_a_link_to_it() {
+    for is_link in [false, true] {
+        let roots = [TempDir::new().unwrap(), TempDir::new().unwrap()];
+        let disks = open(&roots.each_ref().map(|root| root.path().to_owned()), None).unwrap();
+        let id = id_of(b"hello");
+        let [first, second] = roots.each_ref().map(|root| file_of(root, id));
+        fs::write(&second, "hello").unwrap();
+        if is_link {
+            std::os::unix::fs::symlink(&second, first).unwrap();
+        } else {
+            fs::write(first, "hello").unwrap();
+        }
+        disks.verify(id).unwrap();
+        assert_eq!(second.exists(), is_link);
+        assert_eq!(content(&disks, id).unwrap(), b"hello");
+    }
+}
