@@ -118,3 +118,19 @@ async fn unreachable_collector_is_reported_once() {
     assert_eq!(node.stop().await, Some(0));
     assert_eq!(node.events(problem).len(), 1);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn huge_queue_is_limited() {
+    let size = usize::MAX.to_string();
+    let environment = [
+        ("OTEL_BSP_MAX_QUEUE_SIZE", &*size),
+        ("OTEL_BSP_MAX_EXPORT_BATCH_SIZE", &size),
+    ];
+    let mut node = TestNode::start_with(&environment, &["--set", "spans.collector=http://127.0.0.1:1"]).await;
+    assert!(
+        node.log()
+            .concat()
+            .contains("OTEL_BSP_MAX_QUEUE_SIZE is too large")
+    );
+    assert_eq!(node.stop().await, Some(0));
+}

@@ -15,7 +15,9 @@ use opentelemetry_otlp::{Protocol, SpanExporter, WithExportConfig as _, WithHttp
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::error::{OTelSdkError, OTelSdkResult};
 use opentelemetry_sdk::propagation::TraceContextPropagator;
-use opentelemetry_sdk::trace::{SdkTracer, SdkTracerProvider, SpanData};
+use opentelemetry_sdk::trace::{
+    BatchConfigBuilder, BatchSpanProcessor, SdkTracer, SdkTracerProvider, SpanData,
+};
 use zephyrfs_server::panics;
 use zephyrfs_tls::TlsError;
 use zephyrfs_trace::{Stage, Trace};
@@ -29,6 +31,9 @@ const TRACES: &str = "v1/traces";
 
 /// Time to send the last spans when the process stops.
 const LAST_EXPORT: Duration = Duration::from_secs(2);
+
+/// Maximum number of spans that wait. The memory of the whole queue is taken at start.
+const MAX_QUEUE: usize = 65_536;
 
 /// Set once if requests are exported.
 static TRACER: OnceLock<SdkTracer> = OnceLock::new();
@@ -84,8 +89,21 @@ impl SpanExport {
         if std::env::var_os("OTEL_SERVICE_NAME").is_none() {
             resource = resource.with_service_name(SERVICE);
         }
+        let mut batches = BatchConfigBuilder::default();
+        let queue = std::env::var("OTEL_BSP_MAX_QUEUE_SIZE")
+            .ok()
+            .and_then(|size| size.parse::<usize>().ok());
+        if queue.is_some_and(|size| size > MAX_QUEUE) {
+            tracing::warn!(
+                maximum = MAX_QUEUE,
+                "OTEL_BSP_MAX_QUEUE_SIZE is too large; using the maximum"
+            );
+            batches = batches.with_max_queue_size(MAX_QUEUE);
+        }
+        let processor =
+            BatchSpanProcessor::builder(IsolatedExporter(exporter)).with_batch_config(batches.build());
         let provider = SdkTracerProvider::builder()
-            .with_batch_exporter(IsolatedExporter(exporter))
+            .with_span_processor(processor.build())
             .with_resource(resource.build())
             .build();
         TRACER.get_or_init(|| provider.tracer(SERVICE));
