@@ -212,6 +212,7 @@ async fn false_condition_changes_nothing_on_any_route() {
     };
     for (request, status) in [
         (delete("If-Match", "\"2\""), 412),
+        (delete("If-Match", "\"2\", \"1\""), 400),
         (delete("If-None-Match", "*"), 412),
         (delete("If-None-Match", "\"1\""), 400),
         (delete("If-Match", "\"1\"").header("If-None-Match", "*"), 412),

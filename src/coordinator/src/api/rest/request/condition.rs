@@ -71,6 +71,9 @@ impl<S: Sync> FromRequestParts<S> for Condition {
             (Some(_), Some("*")) => Err(contradiction("If-Match and If-None-Match")),
             (_, Some(_)) => Err(ApiError::invalid("If-None-Match: only * is supported")),
             (Some("*"), None) => Ok(Self::Exists),
+            (Some(list), None) if list.contains("\",") => {
+                Err(ApiError::invalid("If-Match: only one hash is supported"))
+            }
             (Some(tag), None) => {
                 let hash = tag.strip_prefix('"').and_then(|tag| tag.strip_suffix('"'));
                 match hash.unwrap_or(tag) {
