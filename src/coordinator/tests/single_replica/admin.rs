@@ -130,3 +130,25 @@ async fn database_stats_count_nodes_files_and_chunks() {
     );
     assert!(!stats.storage.rows.is_empty());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn large_responses_expire_a_few_at_a_time() {
+    let replica = Replica::start().await;
+    let nodes = ["a", "b", "c"].map(|name| name.repeat(200));
+    replica
+        .register_nodes(&nodes.each_ref().map(String::as_str))
+        .await;
+    let chunks: Vec<String> = (0..1_000).map(|number| format!("c{number}")).collect();
+    let chunks: Vec<&str> = chunks.iter().map(String::as_str).collect();
+    for key in 0..20 {
+        replica
+            .service
+            .register_file(file("f", &chunks), keyed(&key.to_string()))
+            .await
+            .unwrap();
+    }
+    let page = replica.engine.request_expiries(None, 1_000).await.unwrap();
+    assert!(page.items.len() < 20 && page.next.is_some(), "{page:?}");
+    replica.advance_clock(Duration::from_secs(25 * 60 * 60));
+    assert_eq!(replica.service.forget_expired().await.unwrap(), 20);
+}

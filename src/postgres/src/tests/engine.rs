@@ -109,6 +109,8 @@ async fn registering_a_file_takes_few_statements() {
             "service_id",
             "leader_epoch",
             "SHOW",
+            // These two open a connection.
+            "SELECT reset_val",
             "statement: SET ",
             "events SET place",
             "count(*) FROM files",
