@@ -77,6 +77,7 @@ find_binaries() {
 # Starts a program in the data directory, without the caller's variables, which may refer to another deployment.
 launch() {
     local log=$data/$1.log
+    if [[ -e $log ]]; then mv "$log" "$log.previous"; fi
     : >"$log"
     (cd "$data" && exec env -i LOG_FORMAT=json "${@:2}" >"$log" 2>&1) &
 }
