@@ -205,11 +205,19 @@ impl Disks {
         failure.map_or(Ok(None), Err)
     }
 
-    /// Reads each copy of a chunk that counts, and keeps one good copy. There may be several if a disk was away for a while.
+    /// Reads each copy of a chunk, and keeps one good copy. There may be several if a disk was away for a while.
     pub(crate) fn verify(&self, id: ChunkId) -> Result<Vec<Finding>, DiskError> {
         let (mut findings, mut kept) = (Vec::new(), None);
-        for directory in self.current() {
+        for directory in self
+            .directories
+            .iter()
+            .filter(|directory| directory.volume.is_present())
+        {
             let finding = directory.verify(id)?;
+            // A copy on a read-only disk does not count. If it is bad, reads now prefer others.
+            if !directory.is_usable() {
+                continue;
+            }
             findings.push(finding);
             match (finding, kept) {
                 (Finding::Good { .. }, None) => kept = Some(directory),

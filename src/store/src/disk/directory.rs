@@ -1,6 +1,6 @@
 //! The chunks in one directory.
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 use std::io::ErrorKind;
 use std::mem::{Discriminant, discriminant};
 use std::path::PathBuf;
@@ -35,9 +35,18 @@ pub(crate) struct Directory {
     /// Chunks have appeared or disappeared without a report to the coordinator.
     has_news: AtomicBool,
     /// Bad copies that are still in place. They do not count.
-    unreadable: Mutex<HashSet<ChunkId>>,
+    unreadable: Mutex<HashMap<ChunkId, Cause>>,
     /// Kind of the problem that was logged last. Locked during a check.
     problem: Mutex<Option<Discriminant<DiskError>>>,
+}
+
+/// Reason why a chunk cannot be read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Cause {
+    /// Trying again is cheap, so each check does.
+    Permission,
+    /// Trying again may strain a failing disk, so it waits for a client or the scrub.
+    Other,
 }
 
 /// A chunk that a scan found.
@@ -111,6 +120,13 @@ impl Directory {
             self.set_usable(false);
             self.unreadable().clear();
         }
+        let unreadable = self.unreadable().clone();
+        for (id, _) in unreadable
+            .into_iter()
+            .filter(|(_, cause)| *cause == Cause::Permission)
+        {
+            self.verify(id)?;
+        }
         if self.unreadable().len() >= MAX_UNREADABLE {
             return Err(self.volume.error()(std::io::Error::other(
                 "too many chunks cannot be read",
@@ -169,9 +185,7 @@ impl Directory {
         }
         incoming.sync()?;
         self.change(id, || {
-            incoming
-                .rename(&self.path_of(id))
-                .inspect_err(|error| self.volume.note_failure(error))?;
+            self.volume.place(incoming, id.prefix(), &id.to_string())?;
             self.unreadable().remove(&id);
             Ok(())
         })?;
@@ -201,7 +215,7 @@ impl Directory {
 
     /// Returns true if the last attempt to verify a chunk failed.
     pub(crate) fn is_unreadable(&self, id: ChunkId) -> bool {
-        self.unreadable().contains(&id)
+        self.unreadable().contains_key(&id)
     }
 
     /// Opens a chunk; `None` if it is not here.
@@ -237,8 +251,7 @@ impl Directory {
             Err(error) => error,
         };
         // After any other error, the content may be good, and the last copy.
-        let is_wrong =
-            matches!(&error, DiskError::Io { source, .. } if source.kind() == ErrorKind::InvalidData);
+        let is_wrong = error.is(ErrorKind::InvalidData);
         let aside = self.volume.root.join(DAMAGED).join(id.to_string());
         let is_new = !self.is_unreadable(id);
         self.change(id, || {
@@ -252,7 +265,14 @@ impl Directory {
                     .is_ok();
             let mut unreadable = self.unreadable();
             if !is_moved && unreadable.len() < MAX_UNREADABLE {
-                unreadable.insert(id);
+                unreadable.insert(
+                    id,
+                    if error.is(ErrorKind::PermissionDenied) {
+                        Cause::Permission
+                    } else {
+                        Cause::Other
+                    },
+                );
             }
         });
         if !is_new {
@@ -353,7 +373,7 @@ impl Directory {
     /// Lists the chunks to scrub whose ids begin with this byte. Unreadable ones get another attempt.
     pub(crate) fn to_scrub(&self, prefix: u8) -> Result<Vec<ChunkId>, DiskError> {
         let mut ids: Vec<_> = self.scan(prefix)?.iter().map(|chunk| chunk.id).collect();
-        ids.extend(self.unreadable().iter().filter(|id| id.prefix() == prefix));
+        ids.extend(self.unreadable().keys().filter(|id| id.prefix() == prefix));
         Ok(ids)
     }
 
@@ -379,7 +399,7 @@ impl Directory {
         &*self.volume.files
     }
 
-    fn unreadable(&self) -> MutexGuard<'_, HashSet<ChunkId>> {
+    fn unreadable(&self) -> MutexGuard<'_, HashMap<ChunkId, Cause>> {
         self.unreadable.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

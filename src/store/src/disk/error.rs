@@ -11,7 +11,7 @@ use crate::chunk_id::ChunkId;
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DiskError {
     /// The disk has too little space.
-    #[error("no disk has enough space")]
+    #[error("no usable disk has enough space")]
     Full,
     /// The chunk would exceed `--max-size`.
     #[error("the node has reached its --max-size")]
@@ -82,6 +82,11 @@ impl DiskError {
             self,
             Self::InUse { .. } | Self::Format { .. } | Self::ForeignDisk { .. }
         )
+    }
+
+    /// Returns true if this is an I/O error of this kind.
+    pub(super) fn is(&self, kind: io::ErrorKind) -> bool {
+        matches!(self, Self::Io { source, .. } if source.kind() == kind)
     }
 
     /// Returns true if the process lacks descriptors or memory, which says nothing about a disk or a chunk.

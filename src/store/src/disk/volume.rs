@@ -32,6 +32,8 @@ struct State {
     was_attached: bool,
     /// All subdirectories exist durably.
     is_prepared: bool,
+    /// A directory of chunks that refused a file. It is probed until it accepts one.
+    failed_prefix: Option<u8>,
     /// The last known disk; `None` until the coordinator was asked for it.
     former: Option<Mount>,
 }
@@ -219,7 +221,22 @@ impl Volume {
         }
         let mut probe = self.begin()?;
         probe.write(b"probe")?;
-        probe.sync()
+        probe.sync()?;
+        let Some(prefix) = self.state().failed_prefix.take() else {
+            return Ok(());
+        };
+        let path = self.place(probe, prefix, "probe")?;
+        self.files.remove(&path).map_err(DiskError::at(&path))
+    }
+
+    /// Moves a complete file into a directory of chunks, and returns its path.
+    pub(super) fn place(&self, file: Incoming, prefix: u8, name: &str) -> Result<PathBuf, DiskError> {
+        let path = self.directory_of(prefix).join(name);
+        file.rename(&path).inspect_err(|error| {
+            self.note_failure(error);
+            self.state().failed_prefix = Some(prefix);
+        })?;
+        Ok(path)
     }
 
     /// Creates missing directories, and deletes incomplete chunks. Needs no space on a disk that was in use.
@@ -254,7 +271,7 @@ impl Volume {
 
     /// Makes the next probe restore the subdirectories if an error shows that one was deleted.
     pub(super) fn note_failure(&self, error: &DiskError) {
-        if matches!(error, DiskError::Io { source, .. } if source.kind() == ErrorKind::NotFound) {
+        if error.is(ErrorKind::NotFound) {
             self.state().is_prepared = false;
         }
     }

@@ -169,7 +169,13 @@ impl Node {
             .on_disks(move |disks| disks.read(id))
             .await?
             .map(|found| found.filter(is_plausible));
-        if !matches!(opened, Ok(Some(_))) {
+        // A copy that was unreadable counts again once it is verified.
+        let was_unreadable = self
+            .disks
+            .directories()
+            .iter()
+            .any(|directory| directory.is_unreadable(id));
+        if was_unreadable || !matches!(opened, Ok(Some(_))) {
             self.suspect(id);
         }
         Ok(opened?)

@@ -1,6 +1,7 @@
 //! Tasks of the coordinator: copy a chunk from another node, or delete one.
 
 use std::collections::HashSet;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -63,6 +64,8 @@ pub(super) struct Tasks {
     node: Arc<Node>,
     /// Ids of tasks that were not finished yet. The coordinator repeats them in each heartbeat.
     open: Mutex<HashSet<String>>,
+    /// One of the current tasks succeeded. Otherwise an early heartbeat would only bring the failed ones again.
+    has_progress: AtomicBool,
     copies: Semaphore,
     deletions: Semaphore,
     /// All tasks are finished, so the coordinator may have more.
@@ -74,6 +77,7 @@ impl Tasks {
         Self {
             node,
             open: Mutex::default(),
+            has_progress: AtomicBool::new(false),
             copies: Semaphore::new(MAX_COPIES),
             deletions: Semaphore::new(MAX_DELETIONS),
             finished: Notify::new(),
@@ -109,13 +113,14 @@ impl Tasks {
             .await
             .unwrap_or_else(|panicked| Err(NodeError::from(panicked).into()));
         self.node.metrics.task(&task.kind, result.is_ok());
+        self.has_progress.fetch_or(result.is_ok(), Ordering::Relaxed);
         if let Err(error) = result {
             // The coordinator repeats the task, or gives it to another node.
             tracing::debug!(%error, kind = task.kind, chunk_id = task.chunk_id, "A task failed");
         }
         let mut open = self.open();
         open.remove(&task.id);
-        if open.is_empty() {
+        if open.is_empty() && self.has_progress.swap(false, Ordering::Relaxed) {
             self.finished.notify_one();
         }
     }

@@ -83,6 +83,15 @@ fn max_size_holds_for_concurrent_chunks_and_unknown_sizes() {
 
 #[test]
 fn damage_on_one_disk_spares_the_copy_on_another() {
+    damage_first_of_two_copies(false, &[Finding::Damaged, Finding::Good { size: 5 }]);
+}
+
+#[test]
+fn damage_on_a_read_only_disk_does_not_hide_a_good_copy() {
+    damage_first_of_two_copies(true, &[]);
+}
+
+fn damage_first_of_two_copies(is_read_only: bool, expected: &[Finding]) {
     let machine = Machine::new(2);
     let disks = machine.start();
     for away in [0, 1] {
@@ -93,10 +102,11 @@ fn damage_on_one_disk_spares_the_copy_on_another() {
     assert_eq!(scan(&disks), 1);
     let id = id_of(b"twice");
     machine.damage(0, id);
-    assert_eq!(
-        disks.verify(id).unwrap(),
-        [Finding::Damaged, Finding::Good { size: 5 }]
-    );
+    for disk in [0, 1] {
+        machine.disk(disk).state().is_read_only = is_read_only;
+    }
+    check(&disks);
+    assert_eq!(disks.verify(id).unwrap(), expected);
     assert_eq!(content(&disks, id).unwrap(), b"twice");
 }
 
@@ -150,4 +160,17 @@ fn scrub_position_survives_a_restart_on_a_full_disk() {
     machine.disk(0).state().is_full = true;
     disks.directories()[0].save_scrub_position(0xabcd).unwrap();
     assert_eq!(machine.start().directories()[0].scrub_position(), Some(0xabcd));
+}
+
+#[test]
+fn chunk_counts_again_at_the_next_check_after_its_permissions_are_corrected() {
+    let machine = Machine::new(1);
+    let disks = machine.start();
+    let id = store(&disks, b"hello");
+    machine.disk(0).state().read_error = Some(Errno::ACCESS);
+    assert_eq!(disks.verify(id).unwrap(), [Finding::Damaged]);
+    machine.disk(0).state().read_error = None;
+    disks.take_news();
+    check(&disks);
+    assert_eq!((disks.take_news(), scan(&disks)), (true, 1));
 }

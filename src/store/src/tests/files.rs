@@ -173,3 +173,17 @@ fn second_copy_is_deleted_unless_the_first_is_a_link_to_it() {
         assert_eq!(content(&disks, id).unwrap(), b"hello");
     }
 }
+
+#[test]
+fn disk_is_unusable_while_a_directory_refuses_chunks() {
+    let root = TempDir::new().unwrap();
+    let disks = open(&[root.path().to_owned()], None).unwrap();
+    let directory = root.path().join("chunks/ea");
+    fs::remove_dir(&directory).unwrap();
+    fs::write(&directory, "").unwrap();
+    super::try_store(&disks, b"hello").unwrap_err();
+    assert_eq!([check(&disks), check(&disks)], [[false]; 2]);
+    fs::remove_file(&directory).unwrap();
+    assert_eq!(check(&disks), [true]);
+    store(&disks, b"hello");
+}
