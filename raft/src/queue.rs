@@ -1,8 +1,9 @@
 //! A queue whose reader takes all waiting items at once, so that many writes share one disk sync.
 
 use std::future::poll_fn;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::{Poll, Waker};
+
+use parking_lot::{Mutex, MutexGuard};
 
 /// Items for one worker. The queue is unbounded; its writers limit what they add.
 pub(crate) struct Queue<T>(Mutex<Inner<T>>);
@@ -69,7 +70,7 @@ impl<T> Queue<T> {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner<T>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     fn change<A>(&self, change: impl FnOnce(&mut Inner<T>) -> A) -> A {

@@ -6,8 +6,9 @@
 
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use zephyrfs_core::id::RequestId;
 use zephyrfs_core::units::AppliedIndex;
 use zephyrfs_core::{Rejection, Response};
@@ -93,7 +94,7 @@ impl Recent {
     }
 
     fn inner(&self) -> MutexGuard<'_, Inner> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

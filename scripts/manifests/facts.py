@@ -8,7 +8,7 @@ from pathlib import Path
 SETTINGS = Path("src/coordinator/src/config/table.rs")
 # Options of the command line that can also be set in the environment.
 OPTIONS = [
-    Path("src/coordinator/src/cli/arguments.rs"),
+    Path("src/cli/src/arguments.rs"),
     Path("src/tls/src/credential_args.rs"),
     Path("src/store/src/args.rs"),
 ]

@@ -13,7 +13,7 @@ from manifests.facts import OPTIONS, SETTINGS
 COPIED = [
     "Cargo.toml",
     "docs/alerts.md",
-    "src/coordinator/src/metrics",
+    "src/api/src/metrics",
     "src/store/src/metrics.rs",
     "Dockerfile",
     "config",

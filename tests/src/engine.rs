@@ -3,9 +3,10 @@
 //! With `COORDINATOR_TEST_ENGINE=postgres` in the environment, each coordinator gets its own PostgreSQL database, so
 //! the same tests check both engines.
 
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, OnceLock, PoisonError};
 
+use parking_lot::Mutex;
 use zephyrfs_postgres::testing::Server;
 
 /// Returns the environment variable that selects a new PostgreSQL database, or `None` for the embedded engine.
@@ -16,7 +17,7 @@ pub(crate) fn environment() -> Option<(String, String)> {
     (engine == "postgres").then(|| {
         let server = SERVER.get_or_init(|| Mutex::new(Server::start(&["fsync=off", "max_connections=500"])));
         let name = format!("coordinator_{}", NEXT.fetch_add(1, Ordering::Relaxed));
-        let url = server.lock().unwrap_or_else(PoisonError::into_inner).url(&name);
+        let url = server.lock().url(&name);
         ("DATABASE_URL".to_owned(), url)
     })
 }

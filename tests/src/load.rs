@@ -1,10 +1,11 @@
 //! Clients that register files continuously and record every request.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use serde_json::json;
 use tokio::task::JoinHandle;
 
@@ -94,7 +95,7 @@ impl Load {
                     response: response.map_err(|error| error.to_string()),
                 };
                 if attempt.is_acknowledged() {
-                    let mut counts = acknowledged.lock().unwrap_or_else(PoisonError::into_inner);
+                    let mut counts = acknowledged.lock();
                     *counts.entry(replica.clone()).or_default() += 1;
                 } else {
                     tokio::time::sleep(RETRY_PAUSE).await;
@@ -113,7 +114,7 @@ impl Load {
     /// Waits until each of the replicas has acknowledged `more` further registrations.
     pub async fn until_acknowledged(&self, more: u64, replicas: &[String]) {
         let count = |replica: &String| {
-            let counts = self.acknowledged.lock().unwrap_or_else(PoisonError::into_inner);
+            let counts = self.acknowledged.lock();
             counts.get(replica).copied().unwrap_or(0)
         };
         let before: Vec<u64> = replicas.iter().map(count).collect();

@@ -3,9 +3,10 @@
 //! if the coordinator orders the deletion of a copy that is still needed.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
@@ -202,7 +203,7 @@ impl StorageNodes {
 }
 
 fn lock(simulation: &Mutex<Simulation>) -> MutexGuard<'_, Simulation> {
-    simulation.lock().unwrap_or_else(PoisonError::into_inner)
+    simulation.lock()
 }
 
 impl Simulation {

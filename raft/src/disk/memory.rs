@@ -1,7 +1,8 @@
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use redb::StorageBackend;
 use redb::backends::InMemoryBackend;
 use zephyrfs_journal::{Access, Storage, StorageFile};
@@ -23,11 +24,11 @@ pub struct Memory {
 
 impl Memory {
     fn named(&self) -> MutexGuard<'_, BTreeMap<DatabaseKind, SharedBackend>> {
-        self.named.lock().unwrap_or_else(PoisonError::into_inner)
+        self.named.lock()
     }
 
     fn journals(&self) -> MutexGuard<'_, BTreeMap<JournalKind, MemoryDirectory>> {
-        self.journals.lock().unwrap_or_else(PoisonError::into_inner)
+        self.journals.lock()
     }
 }
 
@@ -139,7 +140,7 @@ pub struct MemoryDirectory {
 
 impl MemoryDirectory {
     fn files(&self) -> MutexGuard<'_, BTreeMap<String, SharedBackend>> {
-        self.files.lock().unwrap_or_else(PoisonError::into_inner)
+        self.files.lock()
     }
 }
 

@@ -1,8 +1,8 @@
 //! Time in commands.
 
 use std::fmt;
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use zephyrfs_core::ClusterClock;
 use zephyrfs_core::units::{Millis, Timestamp};
 
@@ -34,7 +34,7 @@ impl Clock {
     /// Returns the time of the cluster. `latest` is the time of the last command. Only a leader follows the clock of its machine;
     /// other replicas continue the time of the last command.
     pub(super) fn cluster_time(&self, latest: Timestamp, leads: bool) -> Timestamp {
-        let mut cluster = self.cluster.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cluster = self.cluster.lock();
         let machine = (self.machine)();
         let uptime = Millis::new(machine.as_millis());
         let time = cluster.clock.read(uptime, latest, leads.then_some(machine));

@@ -1,6 +1,6 @@
 //! Implementation of the `Engine` trait, mainly reads.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -235,7 +235,7 @@ impl<R: AsyncRuntime, D: Disk> Engine for RaftEngine<R, D> {
     }
 
     fn share_report(&self, term: u64, report: Vec<u8>) {
-        *self.own_report.lock().unwrap_or_else(PoisonError::into_inner) = (term, report);
+        *self.own_report.lock() = (term, report);
     }
 
     fn leader_report(&self) -> Option<Arc<[u8]>> {

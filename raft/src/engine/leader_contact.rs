@@ -1,9 +1,9 @@
 //! Contact to the leader, in both directions.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use openraft::Instant;
+use parking_lot::{Mutex, MutexGuard};
 
 /// Messages from the leader, and requests to it. Messages of an outdated term do not count.
 #[derive(Debug)]
@@ -82,6 +82,6 @@ impl<I: Instant> LeaderContact<I> {
     }
 
     fn inner(&self) -> MutexGuard<'_, Inner<I>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

@@ -1,9 +1,9 @@
 //! Duration of this replica's current leadership.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use openraft::Instant;
+use parking_lot::Mutex;
 
 /// Term and time at which this replica was first seen as the leader.
 #[derive(Debug)]
@@ -19,7 +19,7 @@ impl<I: Instant> LeadershipTimer<I> {
     /// Returns a lower bound of the time since this replica became the leader of `term`. `None` means that it is not
     /// the leader.
     pub(super) fn elapsed(&self, term: Option<u64>) -> Duration {
-        let mut since = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut since = self.0.lock();
         let Some(term) = term else {
             *since = None;
             return Duration::ZERO;

@@ -19,11 +19,12 @@ mod takeover;
 mod timing;
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use openraft::Raft;
 use openraft::async_runtime::WatchReceiver;
 use openraft::type_config::AsyncRuntime;
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use zephyrfs_core::encoding::Version;
 use zephyrfs_core::units::Timestamp;

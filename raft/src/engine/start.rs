@@ -1,10 +1,11 @@
 //! Starting a replica: opening its databases, checking that they belong together, and joining the Raft protocol.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use openraft::Raft;
 use openraft::type_config::AsyncRuntime;
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::cluster::{ForeignReplicas, JoinStatus, MemberReports, StoredEntries, Versions};

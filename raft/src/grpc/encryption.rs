@@ -2,9 +2,10 @@
 
 use std::collections::HashMap;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use tonic::codegen::http::Uri;
 use zephyrfs_tls::{Connector, PeerStream};
 
@@ -29,7 +30,7 @@ impl Encryption {
 
     /// Records that `name` (`host:port`) was resolved to these addresses.
     pub(super) fn record_names(&self, name: &str, addresses: &[String]) {
-        let mut names = self.names.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut names = self.names.lock();
         let host = name.rsplit_once(':').map_or(name, |(host, _)| host);
         if names.len() + addresses.len() > MAX_NAMES {
             names.clear();
@@ -41,7 +42,7 @@ impl Encryption {
     pub(super) async fn open(self, uri: Uri) -> io::Result<TokioIo<PeerStream>> {
         let address = uri.authority().map_or("", |authority| authority.as_str());
         let known = {
-            let names = self.names.lock().unwrap_or_else(PoisonError::into_inner);
+            let names = self.names.lock();
             names.get(address).cloned()
         };
         let host = known.as_deref().or(uri.host()).unwrap_or_default();

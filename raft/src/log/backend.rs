@@ -1,8 +1,9 @@
 //! Interface between the log and its storage. The writer can replace the storage between two commits.
 
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use openraft::type_config::AsyncRuntime;
+use parking_lot::RwLock;
 
 use super::tail::Tail;
 use super::write::Change;
@@ -76,12 +77,12 @@ impl<R: AsyncRuntime> CurrentEntries<R> {
     }
 
     pub(super) fn get(&self) -> Arc<dyn StoredEntries<R>> {
-        Arc::clone(&self.0.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.0.read())
     }
 
     /// Replaces the storage by one with the same entries.
     pub(super) fn replace(&self, backend: &dyn Backend<R>) {
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = backend.entries();
+        *self.0.write() = backend.entries();
     }
 }
 

@@ -2,10 +2,10 @@
 
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use futures::channel::oneshot;
 use openraft::type_config::AsyncRuntime;
+use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use super::tail::Tail;
 use super::write::{Change, Waiting, Write};
@@ -48,11 +48,11 @@ impl<R: AsyncRuntime> Shared<R> {
     }
 
     pub(super) fn tail(&self) -> RwLockReadGuard<'_, Tail<R>> {
-        self.tail.read().unwrap_or_else(PoisonError::into_inner)
+        self.tail.read()
     }
 
     pub(super) fn tail_mut(&self) -> RwLockWriteGuard<'_, Tail<R>> {
-        self.tail.write().unwrap_or_else(PoisonError::into_inner)
+        self.tail.write()
     }
 
     /// Asks the writer to move the log to its final storage. Returns true the first time.
@@ -66,7 +66,7 @@ impl<R: AsyncRuntime> Shared<R> {
 
     /// Index of an entry that cannot be read and is not purged yet.
     pub(super) fn damaged_index(&self) -> Option<u64> {
-        let damaged = *self.damaged_index.lock().unwrap_or_else(PoisonError::into_inner);
+        let damaged = *self.damaged_index.lock();
         let purged = self.tail().purged.map(|purged| purged.index);
         damaged.filter(|damaged| Some(*damaged) > purged)
     }
@@ -81,7 +81,7 @@ impl<R: AsyncRuntime> Shared<R> {
             };
             tracing::error!(reason, index, "A part of the Raft log is damaged; check the disk");
         }
-        *self.damaged_index.lock().unwrap_or_else(PoisonError::into_inner) = Some(index);
+        *self.damaged_index.lock() = Some(index);
     }
 
     /// So many bytes were appended.
@@ -96,12 +96,12 @@ impl<R: AsyncRuntime> Shared<R> {
 
     /// The writer failed, and why.
     pub(super) fn fail(&self, reason: String) {
-        *self.failed.lock().unwrap_or_else(PoisonError::into_inner) = Some(reason);
+        *self.failed.lock() = Some(reason);
     }
 
     /// Reason why the writer failed, if it did.
     pub(super) fn failure(&self) -> Option<String> {
-        self.failed.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.failed.lock().clone()
     }
 
     /// Fails if the writer did, with its reason.
@@ -156,6 +156,6 @@ impl<R: AsyncRuntime> Shared<R> {
     }
 
     fn closing(&self) -> MutexGuard<'_, Closing> {
-        self.closing.lock().unwrap_or_else(PoisonError::into_inner)
+        self.closing.lock()
     }
 }

@@ -1,12 +1,13 @@
 //! The log as openraft uses it.
 
 use std::io;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use futures::channel::oneshot;
 use openraft::OptionalSend;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::type_config::AsyncRuntime;
+use parking_lot::RwLock;
 
 use super::backend::{CurrentEntries, OpenedLog};
 use super::identity::Identity;
@@ -105,7 +106,7 @@ impl<R: AsyncRuntime> LogStore<R> {
 
     /// Who this replica is.
     pub(crate) fn identity(&self) -> Arc<Identity> {
-        Arc::clone(&self.identity.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.identity.read())
     }
 
     /// Makes this replica one of a cluster, durably.
@@ -119,7 +120,7 @@ impl<R: AsyncRuntime> LogStore<R> {
             raft_id: self.identity().raft_id,
         };
         self.save(Change::Identity(identity.clone())).await?;
-        *self.identity.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(identity);
+        *self.identity.write() = Arc::new(identity);
         Ok(())
     }
 

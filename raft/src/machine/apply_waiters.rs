@@ -3,9 +3,9 @@
 //! Each waiter is woken once, when its index is reached. The order is deterministic, as simulations require.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use futures::channel::oneshot;
+use parking_lot::{Mutex, MutexGuard};
 
 /// Requests that wait for an index to be applied.
 #[derive(Default)]
@@ -68,7 +68,7 @@ impl ApplyWaiters {
     }
 
     fn inner(&self) -> MutexGuard<'_, Inner> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

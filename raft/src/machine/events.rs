@@ -5,8 +5,9 @@
 //! changes. The last index always stays, however large it is, because nothing else reports its changes.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use zephyrfs_core::engine::Events;
 use zephyrfs_core::event::{Change, EventGroup};
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
@@ -125,7 +126,7 @@ impl EventBuffer {
     }
 
     fn inner(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 }
 

@@ -1,9 +1,10 @@
 //! The state, shared by the state machine, readers, and the worker that writes it to disk.
 
-use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::Arc;
 
 use futures::SinkExt;
 use futures::channel::{mpsc, oneshot};
+use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use zephyrfs_core::engine::Events;
 use zephyrfs_core::row::Row;
 use zephyrfs_core::units::AppliedIndex;
@@ -92,12 +93,12 @@ impl StateStore {
 
     /// Locks the state for reading.
     pub(crate) fn read(&self) -> RwLockReadGuard<'_, State> {
-        self.state.read().unwrap_or_else(PoisonError::into_inner)
+        self.state.read()
     }
 
     /// Locks the state for writing.
     pub(crate) fn write(&self) -> RwLockWriteGuard<'_, State> {
-        self.state.write().unwrap_or_else(PoisonError::into_inner)
+        self.state.write()
     }
 
     pub(crate) fn applied_index(&self) -> u64 {
@@ -231,10 +232,7 @@ impl StateStore {
     /// # Errors
     /// [`StoreError::Stopped`] if the database is closed: the entries are applied after the next start.
     pub(super) fn while_open<T>(&self, apply: impl FnOnce() -> T) -> Result<T, StoreError> {
-        let accepts_entries = self
-            .accepts_entries
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let accepts_entries = self.accepts_entries.lock();
         if *accepts_entries {
             Ok(apply())
         } else {
@@ -244,21 +242,18 @@ impl StateStore {
 
     /// Waits for the entry that is being applied and rejects all later ones.
     pub(super) fn reject_entries(&self) {
-        *self
-            .accepts_entries
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner) = false;
+        *self.accepts_entries.lock() = false;
     }
 
     /// Records a failure. Nothing is written to disk afterwards.
     pub(crate) fn fail(&self, reason: String) {
-        *self.failed.lock().unwrap_or_else(PoisonError::into_inner) = Some(reason);
+        *self.failed.lock() = Some(reason);
         self.apply_waiters.close();
     }
 
     /// Returns the reason why the state cannot be written any more.
     pub(crate) fn failure(&self) -> Option<String> {
-        self.failed.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.failed.lock().clone()
     }
 
     /// Writes everything and closes the database.

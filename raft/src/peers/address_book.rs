@@ -1,7 +1,8 @@
 //! Last known addresses of replicas.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 /// Addresses by raft id, as the replicas reported them. They take precedence over those in the membership, because a
 /// replica with a new address must be reachable before the membership can be changed. A wrong address does no harm,
@@ -15,7 +16,7 @@ const MAX_ADDRESSES: usize = 1_000;
 impl AddressBook {
     /// Records the address of a replica.
     pub(crate) fn record(&self, raft_id: u64, address: &str) {
-        let mut addresses = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut addresses = self.0.lock();
         if addresses.len() < MAX_ADDRESSES || addresses.contains_key(&raft_id) {
             addresses.insert(raft_id, address.to_owned());
         }
@@ -23,10 +24,6 @@ impl AddressBook {
 
     /// Returns the last known address of a replica.
     pub(crate) fn find(&self, raft_id: u64) -> Option<String> {
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .get(&raft_id)
-            .cloned()
+        self.0.lock().get(&raft_id).cloned()
     }
 }

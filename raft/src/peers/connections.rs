@@ -1,7 +1,9 @@
 //! Connections to peers that were used recently.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use super::api::PeerService;
 
@@ -20,7 +22,7 @@ impl Connections {
         address: &str,
         make: impl FnOnce() -> Arc<dyn PeerService>,
     ) -> Arc<dyn PeerService> {
-        let mut connections = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut connections = self.0.lock();
         if let Some(connection) = connections.get(address) {
             return Arc::clone(connection);
         }

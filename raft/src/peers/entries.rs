@@ -1,7 +1,7 @@
 //! Sending log entries to a follower over one stream.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -10,6 +10,7 @@ use futures::stream::{BoxStream, Stream};
 use openraft::OptionalSend;
 use openraft::raft::AppendEntriesRequest;
 use openraft::type_config::AsyncRuntime;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Semaphore;
 use zephyrfs_proto::peer::AppendRequest;
 
@@ -80,7 +81,7 @@ struct StreamState {
 
 impl StreamState {
     fn limit(&self) -> MutexGuard<'_, BatchLimit> {
-        self.limit.lock().unwrap_or_else(PoisonError::into_inner)
+        self.limit.lock()
     }
 
     fn record<T>(&self, reply: &Result<T, PeerError>) {

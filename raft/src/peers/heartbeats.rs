@@ -1,10 +1,11 @@
 //! Heartbeats, one at a time over a stream that stays open. Opening a stream costs more than everything else about a
 //! heartbeat.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use futures::StreamExt;
 use futures::channel::mpsc;
+use parking_lot::Mutex;
 use zephyrfs_proto::peer::{AppendReply, AppendRequest};
 
 use super::api::{PeerError, PeerService, Replies};
@@ -32,7 +33,7 @@ impl HeartbeatStream {
         service: &Arc<dyn PeerService>,
         request: AppendRequest,
     ) -> Result<AppendReply, PeerError> {
-        let slot = self.0.get_mut().unwrap_or_else(PoisonError::into_inner);
+        let slot = self.0.get_mut();
         let open = slot.take().filter(|open| Arc::ptr_eq(&open.service, service));
         if let Some(mut open) = open
             && open.requests.try_send(request.clone()).is_ok()

@@ -1,8 +1,8 @@
 //! openraft's network interface over any transport.
 
 use std::future::Future;
+use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -18,6 +18,7 @@ use openraft::raft::{
 use openraft::type_config::AsyncRuntime;
 use openraft::type_config::alias::{SnapshotOf, VoteOf};
 use openraft::{AnyError, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
+use parking_lot::Mutex;
 use zephyrfs_proto::peer::AppendReply;
 
 use super::address_book::AddressBook;

@@ -5,10 +5,10 @@
 //! sender. Heartbeats continue with exponential backoff, to notice if the id comes back.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use openraft::Instant;
+use parking_lot::{Mutex, MutexGuard};
 
 /// Delay between the first two heartbeats to a replaced id.
 const MIN_BACKOFF: Duration = Duration::from_millis(50);
@@ -77,7 +77,7 @@ impl<I: Instant> ReplacedIds<I> {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<u64, Refusals<I>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

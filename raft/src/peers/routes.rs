@@ -2,9 +2,10 @@
 //! for itself.
 
 use std::collections::HashSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use openraft::type_config::AsyncRuntime;
+use parking_lot::Mutex;
 use zephyrfs_proto::peer::Route;
 
 use super::api::PeerError;
@@ -69,7 +70,7 @@ impl<R: AsyncRuntime> Routes<R> {
             // This replica is joining and does not know its cluster yet.
             return;
         }
-        let mut refused = self.refused.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut refused = self.refused.lock();
         let sender = (route.cluster_id.clone(), route.from, route.to);
         if refused.len() < MAX_REFUSED && refused.insert(sender) {
             tracing::warn!(

@@ -1,8 +1,9 @@
 //! Measures how long a follower takes to acknowledge entries.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::meter::Meter;
 
@@ -45,6 +46,6 @@ impl Unacknowledged {
     }
 
     fn batches(&self) -> MutexGuard<'_, VecDeque<(u64, Duration)>> {
-        self.batches.lock().unwrap_or_else(PoisonError::into_inner)
+        self.batches.lock()
     }
 }

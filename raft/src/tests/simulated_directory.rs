@@ -3,8 +3,9 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use rand::RngExt;
 use rand::rngs::SmallRng;
 use zephyrfs_journal::{Access, Storage, StorageFile};
@@ -61,7 +62,7 @@ impl SimulatedDirectory {
     }
 
     fn versions(&self) -> MutexGuard<'_, Vec<Files>> {
-        self.versions.lock().unwrap_or_else(PoisonError::into_inner)
+        self.versions.lock()
     }
 
     fn files(&self) -> io::Result<Files> {

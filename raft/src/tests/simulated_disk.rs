@@ -4,9 +4,10 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use redb::StorageBackend;
@@ -117,7 +118,7 @@ impl SimulatedDisk {
     }
 
     fn names(&self) -> MutexGuard<'_, Vec<Names>> {
-        self.names.lock().unwrap_or_else(PoisonError::into_inner)
+        self.names.lock()
     }
 
     fn change_names(&self, change: impl FnOnce(&mut Names)) -> Result<(), StoreError> {
@@ -324,7 +325,7 @@ impl SimulatedBackend {
 
     /// Returns a copy of the content.
     pub(super) fn copy(&self, supply: &Arc<PowerSupply>) -> Self {
-        let contents = self.contents.lock().unwrap_or_else(PoisonError::into_inner);
+        let contents = self.contents.lock();
         Self {
             contents: Arc::new(Mutex::new(contents.clone())),
             supply: Arc::clone(supply),
@@ -333,11 +334,11 @@ impl SimulatedBackend {
 
     fn contents(&self) -> io::Result<MutexGuard<'_, Contents>> {
         self.supply.check()?;
-        Ok(self.contents.lock().unwrap_or_else(PoisonError::into_inner))
+        Ok(self.contents.lock())
     }
 
     pub(super) fn cut_power(&self, random: &mut SmallRng, supply: &Arc<PowerSupply>) -> Self {
-        let contents = self.contents.lock().unwrap_or_else(PoisonError::into_inner);
+        let contents = self.contents.lock();
         let mut left = contents.synced.clone();
         if random.random_bool(0.5) {
             left.resize(contents.cached.len(), 0);

@@ -1,7 +1,6 @@
 //! One attempt to send a request to one endpoint. If there is no response, the result says if the request may have
 //! arrived.
 
-use std::error::Error;
 use std::time::Duration;
 
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName};
@@ -10,6 +9,7 @@ use reqwest::{Client, StatusCode, Url};
 
 use crate::access::Access;
 use crate::request::{Request, RetrySafety};
+use crate::transport::{Http, TransportError};
 
 /// Sends the timeout to the coordinator. It responds before the client gives up, and so can report the outcome of a
 /// write.
@@ -69,8 +69,8 @@ pub(crate) fn http_client(
 ///
 /// # Errors
 /// The reason why there is no response.
-pub(crate) async fn open(http: &Client, url: Url, limit: Duration) -> Result<OpenResult, String> {
-    let head = tokio::time::timeout(limit, http.get(url).send()).await;
+pub(crate) async fn open(http: &Http, url: Url, limit: Duration) -> Result<OpenResult, String> {
+    let head = tokio::time::timeout(limit, http.send(http.client.get(url))).await;
     let mut response = match head {
         Ok(Ok(response)) => response,
         Ok(Err(error)) => return Err(reason(&error, limit)),
@@ -91,12 +91,13 @@ pub(crate) async fn open(http: &Client, url: Url, limit: Duration) -> Result<Ope
 
 /// Sends `request` to `url` and waits at most `limit` for the complete response.
 pub(crate) async fn send_once(
-    http: &Client,
+    http: &Http,
     url: Url,
     request: &Request<'_>,
     limit: Duration,
 ) -> AttemptResult {
     let mut builder = http
+        .client
         .request(request.method.clone(), url)
         .timeout(limit)
         .header(REQUEST_TIMEOUT, timeout_header(limit));
@@ -108,12 +109,10 @@ pub(crate) async fn send_once(
     if let RetrySafety::Keyed(key) = &request.retry_safety {
         builder = builder.header(IDEMPOTENCY_KEY, key.as_str());
     }
-    let mut response = match builder.send().await {
+    let mut response = match http.send(builder).await {
         Ok(response) => response,
-        Err(error) if error.is_connect() || error.is_builder() => {
-            return AttemptResult::NotSent(reason(&error, limit));
-        }
-        Err(error) if innermost(&error).contains(NOT_HTTP_1) => {
+        Err(TransportError::NotSent(reason)) => return AttemptResult::NotSent(reason),
+        Err(TransportError::NoResponse(reason)) if reason.contains(NOT_HTTP_1) => {
             return AttemptResult::OtherService(GRPC_PORT.to_owned());
         }
         Err(error) => return AttemptResult::NoResponse(reason(&error, limit)),
@@ -128,7 +127,7 @@ pub(crate) async fn send_once(
 /// Failure to read a response body.
 enum BodyError {
     TooLong,
-    Transport(reqwest::Error),
+    Transport(TransportError),
 }
 
 impl BodyError {
@@ -142,7 +141,11 @@ impl BodyError {
 
 async fn read_body(response: &mut reqwest::Response) -> Result<Vec<u8>, BodyError> {
     let mut body = Vec::new();
-    while let Some(part) = response.chunk().await.map_err(BodyError::Transport)? {
+    while let Some(part) = response
+        .chunk()
+        .await
+        .map_err(|error| BodyError::Transport(error.into()))?
+    {
         if body.len() + part.len() > MAX_BODY_BYTES {
             return Err(BodyError::TooLong);
         }
@@ -151,24 +154,11 @@ async fn read_body(response: &mut reqwest::Response) -> Result<Vec<u8>, BodyErro
     Ok(body)
 }
 
-/// Returns the innermost cause. The outer errors only say that a request failed.
-fn reason(error: &reqwest::Error, limit: Duration) -> String {
-    if error.is_timeout() {
-        return if error.is_connect() {
-            "connection timed out".to_owned()
-        } else {
-            timeout_message(limit)
-        };
+fn reason(error: &TransportError, limit: Duration) -> String {
+    match error {
+        TransportError::TimedOut => timeout_message(limit),
+        other => other.to_string(),
     }
-    innermost(error)
-}
-
-pub(crate) fn innermost(error: &reqwest::Error) -> String {
-    let mut cause: &dyn Error = error;
-    while let Some(source) = cause.source() {
-        cause = source;
-    }
-    cause.to_string()
 }
 
 fn timeout_message(limit: Duration) -> String {

@@ -7,8 +7,8 @@
 //! A write that may have arrived is retried only if it has an idempotency key or is idempotent by itself. If no attempt
 //! gets a definite response, the outcome is reported as unknown.
 
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use reqwest::{StatusCode, Url};
@@ -22,6 +22,7 @@ use crate::endpoint::{Endpoint, Endpoints};
 use crate::error::ClientError;
 use crate::request::{Request, RetrySafety};
 use crate::response::{ApiResponse, explain, retryable};
+use crate::transport::{Http, Transport};
 
 /// A running host accepts connections much faster.
 const MAX_CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -39,12 +40,13 @@ pub struct Client {
     access: OnceLock<Access>,
     /// Position of the endpoint that is tried first: the one that responded last.
     preferred: AtomicUsize,
+    transport: Option<Arc<dyn Transport>>,
 }
 
 /// One request with its deadline and its failed attempts.
 struct Exchange<'r> {
     request: &'r Request<'r>,
-    http: reqwest::Client,
+    http: Http,
     connect_timeout: Duration,
     deadline: Instant,
     /// Last error of each endpoint.
@@ -62,6 +64,7 @@ impl Client {
             user_agent,
             access: OnceLock::new(),
             preferred: AtomicUsize::new(0),
+            transport: None,
         }
     }
 
@@ -72,6 +75,13 @@ impl Client {
             access: OnceLock::from(access),
             ..Self::new(endpoints, user_agent)
         }
+    }
+
+    /// Sends all requests through `transport` instead of the network.
+    #[must_use]
+    pub fn over(mut self, transport: Arc<dyn Transport>) -> Self {
+        self.transport = Some(transport);
+        self
     }
 
     /// Sends `request` and returns the response. `timeout` includes failover and retries.
@@ -190,10 +200,13 @@ impl Client {
     }
 
     /// Creates the HTTP client for a request with this timeout, and returns it with its timeout for connections.
-    pub(crate) fn http_client(&self, timeout: Duration) -> Result<(reqwest::Client, Duration), ClientError> {
+    pub(crate) fn http_client(&self, timeout: Duration) -> Result<(Http, Duration), ClientError> {
         let connect_timeout = (timeout / self.endpoints.count() / 4).min(MAX_CONNECT_TIMEOUT);
         let http = http_client(self.user_agent, connect_timeout, self.access()?);
-        let http = http.map_err(ClientError::HttpClient)?;
+        let http = Http {
+            client: http.map_err(ClientError::HttpClient)?,
+            transport: self.transport.clone(),
+        };
         Ok((http, connect_timeout))
     }
 }
@@ -270,6 +283,10 @@ pub async fn get_once(
     let access = Access { tls, token: None };
     let http = http_client(user_agent, timeout.min(MAX_CONNECT_TIMEOUT), &access)
         .map_err(|error| error.to_string())?;
+    let http = Http {
+        client: http,
+        transport: None,
+    };
     match send_once(&http, url, &Request::get([]), timeout).await {
         AttemptResult::Response { status, body } => Ok((status, body)),
         AttemptResult::NotSent(reason)

@@ -28,6 +28,7 @@ mod stream;
 pub mod testing;
 #[cfg(test)]
 mod tests;
+mod transport;
 
 pub use access::Access;
 pub use client::{Client, get_once};
@@ -38,4 +39,5 @@ pub use request::{IdempotencyKey, InvalidKey, Request, RetrySafety};
 pub use reqwest::{StatusCode, Url};
 pub use response::ApiResponse;
 pub use stream::Stream;
+pub use transport::{Transport, TransportError};
 pub use zephyrfs_tls::{ClientFiles, CredentialArgs, Credentials, TlsError, Token};

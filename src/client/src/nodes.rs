@@ -1,17 +1,18 @@
 //! Chunks on storage nodes. Callers choose another node if a request fails.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE};
 use reqwest::redirect::Policy;
 use reqwest::{Method, RequestBuilder, Response, StatusCode};
 use tokio::time::{Instant, timeout};
 use zephyrfs_tls::{ClientFiles, TICKET_VALIDITY, Token};
 
-use crate::attempt::innermost;
 use crate::error::ClientError;
+use crate::transport::{Http, Transport, TransportError};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -27,7 +28,7 @@ const MAX_REASON: usize = 300;
 /// HTTP client of storage nodes. Connections are reused.
 #[derive(Debug)]
 pub struct NodeClient {
-    http: reqwest::Client,
+    http: Http,
     token: Option<Token>,
     /// Shown to storage nodes instead of the token, which they could abuse.
     ticket: Mutex<Option<(Instant, Token)>>,
@@ -83,8 +84,30 @@ impl NodeClient {
             .build()
             .map_err(ClientError::HttpClient)?;
         Ok(Self {
-            http,
+            http: Http {
+                client: http,
+                transport: None,
+            },
             token,
+            ticket: Mutex::default(),
+        })
+    }
+
+    /// Creates a client without credentials that sends all requests through `transport` instead of the network.
+    ///
+    /// # Errors
+    /// If no HTTP client can be created.
+    pub fn over(transport: Arc<dyn Transport>) -> Result<Self, ClientError> {
+        // This client only builds requests, so the slow reading of the system's certificates is not needed.
+        let builder = reqwest::Client::builder()
+            .tls_backend_preconfigured(zephyrfs_tls::unverified().map_err(ClientError::Tls)?);
+        let client = builder.no_proxy().build().map_err(ClientError::HttpClient)?;
+        Ok(Self {
+            http: Http {
+                client,
+                transport: Some(transport),
+            },
+            token: None,
             ticket: Mutex::default(),
         })
     }
@@ -95,7 +118,7 @@ impl NodeClient {
     /// [`NodeError`].
     pub async fn confirm(&self, address: &str, chunk: &str) -> Result<bool, NodeError> {
         let request = self.request(Method::POST, address, chunk).timeout(STALL_TIMEOUT);
-        match request.send().await {
+        match self.http.send(request).await {
             Ok(response) if response.status() == StatusCode::NOT_FOUND => Ok(false),
             Ok(response) => accepted(address, response).await.map(|_| true),
             Err(error) => Err(unreachable(address, &error)),
@@ -113,8 +136,9 @@ impl NodeClient {
             .header(CONTENT_TYPE, "application/octet-stream")
             .timeout(limit)
             .body(content);
-        let response = request
-            .send()
+        let response = self
+            .http
+            .send(request)
             .await
             .map_err(|error| unreachable(address, &error))?;
         accepted(address, response).await.map(drop)
@@ -125,7 +149,10 @@ impl NodeClient {
     /// # Errors
     /// [`NodeError`].
     pub async fn get(&self, address: &str, chunk: &str) -> Result<Download, NodeError> {
-        let opening = timeout(STALL_TIMEOUT, self.request(Method::GET, address, chunk).send());
+        let opening = timeout(
+            STALL_TIMEOUT,
+            self.http.send(self.request(Method::GET, address, chunk)),
+        );
         let response = match opening.await {
             Ok(response) => response.map_err(|error| unreachable(address, &error))?,
             Err(_) => return Err(stalled(address)),
@@ -139,7 +166,7 @@ impl NodeClient {
     fn request(&self, method: Method, address: &str, chunk: &str) -> RequestBuilder {
         let scheme = if address.contains("://") { "" } else { "http://" };
         let url = format!("{scheme}{}/chunks/{chunk}", address.trim_end_matches('/'));
-        let request = self.http.request(method, url);
+        let request = self.http.client.request(method, url);
         match self.ticket() {
             Some(ticket) => request.header(AUTHORIZATION, ticket.header()),
             None => request,
@@ -149,7 +176,7 @@ impl NodeClient {
     /// Returns a ticket that is valid for at least half of the usual time.
     fn ticket(&self) -> Option<Token> {
         let token = self.token.as_ref()?;
-        let mut last = self.ticket.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.ticket.lock();
         if let Some((created, ticket)) = &*last
             && created.elapsed() < TICKET_VALIDITY / 2
         {
@@ -168,7 +195,7 @@ impl Download {
     /// [`NodeError`] if the connection breaks, also if the node noticed that its copy is damaged.
     pub async fn next(&mut self) -> Result<Option<Bytes>, NodeError> {
         match timeout(STALL_TIMEOUT, self.response.chunk()).await {
-            Ok(part) => part.map_err(|error| unreachable(&self.address, &error)),
+            Ok(part) => part.map_err(|error| unreachable(&self.address, &error.into())),
             Err(_) => Err(stalled(&self.address)),
         }
     }
@@ -192,10 +219,10 @@ async fn accepted(address: &str, mut response: Response) -> Result<Response, Nod
     })
 }
 
-fn unreachable(address: &str, error: &reqwest::Error) -> NodeError {
+fn unreachable(address: &str, error: &TransportError) -> NodeError {
     NodeError::Unreachable {
         address: address.to_owned(),
-        reason: innermost(error),
+        reason: error.to_string(),
     }
 }
 

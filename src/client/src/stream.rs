@@ -11,6 +11,7 @@ use crate::endpoint::Endpoint;
 use crate::error::ClientError;
 use crate::request::Request;
 use crate::response::{ApiResponse, explain, retryable};
+use crate::transport::Http;
 
 /// Timeout for the next part of a stream. The coordinator sends something at least every ten seconds.
 const MAX_SILENCE: Duration = Duration::from_secs(30);
@@ -66,7 +67,7 @@ impl Client {
 async fn open_at(
     endpoint: &Endpoint,
     request: &Request<'_>,
-    http: &reqwest::Client,
+    http: &Http,
     timeout: Duration,
 ) -> Result<Stream, OpenError> {
     let url = endpoint.resource(&request.path, &request.query);

@@ -4,10 +4,10 @@
 //! or change; no code holds two at once.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
 use bytesize::ByteSize;
+use parking_lot::Mutex;
 use serde::Serialize;
 
 use crate::chunk_id::ChunkId;
@@ -104,7 +104,7 @@ impl Fleet {
 
     /// Locks a node and calls `act` with it. `act` must not access another node.
     pub fn with<R>(&self, node: NodeIndex, act: impl FnOnce(&mut SimNode) -> R) -> R {
-        act(&mut self.nodes[node.0].lock().unwrap_or_else(PoisonError::into_inner))
+        act(&mut self.nodes[node.0].lock())
     }
 
     /// Uploads a chunk to the node with this id. Returns `None` if the node is not part of this fleet.

@@ -5,10 +5,11 @@
 //! the time limit; nodes continue to run meanwhile. A chunk that only failed nodes store cannot be verified and is
 //! counted separately.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::StreamExt as _;
+use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{RngExt as _, SeedableRng as _};
 use serde::Serialize;
@@ -57,7 +58,7 @@ impl ChunkSample {
             limit,
             seen,
             rng,
-        } = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        } = &mut *self.0.lock();
         *seen += 1;
         if chunks.len() < *limit {
             chunks.push(chunk.clone());
@@ -75,11 +76,7 @@ impl ChunkSample {
     /// Returns the sampled chunks.
     #[must_use]
     pub fn chunks(&self) -> Vec<ChunkId> {
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .chunks
-            .clone()
+        self.0.lock().chunks.clone()
     }
 }
 

@@ -1,7 +1,8 @@
 //! Segments and index, which the writer and the readers share.
 
 use std::collections::VecDeque;
-use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+
+use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use crate::cursor::Cursor;
 use crate::disk::DiskFile;
@@ -53,11 +54,11 @@ impl Shared {
     }
 
     pub(crate) fn contents(&self) -> RwLockReadGuard<'_, Contents> {
-        self.contents.read().unwrap_or_else(PoisonError::into_inner)
+        self.contents.read()
     }
 
     pub(crate) fn contents_mut(&self) -> RwLockWriteGuard<'_, Contents> {
-        self.contents.write().unwrap_or_else(PoisonError::into_inner)
+        self.contents.write()
     }
 
     pub(crate) fn id(&self, segment: u32) -> SegmentId {

@@ -1,6 +1,6 @@
 //! Released segments that the next ones reuse. Their blocks are allocated and written, so that a sync writes no metadata.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::disk::{Disk, DiskFile};
 use crate::error::Error;
@@ -90,6 +90,6 @@ impl Spares {
     }
 
     fn numbers(&self) -> MutexGuard<'_, Numbers> {
-        self.numbers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.numbers.lock()
     }
 }

@@ -1,12 +1,10 @@
 //! What the servers of ZephyrFS have in common: an HTTP server that slow clients cannot exhaust, one format of logs, messages to
-//! systemd, the handling of panics, and the generation of shell completions and man pages.
+//! systemd, and the generation of shell completions and man pages.
 
 pub mod help_files;
 pub mod http;
 pub mod logging;
-pub mod panics;
 mod service_manager;
-mod throttle;
 
 pub use service_manager::report_started;
-pub use throttle::Throttle;
+pub use zephyrfs_runtime::{Throttle, panics};

@@ -23,9 +23,9 @@ use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
+use zephyrfs_runtime::panics::supervise;
 use zephyrfs_server::http::{self, ServerOptions};
 use zephyrfs_server::logging::{self, Log};
-use zephyrfs_server::panics::supervise;
 use zephyrfs_tls::{Acceptor, Certificates, Credentials, NewFiles, Port, TlsFiles};
 
 use api::Gate;

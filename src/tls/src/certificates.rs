@@ -1,9 +1,10 @@
 //! Certificates in use. They are replaced when their files change.
 
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::SystemTime;
 
+use parking_lot::{Mutex, RwLock};
 use rustls::{ClientConfig, ServerConfig};
 
 use crate::error::TlsError;
@@ -63,7 +64,7 @@ impl Certificates {
             Ok(contents) => contents,
             Err(error) => return NewFiles::Unusable(error),
         };
-        let mut used = used.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut used = used.lock();
         if *used == contents {
             return NewFiles::Unchanged;
         }
@@ -75,7 +76,7 @@ impl Certificates {
             }
             Ok(loaded) => {
                 *used = contents;
-                *current.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(loaded);
+                *current.write() = Arc::new(loaded);
                 NewFiles::InUse
             }
             Err(error) => NewFiles::Unusable(error),
@@ -100,7 +101,7 @@ impl Certificates {
     }
 
     fn current(&self) -> Arc<Loaded> {
-        Arc::clone(&self.0.current.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.0.current.read())
     }
 }
 

@@ -1,9 +1,9 @@
 //! Logs clients that cannot connect.
 
 use std::io;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tracing::warn;
 
 use crate::client_info::ClientInfo;
@@ -29,7 +29,7 @@ impl FailureLog {
         if error.kind() == io::ErrorKind::UnexpectedEof || error.kind() == io::ErrorKind::NotConnected {
             return;
         }
-        let mut counted = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counted = self.0.lock();
         let now = Instant::now();
         if counted
             .last_logged

@@ -2,8 +2,9 @@
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 /// Time after which the failures of an address are forgotten.
 const WINDOW: Duration = Duration::from_secs(10);
@@ -41,14 +42,14 @@ impl Failures {
         if self.exempt.contains(&address.to_canonical()) {
             return false;
         }
-        let failures = self.recent.lock().unwrap_or_else(PoisonError::into_inner);
+        let failures = self.recent.lock();
         let recent = failures.get(&network(address));
         recent.is_some_and(|(since, count)| since.elapsed() < WINDOW && *count >= self.max)
     }
 
     /// Counts a failure.
     pub fn note(&self, address: IpAddr) {
-        let mut failures = self.recent.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut failures = self.recent.lock();
         if failures.len() >= MAX_ADDRESSES {
             failures.retain(|_, (since, _)| since.elapsed() < WINDOW);
             if failures.len() >= MAX_ADDRESSES {

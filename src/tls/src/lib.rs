@@ -17,6 +17,7 @@ mod failures;
 mod files;
 mod issue;
 mod loaded;
+mod role;
 mod socket;
 mod subject;
 #[cfg(test)]
@@ -35,6 +36,7 @@ pub use failures::Failures;
 pub use files::TlsFiles;
 pub use issue::{Authority, Issued, Request};
 pub use loaded::{Port, Validity};
+pub use role::{Extent, Permission, Role};
 pub use rustls::ClientConfig;
 pub use subject::{ORGANIZATION_PREFIX, REPLICA, Subject};
 pub use ticket::{TICKET_VALIDITY, Ticket, secret_digest};

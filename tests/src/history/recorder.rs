@@ -1,8 +1,10 @@
 //! Records operations while clients run them. All clients share one clock, so "before" is well defined.
 
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use super::{Effect, Position};
 
@@ -85,17 +87,11 @@ impl Recorder {
             called: started.0,
             returned: self.began.elapsed(),
         };
-        self.operations
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .push(operation);
+        self.operations.lock().push(operation);
     }
 
     /// Returns the operations so far.
     pub fn operations(&self) -> Vec<Operation> {
-        self.operations
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.operations.lock().clone()
     }
 }

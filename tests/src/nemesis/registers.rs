@@ -2,8 +2,8 @@
 //! other content replaces the file, so a registration is a write.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use rand::RngExt as _;
 use rand::rngs::SmallRng;
 use serde_json::{Value as Json, json};
@@ -59,7 +59,7 @@ impl Registers {
 
     /// Returns a random register for one attempt.
     pub(super) fn choose(&self, random: &mut SmallRng) -> String {
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.open.lock();
         let register = &mut open[random.random_range(0..OPEN_REGISTERS)];
         if register.operations + MAX_OPERATIONS_PER_ATTEMPT + RESERVED_OPERATIONS > MAX_OPERATIONS {
             *register = self.new_register();

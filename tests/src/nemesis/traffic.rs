@@ -1,8 +1,9 @@
 //! The clients of a run.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 
+use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
 use super::client::Client;

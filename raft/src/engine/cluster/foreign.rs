@@ -1,7 +1,6 @@
 //! Replicas of other clusters at the addresses of the peers. Clients that know all addresses would reach both clusters.
 
-use std::sync::{Mutex, PoisonError};
-
+use parking_lot::Mutex;
 use zephyrfs_core::engine::ForeignReplica;
 use zephyrfs_proto::peer::Replica;
 
@@ -19,7 +18,7 @@ impl ForeignReplicas {
                 cluster_id: replica.cluster_id.clone(),
             })
             .collect();
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.0.lock();
         for replica in found.iter().filter(|replica| !known.contains(replica)) {
             tracing::warn!(
                 replica = replica.name,
@@ -32,6 +31,6 @@ impl ForeignReplicas {
     }
 
     pub(in crate::engine) fn get(&self) -> Vec<ForeignReplica> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.lock().clone()
     }
 }

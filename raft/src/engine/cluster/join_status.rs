@@ -1,9 +1,9 @@
 //! The reason why this replica does not take part in a cluster.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use openraft::Instant;
+use parking_lot::{Mutex, MutexGuard};
 
 /// Interval at which an unchanged reason is logged again.
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
@@ -82,6 +82,6 @@ impl<I: Instant> JoinStatus<I> {
     }
 
     fn inner(&self) -> MutexGuard<'_, Inner<I>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

@@ -1,10 +1,11 @@
 //! What only the leader knows: the health of the members, and the report of its service. The other replicas ask it.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::Instant;
+use parking_lot::Mutex;
 use zephyrfs_proto::peer::{DescribeReply, MemberReport};
 
 /// A report expires after this.
@@ -41,7 +42,7 @@ impl<I: Instant> MemberReports<I> {
     }
 
     fn read<T>(&self, read: impl FnOnce(&LeaderReport<I>) -> Option<T>) -> Option<T> {
-        let latest = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let latest = self.0.lock();
         let is_recent = |latest: &&LeaderReport<I>| latest.received.elapsed() < MAX_REPORT_AGE;
         latest.as_ref().filter(is_recent).and_then(read)
     }
@@ -61,6 +62,6 @@ impl<I: Instant> MemberReports<I> {
             members: members.collect(),
             of_service: reply.report.into(),
         };
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(latest);
+        *self.0.lock() = Some(latest);
     }
 }

@@ -1,6 +1,5 @@
 //! The members of the cluster as this replica sees them, and membership changes.
 
-use std::sync::PoisonError;
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
@@ -238,7 +237,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         });
         let term = self.raft.metrics().borrow_watched().current_term;
         let own_report = self.own_report.lock();
-        let (of_term, report) = own_report.unwrap_or_else(PoisonError::into_inner).clone();
+        let (of_term, report) = own_report.clone();
         DescribeReply {
             members: members.collect(),
             report: Some(report).filter(|_| of_term == term).unwrap_or_default(),

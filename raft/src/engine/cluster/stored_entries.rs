@@ -1,7 +1,8 @@
 //! What other replicas had on their disks. A replica that returns with less has lost data.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 /// For each member, the highest index up to which it is known to have stored all committed entries.
 ///
@@ -12,14 +13,14 @@ pub(in crate::engine) struct StoredEntries(Mutex<BTreeMap<u64, u64>>);
 impl StoredEntries {
     /// Records the current index of each member, and forgets all other replicas.
     pub(super) fn record(&self, members: impl Iterator<Item = (u64, u64)>) {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.0.lock();
         let current = members.map(|(id, index)| (id, index.max(known.get(&id).copied().unwrap_or_default())));
         *known = current.collect();
     }
 
     /// Returns the index for a member; zero if nothing is known.
     pub(super) fn find(&self, raft_id: u64) -> u64 {
-        let known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = self.0.lock();
         known.get(&raft_id).copied().unwrap_or_default()
     }
 }

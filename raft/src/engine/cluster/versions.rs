@@ -1,10 +1,11 @@
 //! Versions and settings of the replicas. They report them whenever they discover each other.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::Instant;
+use parking_lot::{Mutex, MutexGuard};
 use zephyrfs_core::encoding::Version;
 use zephyrfs_core::upgrade::{CommonVersion, ReplicaVersion};
 use zephyrfs_proto::peer::Replica;
@@ -67,7 +68,7 @@ impl<I: Instant> Versions<I> {
     }
 
     pub(super) fn reports(&self) -> MutexGuard<'_, Reports<I>> {
-        self.reports.lock().unwrap_or_else(PoisonError::into_inner)
+        self.reports.lock()
     }
 }
 

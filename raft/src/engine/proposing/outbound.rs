@@ -1,13 +1,14 @@
 //! Forwarding commands to the leader over one stream.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures::channel::{mpsc, oneshot};
 use futures::{SinkExt, StreamExt};
 use openraft::type_config::AsyncRuntime;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::OwnedSemaphorePermit;
 use zephyrfs_core::encoding::Encoded;
 use zephyrfs_core::engine::EngineError;
@@ -129,7 +130,7 @@ impl<R: AsyncRuntime> Forwarder<R> {
     }
 
     fn queue_to(&self, leader: &Leader) -> mpsc::Sender<QueuedCommand> {
-        let mut stream = self.stream.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut stream = self.stream.lock();
         let mut failures = 0;
         if let Some(previous) = &mut *stream {
             if previous.leader == *leader && !previous.queue.is_closed() {
@@ -188,7 +189,7 @@ impl<R: AsyncRuntime> Forwarder<R> {
 }
 
 fn lock(unanswered: &SharedUnanswered) -> MutexGuard<'_, UnansweredCommands> {
-    unanswered.lock().unwrap_or_else(PoisonError::into_inner)
+    unanswered.lock()
 }
 
 fn requests<R: AsyncRuntime>(

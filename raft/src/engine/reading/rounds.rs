@@ -3,12 +3,13 @@
 //! A read may use any round that starts after the read does. Only one round runs at a time; all reads that arrive in
 //! the meantime share the next one.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
 use openraft::type_config::AsyncRuntime;
+use parking_lot::Mutex;
 use zephyrfs_core::engine::EngineError;
 
 /// Result of a successful round.
@@ -67,7 +68,7 @@ impl<R: AsyncRuntime> ReadRounds<R> {
     where
         R::Instant: Sync,
     {
-        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.0.lock();
         let previous = match &state.latest {
             Some(latest) if !latest.has_started.load(Ordering::SeqCst) => return latest.outcome.clone(),
             Some(latest) => Some(latest.outcome.clone()),
@@ -96,7 +97,7 @@ impl<R: AsyncRuntime> ReadRounds<R> {
     }
 
     fn record_success(&self, round: ReadRound<R::Instant>) {
-        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.0.lock();
         if state
             .last_success
             .is_none_or(|previous| previous.started < round.started)
@@ -107,6 +108,6 @@ impl<R: AsyncRuntime> ReadRounds<R> {
 
     /// Returns the last successful round.
     pub(in crate::engine) fn last_success(&self) -> Option<ReadRound<R::Instant>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).last_success
+        self.0.lock().last_success
     }
 }

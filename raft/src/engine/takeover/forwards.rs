@@ -1,9 +1,9 @@
 //! Tracking of forwarded commands, to notice a leader that does not answer.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use openraft::Instant;
+use parking_lot::{Mutex, MutexGuard};
 
 /// Commands that were forwarded to the leader and are not answered.
 #[derive(Debug)]
@@ -49,7 +49,7 @@ impl<I: Instant> PendingForwards<I> {
     }
 
     fn lock(&self) -> MutexGuard<'_, State<I>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -1,11 +1,12 @@
 //! Known stalls, and measuring how long a leader has been unable to commit.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use openraft::Instant;
+use parking_lot::Mutex;
 use zephyrfs_proto::peer::Ballot;
 
 use super::forwards::PendingForwards;
@@ -55,11 +56,11 @@ impl<I: Instant> Stalls<I> {
             stalled,
             at: I::now(),
         };
-        *self.report.lock().unwrap_or_else(PoisonError::into_inner) = Some(report);
+        *self.report.lock() = Some(report);
     }
 
     pub(super) fn last_report(&self) -> Option<Report<I>> {
-        let report = *self.report.lock().unwrap_or_else(PoisonError::into_inner);
+        let report = *self.report.lock();
         report.filter(|report| report.at.elapsed() < REPORT_TTL)
     }
 

@@ -1,7 +1,8 @@
 //! The file of an incoming snapshot, which one snapshot at a time uses.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use redb::Database;
 
 use super::error::ReceiveError;
@@ -78,7 +79,7 @@ impl IncomingFile {
     }
 
     fn current(&self) -> MutexGuard<'_, Current> {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner)
+        self.current.lock()
     }
 }
 

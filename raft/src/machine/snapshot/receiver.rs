@@ -1,8 +1,9 @@
 //! Receives one snapshot at a time. A newer snapshot replaces an older one.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use futures::channel::mpsc;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::error::ReceiveError;
 use super::incoming::{IncomingSnapshot, WriterHandle};
@@ -86,6 +87,6 @@ impl SnapshotReceiver {
     }
 
     fn last(&self) -> MutexGuard<'_, Option<(SnapshotId, WriterHandle)>> {
-        self.last.lock().unwrap_or_else(PoisonError::into_inner)
+        self.last.lock()
     }
 }

@@ -2,11 +2,11 @@
 //! never returns to an earlier term, and a term has at most one leader.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use futures::FutureExt;
 use openraft::RaftLogReader;
 use openraft::storage::RaftLogStorage;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::simulation::Replica;
 
@@ -66,6 +66,6 @@ impl SafetyChecker {
     }
 
     fn seen(&self) -> MutexGuard<'_, Seen> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

@@ -3,12 +3,13 @@
 use std::future::Future;
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use openraft::type_config::AsyncRuntime;
+use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
@@ -48,7 +49,7 @@ impl SlowDisk {
 
 impl Workers for SlowDisk {
     fn start(&self, _name: &'static str, work: Work) -> io::Result<()> {
-        let random = SmallRng::from_rng(&mut *self.random.lock().unwrap_or_else(PoisonError::into_inner));
+        let random = SmallRng::from_rng(&mut *self.random.lock());
         drop(ProcessRuntime::spawn(Slow {
             work,
             random,

@@ -1,10 +1,11 @@
 //! Clients that write and read at any replica and record all calls.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::type_config::AsyncRuntime;
 use openraft_rt_sim::{SimInstant, SimRuntime};
+use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use zephyrfs_core::command::RegisterFile;
@@ -77,7 +78,7 @@ pub(super) struct CallHistory(Arc<Mutex<Vec<Call>>>);
 
 impl CallHistory {
     pub(super) fn calls(&self) -> Vec<Call> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.lock().clone()
     }
 
     fn record(&self, began: SimInstant, operation: Operation) {
@@ -86,7 +87,7 @@ impl CallHistory {
             ended: now(),
             operation,
         };
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).push(call);
+        self.0.lock().push(call);
     }
 
     /// Number of writes with a known result.

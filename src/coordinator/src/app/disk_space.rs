@@ -6,12 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
+use zephyrfs_api::metrics::DiskMetrics;
 use zephyrfs_core::Engine;
 use zephyrfs_core::engine::ClusterChange;
 use zephyrfs_raft::{DatabaseKind, Disk as _, DiskSpace, Files};
-use zephyrfs_server::panics;
-
-use crate::metrics::DiskMetrics;
+use zephyrfs_runtime::panics;
 
 /// Interval between checks.
 const INTERVAL: Duration = Duration::from_secs(5);

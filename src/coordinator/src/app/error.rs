@@ -3,12 +3,12 @@
 use std::io;
 use std::path::PathBuf;
 
+use zephyrfs_api::grpc::ServeError;
+use zephyrfs_api::metrics::MetricsError;
+use zephyrfs_api::rest::RestError;
 use zephyrfs_raft::{StartError, StoreError};
 
-use crate::api::grpc::ServeError;
-use crate::api::rest::RestError;
 use crate::config::PasswordFileError;
-use crate::metrics::MetricsError;
 
 /// Error that prevents the start of the server or stops it. Its message is the last line of the log.
 #[derive(Debug, thiserror::Error)]
@@ -38,13 +38,13 @@ pub(crate) enum AppError {
     Tls(#[from] zephyrfs_tls::TlsError),
     /// The settings for backups are invalid.
     #[error(transparent)]
-    Backup(#[from] crate::backups::BackupError),
+    Backup(#[from] zephyrfs_service::backups::BackupError),
     /// Spans cannot be exported.
     #[error(transparent)]
-    Spans(#[from] crate::spans::SpansError),
+    Spans(#[from] zephyrfs_api::spans::SpansError),
     /// The provider of tokens cannot be used.
     #[error(transparent)]
-    Provider(#[from] crate::auth::ProviderError),
+    Provider(#[from] zephyrfs_api::auth::ProviderError),
     /// `database.password_file` cannot be read.
     #[error(transparent)]
     PasswordFile(#[from] PasswordFileError),

@@ -17,6 +17,7 @@ mod tls;
 use std::num::NonZero;
 use std::process::ExitCode;
 use std::time::Duration;
+
 use zephyrfs_server::logging;
 
 use crate::config::{self, ConfigArgs, Loaded, Sources};

@@ -3,54 +3,57 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use zephyrfs_api::metrics::{DatabaseMetrics, Metrics, WriteStages};
 use zephyrfs_core::Engine;
 use zephyrfs_postgres::{Observer, PostgresEngine, StartError};
 use zephyrfs_raft::DurableEngine;
-use zephyrfs_server::panics;
+use zephyrfs_runtime::panics;
 
 use super::error::AppError;
 use super::tls::Tls;
 use super::{clock, settings};
 use crate::config::{Config, DatabaseEngine};
-use crate::metrics::{DatabaseMetrics, Metrics, WriteStages};
 
-impl Observer for DatabaseMetrics {
+/// Passes the measurements of an engine to metrics.
+pub(super) struct Observed<M>(pub(super) M);
+
+impl Observer for Observed<DatabaseMetrics> {
     fn ended(&self, operation: &'static str, took: Duration, is_ok: bool) {
-        Self::operation_ended(self, operation, took, is_ok);
+        self.0.operation_ended(operation, took, is_ok);
     }
 
     fn retried(&self, operation: &'static str, cause: &'static str) {
-        Self::operation_retried(self, operation, cause);
+        self.0.operation_retried(operation, cause);
     }
 
     fn connections(&self, open: u32, idle: u32) {
-        Self::connections(self, open, idle);
+        self.0.connections(open, idle);
     }
 
     fn statement_ended(&self, kind: &'static str, took: Duration) {
-        Self::statement_ended(self, kind, took);
+        self.0.statement_ended(kind, took);
     }
 }
 
-impl zephyrfs_raft::Observer for WriteStages {
+impl zephyrfs_raft::Observer for Observed<WriteStages> {
     fn log_synced(&self, took: Duration) {
-        Self::log_synced(self, took);
+        self.0.log_synced(took);
     }
 
     fn replicated(&self, member: &str, took: Duration) {
-        Self::replicated(self, member, took);
+        self.0.replicated(member, took);
     }
 
     fn committed(&self, took: Duration) {
-        Self::committed(self, took);
+        self.0.committed(took);
     }
 
     fn applied(&self, took: Duration) {
-        Self::applied(self, took);
+        self.0.applied(took);
     }
 
     fn state_committed(&self, took: Duration) {
-        Self::state_committed(self, took);
+        self.0.state_committed(took);
     }
 }
 

@@ -6,9 +6,19 @@ use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
+use zephyrfs_api::connections::incoming;
+use zephyrfs_api::grpc;
+use zephyrfs_api::health::{self, HealthChecks, Lifecycle, Phase, Watchdog};
+use zephyrfs_api::metrics::{GrpcRequestsLayer, Metrics};
+use zephyrfs_api::rest::Rest;
+use zephyrfs_api::spans::SpanExport;
 use zephyrfs_core::Engine;
 use zephyrfs_raft::{Files, StartError, serve_peers};
 use zephyrfs_server::{http, panics};
+use zephyrfs_service::jobs::{
+    Expiry, Housekeeping, Jobs, Releases, Repair, RestartedNodes, ScheduledBackups,
+};
+use zephyrfs_service::{IdSource, Service};
 use zephyrfs_tls::Port;
 
 use super::error::AppError;
@@ -17,16 +27,8 @@ use super::opened::OpenedEngine;
 use super::settings::DRAIN_TIMEOUT;
 use super::tls::Tls;
 use super::{descriptors, disk_space, memory, settings, start_report};
-use crate::api::grpc;
-use crate::api::rest::Rest;
 use crate::config::Config;
-use crate::connections::incoming;
-use crate::health::{self, HealthChecks, Lifecycle, Phase, Watchdog};
-use crate::jobs::{Expiry, Housekeeping, Jobs, Releases, Repair, RestartedNodes, ScheduledBackups};
-use crate::metrics::{GrpcRequestsLayer, Metrics};
-use crate::service::{IdSource, Service};
 use crate::signals::{StopSignal, StopSignals};
-use crate::spans::SpanExport;
 
 /// Time for connections of peers to close during shutdown.
 const PEERS_DRAIN_TIMEOUT: Duration = Duration::from_millis(100);

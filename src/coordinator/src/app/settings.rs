@@ -3,22 +3,23 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use zephyrfs_api::auth::{AuthMode, Gate, Provider, ProviderOptions, TrustedProxies};
+use zephyrfs_api::metrics::{AccessMetrics, Metrics};
+use zephyrfs_api::{grpc, rest};
 use zephyrfs_core::encoding::Version;
 use zephyrfs_core::repair::CopyRates;
 use zephyrfs_raft::{
     Clock, Files, Formation, Grpc, NoTransport, Options, Peer, StartError, Threads, Timing, Transport,
 };
 use zephyrfs_server::http::ServerOptions;
+use zephyrfs_service::{Limits, Policy};
 use zephyrfs_tls::{Acceptor, Port};
 
 use super::error::AppError;
 use super::listeners::Listeners;
+use super::opened::Observed;
 use super::tls::Tls;
-use crate::api::{grpc, rest};
-use crate::auth::{AuthMode, Gate, Provider, ProviderOptions, TrustedProxies};
 use crate::config::{self, Config, TlsMode};
-use crate::metrics::{AccessMetrics, Metrics};
-use crate::service::{Limits, Policy};
 
 /// Interval at which applied rows are written to disk. After a crash, later changes are replayed from the log.
 const STATE_FLUSH_INTERVAL: Duration = Duration::from_secs(1);
@@ -84,7 +85,7 @@ pub(super) fn raft_options(
         max_pending_bytes: MAX_PENDING_BYTES,
         newest_version: Version::NEWEST,
         settings: policy(config).settings_text(),
-        observer: Arc::new(metrics.write_stages()?),
+        observer: Arc::new(Observed(metrics.write_stages()?)),
         timing: Timing {
             heartbeat: config.raft.heartbeat_interval,
             election: (config.raft.election_timeout_min, config.raft.election_timeout_max),
@@ -125,7 +126,7 @@ pub(super) fn postgres_options(
         keep_events: EVENT_RETENTION,
         upgrade_after: config.cluster.upgrade_after,
         settings: policy(config).settings_text(),
-        observer: Arc::new(metrics.database()?),
+        observer: Arc::new(Observed(metrics.database()?)),
     })
 }
 

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
-
-use crate::health::HealthChecks;
+use zephyrfs_api::health::HealthChecks;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -32,7 +31,7 @@ mod tests {
     use tokio_util::sync::CancellationToken;
 
     use super::{MAX_WAIT, report_start};
-    use crate::health::{HealthChecks, Lifecycle, Watchdog};
+    use zephyrfs_api::health::{HealthChecks, Lifecycle, Watchdog};
 
     #[tokio::test(start_paused = true)]
     async fn replica_that_waits_for_others_counts_as_started_after_some_time() {

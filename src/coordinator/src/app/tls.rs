@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use tokio_util::sync::CancellationToken;
-use zephyrfs_server::panics;
+use zephyrfs_api::metrics::CertificateMetrics;
+use zephyrfs_runtime::panics;
 use zephyrfs_tls::{Acceptor, Certificates, Connector, Expiry, Failures, NewFiles, Port, TlsFiles, Validity};
 
 use super::error::AppError;
 use crate::config::{Config, TlsMode};
-use crate::metrics::CertificateMetrics;
 
 /// Interval between checks for new files. Programs that renew certificates leave days for it.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use axum::http::Uri;
 use serde_json::Value as Json;
+use zephyrfs_runtime::duration;
+use zephyrfs_service::backups::Location;
 
 use super::host_port::{HostPort, is_host_name};
 use super::secret::Secret;
 use super::value::Value;
-use crate::backups::Location;
-use crate::duration;
 
 /// Value type of a setting. Limits are inclusive.
 #[derive(Debug, Clone, Copy)]

@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
-use crate::text;
+use zephyrfs_runtime::text;
 
 /// Maximum size of a configuration file, in bytes. Far more than needed; protects against a wrong path.
 const MAX_FILE_SIZE: u64 = 1 << 20;

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use serde::Deserialize;
 use zephyrfs_server::logging::Log;
+use zephyrfs_service::backups::Location;
 
 use super::host_port::HostPort;
 use super::secret::Secret;
-use crate::backups::Location;
 
 /// Configuration of a replica.
 #[derive(Debug, Clone, PartialEq, Deserialize)]

@@ -4,9 +4,9 @@ use std::fmt;
 use std::time::Duration;
 
 use serde_json::{Value as Json, json};
+use zephyrfs_runtime::duration;
 
 use super::secret::Secret;
-use crate::duration;
 
 /// Validated value of a setting.
 #[derive(Debug, Clone, PartialEq)]

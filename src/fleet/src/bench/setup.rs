@@ -3,9 +3,10 @@
 //!
 //! The nodes ignore tasks, because the benchmarks do not measure copies.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tokio::task::{JoinError, JoinHandle};
 use tokio_util::sync::CancellationToken;
 
@@ -154,7 +155,7 @@ impl BenchSetup {
 
     /// Sets the phase that the progress display shows.
     pub fn set_phase(&self, phase: &'static str) {
-        *self.phase.lock().unwrap_or_else(PoisonError::into_inner) = phase;
+        *self.phase.lock() = phase;
     }
 
     /// Stops the background tasks.
@@ -163,7 +164,7 @@ impl BenchSetup {
     /// Fails if one of them panicked.
     pub async fn stop(&self) -> Result<(), JoinError> {
         self.stop.cancel();
-        let background = std::mem::take(&mut *self.background.lock().unwrap_or_else(PoisonError::into_inner));
+        let background = std::mem::take(&mut *self.background.lock());
         for task in background {
             task.await??;
         }
@@ -183,7 +184,7 @@ fn progress_lines(
     let (phase, recorder) = (Arc::clone(phase), Arc::clone(recorder));
     let mut rates = [Rate::default(); Operation::ALL.len()];
     move |elapsed| {
-        let phase = *phase.lock().unwrap_or_else(PoisonError::into_inner);
+        let phase = *phase.lock();
         let mut lines = vec![Line {
             label: "bench",
             text: phase.to_owned(),

@@ -1,7 +1,8 @@
 //! Latencies and errors of a run, recorded from many tasks concurrently and separated by phase.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use crate::measure::errors::{ErrorKind, ErrorLine, ErrorTable};
 use crate::measure::latency::{Latencies, LatencySummary};
@@ -51,11 +52,11 @@ impl Recorder {
 
     /// Ends the current phase and starts the next one. Calls belong to the phase in which they complete.
     pub fn start_phase(&self, phase: &'static str) {
-        let mut phases = self.phases.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut phases = self.phases.lock();
         let ended = self
             .latencies
             .each_ref()
-            .map(|latencies| std::mem::take(&mut *latencies.lock().unwrap_or_else(PoisonError::into_inner)));
+            .map(|latencies| std::mem::take(&mut *latencies.lock()));
         let now = Instant::now();
         let name = std::mem::replace(&mut phases.current, phase);
         let duration = now - std::mem::replace(&mut phases.since, now);
@@ -65,7 +66,7 @@ impl Recorder {
     /// Returns the percentiles of an operation for each phase, including the current one.
     #[must_use]
     pub fn by_phase(&self, operation: Operation) -> Vec<(Phase, LatencySummary)> {
-        let phases = self.phases.lock().unwrap_or_else(PoisonError::into_inner);
+        let phases = self.phases.lock();
         let past = phases
             .past
             .iter()
@@ -74,10 +75,7 @@ impl Recorder {
             name: phases.current,
             duration: phases.since.elapsed(),
         };
-        let latest = self.latencies[operation as usize]
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .summary();
+        let latest = self.latencies[operation as usize].lock().summary();
         past.chain([(current, latest)]).collect()
     }
 
@@ -85,28 +83,19 @@ impl Recorder {
     pub fn record_latency(&self, operation: Operation, latency: Duration) {
         // Operations are declared in the order of `Operation::ALL`, so the discriminant is the index.
         let latencies = &self.latencies[operation as usize];
-        latencies
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .record(latency);
+        latencies.lock().record(latency);
     }
 
     /// Records a failed call or an invalid response.
     pub fn record_error(&self, operation: Operation, kind: ErrorKind, message: &str) {
-        self.errors
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .record(operation, kind, message);
+        self.errors.lock().record(operation, kind, message);
     }
 
     /// Returns the percentiles of an operation over all phases.
     #[must_use]
     pub fn latency(&self, operation: Operation) -> LatencySummary {
-        let phases = self.phases.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut all = self.latencies[operation as usize]
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone();
+        let phases = self.phases.lock();
+        let mut all = self.latencies[operation as usize].lock().clone();
         for (_, latencies) in &phases.past {
             all.merge(&latencies[operation as usize]);
         }
@@ -116,13 +105,13 @@ impl Recorder {
     /// Returns the errors, ordered by operation and code.
     #[must_use]
     pub fn errors(&self) -> Vec<ErrorLine> {
-        self.errors.lock().unwrap_or_else(PoisonError::into_inner).lines()
+        self.errors.lock().lines()
     }
 
     /// Returns the total number of errors.
     #[must_use]
     pub fn error_count(&self) -> u64 {
-        self.errors.lock().unwrap_or_else(PoisonError::into_inner).total()
+        self.errors.lock().total()
     }
 }
 

@@ -1,7 +1,8 @@
 //! Limits the file registrations of all clients to a fixed rate and an optional total.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 /// Assigns the times at which files may be registered.
 #[derive(Debug)]
@@ -34,7 +35,7 @@ impl Pacer {
     /// Returns the next slot, or `None` if the total is used up. Missed slots are dropped, so an outage of the
     /// coordinator is not followed by a burst.
     pub fn slot(&self, now: Instant) -> Option<Instant> {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         if let Some(remaining) = &mut state.remaining {
             *remaining = remaining.checked_sub(1)?;
         }

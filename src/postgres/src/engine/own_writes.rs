@@ -4,8 +4,8 @@
 //! writes at once.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use zephyrfs_core::Totals;
 
 use crate::columns::Uuid;
@@ -17,7 +17,7 @@ pub(super) struct OwnWrites(Mutex<BTreeMap<Uuid, Delta>>);
 
 impl OwnWrites {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Uuid, Delta>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Adds a write. Writes that change no total are ignored.

@@ -1,8 +1,9 @@
 //! State of the service as this instance knows it without a query.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use zephyrfs_core::Totals;
 use zephyrfs_core::encoding::Version;
@@ -116,15 +117,15 @@ pub(super) struct SharedState {
 
 impl SharedState {
     fn lease(&self) -> MutexGuard<'_, Option<(u64, Instant)>> {
-        self.lease.lock().unwrap_or_else(PoisonError::into_inner)
+        self.lease.lock()
     }
 
     pub(super) fn common_version(&self) -> MutexGuard<'_, CommonVersion<Instant>> {
-        self.common_version.lock().unwrap_or_else(PoisonError::into_inner)
+        self.common_version.lock()
     }
 
     pub(super) fn own_report(&self) -> MutexGuard<'_, (u64, Vec<u8>)> {
-        self.own_report.lock().unwrap_or_else(PoisonError::into_inner)
+        self.own_report.lock()
     }
 
     pub(super) fn set_lease(&self, epoch: u64, until: Instant) {
@@ -137,13 +138,13 @@ impl SharedState {
 
     /// Returns true if the last search of all events is longer ago than `interval`.
     pub(super) fn is_full_search_due(&self, interval: Duration) -> bool {
-        let last_search = *self.last_search.lock().unwrap_or_else(PoisonError::into_inner);
+        let last_search = *self.last_search.lock();
         last_search.is_none_or(|last_search| last_search.elapsed() >= interval)
     }
 
     /// `None` if the last search is unknown because another instance led.
     pub(super) fn set_last_full_search(&self, at: Option<Instant>) {
-        *self.last_search.lock().unwrap_or_else(PoisonError::into_inner) = at;
+        *self.last_search.lock() = at;
     }
 
     /// Epoch in which this instance leads, if it does.
@@ -156,12 +157,12 @@ impl SharedState {
 
     /// Stores the current time of the cluster.
     pub(super) fn set_clock(&self, now: Timestamp) {
-        *self.clock.lock().unwrap_or_else(PoisonError::into_inner) = Some((now, Instant::now()));
+        *self.clock.lock() = Some((now, Instant::now()));
     }
 
     /// Estimates the current time of the cluster. Before the first poll there is none.
     pub(super) fn now(&self) -> Timestamp {
-        let clock = *self.clock.lock().unwrap_or_else(PoisonError::into_inner);
+        let clock = *self.clock.lock();
         clock.map_or(Timestamp::EPOCH, |(now, read_at)| {
             now.plus(read_at.elapsed().into())
         })

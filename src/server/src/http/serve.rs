@@ -18,8 +18,8 @@ use super::ServerOptions;
 use super::connection::{self, StopSignals};
 use super::slots::Slots;
 use super::unread_body::read_rest;
+use crate::Throttle;
 use crate::panics::isolate;
-use crate::throttle::Throttle;
 
 /// Delay before the next attempt after `accept` failed, usually because no file descriptors are left.
 const RETRY_DELAY: Duration = Duration::from_secs(1);

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use futures::FutureExt as _;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
-use crate::throttle::Throttle;
+use crate::Throttle;
 
 /// Minimum time between two log lines about the limit.
 const LOG_INTERVAL: Duration = Duration::from_secs(30);

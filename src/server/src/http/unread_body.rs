@@ -2,7 +2,7 @@
 //! may not receive the response.
 
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -13,6 +13,7 @@ use axum::middleware::Next;
 use axum::response::Response;
 use http_body::{Body as _, Frame, SizeHint};
 use http_body_util::BodyExt as _;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::timeout;
 
 /// Maximum time for which the rest of a body is read.
@@ -32,7 +33,7 @@ struct State {
 impl SharedBody {
     fn state(&self) -> MutexGuard<'_, State> {
         // A panic between two polls leaves the body as it was.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -8,7 +8,7 @@ use serde_json::{Number, Value as Json};
 use tracing::field::{Field, Visit};
 
 use super::field_name::key;
-use super::json_field::JsonField;
+use zephyrfs_runtime::json_field::JsonField;
 
 /// Maximum length of a string field, in bytes. Longer text, from clients or dependencies, is truncated.
 const MAX_TEXT: usize = 8192;

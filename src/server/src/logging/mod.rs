@@ -1,8 +1,7 @@
 //! Logging to stderr: one line per event, as a JSON object with camelCase keys or as text.
 //!
 //! `init` starts logging once. Other modules use the macros of `tracing` with field names in snake_case. `layer`
-//! combines an event and its spans into a `line`, which `json` or `text` formats. `json_field` supports lists and
-//! objects as fields.
+//! combines an event and its spans into a `line`, which `json` or `text` formats.
 
 mod escape;
 mod field_name;
@@ -10,7 +9,6 @@ mod fields;
 mod filter;
 mod init;
 mod json;
-mod json_field;
 mod layer;
 mod line;
 mod panic_hook;
@@ -21,5 +19,5 @@ mod text;
 mod tests;
 
 pub use init::{LoggingError, init};
-pub use json_field::json;
 pub use settings::{Log, LogFormat, LogLevel};
+pub use zephyrfs_runtime::json_field::json;

@@ -3,11 +3,12 @@
 //! Clients have a certificate, or a ticket that a coordinator checks. Their tokens never reach storage nodes.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use axum::http::HeaderMap;
 use axum::http::header::AUTHORIZATION;
+use parking_lot::Mutex;
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_tls::{ClientInfo, Failures, REPLICA};
 
@@ -135,8 +136,8 @@ impl Gate {
         Ok(permission(response.may_write))
     }
 
-    fn tickets(&self) -> std::sync::MutexGuard<'_, HashMap<[u8; 32], (Instant, bool)>> {
-        self.tickets.lock().unwrap_or_else(PoisonError::into_inner)
+    fn tickets(&self) -> parking_lot::MutexGuard<'_, HashMap<[u8; 32], (Instant, bool)>> {
+        self.tickets.lock()
     }
 }
 

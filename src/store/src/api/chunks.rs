@@ -12,7 +12,7 @@ use bytes::Bytes;
 use futures::stream::try_unfold;
 use http_range_header::{EndPosition, StartPosition, parse_range_header};
 use tokio::sync::OwnedSemaphorePermit;
-use zephyrfs_server::panics;
+use zephyrfs_runtime::panics;
 
 use super::error::ApiError;
 use super::state::ApiState;

@@ -5,7 +5,7 @@ use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use serde_json::json;
-use zephyrfs_server::panics;
+use zephyrfs_runtime::panics;
 
 use super::error::ApiError;
 use super::state::ApiState;

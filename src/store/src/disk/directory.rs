@@ -5,7 +5,9 @@ use std::io::ErrorKind;
 use std::mem::{Discriminant, discriminant};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
+
+use parking_lot::{Mutex, MutexGuard};
 
 use super::error::DiskError;
 use super::file_system::{FileSystem, Space, optional};
@@ -97,7 +99,7 @@ impl Directory {
 
     /// Checks if the disk is there and can be written, and logs changes. The error says why it cannot be used.
     pub(crate) fn check(&self, node_id: &OnceLock<String>) -> Result<(), DiskError> {
-        let mut logged = self.problem.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut logged = self.problem.lock();
         let checked = self.attach_and_probe(node_id);
         if checked.as_ref().is_err_and(DiskError::is_overload) {
             return checked;
@@ -400,7 +402,7 @@ impl Directory {
     }
 
     fn unreadable(&self) -> MutexGuard<'_, HashMap<ChunkId, Cause>> {
-        self.unreadable.lock().unwrap_or_else(PoisonError::into_inner)
+        self.unreadable.lock()
     }
 
     fn path_of(&self, id: ChunkId) -> PathBuf {

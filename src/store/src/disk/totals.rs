@@ -1,6 +1,6 @@
 //! Number and size of the chunks on a disk.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
 
 /// Chunks of one or more directories.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -20,9 +20,7 @@ impl TotalsByPrefix {
     }
 
     pub(super) fn lock(&self, prefix: u8) -> MutexGuard<'_, Option<Totals>> {
-        self.0[usize::from(prefix)]
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.0[usize::from(prefix)].lock()
     }
 
     /// Forgets all totals, because the disk may have changed.

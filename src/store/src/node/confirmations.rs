@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use zephyrfs_proto::coordinator as wire;
-use zephyrfs_server::panics;
+use zephyrfs_runtime::panics;
 
 use super::links::SharedLinks;
 use crate::chunk_id::ChunkId;

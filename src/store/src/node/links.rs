@@ -1,7 +1,8 @@
 //! Connections to coordinators and other nodes.
 
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
+use parking_lot::RwLock;
 use tonic::transport::Uri;
 use zephyrfs_client::{ClientError, NodeClient};
 use zephyrfs_tls::{Credentials, TlsError};
@@ -46,10 +47,10 @@ impl SharedLinks {
     }
 
     pub(crate) fn get(&self) -> Arc<Links> {
-        Arc::clone(&self.0.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.0.read())
     }
 
     pub(crate) fn replace(&self, links: Links) {
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(links);
+        *self.0.write() = Arc::new(links);
     }
 }

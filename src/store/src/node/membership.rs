@@ -8,8 +8,8 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
 use zephyrfs_proto::coordinator as wire;
-use zephyrfs_server::Throttle;
-use zephyrfs_server::panics::supervise;
+use zephyrfs_runtime::Throttle;
+use zephyrfs_runtime::panics::supervise;
 
 use super::inventory::send_inventories;
 use super::system::{cpu_usage, memory_usage};

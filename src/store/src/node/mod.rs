@@ -19,7 +19,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tonic::Status;
 use zephyrfs_proto::coordinator as wire;
-use zephyrfs_server::panics::{self, Panicked};
+use zephyrfs_runtime::panics::{self, Panicked};
 
 use crate::chunk_id::ChunkId;
 use crate::disk::{ChunkReader, DiskError, Finding};

@@ -1,16 +1,17 @@
 //! Tasks of the coordinator: copy a chunk from another node, or delete one.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures::stream::try_unfold;
+use parking_lot::Mutex;
 use serde::Deserialize;
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::Instant;
 use zephyrfs_client::NodeError as TransferError;
-use zephyrfs_server::panics;
+use zephyrfs_runtime::panics;
 
 use super::{Node, NodeError};
 use crate::chunk_id::{ChunkId, InvalidId};
@@ -162,7 +163,7 @@ impl Tasks {
         Err(TaskError::NoSource(failures.join("; ")))
     }
 
-    fn open(&self) -> std::sync::MutexGuard<'_, HashSet<String>> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+    fn open(&self) -> parking_lot::MutexGuard<'_, HashSet<String>> {
+        self.open.lock()
     }
 }

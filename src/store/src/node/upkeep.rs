@@ -7,7 +7,7 @@ use futures::future::join_all;
 use futures::{StreamExt as _, stream};
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use zephyrfs_proto::coordinator as wire;
-use zephyrfs_server::panics::{blocking, supervise};
+use zephyrfs_runtime::panics::{blocking, supervise};
 
 use super::{DEFAULT_HEARTBEAT, Node, NodeError, unanswered};
 use crate::chunk_id::ChunkId;

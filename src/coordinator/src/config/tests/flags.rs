@@ -1,8 +1,9 @@
 use std::collections::BTreeMap;
 
+use zephyrfs_server::logging::{LogFormat, LogLevel};
+
 use super::super::{ConfigArgs, Sources, load};
 use super::setup;
-use zephyrfs_server::logging::{LogFormat, LogLevel};
 
 #[test]
 fn flags_with_one_or_two_dashes_override_other_sources() {

@@ -5,9 +5,10 @@
 //! existing ones. This pool keeps working connections on a stack and closes those that may be broken.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -130,11 +131,11 @@ impl ConnectionPool {
     }
 
     fn idle(&self) -> MutexGuard<'_, Vec<IdleConnection>> {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+        self.idle.lock()
     }
 
     fn server_limit(&self) -> MutexGuard<'_, Option<ServerLimit>> {
-        self.server_limit.lock().unwrap_or_else(PoisonError::into_inner)
+        self.server_limit.lock()
     }
 
     /// Takes a connection from the pool.

@@ -1,0 +1,112 @@
+//! Permission that each operation needs. Routes of the REST API have the operation id of the RPC that does the same.
+
+use zephyrfs_tls::Permission::{self, ActForNode, DeleteFiles, Nothing, Operate, Read, RegisterFiles};
+
+/// An operation of the API.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Operation {
+    /// Name of the RPC, or the same form of the operation id.
+    pub name: &'static str,
+    /// Permission that it needs.
+    pub permission: Permission,
+}
+
+/// All operations. A test compares them with the definitions of both APIs.
+#[rustfmt::skip]
+static OPERATIONS: &[Operation] = &[
+    // The version, and whether this replica works.
+    operation("Welcome", Nothing),
+    operation("Health", Nothing),
+
+    operation("GetActiveNodes", Read),
+    operation("GetFileInfo", Read),
+    operation("FindChunkLocations", Read),
+    operation("GetNetworkStatus", Read),
+    operation("GetNetworkStats", Read),
+    operation("ListFiles", Read),
+    operation("GetNode", Read),
+    operation("ListNodes", Read),
+    operation("GetChunk", Read),
+    operation("ExplainChunk", Read),
+    operation("ListTasks", Read),
+    operation("Watch", Read),
+    operation("GetClusterStatus", Read),
+    operation("GetDrainStatus", Read),
+    operation("GetRepairStatus", Read),
+    operation("GetDeletions", Read),
+    operation("GetDatabaseStats", Read),
+    operation("Why", Read),
+    operation("WhyChunk", Read),
+    operation("WhyNode", Read),
+    operation("WhyTask", Read),
+
+    operation("RegisterFile", RegisterFiles),
+    operation("RegisterFiles", RegisterFiles),
+    operation("DeleteFile", DeleteFiles),
+
+    operation("RegisterNode", ActForNode),
+    operation("UnregisterNode", ActForNode),
+    operation("NodeHeartbeat", ActForNode),
+    operation("HeartbeatStream", ActForNode),
+    operation("ReportInventory", ActForNode),
+    operation("UpdateChunkLocations", ActForNode),
+    operation("ReportChunks", ActForNode),
+    operation("CheckTicket", ActForNode),
+
+    operation("DrainNode", Operate),
+    operation("DecommissionNode", Operate),
+    operation("CancelDrain", Operate),
+    operation("ActivateNode", Operate),
+    operation("MaintainNode", Operate),
+    operation("ReleaseRepair", Operate),
+    operation("ApproveDeletions", Operate),
+    operation("KeepChunks", Operate),
+    operation("TransferLeader", Operate),
+    operation("RemoveMember", Operate),
+    operation("ResizeCluster", Operate),
+    operation("ApplySettings", Operate),
+    operation("BackupDatabase", Operate),
+    operation("CreateToken", Operate),
+    operation("ListTokens", Operate),
+    operation("RevokeToken", Operate),
+    operation("CleanupDatabase", Operate),
+];
+
+/// Metrics and the description of the gRPC API, which are no operations of the API.
+pub const RESOURCES: Operation = operation("Resources", Read);
+
+/// Needed for what is not in the table. No role but the highest has it.
+const UNKNOWN: Operation = operation("Unknown", Operate);
+
+const fn operation(name: &'static str, permission: Permission) -> Operation {
+    Operation { name, permission }
+}
+
+impl Operation {
+    /// Returns the operation with the name of an RPC.
+    pub fn of_rpc(name: &str) -> Self {
+        Self::find(name).unwrap_or(UNKNOWN)
+    }
+
+    /// Returns the operation with this name; `None` if the table lacks it.
+    pub fn find(name: &str) -> Option<Self> {
+        OPERATIONS
+            .iter()
+            .copied()
+            .find(|operation| operation.name == name)
+    }
+
+    /// Returns all operations.
+    pub fn all() -> &'static [Self] {
+        OPERATIONS
+    }
+}
+
+/// Converts an operation id of the REST API, such as `get_node`, to the name of the RPC: `GetNode`.
+pub fn rpc_name(operation_id: &str) -> String {
+    let words = operation_id.split('_').map(|word| {
+        let (first, rest) = word.split_at(word.len().min(1));
+        first.to_uppercase() + rest
+    });
+    words.collect()
+}

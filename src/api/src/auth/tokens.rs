@@ -1,0 +1,164 @@
+//! Checks tokens, and remembers the results for a moment, so that most requests need no lookup.
+
+use std::collections::HashMap;
+use std::net::IpAddr;
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+use axum::http::HeaderMap;
+use axum::http::header::AUTHORIZATION;
+use parking_lot::{Mutex, MutexGuard};
+use zephyrfs_runtime::clock;
+use zephyrfs_service::{Service, TokenHolder, is_own_token};
+use zephyrfs_tls::Failures;
+
+use super::provider::Provider;
+
+/// Time for which a result is used. A revoked token is accepted for this long.
+const MAX_AGE: Duration = Duration::from_secs(1);
+
+/// Number of invalid tokens after which an address gets no answer for a moment.
+const MAX_FAILURES: u32 = 20;
+
+/// Maximum number of remembered results.
+const MAX_RESULTS: usize = 10_000;
+
+/// Digest of a token. The tokens themselves are not kept.
+type Digest = [u8; 32];
+
+/// Checks tokens.
+pub(super) struct Tokens {
+    /// Set when the replica can read its state.
+    service: OnceLock<Arc<Service>>,
+    /// Accepts tokens of others too.
+    provider: Option<Provider>,
+    results: Mutex<HashMap<Digest, Checked>>,
+    failures: Failures,
+}
+
+/// Result of a check, and its time.
+struct Checked {
+    at: Instant,
+    result: TokenResult,
+}
+
+/// Result of a check.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum TokenResult {
+    /// The token is valid.
+    Holder(Arc<TokenHolder>),
+    /// There is no such token, or it has expired.
+    Invalid,
+    /// The address has sent too many invalid tokens to be answered now.
+    TooManyFailures,
+    /// The state cannot be read.
+    Unavailable,
+}
+
+impl Tokens {
+    pub(super) fn new(provider: Option<Provider>) -> Self {
+        Self {
+            service: OnceLock::new(),
+            provider,
+            results: Mutex::default(),
+            failures: Failures::at_most(MAX_FAILURES),
+        }
+    }
+
+    /// Enables the checks.
+    pub(super) fn read_from(&self, service: Arc<Service>) {
+        // Called once per process.
+        let _is_first = self.service.set(service);
+    }
+
+    /// Forgets all results, so that a change takes effect at once.
+    pub(super) fn forget(&self) {
+        self.results().clear();
+    }
+
+    /// Returns the result of a recent check of the token.
+    pub(super) fn known(&self, token: &str) -> Option<TokenResult> {
+        let results = self.results();
+        let checked = results.get(&digest(token));
+        let recent = checked.filter(|checked| clock::since(checked.at) < MAX_AGE)?;
+        Some(recent.result.clone())
+    }
+
+    /// Checks a token and remembers the result.
+    pub(super) async fn check(&self, token: &str, address: Option<IpAddr>) -> TokenResult {
+        let digest = digest(token);
+        let was_valid = {
+            let results = self.results();
+            let last = results.get(&digest).map(|checked| &checked.result);
+            matches!(last, Some(TokenResult::Holder(_)))
+        };
+        // Clients that share the address with a guesser keep their access.
+        let address = address.filter(|_| !was_valid);
+        let result = self.look_up(token, address).await;
+        // The first registration of a storage node changes what its token may do, so that is always looked up.
+        let is_final =
+            !matches!(&result, TokenResult::Holder(holder) if holder.node.is_none() && holder.role == "node");
+        if is_final {
+            self.remember(digest, result.clone());
+        }
+        result
+    }
+
+    fn remember(&self, digest: Digest, result: TokenResult) {
+        let mut results = self.results();
+        if results.len() >= MAX_RESULTS {
+            results.retain(|_, checked| clock::since(checked.at) < MAX_AGE);
+            if results.len() >= MAX_RESULTS {
+                results.clear();
+            }
+        }
+        let at = clock::now();
+        results.insert(digest, Checked { at, result });
+    }
+
+    async fn look_up(&self, token: &str, address: Option<IpAddr>) -> TokenResult {
+        if address.is_some_and(|address| self.failures.are_too_many(address)) {
+            return TokenResult::TooManyFailures;
+        }
+        let holder = match (&self.provider, self.service.get()) {
+            (Some(provider), _) if !is_own_token(token) => {
+                // The provider has logged the reason.
+                provider.holder_of(token).await.map_err(|_| ())
+            }
+            (_, Some(service)) => service.holder_of(token).await.map_err(|error| {
+                tracing::debug!(%error, "Cannot check a token");
+            }),
+            (_, None) => Err(()),
+        };
+        match holder {
+            Ok(Some(holder)) => TokenResult::Holder(Arc::new(holder)),
+            Ok(None) => {
+                if let Some(address) = address {
+                    self.failures.note(address);
+                }
+                TokenResult::Invalid
+            }
+            Err(()) => TokenResult::Unavailable,
+        }
+    }
+
+    fn results(&self) -> MutexGuard<'_, HashMap<Digest, Checked>> {
+        self.results.lock()
+    }
+}
+
+fn digest(token: &str) -> Digest {
+    *blake3::hash(token.as_bytes()).as_bytes()
+}
+
+/// Returns the token of a request; an empty text if the header has another form.
+pub(super) fn token_in(headers: &HeaderMap) -> Option<&str> {
+    let header = headers.get(AUTHORIZATION)?;
+    let text = header.to_str().unwrap_or_default();
+    let (scheme, token) = text.split_once(' ').unwrap_or_default();
+    Some(if scheme.eq_ignore_ascii_case("bearer") {
+        token.trim()
+    } else {
+        ""
+    })
+}

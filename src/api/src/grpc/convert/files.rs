@@ -1,0 +1,336 @@
+//! Converts messages about files.
+
+use tonic::Code;
+use zephyrfs_core::Placement;
+use zephyrfs_core::row::FileRow;
+use zephyrfs_proto::coordinator as wire;
+use zephyrfs_service::{
+    At, ChunkDescription, FileChunkDetails, FileDetails, FileListQuery, FileRegistration, FileSummary,
+    ListPage, PageQuery, RegisteredFile, RegisteredFiles, ServiceError,
+};
+
+use crate::convert::{Convert, Converted as _};
+use crate::error::error_status;
+use crate::response_message::{RejectionMessage, ResponseMessage};
+use crate::saturate::{to_i32, to_i64};
+
+impl Convert<wire::RegisterFileRequest> for FileRegistration {
+    fn convert(request: wire::RegisterFileRequest) -> Self {
+        let wire::RegisterFileRequest {
+            file_id,
+            file_name,
+            file_size,
+            file_hash,
+            chunks,
+            owner_node_id,
+            replaces,
+            required_capability,
+        } = request;
+        Self {
+            file_id,
+            file_name,
+            file_size,
+            file_hash,
+            chunks: chunks.into_iter().map(ChunkDescription::convert).collect(),
+            owner_node_id,
+            replaces,
+            required_capability,
+        }
+    }
+}
+
+copy_fields!(ChunkMetadata => ChunkDescription { chunk_id, hash, size, index });
+
+impl ResponseMessage<RegisteredFile> for wire::RegisterFileResponse {
+    fn success(RegisteredFile { placements, wanted }: RegisteredFile) -> Self {
+        let is_complete = placements
+            .iter()
+            .all(|placement| placement.nodes.len() >= wanted as usize);
+        let chunk_placements = placements
+            .into_iter()
+            .map(|Placement { chunk, nodes }| wire::ChunkPlacement {
+                chunk_id: chunk.into(),
+                target_nodes: nodes.into_iter().map(String::from).collect(),
+                replication_factor: to_i32(wanted),
+            })
+            .collect();
+        Self {
+            success: true,
+            message: if is_complete {
+                "file registered".to_owned()
+            } else {
+                format!(
+                    "file registered; too few nodes have room for {wanted} copies, so the rest follows later"
+                )
+            },
+            chunk_placements,
+        }
+    }
+}
+
+impl ResponseMessage<RegisteredFiles> for wire::RegisterFilesResponse {
+    fn success(RegisteredFiles { results }: RegisteredFiles) -> Self {
+        Self {
+            results: results.into_iter().map(file_result).collect(),
+        }
+    }
+}
+
+fn file_result(result: Result<At<RegisteredFile>, ServiceError>) -> wire::RegisterFileResult {
+    let (code, response) = match result {
+        Ok(At { value, .. }) => (Code::Ok, wire::RegisterFileResponse::success(value)),
+        Err(error) => (
+            error_status(&error).grpc,
+            wire::RegisterFileResponse::rejection(error.to_string()),
+        ),
+    };
+    wire::RegisterFileResult {
+        code: code.into(),
+        response: Some(response),
+    }
+}
+
+impl ResponseMessage<FileDetails> for wire::GetFileInfoResponse {
+    fn success(details: FileDetails) -> Self {
+        Self {
+            success: true,
+            message: "file found".to_owned(),
+            file_info: Some(details.converted()),
+        }
+    }
+}
+
+impl ResponseMessage<()> for wire::DeleteFileResponse {
+    fn success((): ()) -> Self {
+        Self {
+            success: true,
+            message: "file deleted".to_owned(),
+        }
+    }
+}
+
+impl Convert<wire::ListFilesRequest> for FileListQuery {
+    fn convert(request: wire::ListFilesRequest) -> Self {
+        let wire::ListFilesRequest {
+            limit,
+            page_token,
+            prefix,
+        } = request;
+        Self {
+            prefix,
+            page: PageQuery {
+                limit: limit.into(),
+                token: page_token,
+            },
+        }
+    }
+}
+
+impl ResponseMessage<ListPage<FileSummary>> for wire::ListFilesResponse {
+    fn success(page: ListPage<FileSummary>) -> Self {
+        Self {
+            items: page.items.into_iter().map(wire::FileSummary::convert).collect(),
+            next_page_token: page.next_page_token.unwrap_or_default(),
+        }
+    }
+}
+
+impl Convert<FileDetails> for wire::FileRecord {
+    fn convert(details: FileDetails) -> Self {
+        let FileDetails {
+            id,
+            file,
+            chunks,
+            last_accessed,
+        } = details;
+        let FileRow {
+            name,
+            size,
+            hash,
+            owner,
+            created_at,
+            chunks: _,
+        } = file;
+        Self {
+            file_id: id.into(),
+            file_name: name,
+            file_size: size.to_wire(),
+            file_hash: hash.into(),
+            chunks: chunks.into_iter().map(wire::ChunkRecord::convert).collect(),
+            owner_node_id: owner.map_or_else(String::new, String::from),
+            created_at: created_at.as_unix_seconds(),
+            last_accessed: last_accessed.as_unix_seconds(),
+        }
+    }
+}
+
+impl Convert<FileChunkDetails> for wire::ChunkRecord {
+    fn convert(chunk: FileChunkDetails) -> Self {
+        let FileChunkDetails {
+            id,
+            hash,
+            size,
+            index,
+            nodes,
+        } = chunk;
+        Self {
+            chunk_id: id.into(),
+            hash: hash.into(),
+            size: size.to_wire(),
+            index: to_i32(index),
+            replication_count: to_i32(nodes.len()),
+            stored_at_nodes: nodes.into_iter().map(String::from).collect(),
+        }
+    }
+}
+
+impl Convert<FileSummary> for wire::FileSummary {
+    fn convert(FileSummary { id, file }: FileSummary) -> Self {
+        let FileRow {
+            name,
+            size,
+            hash,
+            owner,
+            created_at,
+            chunks,
+        } = file;
+        Self {
+            file_id: id.into(),
+            file_name: name,
+            file_size: size.to_wire(),
+            file_hash: hash.into(),
+            chunk_count: to_i64(chunks.len()),
+            owner_node_id: owner.map_or_else(String::new, String::from),
+            created_at: created_at.as_unix_seconds(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use zephyrfs_core::Placement;
+    use zephyrfs_core::id::{ChunkId, ContentHash, FileId, NodeId};
+    use zephyrfs_core::row::{FileChunk, FileRow};
+    use zephyrfs_core::units::{ByteSize, Timestamp};
+    use zephyrfs_proto::coordinator as wire;
+
+    use crate::convert::Convert as _;
+    use crate::response_message::ResponseMessage as _;
+    use zephyrfs_service::{
+        FileChunkDetails, FileDetails, FileRegistration, FileSummary, ListPage, RegisteredFile,
+    };
+
+    fn file() -> FileRow {
+        FileRow {
+            name: "name".to_owned(),
+            size: ByteSize::new(30),
+            hash: ContentHash::from("h"),
+            owner: Some(NodeId::from("o")),
+            created_at: Timestamp::from_millis(3_000),
+            chunks: [FileChunk {
+                id: ChunkId::from("c"),
+                index: 4,
+            }]
+            .into(),
+        }
+    }
+
+    #[test]
+    fn registration_is_converted_without_validation() {
+        let request = wire::RegisterFileRequest {
+            file_id: "f".to_owned(),
+            file_name: "name".to_owned(),
+            file_size: -1,
+            file_hash: "h".to_owned(),
+            chunks: vec![wire::ChunkMetadata {
+                chunk_id: "c".to_owned(),
+                hash: "ch".to_owned(),
+                size: -2,
+                index: i32::MIN,
+            }],
+            owner_node_id: "o".to_owned(),
+            replaces: None,
+            required_capability: String::new(),
+        };
+        let registration = FileRegistration::convert(request);
+        assert_eq!((registration.file_id.as_str(), registration.file_size), ("f", -1));
+        assert_eq!(
+            (registration.file_name.as_str(), registration.file_hash.as_str()),
+            ("name", "h")
+        );
+        assert_eq!(registration.owner_node_id, "o");
+        let chunk = &registration.chunks[0];
+        assert_eq!((chunk.chunk_id.as_str(), chunk.hash.as_str()), ("c", "ch"));
+        assert_eq!((chunk.size, chunk.index), (-2, i64::from(i32::MIN)));
+    }
+
+    #[test]
+    fn placements_have_the_replication_factor() {
+        let response = wire::RegisterFileResponse::success(RegisteredFile {
+            placements: vec![Placement {
+                chunk: ChunkId::from("c"),
+                nodes: vec![NodeId::from("a"), NodeId::from("b")],
+            }],
+            wanted: 3,
+        });
+        let expected = wire::ChunkPlacement {
+            chunk_id: "c".to_owned(),
+            target_nodes: vec!["a".to_owned(), "b".to_owned()],
+            replication_factor: 3,
+        };
+        assert!(response.success);
+        assert_eq!(response.chunk_placements, [expected]);
+    }
+
+    #[test]
+    fn file_has_the_nodes_of_its_chunks() {
+        let response = wire::GetFileInfoResponse::success(FileDetails {
+            id: FileId::from("f"),
+            file: file(),
+            chunks: vec![FileChunkDetails {
+                id: ChunkId::from("c"),
+                hash: ContentHash::from("ch"),
+                size: ByteSize::new(30),
+                index: u32::MAX,
+                nodes: vec![NodeId::from("a"), NodeId::from("b")],
+            }],
+            last_accessed: Timestamp::from_millis(3_999),
+        });
+        let expected = wire::FileRecord {
+            file_id: "f".to_owned(),
+            file_name: "name".to_owned(),
+            file_size: 30,
+            file_hash: "h".to_owned(),
+            chunks: vec![wire::ChunkRecord {
+                chunk_id: "c".to_owned(),
+                hash: "ch".to_owned(),
+                size: 30,
+                index: i32::MAX,
+                stored_at_nodes: vec!["a".to_owned(), "b".to_owned()],
+                replication_count: 2,
+            }],
+            owner_node_id: "o".to_owned(),
+            created_at: 3,
+            last_accessed: 3,
+        };
+        assert_eq!(response.file_info, Some(expected));
+    }
+
+    #[test]
+    fn last_page_has_no_token() {
+        let page = |next_page_token| ListPage {
+            items: vec![FileSummary {
+                id: FileId::from("f"),
+                file: file(),
+            }],
+            next_page_token,
+        };
+        let last = wire::ListFilesResponse::success(page(None));
+        assert_eq!(
+            (last.items[0].chunk_count, last.next_page_token.as_str()),
+            (1, "")
+        );
+        let first = wire::ListFilesResponse::success(page(Some("66".to_owned())));
+        assert_eq!(first.next_page_token, "66");
+    }
+}

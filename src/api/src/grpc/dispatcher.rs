@@ -1,0 +1,301 @@
+//! Passes every request through the middleware and on to its service.
+//!
+//! This is a single service with a single future. As layers of a router, each middleware would box and clone all layers
+//! below it for every request, which costs more than the middleware itself.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use axum::http::{HeaderName, Request, Response};
+use futures::FutureExt as _;
+use futures::future::{Either, ready};
+use tonic::Status;
+use tonic::body::Body;
+use tonic::server::NamedService;
+use tonic::service::Routes;
+use tower::Service;
+use zephyrfs_proto::coordinator::coordinator_service_server::CoordinatorServiceServer;
+use zephyrfs_runtime::panics;
+use zephyrfs_service::{self as service, ServiceError};
+use zephyrfs_tls::ClientInfo;
+use zephyrfs_trace::Trace;
+
+use super::followed::{Followed, ResponseFuture};
+use super::handlers::Handlers;
+use super::middleware::{
+    BodyMemory, CheckedBody, Deadline, RequestDeadlines, RequestSlot, RequestSlots, RpcSchemas, Stopwatch,
+    correct_decoding_errors, inflate,
+};
+use super::status::status;
+use crate::auth::{CheckedToken, Denied, Gate, Operation, RESOURCES, RequestToken};
+use crate::leader::add_leader;
+use crate::request_trace::start_trace;
+
+/// Metadata key of the leader's address. Errors of unary calls carry it too, because their status is sent in the headers.
+const LEADER: HeaderName = HeaderName::from_static("leader");
+
+/// Prefix of the RPCs of the standard health service.
+const HEALTH: &str = "/grpc.health.v1.Health/";
+
+/// Applies the middleware to requests and dispatches them to the gRPC services.
+#[derive(Clone)]
+pub struct Dispatcher {
+    service: Arc<service::Service>,
+    gate: Gate,
+    coordinator: CoordinatorServiceServer<Handlers>,
+    others: Routes,
+    slots: RequestSlots,
+    schemas: RpcSchemas,
+    body_memory: BodyMemory,
+    max_message_size: usize,
+    default_deadline: Duration,
+    message_timeout: Duration,
+}
+
+/// Limits on requests.
+pub(super) struct RequestLimits {
+    /// Request schemas, to limit the number of fields.
+    pub(super) schemas: RpcSchemas,
+    /// Maximum number of concurrent requests.
+    pub(super) max_requests: usize,
+    /// Maximum total memory of all request bodies, in bytes.
+    pub(super) max_body_memory: usize,
+    /// Maximum size of a message in bytes, without compression.
+    pub(super) max_message_size: usize,
+    /// Timeout of requests without a client deadline.
+    pub(super) default_deadline: Duration,
+    /// Maximum time from the first to the last byte of a message.
+    pub(super) message_timeout: Duration,
+}
+
+impl Dispatcher {
+    /// `coordinator` has the RPCs of `service`; `others` are the standard services.
+    pub(super) fn new(
+        service: Arc<service::Service>,
+        gate: Gate,
+        coordinator: CoordinatorServiceServer<Handlers>,
+        others: Routes,
+        limits: RequestLimits,
+    ) -> Self {
+        let RequestLimits {
+            schemas,
+            max_requests,
+            max_body_memory,
+            max_message_size,
+            default_deadline,
+            message_timeout,
+        } = limits;
+        Self {
+            service,
+            gate,
+            coordinator,
+            others: others.prepare(),
+            slots: RequestSlots::new(max_requests),
+            schemas,
+            body_memory: BodyMemory::new(max_body_memory),
+            max_message_size,
+            default_deadline,
+            message_timeout,
+        }
+    }
+
+    fn reject(&self, status: Status) -> ResponseFuture {
+        let response = add_leader(status.into_http(), LEADER, &self.service);
+        ready(Ok(response)).boxed()
+    }
+
+    fn dispatch(
+        &mut self,
+        request: Request<CheckedBody>,
+    ) -> impl Future<Output = Result<Response<Body>, Infallible>> + use<> {
+        if is_coordinator_path(request.uri().path()) {
+            Either::Left(self.coordinator.call(request))
+        } else {
+            Either::Right(self.others.call(request))
+        }
+    }
+}
+
+/// Returns the operation of a path.
+fn operation(path: &str) -> Operation {
+    match path.rsplit_once('/') {
+        Some((_, name)) if is_coordinator_path(path) => Operation::of_rpc(name),
+        // Load balancers have no credentials.
+        _ if path.starts_with(HEALTH) => Operation::of_rpc("Health"),
+        _ => RESOURCES,
+    }
+}
+
+fn denial(denied: &Denied) -> Status {
+    match denied {
+        Denied::Unknown | Denied::InvalidToken => Status::unauthenticated(denied.to_string()),
+        Denied::Forbidden { .. } => Status::permission_denied(denied.to_string()),
+        Denied::TooManyFailures => Status::resource_exhausted(denied.to_string()),
+        Denied::Unavailable => Status::unavailable(denied.to_string()),
+    }
+}
+
+/// Returns the status of a response in words. Errors of unary calls have it in the headers.
+fn result_of(response: &Response<Body>) -> String {
+    let status = Status::from_header_map(response.headers());
+    status.map_or_else(|| "ok".to_owned(), |status| format!("{:?}", status.code()))
+}
+
+fn is_coordinator_path(path: &str) -> bool {
+    path.strip_prefix('/')
+        .and_then(|path| path.strip_prefix(CoordinatorServiceServer::<Handlers>::NAME))
+        .is_some_and(|rest| rest.starts_with('/'))
+}
+
+impl Service<Request<Body>> for Dispatcher {
+    type Response = Response<Body>;
+    type Error = Infallible;
+    type Future = Followed;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: Request<Body>) -> Followed {
+        let trace = start_trace(request.headers());
+        let response = trace.within(|| panics::catch(|| self.accept(request, trace.clone())));
+        let response =
+            response.unwrap_or_else(|_| ready(Ok(status(ServiceError::Internal).into_http())).boxed());
+        Followed::new(trace, response)
+    }
+}
+
+impl Dispatcher {
+    fn accept(&mut self, request: Request<Body>, trace: Trace) -> ResponseFuture {
+        let slot = match self.slots.acquire() {
+            Ok(slot) => slot,
+            Err(status) => return self.reject(status),
+        };
+        match self.gate.token(request.headers()) {
+            None => self.serve(request, slot, None, trace),
+            Some(RequestToken::Checked(token)) => self.serve(request, slot, Some(token), trace),
+            Some(RequestToken::Unchecked(token)) => {
+                let client = request.extensions().get::<ClientInfo>();
+                let address = self.gate.address(client, request.headers());
+                let mut dispatcher = self.clone();
+                async move {
+                    let token = dispatcher.gate.check(token, address).await;
+                    dispatcher.serve(request, slot, Some(token), trace).await
+                }
+                .boxed()
+            }
+        }
+    }
+
+    fn serve(
+        &mut self,
+        mut request: Request<Body>,
+        slot: RequestSlot,
+        token: Option<CheckedToken>,
+        trace: Trace,
+    ) -> ResponseFuture {
+        let client = request.extensions().get::<ClientInfo>();
+        let admitted = self
+            .gate
+            .admit(operation(request.uri().path()), client, request.headers(), token);
+        let admitted = match admitted {
+            Ok(admitted) => admitted,
+            Err(denied) => return self.reject(denial(&denied)),
+        };
+        request.extensions_mut().insert(admitted.scope.clone());
+        if self.schemas.is_stream(request.uri().path()) {
+            return self.open_stream(request, slot);
+        }
+        if let Some(detail) = &admitted.detail {
+            request.extensions_mut().insert(detail.clone());
+        }
+        let stopwatch = Stopwatch::start(&request);
+        let deadlines = match RequestDeadlines::from_headers(request.headers(), self.default_deadline) {
+            Ok(deadlines) => deadlines,
+            Err(field) => return self.reject(status(ServiceError::Invalid(field))),
+        };
+        request.extensions_mut().insert(deadlines.service);
+        request.extensions_mut().insert(deadlines.client);
+        let request_memory = self.body_memory.track_request();
+        let request = inflate(
+            request,
+            &request_memory,
+            self.max_message_size,
+            self.message_timeout,
+        );
+        let (memory, schemas, uri) = (
+            request_memory.clone(),
+            self.schemas.clone(),
+            request.uri().clone(),
+        );
+        let (service, timeout) = (Arc::clone(&self.service), self.message_timeout);
+        let future =
+            self.dispatch(request.map(|body| schemas.check(uri, memory.track_body(body), timeout, None)));
+        async move {
+            let future = future.map(|Ok(response)| correct_decoding_errors(response));
+            let response = deadlines.enforce(future).await;
+            drop(request_memory);
+            stopwatch.stop(&trace, &response);
+            admitted.finish(&result_of(&response));
+            // Looked up last: the request may have waited for a new leader.
+            let response = add_leader(response, LEADER, &service);
+            Ok(response.map(|body| slot.hold_until_sent(body)))
+        }
+        .boxed()
+    }
+
+    /// Opens a client stream. Only the client's deadline applies to it. It reserves memory only for messages that are
+    /// being processed, and it is never reported as slow. Its handler ends it.
+    fn open_stream(&mut self, mut request: Request<Body>, slot: RequestSlot) -> ResponseFuture {
+        match Deadline::of_stream(request.headers()) {
+            Ok(Some(deadline)) => {
+                request.extensions_mut().insert(deadline);
+            }
+            Ok(None) => {}
+            Err(field) => return self.reject(status(ServiceError::Invalid(field))),
+        }
+        let request_memory = self.body_memory.track_request();
+        let messages = request_memory.track_messages();
+        let mut request = inflate(
+            request,
+            &request_memory,
+            self.max_message_size,
+            self.message_timeout,
+        );
+        request.extensions_mut().insert(messages.clone());
+        let (schemas, uri) = (self.schemas.clone(), request.uri().clone());
+        let (service, timeout) = (Arc::clone(&self.service), self.message_timeout);
+        let check = |body| schemas.check(uri, request_memory.track_body(body), timeout, Some(messages));
+        let future = self.dispatch(request.map(check));
+        async move {
+            let Ok(response) = future.await;
+            let response = add_leader(response, LEADER, &service);
+            Ok(response.map(|body| slot.hold_until_sent(body)))
+        }
+        .boxed()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_coordinator_path;
+
+    #[test]
+    fn only_paths_of_the_coordinator_service_match() {
+        assert!(is_coordinator_path(
+            "/zephyrfs.coordinator.CoordinatorService/GetNode"
+        ));
+        for path in [
+            "",
+            "/",
+            "/zephyrfs.coordinator.CoordinatorService",
+            "/zephyrfs.coordinator.CoordinatorServices/GetNode",
+            "zephyrfs.coordinator.CoordinatorService/GetNode",
+            "/grpc.health.v1.Health/Check",
+        ] {
+            assert!(!is_coordinator_path(path), "{path}");
+        }
+    }
+}

@@ -1,0 +1,370 @@
+//! RPC handlers. Each converts the request, calls the service, and converts the result.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tonic::{Request, Response, Status, Streaming, async_trait};
+use zephyrfs_core::engine::At;
+use zephyrfs_proto::coordinator as wire;
+use zephyrfs_proto::coordinator::coordinator_service_server::CoordinatorService;
+use zephyrfs_service::{ChunkDescription, FileRegistration, NodeStateRequest, Service};
+
+use super::context::{accept, accept_stream};
+use super::heartbeat_streams::{AckStream, HeartbeatStreams};
+use super::inventories::Inventories;
+use super::message_size::{check_readable, fit};
+use super::status::{RpcResult, respond, respond_or_reject, status, stream_with_index, with_index};
+use super::stream_age::end_of_stream;
+use super::watch_stream::{WatchStream, watch_events};
+use crate::convert::{Convert, Converted as _};
+use crate::response_message::ResponseMessage;
+
+/// The RPCs of `CoordinatorService`.
+pub(super) struct Handlers {
+    service: Arc<Service>,
+    streams: HeartbeatStreams,
+    inventories: Inventories,
+    /// Maximum size of a message in bytes.
+    max_message_size: usize,
+    max_connection_age: Duration,
+}
+
+impl Handlers {
+    pub(super) const fn new(
+        service: Arc<Service>,
+        streams: HeartbeatStreams,
+        inventories: Inventories,
+        max_message_size: usize,
+        max_connection_age: Duration,
+    ) -> Self {
+        Self {
+            service,
+            streams,
+            inventories,
+            max_message_size,
+            max_connection_age,
+        }
+    }
+}
+
+#[async_trait]
+impl CoordinatorService for Handlers {
+    async fn register_node(
+        &self,
+        request: Request<wire::RegisterNodeRequest>,
+    ) -> RpcResult<wire::RegisterNodeResponse> {
+        let (context, message) = accept(request)?;
+        respond_or_reject(self.service.register_node(message.converted(), context).await)
+    }
+
+    async fn unregister_node(
+        &self,
+        request: Request<wire::UnregisterNodeRequest>,
+    ) -> RpcResult<wire::UnregisterNodeResponse> {
+        let (context, message) = accept(request)?;
+        respond_or_reject(self.service.unregister_node(message.converted(), context).await)
+    }
+
+    async fn get_active_nodes(
+        &self,
+        request: Request<wire::GetActiveNodesRequest>,
+    ) -> RpcResult<wire::GetActiveNodesResponse> {
+        let (context, message) = accept(request)?;
+        fit(
+            respond(self.service.active_nodes(message.converted(), context).await),
+            self.max_message_size,
+        )
+    }
+
+    async fn node_heartbeat(
+        &self,
+        request: Request<wire::NodeHeartbeatRequest>,
+    ) -> RpcResult<wire::NodeHeartbeatResponse> {
+        let (context, message) = accept(request)?;
+        let tasks = self.service.heartbeat(message.converted(), context).await;
+        let interval = self.service.heartbeat_interval_ms();
+        respond_or_reject(tasks.map(|At { index, value }| At {
+            index,
+            value: (value, interval),
+        }))
+    }
+
+    async fn register_file(
+        &self,
+        request: Request<wire::RegisterFileRequest>,
+    ) -> RpcResult<wire::RegisterFileResponse> {
+        let (context, message) = accept(request)?;
+        check_readable(&message, self.max_message_size).map_err(status)?;
+        let registered = self.service.register_file(message.converted(), context).await;
+        fit(respond_or_reject(registered), self.max_message_size)
+    }
+
+    async fn get_file_info(
+        &self,
+        request: Request<wire::GetFileInfoRequest>,
+    ) -> RpcResult<wire::GetFileInfoResponse> {
+        let (context, wire::GetFileInfoRequest { file_id }) = accept(request)?;
+        fit(
+            respond_or_reject(self.service.file(file_id, context).await),
+            self.max_message_size,
+        )
+    }
+
+    async fn update_chunk_locations(
+        &self,
+        request: Request<wire::UpdateChunkLocationsRequest>,
+    ) -> RpcResult<wire::UpdateChunkLocationsResponse> {
+        let (context, message) = accept(request)?;
+        respond_or_reject(
+            self.service
+                .update_chunk_locations(message.converted(), context)
+                .await,
+        )
+    }
+
+    async fn find_chunk_locations(
+        &self,
+        request: Request<wire::FindChunkLocationsRequest>,
+    ) -> RpcResult<wire::FindChunkLocationsResponse> {
+        let (context, message) = accept(request)?;
+        respond_or_reject(
+            self.service
+                .find_chunk_locations(message.converted(), context)
+                .await,
+        )
+    }
+
+    async fn get_network_status(
+        &self,
+        request: Request<wire::GetNetworkStatusRequest>,
+    ) -> RpcResult<wire::GetNetworkStatusResponse> {
+        let (context, wire::GetNetworkStatusRequest {}) = accept(request)?;
+        fit(
+            respond(self.service.network_status(context).await),
+            self.max_message_size,
+        )
+    }
+
+    async fn delete_file(
+        &self,
+        request: Request<wire::DeleteFileRequest>,
+    ) -> RpcResult<wire::DeleteFileResponse> {
+        let (
+            context,
+            wire::DeleteFileRequest {
+                file_id,
+                expected_hash,
+            },
+        ) = accept(request)?;
+        respond_or_reject(self.service.delete_file_if(file_id, expected_hash, context).await)
+    }
+
+    async fn list_files(
+        &self,
+        request: Request<wire::ListFilesRequest>,
+    ) -> RpcResult<wire::ListFilesResponse> {
+        let (context, message) = accept(request)?;
+        respond(self.service.list_files(message.converted(), context).await)
+    }
+
+    async fn get_node(&self, request: Request<wire::GetNodeRequest>) -> RpcResult<wire::GetNodeResponse> {
+        let (context, wire::GetNodeRequest { node_id }) = accept(request)?;
+        respond_or_reject(self.service.node(node_id, context).await)
+    }
+
+    async fn list_nodes(
+        &self,
+        request: Request<wire::ListNodesRequest>,
+    ) -> RpcResult<wire::ListNodesResponse> {
+        let (context, message) = accept(request)?;
+        respond(self.service.list_nodes(message.converted(), context).await)
+    }
+
+    async fn drain_node(
+        &self,
+        request: Request<wire::DrainNodeRequest>,
+    ) -> RpcResult<wire::NodeStateResponse> {
+        let (context, wire::DrainNodeRequest { node_id, force }) = accept(request)?;
+        let drain = NodeStateRequest::Drain { force };
+        respond_or_reject(self.service.set_node_state(node_id, drain, context).await)
+    }
+
+    async fn activate_node(
+        &self,
+        request: Request<wire::ActivateNodeRequest>,
+    ) -> RpcResult<wire::NodeStateResponse> {
+        let (context, wire::ActivateNodeRequest { node_id }) = accept(request)?;
+        let activate = NodeStateRequest::Activate;
+        respond_or_reject(self.service.set_node_state(node_id, activate, context).await)
+    }
+
+    async fn maintain_node(
+        &self,
+        request: Request<wire::MaintainNodeRequest>,
+    ) -> RpcResult<wire::NodeStateResponse> {
+        let (context, wire::MaintainNodeRequest { node_id, r#for }) = accept(request)?;
+        let maintain = NodeStateRequest::Maintain { span: r#for };
+        respond_or_reject(self.service.set_node_state(node_id, maintain, context).await)
+    }
+
+    async fn get_chunk(&self, request: Request<wire::GetChunkRequest>) -> RpcResult<wire::GetChunkResponse> {
+        let (context, wire::GetChunkRequest { chunk_id }) = accept(request)?;
+        respond_or_reject(self.service.chunk(chunk_id, context).await)
+    }
+
+    async fn explain_chunk(
+        &self,
+        request: Request<wire::ExplainChunkRequest>,
+    ) -> RpcResult<wire::ExplainChunkResponse> {
+        let (context, wire::ExplainChunkRequest { chunk_id }) = accept(request)?;
+        respond_or_reject(self.service.explain_chunk(chunk_id, context).await)
+    }
+
+    async fn list_tasks(
+        &self,
+        request: Request<wire::ListTasksRequest>,
+    ) -> RpcResult<wire::ListTasksResponse> {
+        let (context, message) = accept(request)?;
+        respond(self.service.list_tasks(message.converted(), context).await)
+    }
+
+    type WatchStream = WatchStream;
+
+    async fn watch(&self, request: Request<wire::WatchRequest>) -> RpcResult<WatchStream> {
+        let (deadline, message) = accept_stream(request);
+        let watch = self.service.watch(message.converted(), deadline).await;
+        let watch = watch.map_err(status)?;
+        let after = watch.after;
+        let events = watch_events(watch, end_of_stream(self.max_connection_age));
+        Ok(stream_with_index(events, Some(after)))
+    }
+
+    async fn get_cluster_status(
+        &self,
+        request: Request<wire::GetClusterStatusRequest>,
+    ) -> RpcResult<wire::GetClusterStatusResponse> {
+        let (_, wire::GetClusterStatusRequest {}) = accept(request)?;
+        respond(Ok(self.service.cluster_status().await))
+    }
+
+    async fn transfer_leader(
+        &self,
+        request: Request<wire::TransferLeaderRequest>,
+    ) -> RpcResult<wire::ClusterChangeResponse> {
+        let (context, wire::TransferLeaderRequest { to }) = accept(request)?;
+        let to = Some(to).filter(|to| !to.is_empty());
+        respond_or_reject(self.service.transfer_leader(to, context).await)
+    }
+
+    async fn remove_member(
+        &self,
+        request: Request<wire::RemoveMemberRequest>,
+    ) -> RpcResult<wire::ClusterChangeResponse> {
+        let (context, wire::RemoveMemberRequest { name }) = accept(request)?;
+        respond_or_reject(self.service.remove_member(name, context).await)
+    }
+
+    async fn resize_cluster(
+        &self,
+        request: Request<wire::ResizeClusterRequest>,
+    ) -> RpcResult<wire::ClusterChangeResponse> {
+        let (context, wire::ResizeClusterRequest { replicas }) = accept(request)?;
+        respond_or_reject(self.service.resize_cluster(replicas.into(), context).await)
+    }
+
+    async fn report_inventory(
+        &self,
+        request: Request<Streaming<wire::InventoryPage>>,
+    ) -> RpcResult<wire::ReportInventoryResponse> {
+        self.inventories.receive(request).await
+    }
+
+    type HeartbeatStreamStream = AckStream;
+
+    async fn heartbeat_stream(
+        &self,
+        request: Request<Streaming<wire::HeartbeatWindow>>,
+    ) -> Result<Response<AckStream>, Status> {
+        self.streams.open(request)
+    }
+
+    async fn decommission_node(
+        &self,
+        request: Request<wire::DecommissionNodeRequest>,
+    ) -> RpcResult<wire::NodeStateResponse> {
+        let (context, wire::DecommissionNodeRequest { node_id, force }) = accept(request)?;
+        let decommission = NodeStateRequest::Decommission { force };
+        respond_or_reject(self.service.set_node_state(node_id, decommission, context).await)
+    }
+
+    async fn cancel_drain(
+        &self,
+        request: Request<wire::CancelDrainRequest>,
+    ) -> RpcResult<wire::NodeStateResponse> {
+        let (context, wire::CancelDrainRequest { node_id }) = accept(request)?;
+        let cancel = NodeStateRequest::CancelDrain;
+        respond_or_reject(self.service.set_node_state(node_id, cancel, context).await)
+    }
+
+    async fn get_drain_status(
+        &self,
+        request: Request<wire::GetDrainStatusRequest>,
+    ) -> RpcResult<wire::GetDrainStatusResponse> {
+        let (context, wire::GetDrainStatusRequest { node_id, chunks }) = accept(request)?;
+        respond_or_reject(self.service.drain_status(node_id, chunks, context).await)
+    }
+
+    async fn get_repair_status(
+        &self,
+        request: Request<wire::GetRepairStatusRequest>,
+    ) -> RpcResult<wire::GetRepairStatusResponse> {
+        let (context, wire::GetRepairStatusRequest {}) = accept(request)?;
+        respond(self.service.repair_status(context).await)
+    }
+
+    async fn release_repair(
+        &self,
+        request: Request<wire::ReleaseRepairRequest>,
+    ) -> RpcResult<wire::ReleaseRepairResponse> {
+        let (context, wire::ReleaseRepairRequest {}) = accept(request)?;
+        respond(self.service.release_brake(context).await)
+    }
+
+    async fn why(&self, request: Request<wire::WhyRequest>) -> RpcResult<wire::WhyResponse> {
+        let (context, wire::WhyRequest { kind, id }) = accept(request)?;
+        respond_or_reject(self.service.why(&kind, id, context).await)
+    }
+
+    async fn report_chunks(
+        &self,
+        request: Request<wire::ReportChunksRequest>,
+    ) -> RpcResult<wire::ReportChunksResponse> {
+        let (context, wire::ReportChunksRequest { node_id, chunks }) = accept(request)?;
+        let chunks = chunks.into_iter().map(ChunkDescription::convert).collect();
+        respond_or_reject(self.service.report_chunks(node_id, chunks, context).await)
+    }
+
+    async fn check_ticket(
+        &self,
+        request: Request<wire::CheckTicketRequest>,
+    ) -> RpcResult<wire::CheckTicketResponse> {
+        let (_, wire::CheckTicketRequest { ticket }) = accept(request)?;
+        let holder = self.service.holder_of_ticket(&ticket).await.map_err(status)?;
+        Ok(Response::new(wire::CheckTicketResponse::success(holder)))
+    }
+
+    async fn register_files(
+        &self,
+        request: Request<wire::RegisterFilesRequest>,
+    ) -> RpcResult<wire::RegisterFilesResponse> {
+        let (context, wire::RegisterFilesRequest { files }) = accept(request)?;
+        let accepted =
+            |file| check_readable(&file, self.max_message_size).map(|()| FileRegistration::convert(file));
+        let files = files.into_iter().map(accepted).collect();
+        let registered = self.service.register_files(files, context).await;
+        let registered = registered.map_err(status)?;
+        let index = registered.index();
+        let response = with_index(ResponseMessage::success(registered), index);
+        fit(Ok(response), self.max_message_size)
+    }
+}

@@ -1,0 +1,80 @@
+//! Limits the number of concurrent requests over all connections. Each one uses memory, and some wait for a long time,
+//! such as a watch or a read of a future state.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use axum::body::Bytes;
+use http_body::{Frame, SizeHint};
+use pin_project_lite::pin_project;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tonic::Status;
+use tonic::body::Body;
+use zephyrfs_runtime::panics;
+
+/// Slots for concurrent requests.
+#[derive(Clone)]
+pub(in crate::grpc) struct RequestSlots(Arc<Semaphore>);
+
+impl RequestSlots {
+    pub(in crate::grpc) fn new(max_requests: usize) -> Self {
+        Self(Arc::new(Semaphore::new(max_requests.min(Semaphore::MAX_PERMITS))))
+    }
+}
+
+/// The slot of one request.
+pub(in crate::grpc) struct RequestSlot(OwnedSemaphorePermit);
+
+impl RequestSlots {
+    /// Acquires a slot.
+    ///
+    /// # Errors
+    /// UNAVAILABLE if no slot is free.
+    pub(in crate::grpc) fn acquire(&self) -> Result<RequestSlot, Status> {
+        Arc::clone(&self.0)
+            .try_acquire_owned()
+            .map(RequestSlot)
+            .map_err(|_| {
+                Status::unavailable("too many requests are in progress; nothing was changed, retry later")
+            })
+    }
+}
+
+impl RequestSlot {
+    /// Keeps the slot until the response body is sent or dropped.
+    pub(in crate::grpc) fn hold_until_sent(self, body: Body) -> Body {
+        Body::new(SlotBody { body, _slot: self.0 })
+    }
+}
+
+pin_project! {
+    /// A response body that keeps the slot of its request.
+    struct SlotBody {
+        #[pin]
+        body: Body,
+        _slot: OwnedSemaphorePermit,
+    }
+}
+
+impl http_body::Body for SlotBody {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        // The handler of a stream runs here.
+        let polled = panics::catch(|| self.project().body.poll_frame(context));
+        polled.unwrap_or_else(|panicked| Poll::Ready(Some(Err(Status::internal(panicked.to_string())))))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}

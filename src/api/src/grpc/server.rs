@@ -1,0 +1,230 @@
+//! Starts and stops the gRPC server.
+
+use std::convert::Infallible;
+use std::future::Future;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Bytes;
+use axum::http::{Request, Response};
+use tokio::net::TcpListener;
+use tokio_util::sync::CancellationToken;
+use tonic::body::Body;
+use tonic::codec::CompressionEncoding;
+use tonic::service::Routes;
+use tonic::transport::Server;
+use tonic_health::pb::health_server::{Health, HealthServer};
+use tonic_health::server::HealthReporter;
+use tower::Layer;
+use tracing::warn;
+use zephyrfs_proto::coordinator::coordinator_service_server::CoordinatorServiceServer;
+use zephyrfs_service::Service;
+use zephyrfs_tls::{Acceptor, Port};
+
+use super::dispatcher::{Dispatcher, RequestLimits};
+use super::handlers::Handlers;
+use super::health;
+use super::heartbeat_streams::HeartbeatStreams;
+use super::inventories::Inventories;
+use super::middleware::RpcSchemas;
+use crate::auth::Gate;
+use crate::connections::incoming;
+use crate::health::HealthChecks;
+
+/// Options of the gRPC server.
+#[derive(Clone)]
+pub struct Options {
+    /// Accepts encrypted or plain connections.
+    pub tls: Acceptor,
+    /// Decides who may do what.
+    pub gate: Gate,
+    /// Maximum size of a request message in bytes.
+    pub max_message_size: usize,
+    /// Enables the gRPC reflection service.
+    pub reflection: bool,
+    /// Timeout of requests without a client deadline.
+    pub default_deadline: Duration,
+    /// Age at which a connection is closed after its requests. Clients then connect again, perhaps to another replica.
+    pub max_connection_age: Duration,
+    /// Maximum number of open connections. Further ones wait to be accepted.
+    pub max_connections: usize,
+    /// Maximum time for a new connection to send the HTTP/2 preface.
+    pub greeting_timeout: Duration,
+    /// Maximum number of concurrent requests per connection.
+    pub max_streams_per_connection: u32,
+    /// Maximum number of concurrent requests. Further ones are rejected.
+    pub max_requests: usize,
+    /// Maximum number of open heartbeat streams. Each of them also counts as a request. Further ones are rejected.
+    pub max_heartbeat_streams: usize,
+    /// Maximum time from the first to the last byte of a message, and for a client to read an acknowledgement of a
+    /// heartbeat stream. Until then, both use memory that all requests share.
+    pub message_timeout: Duration,
+    /// Maximum total memory of all request bodies, in bytes.
+    pub max_body_memory: usize,
+    /// Idle time of a connection after which the server sends a ping.
+    pub keepalive_interval: Duration,
+    /// Maximum time for the client to answer a ping.
+    pub keepalive_timeout: Duration,
+    /// Maximum time for requests to finish after the shutdown has begun.
+    pub drain: Duration,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        Self {
+            tls: Acceptor::plain(Port::Grpc),
+            gate: Gate::open(),
+            max_message_size: 4 << 20,
+            reflection: false,
+            default_deadline: Duration::from_secs(30),
+            max_connection_age: Duration::from_secs(1_800),
+            max_connections: 10_000,
+            greeting_timeout: Duration::from_secs(10),
+            max_streams_per_connection: 1_024,
+            max_requests: 8_192,
+            max_heartbeat_streams: 4_096,
+            message_timeout: Duration::from_secs(30),
+            max_body_memory: 64 << 20,
+            keepalive_interval: Duration::from_secs(30),
+            keepalive_timeout: Duration::from_secs(20),
+            drain: Duration::from_secs(10),
+        }
+    }
+}
+
+/// Errors that prevent the gRPC server from starting, or end it.
+#[derive(Debug, thiserror::Error)]
+pub enum ServeError {
+    /// The reflection service cannot read the descriptors of the services: a defect of the build.
+    #[error("cannot set up gRPC reflection: {0}")]
+    Reflection(#[from] tonic_reflection::server::Error),
+    /// The compiled-in descriptors of the gRPC API cannot be read: a defect of the build.
+    #[error("cannot read the descriptors of the gRPC API: {0}")]
+    Descriptors(#[from] prost::DecodeError),
+    /// The transport failed.
+    #[error("the gRPC server failed: {0}")]
+    Transport(#[from] tonic::transport::Error),
+}
+
+/// Serves until `shutdown`, then waits up to [`Options::drain`] for requests to finish. The gRPC health service reports
+/// the readiness of `checks`. `around` is the outermost layer; it sees every request first and every response last, for
+/// metrics.
+///
+/// # Errors
+/// [`ServeError`].
+pub async fn serve<L, B>(
+    listener: TcpListener,
+    service: Arc<Service>,
+    checks: HealthChecks,
+    options: Options,
+    around: L,
+    shutdown: impl Future<Output = ()> + Send,
+) -> Result<(), ServeError>
+where
+    L: Layer<Dispatcher>,
+    L::Service:
+        tower::Service<Request<Body>, Response = Response<B>, Error = Infallible> + Clone + Send + 'static,
+    <L::Service as tower::Service<Request<Body>>>::Future: Send,
+    B: http_body::Body<Data = Bytes> + Send + 'static,
+    B::Error: Into<tonic::codegen::StdError>,
+{
+    let (reporter, health_server) = tonic_health::server::health_reporter();
+    // Otherwise the health service would start with `SERVING`.
+    health::set_serving(&reporter, false).await;
+    let stopping = CancellationToken::new();
+    let streams = HeartbeatStreams::new(
+        Arc::clone(&service),
+        options.max_heartbeat_streams,
+        options.message_timeout,
+        options.max_connection_age,
+        stopping.clone(),
+    );
+    let inventories = Inventories::new(Arc::clone(&service), stopping.clone());
+    let handlers = Handlers::new(
+        Arc::clone(&service),
+        streams,
+        inventories,
+        options.max_message_size,
+        options.max_connection_age,
+    );
+    let dispatcher = dispatcher(&service, handlers, health_server, &options)?;
+    let server = Server::builder()
+        .max_connection_age(options.max_connection_age)
+        .max_concurrent_streams(options.max_streams_per_connection)
+        .http2_keepalive_interval(Some(options.keepalive_interval))
+        .http2_keepalive_timeout(Some(options.keepalive_timeout))
+        .serve_with_incoming_shutdown(
+            around.layer(dispatcher),
+            incoming(
+                "grpc",
+                listener,
+                options.tls,
+                options.max_connections,
+                options.greeting_timeout,
+            ),
+            stopping.clone().cancelled_owned(),
+        );
+    let stop = async {
+        let reporting = health::report_readiness(reporter.clone(), checks);
+        tokio::select! {
+            () = shutdown => {}
+            () = reporting => {}
+        }
+        stop(&reporter, &stopping, options.drain).await;
+    };
+    tokio::select! {
+        result = server => Ok(result?),
+        () = stop => Ok(()),
+    }
+}
+
+/// Announces the shutdown to clients and waits for `drain`. The server is dropped when this returns.
+async fn stop(reporter: &HealthReporter, stopping: &CancellationToken, drain: Duration) {
+    health::set_serving(reporter, false).await;
+    health::end_watches(reporter).await;
+    stopping.cancel();
+    tokio::time::sleep(drain).await;
+    warn!(
+        ?drain,
+        "Some gRPC connections did not close in time; closing them"
+    );
+}
+
+fn dispatcher(
+    service: &Arc<Service>,
+    handlers: Handlers,
+    health: HealthServer<impl Health>,
+    options: &Options,
+) -> Result<Dispatcher, ServeError> {
+    let coordinator = CoordinatorServiceServer::new(handlers)
+        .max_decoding_message_size(options.max_message_size)
+        .send_compressed(CompressionEncoding::Gzip);
+    let mut others = Routes::new(health);
+    if options.reflection {
+        others = others
+            .add_service(descriptors().build_v1()?)
+            .add_service(descriptors().build_v1alpha()?);
+    }
+    let limits = RequestLimits {
+        schemas: RpcSchemas::load()?,
+        max_requests: options.max_requests,
+        max_body_memory: options.max_body_memory,
+        max_message_size: options.max_message_size,
+        default_deadline: options.default_deadline,
+        message_timeout: options.message_timeout,
+    };
+    let gate = options.gate.clone();
+    Ok(Dispatcher::new(
+        Arc::clone(service),
+        gate,
+        coordinator,
+        others,
+        limits,
+    ))
+}
+
+fn descriptors() -> tonic_reflection::server::Builder<'static> {
+    tonic_reflection::server::Builder::configure()
+        .register_encoded_file_descriptor_set(zephyrfs_proto::FILE_DESCRIPTOR_SET)
+        .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
+}

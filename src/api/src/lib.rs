@@ -1,0 +1,20 @@
+//! The public gRPC and REST APIs. Each handler converts the request, calls [`zephyrfs_service::Service`], and converts
+//! the result.
+
+pub mod auth;
+pub mod connections;
+mod convert;
+pub mod error;
+pub mod freshness;
+pub mod grpc;
+pub mod health;
+pub mod leader;
+pub mod metrics;
+pub mod records;
+mod request_trace;
+pub mod response_margin;
+pub mod response_message;
+pub mod rest;
+pub mod saturate;
+mod slow;
+pub mod spans;

@@ -1,0 +1,33 @@
+//! Prometheus metrics: the registry, and the layers that update it. The health port serves them.
+//!
+//! To limit the number of time series, label values come from fixed sets (routes, RPCs, commands), from the members of
+//! the cluster, or from a limited number of draining nodes.
+
+mod access;
+mod certificates;
+mod cluster_gauges;
+mod database;
+mod disk;
+mod engine_gauges;
+mod error;
+mod gauge_value;
+mod grpc_requests;
+mod labels;
+mod leader_changes;
+mod registry;
+mod removed_nodes;
+mod repair_gauges;
+mod rest_requests;
+mod watcher_metrics;
+mod write_stages;
+
+pub use access::AccessMetrics;
+pub use certificates::CertificateMetrics;
+pub use database::DatabaseMetrics;
+pub use disk::DiskMetrics;
+pub use error::MetricsError;
+pub use grpc_requests::{CountGrpcRequests, CountedBody, GrpcRequestsLayer, HeartbeatStreamCounter};
+pub use registry::Metrics;
+pub use rest_requests::count_rest_request;
+pub use write_stages::WriteStages;
+pub use zephyrfs_service::backups::BackupMetrics;

@@ -1,0 +1,147 @@
+//! The OpenAPI description. It is generated from the handlers, completed here with the parts that they share, and
+//! served together with a page to browse it.
+
+mod links;
+mod parameters;
+mod responses;
+
+use axum::Router;
+use axum::body::Bytes;
+use axum::extract::Request;
+use axum::http::{StatusCode, Uri, header};
+use axum::middleware::{Next, from_fn};
+use axum::response::{IntoResponse, Redirect, Response};
+use axum::routing::get;
+use utoipa::OpenApi as _;
+use utoipa::openapi::path::{HttpMethod, Operation, PathItem};
+use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityRequirement, SecurityScheme};
+use utoipa::openapi::{Components, OpenApi, ServerBuilder};
+use utoipa_swagger_ui::{Config, SwaggerUi};
+use zephyrfs_service::Limits;
+
+use super::dto;
+use super::fallback::unknown_route;
+
+/// Paths of the description, and from there to the root of the API. All links are relative, because a proxy may serve the
+/// API below a path.
+const DESCRIPTIONS: [(&str, &str); 2] = [
+    ("/api/openapi.json", ".."),
+    // Below the prefix of the API.
+    ("/api/v1/openapi.json", "../.."),
+];
+
+/// Path of the page to browse the description, and from there to the description.
+const PAGE: &str = "/docs";
+const DESCRIPTION_FROM_PAGE: &str = "../api/openapi.json";
+
+/// Name of the security scheme. With it, the page has a field for a token.
+const TOKEN: &str = "token";
+
+/// Prefix of the routes that call the service.
+const PREFIX: &str = "/api/v1/";
+
+#[derive(utoipa::OpenApi)]
+#[openapi(
+    info(
+        title = "ZephyrFS Coordinator",
+        description = "Storage nodes register here and send heartbeats. Clients register files and get the storage nodes for their \
+            chunks.\n\n\
+            Responses have the header `X-Applied-Index`: the index at which a write took effect or a read was answered. \
+            Pass it as `at_least` to a later read on any replica to see at least the same state.\n\n\
+            Every replica accepts every request. Writes are forwarded to the leader, and clients are never redirected. \
+            The header `X-Leader` has the address of the leader's gRPC API.",
+        license(name = "MIT", identifier = "MIT"),
+    ),
+    components(schemas(dto::ChunkMetadata, dto::WatchEvent, dto::WatchError)),
+    tags(
+        (name = "service", description = "Version and health of this replica"),
+        (name = "nodes", description = "Storage nodes"),
+        (name = "files", description = "Files"),
+        (name = "chunks", description = "Chunks and the nodes that store them"),
+        (name = "tasks", description = "Pending tasks of storage nodes"),
+        (name = "changes", description = "Stream of changes"),
+        (name = "repair", description = "Repair of chunks with missing replicas"),
+        (name = "why", description = "Explanations of the state of chunks, nodes and tasks"),
+        (name = "network", description = "Statistics of the storage network"),
+        (name = "cluster", description = "Replicas of the coordinator"),
+        (name = "access", description = "Tokens that identify clients"),
+        (name = "admin", description = "Database statistics, backup and cleanup"),
+    ),
+)]
+struct Description;
+
+/// Returns the description without routes.
+pub(super) fn begin() -> OpenApi {
+    Description::openapi()
+}
+
+/// Completes a description that has all routes: adds the limits of values, and shared error responses, headers,
+/// parameters and links.
+pub(super) fn complete(description: &mut OpenApi, limits: &Limits) {
+    let components = description.components.get_or_insert_with(Components::new);
+    dto::fill_in(components, limits);
+    components.security_schemes.insert(
+        TOKEN.to_owned(),
+        SecurityScheme::Http(Http::new(HttpAuthScheme::Bearer)).into(),
+    );
+    // Needed only if `auth.mode` is `enforce`, and then a certificate works too.
+    description.security = Some(vec![
+        SecurityRequirement::default(),
+        SecurityRequirement::new(TOKEN, Vec::<String>::new()),
+    ]);
+    for (path, item) in &mut description.paths.paths {
+        if path.starts_with(PREFIX) {
+            for (method, operation) in operations(item) {
+                responses::add_errors(&method, operation);
+                responses::add_headers(operation);
+                parameters::add_request_timeout(operation);
+                links::add(operation);
+            }
+        }
+    }
+}
+
+/// Returns the routes of the description and of the page to browse it. The page loads nothing from other servers.
+pub(super) fn routes(description: &OpenApi) -> Result<Router, serde_json::Error> {
+    // By default, the page sends the description to a public service for validation.
+    let config = Config::new([DESCRIPTION_FROM_PAGE]).validator_url("none");
+    let page: Router = SwaggerUi::new(PAGE).config(config).into();
+    let mut routes = page
+        .layer(from_fn(complete_page))
+        .route("/api", get(async || Redirect::to("docs/")))
+        .route("/api/", get(async || Redirect::to("../docs/")));
+    for (path, root) in DESCRIPTIONS {
+        let mut description = description.clone();
+        let server = ServerBuilder::new().url(root);
+        let server = server.description(Some("The replica that serves this description"));
+        description.servers = Some(vec![server.build()]);
+        let json = Bytes::from(serde_json::to_vec(&description)?);
+        let serve =
+            async move || ([(header::CONTENT_TYPE, "application/json")], json.clone()).into_response();
+        routes = routes.route(path, get(serve));
+    }
+    Ok(routes)
+}
+
+/// Middleware that adds an error body to the page's empty response for unknown files, and makes its redirect relative.
+async fn complete_page(uri: Uri, request: Request, next: Next) -> Response {
+    let response = next.run(request).await;
+    if response.status() == StatusCode::NOT_FOUND {
+        return unknown_route(uri).await.into_response();
+    }
+    if response.status().is_redirection() {
+        return Redirect::to("docs/").into_response();
+    }
+    response
+}
+
+fn operations(item: &mut PathItem) -> impl Iterator<Item = (HttpMethod, &mut Operation)> {
+    [
+        (HttpMethod::Get, item.get.as_mut()),
+        (HttpMethod::Put, item.put.as_mut()),
+        (HttpMethod::Post, item.post.as_mut()),
+        (HttpMethod::Delete, item.delete.as_mut()),
+    ]
+    .into_iter()
+    .filter_map(|(method, operation)| operation.map(|operation| (method, operation)))
+}

@@ -1,0 +1,163 @@
+//! Reads request bodies, with limits on their size, their duration, and the memory of all bodies together.
+
+use std::pin::pin;
+use std::sync::Arc;
+
+use axum::body::{Body, Bytes};
+use axum::extract::{FromRequest, Request};
+use axum::http::{HeaderMap, StatusCode, header};
+use http_body::Body as _;
+use http_body_util::BodyExt as _;
+use serde::de::DeserializeOwned;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::{Instant, timeout_at};
+use zephyrfs_trace::{Stage, StageTimer};
+
+use super::deadline::Deadline;
+use super::json;
+use crate::rest::api_error::ApiError;
+use crate::rest::body_limits::BodyLimits;
+use crate::rest::object::Object;
+use crate::rest::state::RestState;
+
+/// Number of bytes of each body that do not count towards the shared memory limit. So small requests such as heartbeats
+/// succeed regardless of other requests.
+const UNCOUNTED_BYTES: usize = 16 << 10;
+
+/// A JSON object as request body.
+#[derive(Debug)]
+pub(in crate::rest) struct JsonBody<T>(pub(in crate::rest) T);
+
+/// A JSON object as request body; null and an empty body are also valid.
+#[derive(Debug)]
+pub(in crate::rest) struct OptionalJsonBody<T>(pub(in crate::rest) T);
+
+impl<T: DeserializeOwned> FromRequest<RestState> for JsonBody<T> {
+    type Rejection = ApiError;
+
+    async fn from_request(request: Request, state: &RestState) -> Result<Self, ApiError> {
+        match read(request, state).await? {
+            Some(Object(value)) => Ok(Self(value)),
+            None => Err(ApiError::invalid("body: is missing; send a JSON object")),
+        }
+    }
+}
+
+impl<T: DeserializeOwned + Default> FromRequest<RestState> for OptionalJsonBody<T> {
+    type Rejection = ApiError;
+
+    async fn from_request(request: Request, state: &RestState) -> Result<Self, ApiError> {
+        let value: Option<Option<Object<T>>> = read(request, state).await?;
+        Ok(Self(
+            value.flatten().map(|Object(value)| value).unwrap_or_default(),
+        ))
+    }
+}
+
+/// Reads and parses a body. `None` if it is empty.
+async fn read<T: DeserializeOwned>(request: Request, state: &RestState) -> Result<Option<T>, ApiError> {
+    let (parts, body) = request.into_parts();
+    let Deadline(deadline) = Deadline::of(&parts, state);
+    let announced = body.size_hint().exact().unwrap_or(0);
+    if parts.headers.contains_key(header::EXPECT) && announced > state.bodies.max_size as u64 {
+        // The client waits for `100 Continue`, so it does not have to send a body that is rejected.
+        return Err(too_large(state.bodies.max_size));
+    }
+    let receiving = StageTimer::start(Stage::RequestBody);
+    let (bytes, permit) = read_all(body, &state.bodies, deadline.into()).await?;
+    drop(receiving);
+    if bytes.is_empty() {
+        return Ok(None);
+    }
+    require_json(&parts.headers)?;
+    let value = json::read(&bytes);
+    drop(permit);
+    value.map(Some)
+}
+
+/// Reads a whole body. The permit holds its part of the shared memory.
+async fn read_all(
+    body: Body,
+    limits: &BodyLimits,
+    deadline: Instant,
+) -> Result<(Bytes, Option<OwnedSemaphorePermit>), ApiError> {
+    let mut body = pin!(body);
+    let mut bytes = Vec::new();
+    let mut permit: Option<OwnedSemaphorePermit> = None;
+    loop {
+        let frame = match timeout_at(deadline, body.frame()).await {
+            Err(_) => return Err(too_slow()),
+            Ok(None) => return Ok((bytes.into(), permit)),
+            Ok(Some(Err(error))) => return Err(ApiError::invalid(format!("body: ends early: {error}"))),
+            Ok(Some(Ok(frame))) => frame,
+        };
+        // Ignore trailers.
+        let Ok(data) = frame.into_data() else { continue };
+        let length = bytes.len() + data.len();
+        if length > limits.max_size {
+            return Err(too_large(limits.max_size));
+        }
+        let held = permit.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
+        let missing = length.saturating_sub(UNCOUNTED_BYTES).saturating_sub(held);
+        if missing > 0 {
+            let more = u32::try_from(missing)
+                .ok()
+                .and_then(|missing| Arc::clone(&limits.budget).try_acquire_many_owned(missing).ok())
+                .ok_or_else(overloaded)?;
+            match &mut permit {
+                Some(permit) => permit.merge(more),
+                None => permit = Some(more),
+            }
+        }
+        bytes.extend_from_slice(&data);
+    }
+}
+
+/// Rejects a body that is not declared as JSON. Web pages must declare it: a browser asks for permission before it sends JSON
+/// to another site, but not before it sends a body without a type.
+fn require_json(headers: &HeaderMap) -> Result<(), ApiError> {
+    let Some(value) = headers.get(header::CONTENT_TYPE) else {
+        if !headers.contains_key(header::ORIGIN) {
+            return Ok(());
+        }
+        return Err(unsupported(
+            "the header Content-Type is missing; send application/json",
+        ));
+    };
+    let text = value.to_str().unwrap_or_default();
+    let essence = text.split(';').next().unwrap_or_default().trim();
+    let is_json = essence.eq_ignore_ascii_case("application/json")
+        || essence.split_once('/').is_some_and(|(kind, form)| {
+            kind.eq_ignore_ascii_case("application") && form.to_ascii_lowercase().ends_with("+json")
+        });
+    if is_json {
+        Ok(())
+    } else {
+        Err(unsupported(format!(
+            "the body is {text:?}; send application/json"
+        )))
+    }
+}
+
+fn unsupported(details: impl Into<String>) -> ApiError {
+    ApiError::new(
+        StatusCode::UNSUPPORTED_MEDIA_TYPE,
+        "unsupported media type",
+        details,
+    )
+}
+
+fn too_large(max: usize) -> ApiError {
+    let details = format!("body: must be at most {max} bytes long (limits.max_body_size)");
+    ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, "request too large", details)
+}
+
+fn too_slow() -> ApiError {
+    let details = "the body did not arrive in time (limits.request_timeout)";
+    ApiError::new(StatusCode::REQUEST_TIMEOUT, "request timeout", details)
+}
+
+fn overloaded() -> ApiError {
+    let details = "too many large requests are in progress; nothing was changed, retry later";
+    ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "overloaded", details)
+}

@@ -1,0 +1,120 @@
+//! Conditional writes with `If-Match` and `If-None-Match`. A write either checks its condition or is refused.
+
+use axum::extract::{FromRequestParts, Request};
+use axum::http::header::{IF_MATCH, IF_NONE_MATCH};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderName, StatusCode};
+use utoipa::IntoParams;
+use zephyrfs_service::FileRegistration;
+
+use crate::rest::api_error::ApiError;
+use crate::rest::dto::{AnyVersion, FileTag};
+
+/// Header parameters for conditional writes of files.
+#[derive(IntoParams)]
+#[into_params(parameter_in = Header)]
+#[allow(dead_code, reason = "describes what `Condition` reads")]
+pub(in crate::rest) struct ConditionParams {
+    /// Hash that the existing file must have, in quotes.
+    #[param(rename = "If-Match", value_type = FileTag, required = false)]
+    if_match: Option<String>,
+    /// `*`: the file must not exist.
+    #[param(rename = "If-None-Match", value_type = AnyVersion, required = false)]
+    if_none_match: Option<String>,
+}
+
+/// Condition of a write to a file.
+pub(in crate::rest) enum Condition {
+    Always,
+    Exists,
+    /// The file must have this hash, or must not exist if this is empty.
+    Hash(String),
+}
+
+impl Condition {
+    /// Adds the condition to a registration, which may have its own.
+    pub(in crate::rest) fn add_to(
+        &self,
+        mut registration: FileRegistration,
+    ) -> Result<FileRegistration, ApiError> {
+        match self {
+            Self::Always => {}
+            Self::Exists => return Err(no_hash()),
+            Self::Hash(hash) => {
+                if registration.replaces.get_or_insert_with(|| hash.clone()) != hash {
+                    return Err(contradiction("the header and the field `replaces`"));
+                }
+            }
+        }
+        Ok(registration)
+    }
+
+    /// Returns the hash that a file must have to be deleted.
+    pub(in crate::rest) fn expected_hash(self) -> Option<String> {
+        match self {
+            Self::Always | Self::Exists => None,
+            Self::Hash(hash) => Some(hash),
+        }
+    }
+}
+
+impl<S: Sync> FromRequestParts<S> for Condition {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
+        match (
+            header(&parts.headers, &IF_MATCH)?,
+            header(&parts.headers, &IF_NONE_MATCH)?,
+        ) {
+            (None, None) => Ok(Self::Always),
+            (None, Some("*")) => Ok(Self::Hash(String::new())),
+            (Some(_), Some("*")) => Err(contradiction("If-Match and If-None-Match")),
+            (_, Some(_)) => Err(ApiError::invalid("If-None-Match: only * is supported")),
+            (Some("*"), None) => Ok(Self::Exists),
+            (Some(list), None) if list.contains("\",") => {
+                Err(ApiError::invalid("If-Match: only one hash is supported"))
+            }
+            (Some(tag), None) => {
+                let hash = tag.strip_prefix('"').and_then(|tag| tag.strip_suffix('"'));
+                match hash.unwrap_or(tag) {
+                    "" => Err(no_hash()),
+                    hash => Ok(Self::Hash(hash.to_owned())),
+                }
+            }
+        }
+    }
+}
+
+/// Refuses conditional writes to anything but files, because only files have versions.
+pub(in crate::rest) async fn refuse_unsupported_conditions(request: Request) -> Result<Request, ApiError> {
+    let has = |name| request.headers().contains_key(name);
+    if (has(IF_MATCH) || has(IF_NONE_MATCH))
+        && !request.method().is_safe()
+        && !request.uri().path().starts_with("/api/v1/files")
+    {
+        return Err(ApiError::invalid(
+            "If-Match and If-None-Match are supported only for files; nothing was changed",
+        ));
+    }
+    Ok(request)
+}
+
+fn header<'h>(headers: &'h HeaderMap, name: &HeaderName) -> Result<Option<&'h str>, ApiError> {
+    let mut values = headers.get_all(name).iter().map(|value| value.to_str());
+    match (values.next(), values.next()) {
+        (None, _) => Ok(None),
+        (Some(Ok(value)), None) => Ok(Some(value.trim())),
+        _ => Err(ApiError::invalid(format!(
+            "{name}: must be given once, and consist of printable ASCII characters"
+        ))),
+    }
+}
+
+fn no_hash() -> ApiError {
+    ApiError::invalid("If-Match: must contain the hash of the file")
+}
+
+fn contradiction(conditions: &str) -> ApiError {
+    let details = format!("{conditions} contradict each other; send only one of them");
+    ApiError::new(StatusCode::PRECONDITION_FAILED, "precondition failed", details)
+}

@@ -1,0 +1,180 @@
+//! Combines all routes and middleware, and serves them.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::Request;
+use axum::http::Method;
+use axum::middleware::{from_fn, from_fn_with_state, map_request};
+use tokio::net::TcpListener;
+use tokio_util::sync::CancellationToken;
+use tower::Layer as _;
+use utoipa::openapi::OpenApi;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+use zephyrfs_server::http::{self, ServerOptions};
+use zephyrfs_service::Service;
+
+use super::access::{RouteAccess, check_access};
+use super::body_limits::BodyLimits;
+use super::cors::{self, OriginError};
+use super::fallback::{reject_long_targets, unknown_method, unknown_route};
+use super::foreign_pages::{Writers, refuse_foreign_pages};
+use super::leader::add_leader_header;
+use super::openapi;
+use super::options::RestOptions;
+use super::page;
+use super::request::{refuse_unsupported_conditions, set_deadline};
+use super::routes::{
+    admin, chunks, cluster, deletions, files, network, node_states, nodes, repair, tasks, tokens, watch,
+    welcome, why,
+};
+use super::slow::follow_request;
+use super::state::RestState;
+use crate::health::HealthChecks;
+use crate::metrics::{Metrics, count_rest_request};
+
+/// Errors while setting up the REST API.
+#[derive(Debug, thiserror::Error)]
+pub enum RestError {
+    /// `http.cors_origins` is invalid.
+    #[error(transparent)]
+    Origin(#[from] OriginError),
+    /// The OpenAPI description cannot be serialized: a defect of the build.
+    #[error("cannot serialize the OpenAPI description: {0}")]
+    Description(#[from] serde_json::Error),
+}
+
+/// The REST API with all routes and middleware.
+pub struct Rest {
+    router: Router,
+    server: ServerOptions,
+}
+
+impl Rest {
+    /// Sets up the API. `health` provides the response of `/health`; `metrics` counts the requests.
+    ///
+    /// # Errors
+    /// [`RestError`].
+    pub fn new(
+        service: Arc<Service>,
+        health: HealthChecks,
+        metrics: Metrics,
+        options: RestOptions,
+    ) -> Result<Self, RestError> {
+        let RestOptions {
+            server,
+            gate,
+            open_addresses,
+            max_body_size,
+            request_timeout,
+            cors_origins,
+        } = options;
+        let cors = cors::layer(&cors_origins)?;
+        let (router, mut description) = described_routes();
+        openapi::complete(&mut description, service.limits());
+        let access = RouteAccess::new(gate.clone(), &description);
+        let state = RestState {
+            service,
+            health,
+            bodies: BodyLimits::new(max_body_size),
+            request_timeout,
+            open_addresses: open_addresses.into(),
+            gate: gate.clone(),
+        };
+        // The last layer sees a request first. So all requests are counted, and error responses have CORS headers too.
+        let router = router
+            .with_state(state.clone())
+            .route_layer(map_request(refuse_unsupported_conditions))
+            .layer(from_fn_with_state(access, check_access))
+            .merge(openapi::routes(&description)?)
+            .merge(page::routes())
+            .method_not_allowed_fallback(unknown_method)
+            .fallback(unknown_route)
+            .layer(from_fn_with_state(state.clone(), set_deadline))
+            .layer(from_fn(reject_long_targets))
+            .layer(from_fn_with_state(state, add_leader_header))
+            .layer(from_fn_with_state(
+                Writers::new(&cors_origins, gate.is_enforced()),
+                refuse_foreign_pages,
+            ))
+            .layer(cors)
+            .layer(from_fn(follow_request))
+            .layer(from_fn_with_state(metrics, count_rest_request));
+        // Routes are found before the layers of a router run, so this is a router around it.
+        let router = Router::new().fallback_service(map_request(find_registered).layer(router));
+        Ok(Self { router, server })
+    }
+
+    /// Serves the API until `shutdown` is cancelled and requests have finished.
+    pub async fn serve(self, listener: TcpListener, shutdown: CancellationToken) {
+        http::serve(listener, self.router, self.server, shutdown).await;
+    }
+}
+
+/// Lets a node or a file have the id `register`, although that is also a route to which clients post. Routes are compared
+/// with the path as it is written, and ids are decoded.
+async fn find_registered(mut request: Request) -> Request {
+    let is_about_id = matches!(*request.method(), Method::GET | Method::HEAD | Method::DELETE);
+    let replaced = match request.uri().path() {
+        "/api/v1/nodes/register" if is_about_id => "/api/v1/nodes/%72egister",
+        "/api/v1/files/register" if is_about_id => "/api/v1/files/%72egister",
+        _ => return request,
+    };
+    let query = request
+        .uri()
+        .query()
+        .map_or_else(String::new, |query| format!("?{query}"));
+    // Both parts are valid by themselves.
+    if let Ok(uri) = format!("{replaced}{query}").parse() {
+        *request.uri_mut() = uri;
+    }
+    request
+}
+
+/// Returns all routes with their description.
+fn described_routes() -> (Router<RestState>, OpenApi) {
+    OpenApiRouter::with_openapi(openapi::begin())
+        .routes(routes!(welcome::welcome))
+        .routes(routes!(welcome::health))
+        .routes(routes!(nodes::register))
+        .routes(routes!(nodes::active))
+        .routes(routes!(nodes::list))
+        .routes(routes!(nodes::one))
+        .routes(routes!(nodes::heartbeat))
+        .routes(routes!(nodes::unregister))
+        .routes(routes!(node_states::drain, node_states::drain_status))
+        .routes(routes!(node_states::decommission))
+        .routes(routes!(node_states::cancel_drain))
+        .routes(routes!(node_states::activate))
+        .routes(routes!(node_states::maintenance))
+        .routes(routes!(files::register))
+        .routes(routes!(files::list, files::register_many))
+        .routes(routes!(files::one, files::delete))
+        .routes(routes!(chunks::one))
+        .routes(routes!(chunks::locations, chunks::update_locations))
+        .routes(routes!(chunks::explain))
+        .routes(routes!(tasks::list))
+        .routes(routes!(watch::watch))
+        .routes(routes!(repair::status))
+        .routes(routes!(repair::release))
+        .routes(routes!(deletions::status))
+        .routes(routes!(deletions::approve))
+        .routes(routes!(deletions::keep))
+        .routes(routes!(why::chunk))
+        .routes(routes!(why::node))
+        .routes(routes!(why::task))
+        .routes(routes!(network::status))
+        .routes(routes!(network::stats))
+        .routes(routes!(cluster::status))
+        .routes(routes!(cluster::transfer_leader))
+        .routes(routes!(cluster::remove_member))
+        .routes(routes!(cluster::resize))
+        .routes(routes!(cluster::apply_settings))
+        .routes(routes!(tokens::list, tokens::create))
+        .routes(routes!(tokens::revoke))
+        .routes(routes!(admin::stats))
+        .routes(routes!(admin::backup))
+        .routes(routes!(admin::cleanup))
+        .split_for_parts()
+}

@@ -1,0 +1,98 @@
+//! Routes for the replicas of the coordinator.
+
+use axum::extract::State;
+
+use crate::rest::api_error::ApiError;
+use crate::rest::dto::{ClusterStatus, ErrorBody, Id, ResizeRequest, Success, TransferLeaderRequest};
+use crate::rest::request::{Deadline, JsonBody, OptionalJsonBody, PathId};
+use crate::rest::response::{ApiResult, respond};
+use crate::rest::state::RestState;
+
+/// Get the coordinator's replicas, as seen by this replica
+#[utoipa::path(
+    get, path = "/api/v1/cluster", operation_id = "get_cluster_status", tag = "cluster",
+    responses((status = 200, description = "Replicas, leader and replication status", body = ClusterStatus)),
+)]
+pub(in crate::rest) async fn status(State(state): State<RestState>) -> ApiResult<ClusterStatus> {
+    let status = Ok::<_, ApiError>(state.service.cluster_status().await);
+    respond(status, |status| {
+        ClusterStatus::new(status, state.open_addresses.to_vec())
+    })
+}
+
+/// Transfer leadership to another replica
+#[utoipa::path(
+    post, path = "/api/v1/cluster/transfer-leader", operation_id = "transfer_leader", tag = "cluster",
+    request_body = Option<TransferLeaderRequest>,
+    responses(
+        (status = 200, description = "The other replica is the leader.", body = Success),
+        (status = 404, description = "The replica is unknown.", body = ErrorBody),
+        (status = 409, description = "The change is not safe or not possible. The details contain the next step.", body = ErrorBody),
+    ),
+)]
+pub(in crate::rest) async fn transfer_leader(
+    State(state): State<RestState>,
+    deadline: Deadline,
+    OptionalJsonBody(body): OptionalJsonBody<TransferLeaderRequest>,
+) -> ApiResult<Success> {
+    let TransferLeaderRequest { to } = body;
+    respond(
+        state.service.transfer_leader(to, deadline.into()).await,
+        Success::new,
+    )
+}
+
+/// Remove a replica that will not return
+#[utoipa::path(
+    delete, path = "/api/v1/cluster/members/{name}", operation_id = "remove_member", tag = "cluster",
+    params(("name" = Id, Path, description = "Name of the replica")),
+    responses(
+        (status = 200, description = "The replica is removed.", body = Success),
+        (status = 404, description = "The replica is unknown.", body = ErrorBody),
+        (status = 409, description = "The change is not safe or not possible. The details contain the next step.", body = ErrorBody),
+    ),
+)]
+pub(in crate::rest) async fn remove_member(
+    State(state): State<RestState>,
+    PathId(name): PathId,
+    deadline: Deadline,
+) -> ApiResult<Success> {
+    respond(
+        state.service.remove_member(name, deadline.into()).await,
+        Success::new,
+    )
+}
+
+/// Apply the settings of this replica that decide about data
+///
+/// Otherwise changed settings take effect once all replicas have them. Requests are idempotent without an idempotency key.
+#[utoipa::path(
+    post, path = "/api/v1/cluster/apply-settings", operation_id = "apply_settings", tag = "cluster",
+    responses((status = 200, description = "All replicas use the settings of the replica that answers.", body = Success)),
+)]
+pub(in crate::rest) async fn apply_settings(
+    State(state): State<RestState>,
+    deadline: Deadline,
+) -> ApiResult<Success> {
+    respond(state.service.apply_settings(deadline.into()).await, Success::new)
+}
+
+/// Set the number of voting replicas
+#[utoipa::path(
+    post, path = "/api/v1/cluster/resize", operation_id = "resize_cluster", tag = "cluster", request_body = ResizeRequest,
+    responses(
+        (status = 200, description = "The cluster has this number of voters.", body = Success),
+        (status = 409, description = "The change is not safe or not possible. The details contain the next step.", body = ErrorBody),
+    ),
+)]
+pub(in crate::rest) async fn resize(
+    State(state): State<RestState>,
+    deadline: Deadline,
+    JsonBody(body): JsonBody<ResizeRequest>,
+) -> ApiResult<Success> {
+    let ResizeRequest { replicas } = body;
+    respond(
+        state.service.resize_cluster(replicas.0, deadline.into()).await,
+        Success::new,
+    )
+}

@@ -1,0 +1,180 @@
+//! Routes for storage nodes.
+
+use axum::extract::State;
+use axum::http::StatusCode;
+use utoipa::IntoParams;
+use zephyrfs_service::{ActiveNodesQuery, Limits, NodeListQuery, PageQuery};
+
+use super::lists::PageParams;
+use crate::response_message::ResponseMessage;
+use crate::rest::api_error::ApiError;
+use crate::rest::dto::{
+    ErrorBody, GetActiveNodesResponse, Id, List, NodeHeartbeatRequest, NodeHeartbeatResponse, NodeIds,
+    NodeRecord, NodeStatusWord, RegisterNodeRequest, RegisterNodeResponse, Success, UnregisterNodeRequest,
+};
+use crate::rest::request::{
+    FreshnessParams, FromQuery, IdempotencyParams, JsonBody, OptionalJsonBody, PathId, Query, QueryPairs,
+    ReadContext, WriteContext,
+};
+use crate::rest::response::{ApiResult, respond, respond_or_reject};
+use crate::rest::state::RestState;
+
+/// Default for the maximum number of active nodes in a response.
+const DEFAULT_ACTIVE_NODES: i64 = 50;
+
+/// Register a node, or update its registration
+#[utoipa::path(
+    post, path = "/api/v1/nodes/register", operation_id = "register_node", tag = "nodes",
+    params(IdempotencyParams), request_body = RegisterNodeRequest,
+    responses((status = 200, description = "The node is registered.", body = RegisterNodeResponse)),
+)]
+pub(in crate::rest) async fn register(
+    State(state): State<RestState>,
+    WriteContext(context): WriteContext,
+    JsonBody(body): JsonBody<RegisterNodeRequest>,
+) -> ApiResult<RegisterNodeResponse> {
+    let registered = state.service.register_node(body.into(), context).await;
+    respond(registered, |node| {
+        let message = if node.known {
+            "Node registered again"
+        } else {
+            "Node registered"
+        };
+        RegisterNodeResponse {
+            message: message.to_owned(),
+            ..ResponseMessage::success(node)
+        }
+    })
+}
+
+/// Send a heartbeat and get the tasks of the node
+#[utoipa::path(
+    post, path = "/api/v1/nodes/{id}/heartbeat", operation_id = "node_heartbeat", tag = "nodes",
+    params(("id" = Id, Path, description = "Id of the node")), request_body = NodeHeartbeatRequest,
+    responses(
+        (status = 200, description = "The heartbeat was received.", body = NodeHeartbeatResponse),
+        (status = 404, description = "The node is not registered and must register first.", body = NodeHeartbeatResponse),
+    ),
+)]
+pub(in crate::rest) async fn heartbeat(
+    State(state): State<RestState>,
+    PathId(node): PathId,
+    ReadContext(context): ReadContext,
+    JsonBody(body): JsonBody<NodeHeartbeatRequest>,
+) -> ApiResult<NodeHeartbeatResponse> {
+    let tasks = state.service.heartbeat(body.with_id(node), context).await;
+    respond_or_reject(StatusCode::OK, tasks, |tasks| {
+        NodeHeartbeatResponse::received(tasks, state.service.heartbeat_interval_ms())
+    })
+}
+
+/// Unregister a node; its chunks are copied to other nodes
+#[utoipa::path(
+    post, path = "/api/v1/nodes/{id}/unregister", operation_id = "unregister_node", tag = "nodes",
+    params(("id" = Id, Path, description = "Id of the node"), IdempotencyParams),
+    request_body = Option<UnregisterNodeRequest>,
+    responses(
+        (status = 200, description = "The node is unregistered. Also returned if it was unregistered before.", body = Success),
+        (status = 404, description = "The node is unknown.", body = Success),
+    ),
+)]
+pub(in crate::rest) async fn unregister(
+    State(state): State<RestState>,
+    PathId(node): PathId,
+    WriteContext(context): WriteContext,
+    OptionalJsonBody(body): OptionalJsonBody<UnregisterNodeRequest>,
+) -> ApiResult<Success> {
+    let done = state.service.unregister_node(body.with_id(node), context).await;
+    respond_or_reject(StatusCode::OK, done, |()| Success::new("Node unregistered"))
+}
+
+/// Query parameters of the list of active nodes.
+#[derive(IntoParams)]
+#[into_params(parameter_in = Query)]
+#[allow(dead_code, reason = "describes what `ActiveNodesQuery` reads")]
+pub(in crate::rest) struct ActiveNodesParams {
+    /// Maximum number of nodes to return. 0 means all. Default: 50.
+    #[param(minimum = 0, maximum = 2_147_483_647)]
+    limit: Option<i32>,
+    /// Ids of nodes to exclude.
+    #[param(value_type = Option<NodeIds>)]
+    exclude: Option<Vec<String>>,
+}
+
+impl FromQuery for ActiveNodesQuery {
+    fn from_query(pairs: &QueryPairs<'_>, _: &Limits) -> Result<Self, ApiError> {
+        let limit = pairs.number("limit", 0..=i64::from(i32::MAX))?;
+        Ok(Self {
+            limit: limit.unwrap_or(DEFAULT_ACTIVE_NODES),
+            exclude: pairs.all("exclude")?,
+        })
+    }
+}
+
+/// List active nodes, longest uptime first
+#[utoipa::path(
+    get, path = "/api/v1/nodes/active", operation_id = "get_active_nodes", tag = "nodes", params(ActiveNodesParams, FreshnessParams),
+    responses((status = 200, description = "Active nodes", body = GetActiveNodesResponse)),
+)]
+pub(in crate::rest) async fn active(
+    State(state): State<RestState>,
+    Query(query): Query<ActiveNodesQuery>,
+    ReadContext(context): ReadContext,
+) -> ApiResult<GetActiveNodesResponse> {
+    let nodes = state.service.active_nodes(query, context).await;
+    let nodes = nodes.map_err(|error| ApiError::with_renamed_field(error, "exclude_nodes", "exclude"));
+    respond(nodes, GetActiveNodesResponse::success)
+}
+
+/// Get a node
+#[utoipa::path(
+    get, path = "/api/v1/nodes/{id}", operation_id = "get_node", tag = "nodes",
+    params(("id" = Id, Path, description = "Id of the node"), FreshnessParams),
+    responses(
+        (status = 200, description = "The node", body = NodeRecord),
+        (status = 404, description = "The node is unknown.", body = ErrorBody),
+    ),
+)]
+pub(in crate::rest) async fn one(
+    State(state): State<RestState>,
+    PathId(node): PathId,
+    ReadContext(context): ReadContext,
+) -> ApiResult<NodeRecord> {
+    respond(state.service.node(node, context).await, NodeRecord::from)
+}
+
+/// Query parameters of the list of nodes.
+#[derive(IntoParams)]
+#[into_params(parameter_in = Query)]
+#[allow(dead_code, reason = "describes what `NodeListQuery` reads")]
+pub(in crate::rest) struct NodeListParams {
+    /// Return only the node with this id. Use this for ids that cannot be part of a path, such as `active` and `..`.
+    #[param(value_type = Option<Id>)]
+    id: Option<String>,
+    /// Return only nodes with this status.
+    #[param(value_type = Option<NodeStatusWord>)]
+    status: Option<String>,
+}
+
+impl FromQuery for NodeListQuery {
+    fn from_query(pairs: &QueryPairs<'_>, limits: &Limits) -> Result<Self, ApiError> {
+        Ok(Self {
+            id: pairs.not_empty("id")?,
+            status: pairs.not_empty("status")?.unwrap_or_default(),
+            page: PageQuery::from_query(pairs, limits)?,
+        })
+    }
+}
+
+/// List nodes by id; unregistered nodes are included as inactive
+#[utoipa::path(
+    get, path = "/api/v1/nodes", operation_id = "list_nodes", tag = "nodes", params(NodeListParams, PageParams, FreshnessParams),
+    responses((status = 200, description = "A page of nodes", body = List<NodeRecord>)),
+)]
+pub(in crate::rest) async fn list(
+    State(state): State<RestState>,
+    Query(query): Query<NodeListQuery>,
+    ReadContext(context): ReadContext,
+) -> ApiResult<List<NodeRecord>> {
+    respond(state.service.list_nodes(query, context).await, List::from_page)
+}

@@ -1,0 +1,24 @@
+//! State that all handlers share.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use zephyrfs_service::Service;
+
+use super::body_limits::BodyLimits;
+use crate::auth::Gate;
+use crate::health::HealthChecks;
+
+/// State that all handlers share.
+#[derive(Clone)]
+pub(super) struct RestState {
+    pub(super) service: Arc<Service>,
+    /// Health checks for `/health`.
+    pub(super) health: HealthChecks,
+    pub(super) bodies: BodyLimits,
+    /// Maximum duration of a request.
+    pub(super) request_timeout: Duration,
+    pub(super) gate: Gate,
+    /// Addresses at which everybody may change data.
+    pub(super) open_addresses: Arc<[String]>,
+}

@@ -1,0 +1,89 @@
+//! Options that commands share: endpoint, output format, timeout, idempotency key, paging.
+
+use std::time::Duration;
+
+use clap::Args;
+use zephyrfs_client::{
+    Access, Client, CredentialArgs, Credentials, Endpoints, IdempotencyKey, RetrySafety, TlsError,
+};
+
+use crate::exit::CliError;
+use crate::output::Format;
+use crate::values;
+
+const HEADING: &str = "Coordinator";
+
+/// Identifies this program in requests.
+pub const USER_AGENT: &str = concat!("coordinator/", env!("CARGO_PKG_VERSION"));
+
+/// Options of every command that calls a coordinator. They are accepted anywhere after the first word of the command.
+#[derive(Debug, Clone, Args)]
+pub struct ClientArgs {
+    /// REST endpoint of any replica, or a comma-separated list to fail over between
+    #[arg(
+        long,
+        env = "COORDINATOR_ENDPOINT",
+        value_name = "URL",
+        default_value = "http://127.0.0.1:8090",
+        help_heading = HEADING,
+        global = true
+    )]
+    pub endpoint: Endpoints,
+    /// Output format [default: table on a terminal, json otherwise]
+    #[arg(short, long, value_name = "FORMAT", help_heading = HEADING, global = true)]
+    pub output: Option<Format>,
+    /// Maximum time to wait for a response, including failover and retries; with --wait, for the result [default: 10s; with
+    /// --wait, no limit]
+    #[arg(
+        long,
+        value_name = "DURATION",
+        value_parser = values::timeout,
+        help_heading = HEADING,
+        global = true
+    )]
+    pub timeout: Option<Duration>,
+    #[command(flatten)]
+    pub(crate) credentials: CredentialArgs,
+}
+
+impl ClientArgs {
+    /// Creates the client that these options describe.
+    ///
+    /// # Errors
+    /// `Local` if a file cannot be used.
+    pub fn connect(&self) -> Result<Client, CliError> {
+        let local = |error: TlsError| CliError::Local(error.to_string());
+        let credentials = self.credentials.read().map_err(local)?;
+        if credentials == Credentials::default() {
+            return Ok(Client::new(self.endpoint.clone(), USER_AGENT));
+        }
+        let access = Access::new(&credentials.files, credentials.token).map_err(local)?;
+        Ok(Client::with_access(self.endpoint.clone(), USER_AGENT, access))
+    }
+}
+
+/// Options of commands that write.
+#[derive(Debug, Args)]
+pub struct WriteArgs {
+    /// Key printed by an earlier attempt with unknown outcome; makes the retry safe
+    #[arg(long, value_name = "KEY")]
+    idempotency_key: Option<IdempotencyKey>,
+}
+
+impl WriteArgs {
+    /// Makes a write retryable with the given key, or with a new one.
+    pub fn retry_safety(self) -> RetrySafety {
+        RetrySafety::Keyed(self.idempotency_key.unwrap_or_else(IdempotencyKey::random))
+    }
+}
+
+/// Options of commands that print lists.
+#[derive(Debug, Args)]
+pub struct ListArgs {
+    /// Maximum number of items
+    #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    pub limit: u32,
+    /// Continue a previous list: its next_page_token
+    #[arg(long, value_name = "TOKEN")]
+    pub page_token: Option<String>,
+}

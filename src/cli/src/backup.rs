@@ -1,0 +1,46 @@
+//! `coordinator backup create`.
+
+use std::time::Duration;
+
+use serde::Deserialize;
+use serde_json::json;
+use zephyrfs_client::RetrySafety;
+
+use crate::display;
+use crate::exit::CliError;
+use crate::session::Session;
+use crate::table;
+
+/// Time for a backup, unless the user sets another one.
+const TIMEOUT: Duration = Duration::from_hours(1);
+
+#[derive(Deserialize)]
+struct Created {
+    path: String,
+    #[serde(default)]
+    size_bytes: i64,
+    #[serde(default)]
+    rows: u64,
+    #[serde(default)]
+    digest: String,
+}
+
+/// Makes a coordinator write a backup.
+///
+/// # Errors
+/// Any [`CliError`] of a write.
+pub async fn create(session: &mut Session<'_>) -> Result<(), CliError> {
+    session.set_default_timeout(TIMEOUT);
+    let path = ["admin", "database", "backup"];
+    // Another backup does no harm.
+    let retry_safety = RetrySafety::Idempotent;
+    let render = |created: Created| {
+        table::fields([
+            ("Backup", display::text(&created.path)),
+            ("Size", display::size(created.size_bytes)),
+            ("Rows", created.rows.to_string()),
+            ("Digest", display::text(&created.digest)),
+        ])
+    };
+    session.post(&path, &json!({}), retry_safety, render).await
+}

@@ -1,0 +1,138 @@
+//! `coordinator cluster`: shows and changes the replicas of the coordinator.
+
+mod status;
+mod watch;
+
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use serde::Deserialize;
+use serde_json::json;
+use zephyrfs_client::RetrySafety;
+
+use crate::arguments::ClientArgs;
+use crate::display;
+use crate::exit::CliError;
+use crate::session::Session;
+use crate::values;
+
+pub(crate) use status::render;
+
+/// Show and change the replicas of the coordinator
+#[derive(Debug, Args)]
+pub(crate) struct ClusterCommand {
+    #[command(flatten)]
+    pub(crate) client: ClientArgs,
+    #[command(subcommand)]
+    pub(crate) action: ClusterAction,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ClusterAction {
+    /// Show the replicas, the leader, and how many replicas may fail
+    Status {
+        /// Refresh the status until interrupted, even while no replica responds
+        #[arg(long)]
+        watch: bool,
+        /// Refresh interval
+        #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = values::interval, requires = "watch")]
+        interval: Duration,
+    },
+    /// Transfer leadership to another replica
+    TransferLeader {
+        /// Name of the new leader [default: the most up-to-date replica]
+        #[arg(value_parser = values::id)]
+        name: Option<String>,
+    },
+    /// Remove a replica that will not return
+    Remove {
+        /// Name of the replica
+        #[arg(value_parser = values::id)]
+        name: String,
+    },
+    /// Apply the settings of the responding replica that decide about data, without waiting for the others
+    ApplySettings,
+    /// Change the number of voting replicas
+    Resize {
+        /// Number of voting replicas
+        #[arg(value_parser = clap::value_parser!(u16).range(1..=99))]
+        replicas: u16,
+    },
+}
+
+#[derive(Deserialize)]
+struct ChangeResponse {
+    message: Option<String>,
+}
+
+impl ClusterCommand {
+    /// Returns the client options. `--watch` shortens the timeout, so that an outage is visible soon.
+    pub(crate) fn client(&self) -> ClientArgs {
+        let mut client = self.client.clone();
+        if matches!(self.action, ClusterAction::Status { watch: true, .. }) {
+            client.timeout = Some(
+                client
+                    .timeout
+                    .unwrap_or(watch::MAX_TIMEOUT)
+                    .min(watch::MAX_TIMEOUT),
+            );
+        }
+        client
+    }
+}
+
+impl ClusterAction {
+    /// Runs the subcommand. The coordinator supports no idempotency keys for membership changes, so these are not
+    /// retried after they may have taken effect.
+    ///
+    /// # Errors
+    /// Any [`CliError`].
+    pub(crate) async fn run(self, session: &mut Session<'_>) -> Result<(), CliError> {
+        let retry_safety = RetrySafety::Unsafe;
+        match self {
+            Self::Status { watch: false, .. } => session.show(&["cluster"], |status| render(&status)).await,
+            Self::Status {
+                watch: true,
+                interval,
+            } => watch::run(session, interval).await,
+            Self::TransferLeader { name } => {
+                let body = json!({ "to": name });
+                let default = || match &name {
+                    Some(name) => format!("leadership transfer to {name} requested"),
+                    None => "leadership transfer requested".to_owned(),
+                };
+                let render = |response: ChangeResponse| display::outcome(response.message, default);
+                session
+                    .post(&["cluster", "transfer-leader"], &body, retry_safety, render)
+                    .await
+            }
+            Self::Remove { name } => {
+                let default = || format!("{name} was removed");
+                let render = |response: ChangeResponse| display::outcome(response.message, default);
+                session
+                    .delete(&["cluster", "members", &name], retry_safety, render)
+                    .await
+            }
+            Self::ApplySettings => {
+                let default = || "the settings were applied".to_owned();
+                let render = |response: ChangeResponse| display::outcome(response.message, default);
+                session
+                    .post(
+                        &["cluster", "apply-settings"],
+                        &json!({}),
+                        RetrySafety::Idempotent,
+                        render,
+                    )
+                    .await
+            }
+            Self::Resize { replicas } => {
+                let body = json!({ "replicas": replicas });
+                let default = || format!("the cluster will have {replicas} voting replicas");
+                let render = |response: ChangeResponse| display::outcome(response.message, default);
+                session
+                    .post(&["cluster", "resize"], &body, retry_safety, render)
+                    .await
+            }
+        }
+    }
+}

@@ -1,0 +1,201 @@
+//! Cluster status as reported by a replica, and its formatting.
+
+use std::time::Duration;
+
+use serde::Deserialize;
+
+use crate::display;
+use crate::table::{self, Align};
+
+/// Cluster status in an API response.
+#[derive(Debug, Deserialize)]
+pub(crate) struct ClusterStatus {
+    #[serde(default)]
+    cluster_id: String,
+    #[serde(default)]
+    engine: String,
+    leader: Option<String>,
+    leader_address: Option<String>,
+    not_ready: Option<String>,
+    #[serde(default)]
+    term: u64,
+    #[serde(default)]
+    commit_index: u64,
+    #[serde(default)]
+    applied_index: u64,
+    #[serde(default)]
+    failure_tolerance: i64,
+    #[serde(default)]
+    stalled_ms: u64,
+    #[serde(default)]
+    data_version: u32,
+    upgrade: Option<String>,
+    #[serde(default)]
+    settings: String,
+    #[serde(default)]
+    open_addresses: Vec<String>,
+    #[serde(default)]
+    members: Vec<Member>,
+    #[serde(default)]
+    foreign_replicas: Vec<ForeignReplica>,
+}
+
+#[derive(Debug, Deserialize)]
+struct ForeignReplica {
+    name: String,
+    #[serde(default)]
+    address: String,
+    #[serde(default)]
+    cluster_id: String,
+}
+
+#[derive(Debug, Deserialize)]
+struct Member {
+    name: String,
+    #[serde(default)]
+    role: String,
+    #[serde(default)]
+    address: String,
+    #[serde(default)]
+    healthy: bool,
+    #[serde(default)]
+    lag: u64,
+    #[serde(default)]
+    program_version: String,
+    #[serde(default)]
+    settings: String,
+}
+
+/// Formats the cluster status for people.
+pub(crate) fn render(status: &ClusterStatus) -> String {
+    let leader = status.leader.as_deref();
+    let mut fields = vec![
+        (
+            "Cluster",
+            format!(
+                "{} ({})",
+                display::text(&status.cluster_id),
+                display::text(&status.engine)
+            ),
+        ),
+        ("Leader", leader_line(leader, status.leader_address.as_deref())),
+        ("Term", status.term.to_string()),
+        (
+            "Applied",
+            format!("{} of {}", status.applied_index, status.commit_index),
+        ),
+        ("Failure tolerance", replicas(status.failure_tolerance)),
+    ];
+    if status.data_version > 0 {
+        let upgrade = status.upgrade.as_deref().map(display::text);
+        fields.push((
+            "Data version",
+            match upgrade {
+                Some(reason) => format!("{}; {reason}", status.data_version),
+                None => status.data_version.to_string(),
+            },
+        ));
+    }
+    if !status.settings.is_empty() {
+        fields.push(("Data settings", display::text(&status.settings)));
+        for member in &status.members {
+            if !member.settings.is_empty() && member.settings != status.settings {
+                let settings = display::text(&member.settings);
+                fields.push((
+                    "Different",
+                    format!("{} is configured with {settings}", display::text(&member.name)),
+                ));
+            }
+        }
+    }
+    if !status.open_addresses.is_empty() {
+        fields.push((
+            "Open access",
+            format!(
+                "everybody who reaches {} can change data",
+                display::text(&status.open_addresses.join(", "))
+            ),
+        ));
+    }
+    for replica in &status.foreign_replicas {
+        fields.push((
+            "Other cluster",
+            format!(
+                "{} at {} belongs to {}; stop the one that is not needed and delete its data",
+                display::text(&replica.name),
+                display::text(&replica.address),
+                display::text(&replica.cluster_id)
+            ),
+        ));
+    }
+    if status.stalled_ms > 0 {
+        fields.push((
+            "Stalled",
+            format!(
+                "the leader has been unable to commit for {:.1} s",
+                Duration::from_millis(status.stalled_ms).as_secs_f64()
+            ),
+        ));
+    }
+    if let Some(reason) = &status.not_ready {
+        fields.push((
+            "Not ready",
+            format!("the responding replica: {}", display::text(reason)),
+        ));
+    }
+    let mut text = table::fields(fields);
+    if !status.members.is_empty() {
+        let header = [
+            ("REPLICA", Align::Left),
+            ("ROLE", Align::Left),
+            ("ADDRESS", Align::Left),
+            ("HEALTHY", Align::Left),
+            ("LAG", Align::Right),
+            ("VERSION", Align::Left),
+        ];
+        let row = |member: &Member| {
+            let is_leader = leader == Some(member.name.as_str());
+            vec![
+                display::text(&member.name),
+                if is_leader {
+                    "leader".to_owned()
+                } else {
+                    display::text(&member.role)
+                },
+                display::text(&member.address),
+                if member.healthy { "yes" } else { "no" }.to_owned(),
+                // A new leader does not know how far a lost replica was.
+                if member.healthy || member.lag > 0 {
+                    member.lag.to_string()
+                } else {
+                    display::EMPTY.to_owned()
+                },
+                display::text(&member.program_version),
+            ]
+        };
+        text.push('\n');
+        // The API returns members in no useful order.
+        let mut members: Vec<&Member> = status.members.iter().collect();
+        members.sort_by(|a, b| a.name.cmp(&b.name));
+        text.push_str(&table::rows(&header, members.into_iter().map(row)));
+    }
+    text
+}
+
+fn leader_line(leader: Option<&str>, address: Option<&str>) -> String {
+    match (leader, address) {
+        (None, _) => "none: writes are unavailable".to_owned(),
+        (Some(leader), None) => display::text(leader),
+        (Some(leader), Some(address)) => {
+            format!("{}, gRPC at {}", display::text(leader), display::text(address))
+        }
+    }
+}
+
+fn replicas(count: i64) -> String {
+    match count {
+        0 => "none".to_owned(),
+        1 => "1 replica".to_owned(),
+        count => format!("{count} replicas"),
+    }
+}

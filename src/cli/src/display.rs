@@ -1,0 +1,148 @@
+//! Formatting of values for people: sizes, times, usage, and untrusted text with control characters escaped.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use bytesize::ByteSize;
+use serde::Deserialize;
+use zephyrfs_core::units::Timestamp;
+
+/// Placeholder for a missing value.
+pub const EMPTY: &str = "-";
+
+/// Time in an API response: Unix seconds in some responses, RFC 3339 in others.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(untagged)]
+pub enum Time {
+    /// Seconds since the Unix epoch; 0 means unknown.
+    Seconds(i64),
+    /// RFC 3339 text.
+    Text(String),
+}
+
+/// Formats a time as RFC 3339. Unix seconds are converted; text is printed as received.
+pub fn time(time: Option<&Time>) -> String {
+    match time {
+        None | Some(Time::Seconds(..=0)) => EMPTY.to_owned(),
+        Some(Time::Seconds(seconds)) => {
+            let since_epoch = Duration::from_secs(seconds.unsigned_abs());
+            // The formatter supports only years with four digits.
+            match UNIX_EPOCH.checked_add(since_epoch) {
+                Some(time) if since_epoch < Duration::from_secs(253_402_300_800) => utc(time),
+                Some(_) | None => seconds.to_string(),
+            }
+        }
+        Some(Time::Text(text)) => escaped(text),
+    }
+}
+
+/// Formats a time of the engine as RFC 3339.
+pub fn timestamp(at: Timestamp) -> String {
+    let seconds = i64::try_from(at.as_millis() / 1_000).unwrap_or(i64::MAX);
+    time(Some(&Time::Seconds(seconds)))
+}
+
+/// Formats a time as RFC 3339 in UTC, in whole seconds.
+pub fn utc(time: SystemTime) -> String {
+    humantime::format_rfc3339_seconds(time).to_string()
+}
+
+/// Formats a number of bytes: `4.0 MiB`.
+pub fn size(bytes: i64) -> String {
+    match u64::try_from(bytes) {
+        Ok(bytes) => ByteSize::b(bytes).display().iec().to_string(),
+        Err(_) => bytes.to_string(),
+    }
+}
+
+/// Formats used and total bytes: `1.0 GiB of 4.0 GiB (25 %)`.
+pub fn usage(used: i64, total: i64) -> String {
+    let percent = if total > 0 {
+        format!(" ({} %)", i128::from(used) * 100 / i128::from(total))
+    } else {
+        String::new()
+    };
+    format!("{} of {}{percent}", size(used), size(total))
+}
+
+/// Formats a duration in whole seconds: `1h 5m`.
+pub fn duration(seconds: i64) -> String {
+    match u64::try_from(seconds) {
+        Ok(seconds) => humantime::format_duration(Duration::from_secs(seconds)).to_string(),
+        Err(_) => format!("{seconds}s"),
+    }
+}
+
+/// Formats the message of a write response as a line, or `default` if there is none.
+pub fn outcome(message: Option<String>, default: impl FnOnce() -> String) -> String {
+    let message = message.filter(|message| !message.is_empty());
+    escaped(&message.unwrap_or_else(default)) + "\n"
+}
+
+/// Escapes `text`. Returns the placeholder if it is empty.
+pub fn text(text: &str) -> String {
+    if text.is_empty() {
+        EMPTY.to_owned()
+    } else {
+        escaped(text)
+    }
+}
+
+/// Escapes characters that move the cursor, set colours or change the text direction. Users choose names of files
+/// freely, so these could manipulate the terminal.
+pub fn escaped(text: &str) -> String {
+    let is_unsafe = |character: char| {
+        character.is_control()
+            || matches!(character, '\u{2028}' | '\u{2029}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+    };
+    let mut escaped = String::with_capacity(text.len());
+    for character in text.chars() {
+        if is_unsafe(character) {
+            escaped.extend(character.escape_default());
+        } else {
+            escaped.push(character);
+        }
+    }
+    escaped
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Time, duration, escaped, size, text, time, usage};
+
+    #[test]
+    fn both_time_formats_are_printed_as_rfc_3339() {
+        let rfc = "2026-01-02T03:04:05Z";
+        assert_eq!(time(Some(&Time::Seconds(1_767_323_045))), rfc);
+        assert_eq!(time(Some(&Time::Text(rfc.to_owned()))), rfc);
+        assert_eq!(time(Some(&Time::Seconds(0))), "-");
+        assert_eq!(time(None), "-");
+        assert_eq!(time(Some(&Time::Seconds(i64::MAX))), i64::MAX.to_string());
+        assert_eq!(
+            time(Some(&Time::Seconds(253_402_300_799))),
+            "9999-12-31T23:59:59Z"
+        );
+        assert_eq!(time(Some(&Time::Seconds(253_402_300_800))), "253402300800");
+    }
+
+    #[test]
+    fn sizes_are_printed_with_binary_units() {
+        assert_eq!(size(0), "0 B");
+        assert_eq!(size(4 << 20), "4.0 MiB");
+        assert_eq!(size(-1), "-1");
+        assert_eq!(usage(1 << 30, 4 << 30), "1.0 GiB of 4.0 GiB (25 %)");
+        assert_eq!(usage(0, 0), "0 B of 0 B");
+        assert_eq!(usage(i64::MAX, i64::MAX), "8.0 EiB of 8.0 EiB (100 %)");
+    }
+
+    #[test]
+    fn durations_are_printed_in_whole_seconds() {
+        assert_eq!(duration(3900), "1h 5m");
+        assert_eq!(duration(0), "0s");
+    }
+
+    #[test]
+    fn control_characters_are_escaped() {
+        assert_eq!(escaped("a\u{1b}[2J\nb\u{202e}c ü"), "a\\u{1b}[2J\\nb\\u{202e}c ü");
+        assert_eq!(text(""), "-");
+    }
+}

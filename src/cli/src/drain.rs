@@ -1,0 +1,297 @@
+//! Progress of a node's drain: shown once, or followed until the drain is complete.
+
+use std::io;
+use std::time::Duration;
+
+use clap::Args;
+use indicatif::{ProgressBar, ProgressStyle};
+use serde::Deserialize;
+use tokio::time::sleep;
+use zephyrfs_client::Request;
+
+use crate::display::{self, EMPTY, Time};
+use crate::exit::CliError;
+use crate::output::Format;
+use crate::session::Session;
+use crate::table::{self, Align};
+use crate::values;
+
+/// Number of polls without progress after which the reasons are requested, and requested again.
+const POLLS_PER_REASON: u32 = 10;
+
+/// Maximum number of remaining chunks whose reason is requested.
+const MAX_REASONS: u32 = 3;
+
+/// API value for a node that is unregistered after its drain.
+const REMOVE: &str = "remove";
+
+/// Length of the progress bar, in permille.
+const BAR_LENGTH: u64 = 1_000;
+
+/// Options of commands that start a drain.
+#[derive(Debug, Args)]
+pub(crate) struct DrainArgs {
+    /// Start even if the other nodes are too few or lack space
+    #[arg(long)]
+    pub(crate) force: bool,
+    /// Wait until the node can be switched off, at most for --timeout
+    #[arg(long)]
+    pub(crate) wait: bool,
+    /// Polling interval
+    #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = values::interval, requires = "wait")]
+    pub(crate) interval: Duration,
+}
+
+/// Drain progress in an API response.
+#[derive(Debug, Deserialize)]
+pub(crate) struct DrainStatus {
+    #[serde(default)]
+    node_id: String,
+    #[serde(default)]
+    status: String,
+    #[serde(default)]
+    progress_percent: f64,
+    #[serde(default)]
+    copies_left: i64,
+    #[serde(default)]
+    bytes_left: i64,
+    #[serde(default)]
+    copies_at_start: i64,
+    #[serde(default)]
+    bytes_at_start: i64,
+    since: Option<Time>,
+    eta_seconds: Option<i64>,
+    #[serde(default)]
+    then: String,
+    #[serde(default)]
+    drained: bool,
+    drained_at: Option<Time>,
+    #[serde(default)]
+    chunks: Vec<RemainingChunk>,
+}
+
+#[derive(Debug, Deserialize)]
+struct RemainingChunk {
+    chunk_id: String,
+    #[serde(default)]
+    reason: String,
+}
+
+impl DrainStatus {
+    /// Returns true if the node can be switched off and, for a decommission, is unregistered.
+    fn is_complete(&self) -> bool {
+        // A node that was already drained when it was decommissioned stays registered for a moment.
+        self.drained && (self.then != REMOVE || self.status != "draining")
+    }
+
+    /// Formats the progress as one line.
+    fn line(&self) -> String {
+        let remaining_time = self.eta_seconds.map_or("unknown".to_owned(), display::duration);
+        format!(
+            "{:.1} % done, {} of {} copies left ({}), remaining time: {remaining_time}",
+            self.progress_percent,
+            self.copies_left,
+            self.copies_at_start,
+            display::size(self.bytes_left)
+        )
+    }
+}
+
+/// Prints the progress of a drain.
+///
+/// # Errors
+/// Any [`CliError`].
+pub(crate) async fn show(session: &mut Session<'_>, id: &str, chunks: u32) -> Result<(), CliError> {
+    let request = Request::get(["nodes", id, "drain"]).query("chunks", chunks.to_string());
+    let response = session.send(&request).await?;
+    session.output.response(&response, |status| render(&status))
+}
+
+/// Waits until a node can be switched off. Shows a progress bar on a terminal, otherwise prints a message after each
+/// progress.
+///
+/// # Errors `Rejected` if the drain was cancelled; `NotFound` if the node was unregistered before the drain was
+/// complete; `Local` if the command was interrupted; any other [`CliError`] except `Unavailable`.
+pub(crate) async fn wait(session: &mut Session<'_>, id: &str, interval: Duration) -> Result<(), CliError> {
+    wait_until_interrupted(session, id, interval, tokio::signal::ctrl_c()).await
+}
+
+/// Like [`wait`], but stops when `interrupted` completes.
+pub(crate) async fn wait_until_interrupted(
+    session: &mut Session<'_>,
+    id: &str,
+    interval: Duration,
+    interrupted: impl Future<Output = io::Result<()>>,
+) -> Result<(), CliError> {
+    let bar = bar(session.output.is_redrawn());
+    let limit = session.take_time_limit();
+    let expired = async {
+        match limit {
+            Some(limit) => sleep(limit).await,
+            None => std::future::pending().await,
+        }
+    };
+    let result = tokio::select! {
+        result = poll(session, id, interval, &bar) => result,
+        () = expired => Err(CliError::Local(format!(
+            "{id} cannot be switched off yet, and --timeout has expired; its drain continues. `coordinator node \
+             drain-status {id}` shows its progress"
+        ))),
+        interrupted = interrupted => Err(CliError::Local(match interrupted {
+            Ok(()) => format!(
+                "interrupted; the drain of {id} continues. `coordinator node drain-status {id}` shows its progress, \
+                 `coordinator node cancel-drain {id}` cancels it"
+            ),
+            Err(error) => format!("cannot listen for signals: {error}; the drain of {id} continues"),
+        })),
+    };
+    bar.finish_and_clear();
+    result?;
+    let text = format!("{id} can be switched off");
+    match session.output.format() {
+        Format::Table => session.output.text(&(display::escaped(&text) + "\n")),
+        Format::Json => {
+            session.output.note(&display::escaped(&text));
+            Ok(())
+        }
+    }
+}
+
+async fn poll(
+    session: &mut Session<'_>,
+    id: &str,
+    interval: Duration,
+    bar: &ProgressBar,
+) -> Result<(), CliError> {
+    let (mut previous, mut unchanged) = (None, 0);
+    let mut reported = Vec::new();
+    loop {
+        // Without progress, request the reasons from time to time.
+        let wants_reasons = unchanged > 0 && unchanged % POLLS_PER_REASON == 0;
+        let mut request = Request::get(["nodes", id, "drain"]);
+        if wants_reasons {
+            request = request.query("chunks", MAX_REASONS.to_string());
+        }
+        match session.send_quietly(&request).await {
+            Ok(response) => {
+                let status: DrainStatus = response.read()?;
+                if status.is_complete() {
+                    return Ok(());
+                }
+                let line = status.line();
+                if previous.as_ref() == Some(&status.copies_left) {
+                    unchanged += 1;
+                } else {
+                    unchanged = 0;
+                    report_progress(session, bar, &line);
+                }
+                previous = Some(status.copies_left);
+                bar.set_position((status.progress_percent * 10.0) as u64);
+                bar.set_message(line);
+                if wants_reasons {
+                    let left = status.chunks.iter();
+                    let reasons: Vec<String> = left
+                        .map(|chunk| format!("chunk {} remains: {}", chunk.chunk_id, chunk.reason))
+                        .collect();
+                    // Report each reason only when it is new.
+                    for text in reasons.iter().filter(|text| !reported.contains(*text)) {
+                        bar.suspend(|| session.output.note(&display::escaped(text)));
+                    }
+                    reported = reasons;
+                }
+            }
+            Err(CliError::NotFound(text)) => {
+                let id = display::escaped(id);
+                return Err(CliError::NotFound(format!(
+                    "{id} was unregistered before its drain was complete: do not switch it off, its remaining chunks may \
+                     have no other copy; `coordinator why node {id}` shows when and why it was unregistered: {text}"
+                )));
+            }
+            Err(CliError::Unavailable { attempts }) => {
+                // Count this poll too. Otherwise the next one would request the reasons again, which is expensive for a
+                // busy coordinator and could prevent any further progress report.
+                unchanged += 1;
+                let text = format!("no replica is available: {attempts}; the drain continues");
+                bar.suspend(|| session.output.note(&text));
+            }
+            Err(error) => return Err(error),
+        }
+        sleep(interval).await;
+    }
+}
+
+/// Prints the progress as a message if the progress bar is hidden.
+fn report_progress(session: &mut Session<'_>, bar: &ProgressBar, line: &str) {
+    if bar.is_hidden() {
+        session.output.note(line);
+    }
+}
+
+/// Creates a progress bar. It stays hidden if `is_visible` is false or stderr is not a terminal.
+fn bar(is_visible: bool) -> ProgressBar {
+    if !is_visible {
+        return ProgressBar::hidden();
+    }
+    let bar = ProgressBar::new(BAR_LENGTH);
+    if let Ok(style) = ProgressStyle::with_template("{bar:40} {msg}") {
+        bar.set_style(style);
+    }
+    bar
+}
+
+fn render(status: &DrainStatus) -> String {
+    let done = if status.drained {
+        format!(
+            "yes, since {}; it can be switched off",
+            display::time(status.drained_at.as_ref())
+        )
+    } else {
+        "no".to_owned()
+    };
+    let mut text = table::fields([
+        ("Node", display::text(&status.node_id)),
+        ("Status", display::text(&status.status)),
+        ("Progress", format!("{:.1} %", status.progress_percent)),
+        (
+            "Remaining",
+            format!(
+                "{} copies, {}",
+                status.copies_left,
+                display::size(status.bytes_left)
+            ),
+        ),
+        (
+            "At start",
+            format!(
+                "{} copies, {}",
+                status.copies_at_start,
+                display::size(status.bytes_at_start)
+            ),
+        ),
+        ("Started", display::time(status.since.as_ref())),
+        (
+            "Remaining time",
+            status.eta_seconds.map_or(EMPTY.to_owned(), display::duration),
+        ),
+        (
+            "When complete",
+            if status.then == REMOVE {
+                "unregister the node"
+            } else {
+                "keep the node registered"
+            }
+            .to_owned(),
+        ),
+        ("Drained", done),
+    ]);
+    if !status.chunks.is_empty() {
+        let header = [("REMAINING CHUNK", Align::Left), ("REASON", Align::Left)];
+        let rows = status
+            .chunks
+            .iter()
+            .map(|chunk| vec![display::text(&chunk.chunk_id), display::text(&chunk.reason)]);
+        text.push('\n');
+        text.push_str(&table::rows(&header, rows));
+    }
+    text
+}

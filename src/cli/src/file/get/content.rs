@@ -1,0 +1,172 @@
+//! The expected content of a file, and its verification.
+
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt as _;
+
+use blake3::{Hash, Hasher};
+use ring::digest::{Context, SHA256};
+use serde::Deserialize;
+
+use super::super::network::MAX_CHUNK;
+use crate::exit::CliError;
+
+/// Local files are read in parts of this size, in bytes.
+const PART: u64 = 256 << 10;
+
+/// A file as the coordinator describes it.
+#[derive(Debug, Deserialize)]
+pub(super) struct FileInfo {
+    pub(super) file_id: String,
+    #[serde(default)]
+    pub(super) file_name: String,
+    pub(super) file_size: u64,
+    chunks: Vec<ChunkInfo>,
+}
+
+/// A chunk as the coordinator describes it.
+#[derive(Debug, Deserialize)]
+pub(super) struct ChunkInfo {
+    pub(super) chunk_id: String,
+    hash: String,
+    pub(super) size: u64,
+    #[serde(default)]
+    pub(super) index: u64,
+    #[serde(default)]
+    pub(super) stored_at_nodes: Vec<String>,
+}
+
+/// A chunk at its place in the file.
+#[derive(Debug)]
+pub(super) struct Chunk {
+    pub(super) info: ChunkInfo,
+    pub(super) hash: Hash,
+    pub(super) offset: u64,
+}
+
+/// The content of a file, as far as it can be verified.
+#[derive(Debug)]
+pub(super) struct Content {
+    pub(super) size: u64,
+    pub(super) chunks: Vec<Chunk>,
+    /// Hash that the id names. Unlike the registered hashes, another user cannot replace it.
+    id_hash: Option<Hash>,
+}
+
+/// Hashes a whole file if its id is a hash.
+pub(super) struct IdCheck {
+    expected: Option<Hash>,
+    blake3: Hasher,
+    sha256: Option<Context>,
+}
+
+impl Content {
+    pub(super) fn of(mut file: FileInfo, is_id_opaque: bool) -> Result<Self, CliError> {
+        let rejected = |reason: &str| CliError::Rejected(reason.to_owned());
+        file.chunks.sort_by_key(|chunk| chunk.index);
+        let (mut size, mut chunks) = (0, Vec::new());
+        for info in file.chunks {
+            let hash = Hash::from_hex(&info.hash).map_err(|_| {
+                rejected("the file was not stored with `file put`, so its content cannot be checked")
+            })?;
+            if info.size > MAX_CHUNK {
+                return Err(rejected(
+                    "the file has chunks of more than 32 MiB; read them one by one",
+                ));
+            }
+            let offset = size;
+            size += info.size;
+            chunks.push(Chunk { info, hash, offset });
+        }
+        if size != file.file_size {
+            return Err(CliError::Rejected(format!(
+                "the chunks of the file have {size} bytes instead of {}; was it stored with `file put`?",
+                file.file_size
+            )));
+        }
+        let id_hash = Hash::from_hex(&file.file_id).ok().filter(|_| !is_id_opaque);
+        Ok(Self {
+            size,
+            chunks,
+            id_hash,
+        })
+    }
+
+    /// Returns true if a local file consists of these chunks.
+    pub(super) fn is_in(&self, file: &File) -> bool {
+        file.metadata().is_ok_and(|found| found.len() == self.size)
+            && self.chunks.iter().all(|chunk| chunk.is_in(file))
+    }
+
+    pub(super) fn id_check(&self) -> IdCheck {
+        IdCheck {
+            expected: self.id_hash,
+            blake3: Hasher::new(),
+            sha256: Some(Context::new(&SHA256)),
+        }
+    }
+
+    /// Checks a complete local file against the id.
+    pub(super) fn check_id(&self, file: &File) -> Result<(), CliError> {
+        let run = |mut check: IdCheck| {
+            let read = read_parts(file, 0, self.size, |part| check.update(part));
+            read.map_err(|error| CliError::Local(format!("cannot verify the file: {error}")))?;
+            check.finish()
+        };
+        if self.id_hash.is_none() {
+            return Ok(());
+        }
+        // SHA-256 is rare and slower.
+        run(IdCheck {
+            sha256: None,
+            ..self.id_check()
+        })
+        .or_else(|_| run(self.id_check()))
+    }
+}
+
+impl Chunk {
+    /// Returns true if a local file has this chunk at its place.
+    pub(super) fn is_in(&self, file: &File) -> bool {
+        let mut hasher = Hasher::new();
+        let read = read_parts(file, self.offset, self.info.size, |part| {
+            hasher.update(part);
+        });
+        read.is_ok() && hasher.finalize() == self.hash
+    }
+}
+
+impl IdCheck {
+    pub(super) fn update(&mut self, part: &[u8]) {
+        if self.expected.is_some() {
+            self.blake3.update(part);
+            self.sha256.iter_mut().for_each(|sha256| sha256.update(part));
+        }
+    }
+
+    pub(super) fn finish(&self) -> Result<(), CliError> {
+        let found = self.blake3.finalize();
+        let is_sha256 = |id: Hash| {
+            self.sha256
+                .clone()
+                .is_some_and(|sha256| id == *sha256.finish().as_ref())
+        };
+        if self.expected.is_none_or(|id| id == found || is_sha256(id)) {
+            return Ok(());
+        }
+        Err(CliError::Rejected(format!(
+            "the content has the hash {found}, which differs from the id: the file may have been replaced. Store it again, \
+             or add --opaque-id if the id is not a BLAKE3 or SHA-256 hash"
+        )))
+    }
+}
+
+fn read_parts(file: &File, start: u64, size: u64, mut take: impl FnMut(&[u8])) -> io::Result<()> {
+    let mut buffer = vec![0; size.min(PART) as usize];
+    for done in (0..size).step_by(PART as usize) {
+        let part = &mut buffer[..(size - done).min(PART) as usize];
+        file.read_exact_at(part, start + done)?;
+        take(part);
+    }
+    Ok(())
+}

@@ -1,0 +1,224 @@
+//! Reads the chunks of a file from any node that has them. Only verified chunks are written.
+
+use std::collections::{BTreeMap, HashSet};
+use std::fs::File;
+use std::io::Write as _;
+use std::os::unix::fs::FileExt as _;
+use std::path::Path;
+use std::pin::pin;
+use std::sync::Arc;
+
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use parking_lot::MutexGuard;
+use rand::seq::SliceRandom as _;
+use tokio::task::spawn_blocking;
+use zephyrfs_client::{NodeError, Request};
+
+use super::super::network::{MAX_CHUNK, Node, Nodes};
+use super::Downloads;
+use super::content::{Chunk, ChunkInfo, Content, FileInfo};
+use super::destination::{Destination, Target};
+use super::partial::cannot_write;
+use crate::display::escaped;
+use crate::exit::CliError;
+
+/// Chunks of one file that are read at the same time. Memory is limited separately.
+const CHUNKS: usize = 16;
+
+/// Attempts with a new list of nodes, while a chunk is moved or a node returns.
+const ATTEMPTS: u32 = 3;
+
+/// Maximum number of nodes that are asked for a chunk although the coordinator does not list them.
+const MAX_UNLISTED: usize = 64;
+
+impl Downloads {
+    /// Writes a file.
+    pub(super) async fn read(&self, file: FileInfo, mut destination: Destination) -> Result<(), CliError> {
+        destination.may_replace |= self.overwrite;
+        let (path, may_replace) = (destination.path(), destination.may_replace);
+        let content = Arc::new(Content::of(file, self.opaque_id)?);
+        let shared = Arc::clone(&content);
+        match blocking(move || destination.open(&shared)).await?? {
+            Target::Unchanged(file) => {
+                self.bar.inc(content.size);
+                blocking(move || content.check_id(&file)).await?
+            }
+            Target::Stream(file) => self.write_in_order(&content, file, &path).await,
+            Target::Partial(partial) => {
+                if let Err(error) = self.fill(&content, &partial.file, &path).await {
+                    // After a local error, the disk may be full.
+                    if !matches!(error, CliError::Local(_)) {
+                        partial.keep();
+                    }
+                    return Err(error);
+                }
+                blocking(move || {
+                    content.check_id(&partial.file)?;
+                    partial
+                        .finish(may_replace)
+                        .map_err(|error| cannot_write(&path, &error))
+                })
+                .await?
+            }
+        }
+    }
+
+    /// Writes the chunks that a file does not have yet, in any order.
+    async fn fill(&self, content: &Arc<Content>, file: &File, path: &Path) -> Result<(), CliError> {
+        let failed = |error| cannot_write(path, &error);
+        let file = Arc::new(file.try_clone().map_err(failed)?);
+        let resumed = file.metadata().map_err(failed)?.len();
+        let chunks = stream::iter(content.chunks.iter().enumerate()).map(Ok);
+        chunks
+            .try_for_each_concurrent(CHUNKS, async |(at, chunk)| {
+                let (content, existing, offset) = (Arc::clone(content), Arc::clone(&file), chunk.offset);
+                if offset >= resumed || !blocking(move || content.chunks[at].is_in(&existing)).await? {
+                    let _memory = self.network.reserve(chunk.info.size).await?;
+                    let (bytes, file) = (self.fetch(chunk).await?, Arc::clone(&file));
+                    blocking(move || file.write_all_at(&bytes, offset))
+                        .await?
+                        .map_err(failed)?;
+                }
+                self.bar.inc(chunk.info.size);
+                Ok(())
+            })
+            .await
+    }
+
+    /// Writes to a pipe or device. The last chunk is held back unless the whole content is right.
+    async fn write_in_order(&self, content: &Content, file: File, path: &Path) -> Result<(), CliError> {
+        let largest = content
+            .chunks
+            .iter()
+            .map(|chunk| chunk.info.size)
+            .fold(1, u64::max);
+        let ahead = ((MAX_CHUNK / 2 / largest) as usize).clamp(1, CHUNKS);
+        let mut chunks = pin!(
+            stream::iter(&content.chunks)
+                .map(|chunk| self.fetch(chunk))
+                .buffered(ahead)
+        );
+        let (file, mut check, mut left) = (Arc::new(file), content.id_check(), content.size);
+        while let Some(bytes) = chunks.try_next().await? {
+            check.update(&bytes);
+            left -= bytes.len() as u64;
+            if left == 0 {
+                check.finish()?;
+            }
+            self.bar.inc(bytes.len() as u64);
+            let file = Arc::clone(&file);
+            blocking(move || (&*file).write_all(&bytes))
+                .await?
+                .map_err(|error| cannot_write(path, &error))?;
+        }
+        check.finish()?;
+        // A block device reports write errors only now. Pipes and most other devices cannot be synced.
+        let is_disk = file
+            .metadata()
+            .is_ok_and(|found| std::os::unix::fs::FileTypeExt::is_block_device(&found.file_type()));
+        if is_disk {
+            blocking(move || file.sync_all())
+                .await?
+                .map_err(|error| cannot_write(path, &error))?;
+        }
+        Ok(())
+    }
+
+    /// Returns the verified content of a chunk.
+    async fn fetch(&self, chunk: &Chunk) -> Result<Vec<u8>, CliError> {
+        let mut failures = BTreeMap::new();
+        let (mut nodes, mut holders) = (self.network.nodes().await?, chunk.info.stored_at_nodes.clone());
+        for attempt in 1..=ATTEMPTS {
+            if attempt > 1 {
+                nodes = self.network.current_nodes().await?;
+                // The chunk is unknown if its file was just deleted or replaced. Nodes still have it.
+                let current = self
+                    .look_up::<ChunkInfo>(&Request::get(["chunks", &chunk.info.chunk_id]))
+                    .await?;
+                holders = current.map_or(holders, |current| current.stored_at_nodes);
+            }
+            for node in self.sources(&nodes, &holders, attempt == ATTEMPTS) {
+                match self.fetch_from(node, chunk).await? {
+                    Ok(bytes) => return Ok(bytes),
+                    Err(reason) if holders.contains(&node.id) => {
+                        drop(failures.insert(node.id.clone(), reason))
+                    }
+                    Err(_) => {}
+                }
+            }
+        }
+        let reasons = if failures.is_empty() {
+            format!(
+                "no storage node has it; see `coordinator why chunk {}`",
+                chunk.info.chunk_id
+            )
+        } else {
+            Vec::from_iter(failures.into_values()).join("; ")
+        };
+        Err(CliError::Rejected(format!(
+            "cannot read chunk {}: {}",
+            chunk.info.index,
+            escaped(&reasons)
+        )))
+    }
+
+    /// Returns the nodes to ask, the most promising first. Unlisted nodes may have copies that do not count, for example on
+    /// a read-only disk or after a drain.
+    fn sources<'n>(&self, nodes: &'n Nodes, holders: &[String], with_unlisted: bool) -> Vec<&'n Node> {
+        let unreachable = self.unreachable();
+        let mut sources: Vec<&Node> = holders.iter().filter_map(|id| nodes.find(id)).collect();
+        if with_unlisted {
+            sources.extend(
+                nodes
+                    .all()
+                    .filter(|node| !holders.contains(&node.id) && !unreachable.contains(&node.id)),
+            );
+        }
+        sources.shuffle(&mut rand::rng());
+        sources.sort_by_key(|node| {
+            (
+                !holders.contains(&node.id),
+                unreachable.contains(&node.id),
+                !node.is_active,
+            )
+        });
+        sources.truncate(holders.len() + MAX_UNLISTED);
+        sources
+    }
+
+    /// Reads a chunk from one node. The inner error says why another one is needed.
+    async fn fetch_from(&self, node: &Node, chunk: &Chunk) -> Result<Result<Vec<u8>, String>, CliError> {
+        let (size, hash) = (chunk.info.size as usize, chunk.hash);
+        let damaged = format!("{}: the content is damaged", node.address);
+        let mut download = match self.network.nodes.get(&node.address, &chunk.info.chunk_id).await {
+            Ok(download) => download,
+            Err(error) => {
+                if matches!(error, NodeError::Unreachable { .. }) {
+                    self.unreachable().insert(node.id.clone());
+                }
+                return Ok(Err(error.to_string()));
+            }
+        };
+        self.unreachable().remove(&node.id);
+        let mut bytes = Vec::with_capacity(size);
+        loop {
+            match download.next().await {
+                Ok(Some(part)) if bytes.len() + part.len() <= size => bytes.extend_from_slice(&part),
+                Ok(None) if bytes.len() == size => break,
+                Ok(_) => return Ok(Err(damaged)),
+                Err(error) => return Ok(Err(error.to_string())),
+            }
+        }
+        blocking(move || (blake3::hash(&bytes) == hash).then_some(bytes).ok_or(damaged)).await
+    }
+
+    fn unreachable(&self) -> MutexGuard<'_, HashSet<String>> {
+        self.unreachable.lock()
+    }
+}
+
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, CliError> {
+    spawn_blocking(work)
+        .await
+        .map_err(|error| CliError::Local(error.to_string()))
+}

@@ -1,0 +1,236 @@
+//! Incomplete local files. They get their final name when they are complete.
+
+use std::fs::{File, Metadata, OpenOptions, Permissions, TryLockError};
+use std::io;
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown};
+use std::path::{Path, PathBuf};
+
+use rustix::fs::OFlags;
+use tempfile::TempPath;
+
+use crate::display::escaped;
+use crate::exit::CliError;
+
+/// Start of the names of incomplete files.
+pub(super) const PREFIX: &str = ".zephyrfs-get-";
+
+const PRIVATE: u32 = 0o600;
+
+/// An incomplete file. It is deleted when it is dropped.
+#[derive(Debug)]
+pub(super) struct Partial {
+    /// Before `file`, so that it is deleted while it is locked.
+    temporary: TempPath,
+    pub(super) file: File,
+    path: PathBuf,
+    replaced: Option<Box<Metadata>>,
+    /// The next command would find it.
+    is_resumable: bool,
+}
+
+impl Partial {
+    /// Opens the incomplete file for `path`. It may have content from an interrupted command.
+    pub(super) fn open(
+        path: &Path,
+        size: u64,
+        replaced: Option<Metadata>,
+        may_resume: bool,
+    ) -> io::Result<Self> {
+        let path = std::path::absolute(path)?;
+        let named = |digest: &[u8; 32]| {
+            path.with_file_name(format!("{PREFIX}{}", &blake3::Hash::from(*digest).to_hex()[..32]))
+        };
+        // With the inode of the folder, the name differs from those that were copied here from elsewhere.
+        let mut name = blake3::Hasher::new();
+        name.update(&path.with_file_name("").metadata()?.ino().to_le_bytes());
+        name.update(path.file_name().unwrap_or_default().as_encoded_bytes());
+        let mut temporary = named(name.finalize().as_bytes());
+        let is_private = replaced.as_ref().is_some_and(Metadata::is_file);
+        let mut options = File::options();
+        options
+            .read(true)
+            .write(true)
+            .mode(if is_private { PRIVATE } else { 0o666 });
+        let resumable = may_resume.then(|| claim(&options, &temporary)).flatten();
+        let is_resumable = resumable.is_some();
+        let file = match resumable {
+            Some(file) => file,
+            None => {
+                temporary = named(&rand::random());
+                options.create_new(true).open(&temporary)?
+            }
+        };
+        let partial = Self {
+            temporary: TempPath::try_from_path(temporary)?,
+            file,
+            path,
+            replaced: replaced.map(Box::new),
+            is_resumable,
+        };
+        let found = partial.file.metadata()?;
+        if let Some(replaced) = partial.replaced.as_ref().filter(|_| is_private)
+            && found.mode() & !replaced.mode() & 0o077 != 0
+        {
+            partial.set_mode(PRIVATE)?;
+        }
+        if found.len() > size {
+            partial.file.set_len(size)?;
+        }
+        Ok(partial)
+    }
+
+    /// Keeps the content for the next command, if there is any.
+    pub(super) fn keep(mut self) {
+        let has_content = self.file.metadata().is_ok_and(|found| found.len() > 0);
+        self.temporary.disable_cleanup(self.is_resumable && has_content);
+    }
+
+    /// Gives the complete file its name. Fails if another file has appeared there, unless `may_replace`.
+    pub(super) fn finish(self, may_replace: bool) -> io::Result<()> {
+        if let Some(replaced) = self.replaced.as_ref().filter(|replaced| replaced.is_file()) {
+            let group = Some(replaced.gid());
+            let owned =
+                fchown(&self.file, Some(replaced.uid()), group).or_else(|_| fchown(&self.file, None, group));
+            let has_group = owned.is_ok() || self.file.metadata()?.gid() == replaced.gid();
+            // Another group gets no more than all users had, and new content does not inherit setuid.
+            let allowed = if has_group {
+                0o777
+            } else {
+                0o707 | (replaced.mode() & 0o7) << 3
+            };
+            #[cfg(target_os = "linux")]
+            copy_acl(&self.path, &self.file)?;
+            self.set_mode(replaced.mode() & allowed)?;
+        }
+        self.file.sync_all()?;
+        let renamed = if may_replace {
+            self.temporary.persist(&self.path)
+        } else {
+            self.temporary.persist_noclobber(&self.path)
+        };
+        Ok(renamed?)
+    }
+
+    /// File systems with one mode for all files refuse any attempt to set it.
+    fn set_mode(&self, mode: u32) -> io::Result<()> {
+        if self.file.metadata()?.mode() & 0o7777 == mode {
+            return Ok(());
+        }
+        self.file.set_permissions(Permissions::from_mode(mode))
+    }
+}
+
+#[cfg(target_os = "linux")]
+const ACL: &str = "system.posix_acl_access";
+
+/// With an ACL, the group bits of the mode are only its mask. Without it, they would let the whole group in.
+#[cfg(target_os = "linux")]
+fn copy_acl(from: &Path, to: &File) -> io::Result<()> {
+    use rustix::fs::{XattrFlags, fremovexattr, fsetxattr, lgetxattr};
+    use rustix::io::Errno;
+
+    let mut acl = vec![0; 64 << 10];
+    let copied = match lgetxattr(from, ACL, &mut acl[..]) {
+        Ok(length) => return Ok(fsetxattr(to, ACL, &acl[..length], XattrFlags::empty())?),
+        // The new file may have inherited one from its folder.
+        Err(Errno::NODATA) => fremovexattr(to, ACL),
+        Err(error) => Err(error),
+    };
+    match copied {
+        Ok(()) | Err(Errno::NODATA | Errno::NOTSUP | Errno::NOENT) => Ok(()),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Creates and locks a file, or one that an interrupted command of this user has left. `None` if anything else has the name.
+fn claim(options: &OpenOptions, path: &Path) -> Option<File> {
+    let created = options.clone().create_new(true).open(path);
+    let is_new = created.is_ok();
+    let file = created
+        .or_else(|_| open_without_following(&mut options.clone(), path))
+        .ok()?;
+    let is_exclusive = match file.try_lock() {
+        Ok(()) => true,
+        Err(TryLockError::WouldBlock) => false,
+        // Without locks, no other command takes it over.
+        Err(TryLockError::Error(_)) => is_new,
+    };
+    let found = file.metadata().ok()?;
+    let is_own = is_new
+        || (found.is_file() && found.nlink() == 1 && found.uid() == rustix::process::geteuid().as_raw());
+    // Another command may have completed it before the lock.
+    (is_exclusive && is_own && is_same_file(&found, &path.symlink_metadata().ok()?)).then_some(file)
+}
+
+/// Opens a file unless it is a link, and without waiting if it is a pipe.
+pub(super) fn open_without_following(options: &mut OpenOptions, path: &Path) -> io::Result<File> {
+    options
+        .custom_flags((OFlags::NOFOLLOW | OFlags::NONBLOCK).bits().cast_signed())
+        .open(path)
+}
+
+pub(super) fn is_same_file(one: &Metadata, other: &Metadata) -> bool {
+    (one.dev(), one.ino()) == (other.dev(), other.ino())
+}
+
+pub(super) fn cannot_write(path: &Path, error: &io::Error) -> CliError {
+    CliError::Local(escaped(&format!("cannot write {}: {error}", path.display())))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::io::Write as _;
+    use std::path::Path;
+
+    use super::Partial;
+
+    fn written(path: &Path, content: &str) -> Partial {
+        let mut partial = Partial::open(path, content.len() as u64, None, true).unwrap();
+        partial.file.write_all(content.as_bytes()).unwrap();
+        partial
+    }
+
+    #[test]
+    fn interrupted_file_is_continued_and_shortened() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("x".repeat(255));
+        written(&path, "abcdef").keep();
+        Partial::open(&path, 4, None, true)
+            .unwrap()
+            .finish(false)
+            .unwrap();
+        assert_eq!(fs::read(&path).unwrap(), b"abcd");
+        assert_eq!(folder.path().read_dir().unwrap().count(), 1);
+    }
+
+    #[test]
+    fn concurrent_commands_neither_mix_nor_replace_their_content() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("file");
+        let (first, second) = (written(&path, "first"), written(&path, "2nd"));
+        first.finish(false).unwrap();
+        second.finish(false).unwrap_err();
+        assert_eq!(fs::read(&path).unwrap(), b"first");
+        assert_eq!(folder.path().read_dir().unwrap().count(), 1);
+    }
+
+    #[test]
+    fn link_with_the_temporary_name_is_left_alone() {
+        for is_hard in [false, true] {
+            let folder = tempfile::tempdir().unwrap();
+            let (path, own) = (folder.path().join("file"), folder.path().join("own"));
+            fs::write(&own, "mine").unwrap();
+            let name = written(&path, "").temporary.to_path_buf();
+            let link = if is_hard {
+                fs::hard_link
+            } else {
+                std::os::unix::fs::symlink
+            };
+            link(&own, &name).unwrap();
+            written(&path, "other").finish(false).unwrap();
+            assert_eq!(fs::read(&name).unwrap(), b"mine");
+            assert_eq!(fs::read(&path).unwrap(), b"other");
+        }
+    }
+}

@@ -1,0 +1,181 @@
+//! `coordinator file`: stores, reads, registers, shows, lists and deletes files.
+
+mod add;
+mod chunk_table;
+mod chunking;
+mod get;
+mod network;
+mod progress;
+mod put;
+
+use clap::{Args, Subcommand};
+use serde::Deserialize;
+
+use crate::arguments::{ClientArgs, ListArgs, WriteArgs};
+use crate::display::{self, Time};
+use crate::exit::CliError;
+use crate::list;
+use crate::session::Session;
+use crate::table::{self, Align};
+use crate::values;
+use chunk_table::{ChunkRow, chunk_table};
+
+/// Store, read, show, list and delete files
+#[derive(Debug, Args)]
+pub(crate) struct FileCommand {
+    #[command(flatten)]
+    pub(crate) client: ClientArgs,
+    #[command(subcommand)]
+    pub(crate) action: FileAction,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum FileAction {
+    /// Store a local file or folder on storage nodes
+    Put(put::PutArgs),
+    /// Read a file or folder back from storage nodes
+    Get(get::GetArgs),
+    /// Register a local file without storing it, and print the nodes for each chunk
+    ///
+    /// This is for clients that send the chunks themselves. `file put` stores the file.
+    Add(add::AddArgs),
+    /// Show a file, its chunks and their nodes
+    Show {
+        /// File id
+        #[arg(value_parser = values::id)]
+        id: String,
+    },
+    /// List files, sorted by id
+    List(ListArgs),
+    /// Delete a file; chunks that no other file uses are removed later
+    Delete {
+        /// File id
+        #[arg(value_parser = values::id)]
+        id: String,
+        #[command(flatten)]
+        write: WriteArgs,
+    },
+}
+
+#[derive(Deserialize)]
+struct FileResponse {
+    file_info: File,
+}
+
+#[derive(Deserialize)]
+struct File {
+    file_id: String,
+    #[serde(default)]
+    file_name: String,
+    #[serde(default)]
+    file_size: i64,
+    #[serde(default)]
+    file_hash: String,
+    #[serde(default)]
+    chunks: Vec<FileChunk>,
+    owner_node_id: Option<String>,
+    created_at: Option<Time>,
+}
+
+#[derive(Deserialize)]
+struct FileChunk {
+    chunk_id: String,
+    #[serde(default)]
+    size: i64,
+    #[serde(default)]
+    index: i64,
+    #[serde(default)]
+    stored_at_nodes: Vec<String>,
+}
+
+#[derive(Deserialize)]
+struct FileSummary {
+    file_id: String,
+    #[serde(default)]
+    file_name: String,
+    #[serde(default)]
+    file_size: i64,
+    #[serde(default)]
+    chunk_count: i64,
+    created_at: Option<Time>,
+}
+
+#[derive(Deserialize)]
+struct DeleteResponse {
+    message: Option<String>,
+}
+
+impl FileAction {
+    /// Returns true if the command transfers content.
+    pub(crate) const fn is_transfer(&self) -> bool {
+        matches!(self, Self::Put(_) | Self::Get(_))
+    }
+
+    /// Runs the subcommand.
+    ///
+    /// # Errors
+    /// Any [`CliError`].
+    pub(crate) async fn run(self, session: &mut Session<'_>) -> Result<(), CliError> {
+        match self {
+            Self::Put(args) => put::run(args, session).await,
+            Self::Get(args) => get::run(args, session).await,
+            Self::Add(args) => add::run(args, session).await,
+            Self::Show { id } => session.show(&["files", &id], render_file).await,
+            Self::List(args) => list::print(session, &["files"], None, args, render_list).await,
+            Self::Delete { id, write } => {
+                let render = |deleted: DeleteResponse| {
+                    display::outcome(deleted.message, || format!("{id} was deleted"))
+                };
+                session
+                    .delete(&["files", &id], write.retry_safety(), render)
+                    .await
+            }
+        }
+    }
+}
+
+fn render_file(response: FileResponse) -> String {
+    let file = response.file_info;
+    let mut text = table::fields([
+        ("File", display::text(&file.file_id)),
+        ("Name", display::text(&file.file_name)),
+        ("Size", display::size(file.file_size)),
+        ("Hash", display::text(&file.file_hash)),
+        (
+            "Owner",
+            display::text(file.owner_node_id.as_deref().unwrap_or_default()),
+        ),
+        ("Created", display::time(file.created_at.as_ref())),
+        ("Chunks", file.chunks.len().to_string()),
+    ]);
+    if !file.chunks.is_empty() {
+        text.push('\n');
+        text.push_str(&chunk_table(file.chunks.iter().map(|chunk| ChunkRow {
+            index: chunk.index,
+            id: &chunk.chunk_id,
+            size: chunk.size,
+            nodes: &chunk.stored_at_nodes,
+        })));
+    }
+    text
+}
+
+fn render_list(files: Vec<FileSummary>) -> String {
+    let header = [
+        ("FILE", Align::Left),
+        ("SIZE", Align::Right),
+        ("CHUNKS", Align::Right),
+        ("CREATED", Align::Left),
+        ("NAME", Align::Left),
+    ];
+    let row = |file: FileSummary| {
+        vec![
+            display::text(&file.file_id),
+            display::size(file.file_size),
+            file.chunk_count.to_string(),
+            display::time(file.created_at.as_ref()),
+            display::text(&file.file_name),
+        ]
+    };
+    table::rows(&header, files.into_iter().map(row))
+}

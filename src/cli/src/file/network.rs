@@ -1,0 +1,232 @@
+//! Access to the coordinator and to storage nodes while files are transferred.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use rand::seq::SliceRandom as _;
+use serde::Deserialize;
+use tokio::sync::{Mutex, Semaphore, SemaphorePermit};
+use tokio::time::Instant;
+use zephyrfs_client::{ApiResponse, Client, ClientError, NodeClient, Request};
+
+use crate::exit::CliError;
+
+/// Capability of nodes that serve chunks over HTTP.
+pub(super) const CHUNKS_HTTP: &str = "chunks-http";
+
+/// Timeout of requests to the coordinator, including retries. A transfer continues after an election.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Minimum time between two requests for the list of nodes.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Memory for chunks in transit, in units.
+const UNITS: u32 = 48;
+
+/// Size of a unit in bytes. A chunk needs at least one.
+const UNIT: u64 = 512 << 10;
+
+/// Largest chunk that can be transferred, in bytes. It may need all units.
+pub(super) const MAX_CHUNK: u64 = 32 << 20;
+
+/// Levels of failure domains, widest first.
+const DOMAINS: [&str; 4] = ["region", "zone", "rack", "host"];
+
+/// The coordinator and the storage nodes.
+pub(super) struct Network {
+    client: Arc<Client>,
+    pub(super) nodes: NodeClient,
+    known: Mutex<(Option<Instant>, Arc<Nodes>)>,
+    /// Set once no coordinator could be reached for long. Thousands of files would wait for each of them otherwise.
+    has_given_up: AtomicBool,
+    memory: Semaphore,
+}
+
+/// Storage nodes that serve chunks over HTTP, by id.
+#[derive(Debug, Default)]
+pub(super) struct Nodes(HashMap<String, Node>);
+
+/// A storage node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Node {
+    pub(super) id: String,
+    pub(super) address: String,
+    /// Only active nodes get new chunks. Others may still serve theirs.
+    pub(super) is_active: bool,
+    domain: [String; DOMAINS.len()],
+}
+
+#[derive(Deserialize)]
+struct NodePage {
+    items: Vec<NodeItem>,
+    next_page_token: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct NodeItem {
+    node_id: String,
+    status: String,
+    #[serde(default)]
+    addresses: Vec<String>,
+    #[serde(default)]
+    capabilities: BTreeMap<String, String>,
+}
+
+impl Network {
+    pub(super) fn new((client, nodes): (Arc<Client>, NodeClient)) -> Self {
+        Self {
+            client,
+            nodes,
+            known: Mutex::default(),
+            has_given_up: AtomicBool::new(false),
+            memory: Semaphore::new(UNITS as usize),
+        }
+    }
+
+    /// Sends a request to the coordinator.
+    pub(super) async fn ask(&self, request: &Request<'_>) -> Result<ApiResponse, ClientError> {
+        if self.has_given_up.load(Ordering::Relaxed) {
+            let attempts = "the coordinators were unavailable before".to_owned();
+            return Err(ClientError::Unavailable { attempts });
+        }
+        let response = self.client.send(request, TIMEOUT).await;
+        if let Err(ClientError::Unavailable { .. } | ClientError::UnknownOutcome { .. }) = &response {
+            self.has_given_up.store(true, Ordering::Relaxed);
+        }
+        response
+    }
+
+    /// Reserves memory for a chunk.
+    pub(super) async fn reserve(&self, size: u64) -> Result<SemaphorePermit<'_>, CliError> {
+        let units = u32::try_from(size.div_ceil(UNIT))
+            .unwrap_or(UNITS)
+            .clamp(1, UNITS);
+        let reserved = self.memory.acquire_many(units).await;
+        reserved.map_err(|error| CliError::Local(error.to_string()))
+    }
+
+    /// Returns the storage nodes.
+    pub(super) async fn nodes(&self) -> Result<Arc<Nodes>, ClientError> {
+        let mut known = self.known.lock().await;
+        if known.0.is_none() {
+            *known = (Some(Instant::now()), Arc::new(self.read_nodes().await?));
+        }
+        Ok(Arc::clone(&known.1))
+    }
+
+    /// Returns the storage nodes again, because some of those that were known failed.
+    pub(super) async fn current_nodes(&self) -> Result<Arc<Nodes>, ClientError> {
+        let mut known = self.known.lock().await;
+        if known.0.is_none_or(|read| read.elapsed() >= REFRESH_INTERVAL) {
+            *known = (Some(Instant::now()), Arc::new(self.read_nodes().await?));
+        }
+        Ok(Arc::clone(&known.1))
+    }
+
+    async fn read_nodes(&self) -> Result<Nodes, ClientError> {
+        let mut nodes = HashMap::new();
+        let mut token = None;
+        loop {
+            let mut request = Request::get(["nodes"]).query("limit", "1000");
+            if let Some(token) = token {
+                request = request.query("page_token", token);
+            }
+            let page: NodePage = self.ask(&request).await?.read()?;
+            for item in page.items {
+                if let Some(node) = Node::of(item) {
+                    nodes.insert(node.id.clone(), node);
+                }
+            }
+            token = page.next_page_token.filter(|token| !token.is_empty());
+            if token.is_none() {
+                return Ok(Nodes(nodes));
+            }
+        }
+    }
+}
+
+impl Node {
+    /// Returns `None` for a node that does not serve chunks over HTTP.
+    fn of(item: NodeItem) -> Option<Self> {
+        let NodeItem {
+            node_id,
+            status,
+            addresses,
+            mut capabilities,
+        } = item;
+        capabilities.remove(CHUNKS_HTTP)?;
+        Some(Self {
+            id: node_id,
+            is_active: status == "active",
+            address: addresses.into_iter().next()?,
+            domain: DOMAINS.map(|level| capabilities.remove(level).unwrap_or_default()),
+        })
+    }
+
+    /// Number of failure domains that two nodes share.
+    fn levels_shared_with(&self, other: &Self) -> usize {
+        let pairs = self.domain.iter().zip(&other.domain);
+        pairs.take_while(|(one, other)| one == other).count()
+    }
+}
+
+impl Nodes {
+    pub(super) fn find(&self, id: &str) -> Option<&Node> {
+        self.0.get(id)
+    }
+
+    pub(super) fn all(&self) -> impl Iterator<Item = &Node> {
+        self.0.values()
+    }
+
+    /// Returns an active node that was not tried yet, in other failure domains than those that have the chunk, if possible.
+    pub(super) fn substitute(&self, tried: &[String], holders: &[Node]) -> Option<&Node> {
+        let mut left: Vec<&Node> = self
+            .all()
+            .filter(|node| node.is_active && !tried.contains(&node.id))
+            .collect();
+        left.shuffle(&mut rand::rng());
+        left.into_iter().min_by_key(|node| {
+            let shared = holders.iter().map(|holder| node.levels_shared_with(holder));
+            shared.max().unwrap_or_default()
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{CHUNKS_HTTP, Node, NodeItem, Nodes};
+
+    fn item(id: &str, zone: &str) -> NodeItem {
+        NodeItem {
+            node_id: id.to_owned(),
+            status: "active".to_owned(),
+            addresses: vec![format!("http://{id}")],
+            capabilities: [(CHUNKS_HTTP, "1"), ("zone", zone)]
+                .map(|(key, value)| (key.to_owned(), value.to_owned()))
+                .into(),
+        }
+    }
+
+    #[test]
+    fn substitute_is_in_another_zone_if_possible() {
+        let mut old = item("old", "z");
+        old.capabilities.remove(CHUNKS_HTTP);
+        assert_eq!(Node::of(old), None);
+        let nodes = [("a1", "a"), ("a2", "a"), ("b1", "b"), ("b2", "b")];
+        let nodes = nodes.map(|(id, zone)| (id.to_owned(), Node::of(item(id, zone)).unwrap()));
+        let nodes = Nodes(nodes.into());
+        let holder = nodes.find("a1").unwrap().clone();
+        let substitute = |tried: &[&str]| {
+            let tried: Vec<String> = tried.iter().map(|id| (*id).to_owned()).collect();
+            nodes
+                .substitute(&tried, std::slice::from_ref(&holder))
+                .map(|node| node.id.as_str())
+        };
+        assert_eq!(substitute(&["a1", "b1"]), Some("b2"));
+        assert_eq!(substitute(&["a1", "b1", "b2"]), Some("a2"));
+        assert_eq!(substitute(&["a1", "b1", "b2", "a2"]), None);
+    }
+}

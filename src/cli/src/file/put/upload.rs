@@ -1,0 +1,143 @@
+//! Sends chunks to storage nodes, and replaces nodes that fail.
+
+use std::collections::HashSet;
+use std::path::Path;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::stream::FuturesUnordered;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use tokio::time::{Instant, timeout};
+use zephyrfs_client::{NodeError, StatusCode};
+
+use super::super::network::Node;
+use super::Uploads;
+use super::local_files::{self, HashedFile, LocalChunk};
+use super::registration::Placements;
+use crate::display::escaped;
+use crate::exit::CliError;
+
+/// Chunks of one file that are sent at the same time. Memory is limited separately.
+const CHUNKS: usize = 16;
+
+/// Chunks of at least this size are sent only after asking the node if it has them, in bytes.
+const LARGE: u64 = 64 << 10;
+
+/// Minimum time for further copies once there are enough.
+const MIN_EXTRA_TIME: Duration = Duration::from_secs(1);
+
+/// Failures of one chunk after which no further node is tried.
+const MAX_FAILURES: usize = 12;
+
+impl Uploads {
+    /// Stores the chunks of a file. Equal ones are sent once.
+    pub(super) async fn upload_chunks(
+        &self,
+        file: &HashedFile,
+        placements: Placements,
+    ) -> Result<(), CliError> {
+        let mut seen = HashSet::new();
+        let (repeated, chunks): (Vec<_>, Vec<_>) =
+            file.chunks.iter().partition(|chunk| !seen.insert(&chunk.hash));
+        self.bar.inc(repeated.iter().map(|chunk| chunk.size).sum());
+        let placements = &placements;
+        stream::iter(chunks)
+            .map(Ok)
+            .try_for_each_concurrent(CHUNKS, async |chunk: &LocalChunk| {
+                let targets = placements.get(&chunk.hash).map_or(&[][..], Vec::as_slice);
+                self.upload_chunk(file, chunk, targets).await?;
+                self.bar.inc(chunk.size);
+                Ok(())
+            })
+            .await
+    }
+
+    async fn upload_chunk(
+        &self,
+        file: &HashedFile,
+        chunk: &LocalChunk,
+        targets: &[String],
+    ) -> Result<(), CliError> {
+        let _memory = self.network.reserve(chunk.size).await?;
+        let content = local_files::read(&file.path, chunk).await?;
+        let known = self.network.nodes().await?;
+        let mut tried: Vec<String> = targets.to_vec();
+        let mut next: Vec<Node> = targets
+            .iter()
+            .filter_map(|id| known.find(id).filter(|node| node.is_active).cloned())
+            .collect();
+        let (mut holders, mut failures) = (Vec::new(), Vec::new());
+        let begin = Instant::now();
+        loop {
+            let mut sending: FuturesUnordered<_> = next
+                .drain(..)
+                .map(|node| self.send(node, chunk, content.clone()))
+                .collect();
+            while let Some((node, result)) = sending.next().await {
+                match result {
+                    Ok(()) => holders.push(node),
+                    Err(NodeError::Refused {
+                        status: StatusCode::BAD_REQUEST,
+                        reason,
+                        ..
+                    }) => return Err(changed(&file.path, &reason)),
+                    Err(error) => failures.push(error.to_string()),
+                }
+                if holders.len() >= self.durability {
+                    // A slow node does not delay the file. The coordinator has the chunk copied there later.
+                    let extra = begin.elapsed().max(MIN_EXTRA_TIME);
+                    let _slow = timeout(extra, sending.collect::<Vec<_>>()).await;
+                    return Ok(());
+                }
+            }
+            drop(sending);
+            let nodes = self.network.current_nodes().await?;
+            while holders.len() + next.len() < self.durability {
+                let substitute = nodes.substitute(&tried, &holders);
+                let Some(node) = substitute.filter(|_| failures.len() < MAX_FAILURES) else {
+                    return Err(self.too_few_copies(holders.len(), &failures));
+                };
+                tried.push(node.id.clone());
+                next.push(node.clone());
+            }
+        }
+    }
+
+    async fn send(&self, node: Node, chunk: &LocalChunk, content: Bytes) -> (Node, Result<(), NodeError>) {
+        let nodes = &self.network.nodes;
+        // If the answer is an error, the node may still take the chunk.
+        let has_chunk = chunk.size >= LARGE
+            && nodes
+                .confirm(&node.address, &chunk.hash)
+                .await
+                .unwrap_or_default();
+        if has_chunk {
+            return (node, Ok(()));
+        }
+        let sent = nodes.put(&node.address, &chunk.hash, content).await;
+        if sent.is_ok() {
+            self.count_sent(chunk.size);
+        }
+        (node, sent)
+    }
+
+    fn too_few_copies(&self, copies: usize, failures: &[String]) -> CliError {
+        let reasons = if failures.is_empty() {
+            "start more storage nodes, or use a lower --durability".to_owned()
+        } else {
+            escaped(&failures.join("; "))
+        };
+        CliError::Rejected(format!(
+            "only {copies} of {} nodes could store a chunk: {reasons}",
+            self.durability
+        ))
+    }
+}
+
+fn changed(path: &Path, reason: &str) -> CliError {
+    CliError::Local(format!(
+        "{} changed while it was stored ({}); retry when no process writes to it",
+        path.display(),
+        escaped(reason)
+    ))
+}

@@ -1,0 +1,156 @@
+//! Arguments and output of the commands that call a running coordinator.
+//!
+//! Each command group has its own file. Commands reach any replica through [`session`], print through [`output`], and
+//! return an error of [`exit`], which determines the exit code.
+
+pub mod arguments;
+pub mod backup;
+mod cert;
+mod chunk;
+mod cluster;
+mod deletions;
+pub mod display;
+mod drain;
+pub mod exit;
+mod file;
+mod list;
+mod node;
+pub mod output;
+mod repair;
+pub mod session;
+mod status;
+pub mod table;
+#[cfg(test)]
+mod tests;
+mod token;
+pub mod values;
+mod watch;
+mod why;
+
+use clap::Subcommand;
+use tokio::runtime::Builder;
+
+use cert::CertCommand;
+use chunk::ChunkCommand;
+use cluster::ClusterCommand;
+use deletions::DeletionsCommand;
+use exit::CliError;
+use file::FileCommand;
+use node::NodeCommand;
+use output::{Format, Output, Streams};
+use repair::RepairCommand;
+use session::Session;
+use status::StatusCommand;
+use token::TokenCommand;
+use watch::WatchCommand;
+use why::WhyCommand;
+
+// Commands that need no configuration of a replica.
+#[derive(Subcommand)]
+#[allow(
+    missing_docs,
+    private_interfaces,
+    reason = "clap builds these, and takes the help from each command"
+)]
+pub enum Command {
+    Status(StatusCommand),
+    File(FileCommand),
+    Node(NodeCommand),
+    Chunk(ChunkCommand),
+    Repair(RepairCommand),
+    Deletions(DeletionsCommand),
+    Why(WhyCommand),
+    Cluster(ClusterCommand),
+    Watch(WatchCommand),
+    Cert(CertCommand),
+    Token(TokenCommand),
+}
+
+impl Command {
+    /// Runs the command and returns its exit code.
+    pub fn run(self, streams: Streams<'_>) -> u8 {
+        // Other commands have too little to do for several threads.
+        let runtime = match &self {
+            Self::File(command) if command.action.is_transfer() => Builder::new_multi_thread(),
+            _ => Builder::new_current_thread(),
+        };
+        run(runtime, streams, async |streams| execute(self, streams).await)
+    }
+}
+
+/// Runs a command and returns its exit code.
+pub fn run(
+    mut runtime: Builder,
+    streams: Streams<'_>,
+    command: impl AsyncFnOnce(Streams<'_>) -> Result<(), CliError>,
+) -> u8 {
+    let Streams {
+        results,
+        messages,
+        is_terminal,
+    } = streams;
+    let reborrowed = Streams {
+        results,
+        messages: &mut *messages,
+        is_terminal,
+    };
+    // They read and write files. Each keeps some memory.
+    runtime.max_blocking_threads(8);
+    let result = match runtime.enable_all().build() {
+        Ok(runtime) => {
+            let result = runtime.block_on(command(reborrowed));
+            // Do not wait for a pending DNS lookup.
+            runtime.shutdown_background();
+            result
+        }
+        Err(error) => Err(CliError::Local(format!(
+            "cannot start the async runtime: {error}"
+        ))),
+    };
+    match result {
+        Ok(()) => 0,
+        Err(error) => {
+            if !error.is_closed_pipe() {
+                // If stderr is closed too, only the exit code reports the error.
+                let _ = writeln!(messages, "coordinator: {error}");
+            }
+            error.code()
+        }
+    }
+}
+
+async fn execute(command: Command, streams: Streams<'_>) -> Result<(), CliError> {
+    match command {
+        Command::Status(StatusCommand { client }) => status::run(&mut Session::new(&client, streams)?).await,
+        Command::File(FileCommand { client, action }) => {
+            action.run(&mut Session::new(&client, streams)?).await
+        }
+        Command::Node(NodeCommand { client, action }) => {
+            action.run(&mut Session::new(&client, streams)?).await
+        }
+        Command::Chunk(ChunkCommand { client, action }) => {
+            action.run(&mut Session::new(&client, streams)?).await
+        }
+        Command::Repair(RepairCommand { client, action }) => {
+            action.run(&mut Session::new(&client, streams)?).await
+        }
+        Command::Deletions(DeletionsCommand { client, action }) => {
+            action.run(&mut Session::new(&client, streams)?).await
+        }
+        Command::Token(TokenCommand { client, action }) => {
+            action.run(&mut Session::new(&client, streams)?).await
+        }
+        Command::Why(WhyCommand { client, subject }) => {
+            subject.run(&mut Session::new(&client, streams)?).await
+        }
+        Command::Cluster(command) => {
+            let mut session = Session::new(&command.client(), streams)?;
+            command.action.run(&mut session).await
+        }
+        Command::Watch(command) => {
+            let mut session = Session::new(&command.client, streams)?;
+            command.run(&mut session).await
+        }
+        Command::Cert(command) => cert::run(command, &mut Output::new(streams, Some(Format::Table))),
+    }
+}

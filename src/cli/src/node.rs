@@ -1,0 +1,324 @@
+//! `coordinator node`: lists and shows storage nodes, and changes their state.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use clap::{Args, Subcommand, ValueEnum};
+use serde::Deserialize;
+use serde_json::json;
+
+use crate::arguments::{ClientArgs, ListArgs, WriteArgs};
+use crate::display::{self, EMPTY, Time};
+use crate::drain::{self, DrainArgs};
+use crate::exit::CliError;
+use crate::list;
+use crate::session::Session;
+use crate::table::{self, Align};
+use crate::values;
+
+/// List storage nodes, drain them, or announce maintenance
+#[derive(Debug, Args)]
+pub(crate) struct NodeCommand {
+    #[command(flatten)]
+    pub(crate) client: ClientArgs,
+    #[command(subcommand)]
+    pub(crate) action: NodeAction,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum NodeAction {
+    /// List nodes, sorted by id
+    List {
+        /// List only nodes with this status
+        #[arg(long)]
+        status: Option<NodeStatus>,
+        #[command(flatten)]
+        list: ListArgs,
+    },
+    /// Show a node
+    Show {
+        /// Node id
+        #[arg(value_parser = values::id)]
+        id: String,
+    },
+    /// Move all chunks from a node to others, and place no new ones on it
+    Drain {
+        /// Node id
+        #[arg(value_parser = values::id)]
+        id: String,
+        #[command(flatten)]
+        drain: DrainArgs,
+        #[command(flatten)]
+        write: WriteArgs,
+    },
+    /// Drain a node, then unregister it
+    Decommission {
+        /// Node id
+        #[arg(value_parser = values::id)]
+        id: String,
+        #[command(flatten)]
+        drain: DrainArgs,
+        #[command(flatten)]
+        write: WriteArgs,
+    },
+    /// Cancel a drain; chunks that have not moved stay
+    CancelDrain {
+        /// Node id
+        #[arg(value_parser = values::id)]
+        id: String,
+        #[command(flatten)]
+        write: WriteArgs,
+    },
+    /// Show the progress of a drain, and why chunks remain
+    DrainStatus {
+        /// Node id
+        #[arg(value_parser = values::id)]
+        id: String,
+        /// Maximum number of remaining chunks to list
+        #[arg(long, value_name = "N", default_value_t = 0)]
+        chunks: u32,
+    },
+    /// Return a node to service after a drain or maintenance
+    Activate {
+        /// Node id
+        #[arg(value_parser = values::id)]
+        id: String,
+        #[command(flatten)]
+        write: WriteArgs,
+    },
+    /// Announce maintenance: repair does not replace the node's chunks during that time
+    Maintenance {
+        /// Node id
+        #[arg(value_parser = values::id)]
+        id: String,
+        /// Duration of the maintenance
+        #[arg(long = "for", value_name = "DURATION", value_parser = values::maintenance_duration)]
+        duration: Duration,
+        #[command(flatten)]
+        write: WriteArgs,
+    },
+}
+
+/// Status of a node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum NodeStatus {
+    /// Sends heartbeats and accepts chunks
+    Active,
+    /// Sends no heartbeats, or is unregistered
+    Inactive,
+    /// In announced maintenance
+    Maintenance,
+    /// Its chunks are being moved to other nodes
+    Draining,
+}
+
+#[derive(Deserialize)]
+struct Node {
+    node_id: String,
+    #[serde(default)]
+    addresses: Vec<String>,
+    #[serde(default)]
+    storage_capacity: i64,
+    #[serde(default)]
+    capabilities: BTreeMap<String, String>,
+    #[serde(default)]
+    status: String,
+    #[serde(default)]
+    removed: bool,
+    registered_at: Option<Time>,
+    last_heartbeat: Option<Time>,
+    stats: Option<Stats>,
+    drained: Option<bool>,
+    held_until: Option<Time>,
+    returns: Option<u32>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Stats {
+    storage_used: i64,
+    storage_available: i64,
+    chunks_stored: i64,
+    bandwidth_up: i64,
+    bandwidth_down: i64,
+    cpu_usage: f64,
+    memory_usage: f64,
+    uptime_seconds: i64,
+}
+
+#[derive(Deserialize)]
+struct StateChange {
+    message: Option<String>,
+    status: Option<String>,
+}
+
+impl NodeStatus {
+    fn as_str(self) -> &'static str {
+        match self {
+            Self::Active => "active",
+            Self::Inactive => "inactive",
+            Self::Maintenance => "maintenance",
+            Self::Draining => "draining",
+        }
+    }
+}
+
+impl NodeAction {
+    /// Runs the subcommand.
+    ///
+    /// # Errors
+    /// Any [`CliError`].
+    pub(crate) async fn run(self, session: &mut Session<'_>) -> Result<(), CliError> {
+        let empty_body = json!({});
+        match self {
+            Self::List { status, list } => {
+                let filter = status.map(|status| ("status", status.as_str().to_owned()));
+                list::print(session, &["nodes"], filter, list, render_list).await
+            }
+            Self::Show { id } => session.show(&["nodes", &id], |node| render_node(&node)).await,
+            Self::Drain { id, drain, write } => begin_drain(session, &id, "drain", drain, write).await,
+            Self::Decommission { id, drain, write } => {
+                begin_drain(session, &id, "decommission", drain, write).await
+            }
+            Self::CancelDrain { id, write } => change(session, &id, "cancel-drain", &empty_body, write).await,
+            Self::DrainStatus { id, chunks } => drain::show(session, &id, chunks).await,
+            Self::Activate { id, write } => change(session, &id, "activate", &empty_body, write).await,
+            Self::Maintenance { id, duration, write } => {
+                let body = json!({ "for": format!("{}s", duration.as_secs()) });
+                change(session, &id, "maintenance", &body, write).await
+            }
+        }
+    }
+}
+
+/// Starts a drain, and waits until it is complete if requested.
+async fn begin_drain(
+    session: &mut Session<'_>,
+    id: &str,
+    verb: &str,
+    args: DrainArgs,
+    write: WriteArgs,
+) -> Result<(), CliError> {
+    let DrainArgs {
+        force,
+        wait,
+        interval,
+    } = args;
+    let body = if force {
+        json!({ "force": true })
+    } else {
+        json!({})
+    };
+    change(session, id, verb, &body, write).await?;
+    if wait {
+        drain::wait(session, id, interval).await?;
+    }
+    Ok(())
+}
+
+async fn change(
+    session: &mut Session<'_>,
+    id: &str,
+    verb: &str,
+    body: &serde_json::Value,
+    write: WriteArgs,
+) -> Result<(), CliError> {
+    let render = |change: StateChange| {
+        display::outcome(change.message, || {
+            let status = change.status.as_deref().unwrap_or("changed");
+            format!("{id} is {status}")
+        })
+    };
+    session
+        .post(&["nodes", id, verb], body, write.retry_safety(), render)
+        .await
+}
+
+impl Node {
+    /// Status in words. The API calls unregistered nodes inactive.
+    fn state(&self) -> String {
+        if self.removed {
+            "unregistered".to_owned()
+        } else {
+            display::text(&self.status)
+        }
+    }
+}
+
+fn render_list(nodes: Vec<Node>) -> String {
+    let header = [
+        ("NODE", Align::Left),
+        ("STATUS", Align::Left),
+        ("ZONE", Align::Left),
+        ("ADDRESS", Align::Left),
+        ("CHUNKS", Align::Right),
+        ("USED", Align::Right),
+        ("CAPACITY", Align::Right),
+        ("LAST HEARTBEAT", Align::Left),
+    ];
+    let row = |node: Node| {
+        let number = |number: fn(&Stats) -> String| node.stats.as_ref().map_or(EMPTY.to_owned(), number);
+        let zone = node.capabilities.get("zone").map_or("", String::as_str);
+        let address = match node.addresses.as_slice() {
+            [] => EMPTY.to_owned(),
+            [only] => display::text(only),
+            [first, others @ ..] => format!("{} (+{})", display::text(first), others.len()),
+        };
+        vec![
+            display::text(&node.node_id),
+            node.state(),
+            display::text(zone),
+            address,
+            number(|stats| stats.chunks_stored.to_string()),
+            number(|stats| display::size(stats.storage_used)),
+            display::size(node.storage_capacity),
+            display::time(node.last_heartbeat.as_ref()),
+        ]
+    };
+    table::rows(&header, nodes.into_iter().map(row))
+}
+
+fn render_node(node: &Node) -> String {
+    let capabilities: Vec<_> = node
+        .capabilities
+        .iter()
+        .map(|(name, value)| format!("{}={}", display::escaped(name), display::escaped(value)))
+        .collect();
+    let mut fields = vec![
+        ("Node", display::text(&node.node_id)),
+        ("Status", node.state()),
+        ("Addresses", display::text(&node.addresses.join(", "))),
+        ("Capabilities", display::text(&capabilities.join(", "))),
+        ("Capacity", display::size(node.storage_capacity)),
+        ("Registered", display::time(node.registered_at.as_ref())),
+        ("Last heartbeat", display::time(node.last_heartbeat.as_ref())),
+    ];
+    if let Some(drained) = node.drained {
+        let word = if drained {
+            "yes; it can be switched off"
+        } else {
+            "no"
+        };
+        fields.push(("Drained", word.to_owned()));
+    }
+    if let Some(returns) = node.returns {
+        let until = display::time(node.held_until.as_ref());
+        fields.push((
+            "Flapping",
+            format!("returned {returns} times in a row without staying; avoided until {until}"),
+        ));
+    }
+    if let Some(stats) = &node.stats {
+        fields.extend([
+            ("Used", display::size(stats.storage_used)),
+            ("Available", display::size(stats.storage_available)),
+            ("Chunks", stats.chunks_stored.to_string()),
+            ("Upload", format!("{}/s", display::size(stats.bandwidth_up))),
+            ("Download", format!("{}/s", display::size(stats.bandwidth_down))),
+            ("CPU", format!("{:.1} %", stats.cpu_usage)),
+            ("Memory", format!("{:.1} %", stats.memory_usage)),
+            ("Uptime", display::duration(stats.uptime_seconds)),
+        ]);
+    }
+    table::fields(fields)
+}

@@ -1,0 +1,220 @@
+//! `coordinator repair`: shows the state of repair, and resumes it after a mass failure.
+
+use std::collections::BTreeMap;
+
+use clap::{Args, Subcommand};
+use serde::Deserialize;
+use serde_json::json;
+use zephyrfs_client::RetrySafety;
+
+use crate::arguments::ClientArgs;
+use crate::display::{self, EMPTY, Time};
+use crate::exit::CliError;
+use crate::session::Session;
+use crate::table::{self, Align};
+
+/// Show the state of repair, or resume it after a mass failure
+#[derive(Debug, Args)]
+pub(crate) struct RepairCommand {
+    #[command(flatten)]
+    pub(crate) client: ClientArgs,
+    #[command(subcommand)]
+    pub(crate) action: RepairAction,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum RepairAction {
+    /// Show if repair is stopped, and the pending work
+    Status,
+    /// Resume stopped repair without waiting for the silent nodes
+    Release,
+}
+
+#[derive(Deserialize)]
+struct RepairStatus {
+    brake: Option<Brake>,
+    report: Option<Report>,
+}
+
+#[derive(Deserialize)]
+struct Brake {
+    since: Option<Time>,
+    #[serde(default)]
+    silent: Vec<String>,
+    #[serde(default)]
+    of: u64,
+    #[serde(default)]
+    domains: Vec<String>,
+}
+
+#[derive(Deserialize)]
+struct Report {
+    last_pass: Option<Pass>,
+    running_pass: Option<RunningPass>,
+    #[serde(default)]
+    rebalancing: bool,
+}
+
+#[derive(Deserialize)]
+struct Pass {
+    #[serde(default)]
+    took_seconds: f64,
+    ended: Option<Time>,
+    #[serde(default)]
+    chunks: u64,
+    #[serde(default)]
+    by_copies: BTreeMap<String, u64>,
+    #[serde(default)]
+    waiting: BTreeMap<String, WaitingChunks>,
+    #[serde(default)]
+    awaiting_nodes: u64,
+    #[serde(default)]
+    without_source: u64,
+    #[serde(default)]
+    unconfirmed: u64,
+}
+
+#[derive(Deserialize)]
+struct WaitingChunks {
+    #[serde(default)]
+    chunks: u64,
+    #[serde(default)]
+    bytes: i64,
+    oldest_seconds: Option<i64>,
+}
+
+#[derive(Deserialize)]
+struct RunningPass {
+    #[serde(default)]
+    seconds: f64,
+    #[serde(default)]
+    chunks: u64,
+}
+
+#[derive(Deserialize)]
+struct ReleaseResponse {
+    message: Option<String>,
+    #[serde(default)]
+    nodes: u64,
+}
+
+impl RepairAction {
+    /// Runs the subcommand.
+    ///
+    /// # Errors
+    /// Any [`CliError`].
+    pub(crate) async fn run(self, session: &mut Session<'_>) -> Result<(), CliError> {
+        match self {
+            Self::Status => session.show(&["repair"], |status| render(&status)).await,
+            Self::Release => {
+                let render = |ReleaseResponse { message, nodes }| {
+                    display::outcome(message, || format!("repair no longer waits for {nodes} nodes"))
+                };
+                let empty_body = json!({});
+                // Writing off a node twice has the same effect as once.
+                let retry_safety = RetrySafety::Idempotent;
+                session
+                    .post(&["repair", "release"], &empty_body, retry_safety, render)
+                    .await
+                    .map_err(add_status_command)
+            }
+        }
+    }
+}
+
+fn add_status_command(error: CliError) -> CliError {
+    match error {
+        CliError::UnknownOutcome { attempts, advice } => CliError::UnknownOutcome {
+            attempts,
+            advice: format!("check it with `coordinator repair status`; {advice}"),
+        },
+        error => error,
+    }
+}
+
+fn render(status: &RepairStatus) -> String {
+    let mut fields = match &status.brake {
+        None => vec![("Stopped", "no".to_owned())],
+        Some(brake) => vec![
+            (
+                "Stopped",
+                format!("since {}", display::time(brake.since.as_ref())),
+            ),
+            (
+                "Silent nodes",
+                format!(
+                    "{} of the {} that were active: {}",
+                    brake.silent.len(),
+                    brake.of,
+                    display::escaped(&brake.silent.join(", "))
+                ),
+            ),
+            ("Lost domains", display::text(&brake.domains.join(", "))),
+            (
+                "To resume",
+                "wait for these nodes to return, or run `coordinator repair release`".to_owned(),
+            ),
+        ],
+    };
+    let Some(report) = &status.report else {
+        fields.push((
+            "Statistics",
+            "not received from the leader, see `coordinator cluster status`".to_owned(),
+        ));
+        return table::fields(fields);
+    };
+    if let Some(RunningPass { seconds, chunks }) = &report.running_pass {
+        fields.push(("Running pass", format!("{chunks} chunks in {seconds:.1} s")));
+    }
+    let rebalancing = if report.rebalancing { "yes" } else { "no" };
+    fields.push(("Rebalancing", rebalancing.to_owned()));
+    let Some(pass) = &report.last_pass else {
+        fields.push(("Last pass", EMPTY.to_owned()));
+        return table::fields(fields);
+    };
+    let by_copies: Vec<String> = pass
+        .by_copies
+        .iter()
+        .map(|(copies, chunks)| format!("{copies}: {chunks}"))
+        .collect();
+    fields.extend([
+        (
+            "Last pass",
+            format!(
+                "{} chunks in {:.1} s, ended {}{}",
+                pass.chunks,
+                pass.took_seconds,
+                display::time(pass.ended.as_ref()),
+                // The statistics are not updated while repair is stopped.
+                status
+                    .brake
+                    .as_ref()
+                    .map_or("", |_| "; the values below are from that time")
+            ),
+        ),
+        ("Chunks by copies", display::text(&by_copies.join(", "))),
+        ("Waiting for nodes", pass.awaiting_nodes.to_string()),
+        ("Without a source", pass.without_source.to_string()),
+        ("Not uploaded yet", pass.unconfirmed.to_string()),
+    ]);
+    let mut text = table::fields(fields);
+    if !pass.waiting.is_empty() {
+        let header = [
+            ("CLASS", Align::Left),
+            ("CHUNKS", Align::Right),
+            ("BYTES", Align::Right),
+            ("OLDEST", Align::Right),
+        ];
+        let rows = pass.waiting.iter().map(|(class, waiting)| {
+            vec![
+                display::text(class),
+                waiting.chunks.to_string(),
+                display::size(waiting.bytes),
+                waiting.oldest_seconds.map_or(EMPTY.to_owned(), display::duration),
+            ]
+        });
+        text.push('\n');
+        text.push_str(&table::rows(&header, rows));
+    }
+    text
+}

@@ -1,0 +1,157 @@
+//! The client and the output of one command.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use zephyrfs_client::{
+    ApiResponse, Client, CredentialArgs, Credentials, NodeClient, Request, RetrySafety, Stream,
+};
+
+use crate::arguments::{ClientArgs, USER_AGENT};
+use crate::display::escaped;
+use crate::exit::CliError;
+use crate::output::{Output, Streams};
+
+/// Maximum time to wait for a response.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Client and output of one command.
+pub struct Session<'w> {
+    client: Arc<Client>,
+    credentials: CredentialArgs,
+    /// Timeout of a request.
+    timeout: Duration,
+    /// Timeout that the user has set.
+    chosen_timeout: Option<Duration>,
+    /// Receives results and messages.
+    pub output: Output<'w>,
+}
+
+impl<'w> Session<'w> {
+    /// Creates a session from the options of the command.
+    ///
+    /// # Errors
+    /// As [`ClientArgs::connect`].
+    pub fn new(args: &ClientArgs, streams: Streams<'w>) -> Result<Self, CliError> {
+        Ok(Self {
+            client: Arc::new(args.connect()?),
+            credentials: args.credentials.clone(),
+            timeout: args.timeout.unwrap_or(DEFAULT_TIMEOUT),
+            chosen_timeout: args.timeout,
+            output: Output::new(streams, args.output),
+        })
+    }
+
+    /// Returns the client for concurrent requests, and one for storage nodes with the same credentials.
+    ///
+    /// # Errors
+    /// `Local` if a file cannot be used.
+    pub fn clients(&self) -> Result<(Arc<Client>, NodeClient), CliError> {
+        let Credentials { files, token } = self
+            .credentials
+            .read()
+            .map_err(|error| CliError::Local(error.to_string()))?;
+        Ok((
+            Arc::clone(&self.client),
+            NodeClient::new(USER_AGENT, &files, token)?,
+        ))
+    }
+
+    /// Returns the maximum time for a command that waits, if the user has set one. From now on it no longer applies to
+    /// single requests.
+    pub fn take_time_limit(&mut self) -> Option<Duration> {
+        let limit = self.chosen_timeout.take();
+        if let Some(limit) = limit {
+            // A replica that does not answer leaves time for others.
+            self.timeout = (limit / 4).min(DEFAULT_TIMEOUT);
+        }
+        limit
+    }
+
+    /// Sets the timeout of a request, unless the user has set one.
+    pub fn set_default_timeout(&mut self, timeout: Duration) {
+        self.timeout = self.chosen_timeout.unwrap_or(timeout);
+    }
+
+    /// Sends `request` and returns the response. Prints a message if that takes long.
+    ///
+    /// # Errors
+    /// As [`Client::send`].
+    pub async fn send(&mut self, request: &Request<'_>) -> Result<ApiResponse, CliError> {
+        let Self {
+            client,
+            timeout,
+            output,
+            ..
+        } = self;
+        let notify = |text: &str| output.note(&escaped(text));
+        Ok(client.send_with_notice(request, *timeout, notify).await?)
+    }
+
+    /// Sends `request` and returns the response, without a message if that takes long.
+    ///
+    /// # Errors
+    /// As [`Client::send`].
+    pub async fn send_quietly(&mut self, request: &Request<'_>) -> Result<ApiResponse, CliError> {
+        Ok(self.client.send(request, self.timeout).await?)
+    }
+
+    /// Opens an event stream.
+    ///
+    /// # Errors
+    /// As [`Client::open`].
+    pub async fn open(&mut self, request: &Request<'_>) -> Result<Stream, CliError> {
+        Ok(self.client.open(request, self.timeout).await?)
+    }
+
+    /// Makes the next request start at the next endpoint.
+    pub fn prefer_next_endpoint(&mut self) {
+        self.client.prefer_next_endpoint();
+    }
+
+    /// Gets a resource and prints it.
+    ///
+    /// # Errors
+    /// As [`Client::send`] and [`Output::response`].
+    pub async fn show<T: DeserializeOwned>(
+        &mut self,
+        path: &[&str],
+        render: impl FnOnce(T) -> String,
+    ) -> Result<(), CliError> {
+        let response = self.send(&Request::get(path)).await?;
+        self.output.response(&response, render)
+    }
+
+    /// Posts `body` and prints the response.
+    ///
+    /// # Errors
+    /// As [`Client::send`] and [`Output::response`].
+    pub async fn post<T: DeserializeOwned>(
+        &mut self,
+        path: &[&str],
+        body: &impl Serialize,
+        retry_safety: RetrySafety,
+        render: impl FnOnce(T) -> String,
+    ) -> Result<(), CliError> {
+        let request = Request::post(path, body, retry_safety)
+            .map_err(|error| CliError::Local(format!("cannot encode the request: {error}")))?;
+        let response = self.send(&request).await?;
+        self.output.response(&response, render)
+    }
+
+    /// Deletes a resource and prints the response.
+    ///
+    /// # Errors
+    /// As [`Client::send`] and [`Output::response`].
+    pub async fn delete<T: DeserializeOwned>(
+        &mut self,
+        path: &[&str],
+        retry_safety: RetrySafety,
+        render: impl FnOnce(T) -> String,
+    ) -> Result<(), CliError> {
+        let response = self.send(&Request::delete(path, retry_safety)).await?;
+        self.output.response(&response, render)
+    }
+}

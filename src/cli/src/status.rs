@@ -1,0 +1,104 @@
+//! `coordinator status`: summary of the coordinator's replicas and the storage network.
+
+use clap::Args;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use zephyrfs_client::Request;
+
+use crate::arguments::ClientArgs;
+use crate::cluster;
+use crate::display;
+use crate::exit::CliError;
+use crate::session::Session;
+use crate::table;
+
+/// Show a summary of the coordinator's replicas and the storage network
+#[derive(Debug, Args)]
+pub(crate) struct StatusCommand {
+    #[command(flatten)]
+    pub(crate) client: ClientArgs,
+}
+
+/// Both API responses, unmodified.
+#[derive(Debug, Serialize)]
+struct StatusReport {
+    cluster: Value,
+    network: Option<Value>,
+}
+
+#[derive(Deserialize)]
+#[serde(default)]
+#[derive(Default)]
+struct NetworkStats {
+    total_nodes: i64,
+    active_nodes: i64,
+    removed_nodes: i64,
+    total_storage_capacity: i64,
+    total_storage_used: i64,
+    total_files: i64,
+    total_chunks: i64,
+    average_node_uptime: f64,
+    network_uptime_seconds: i64,
+}
+
+/// Prints the summary. The cluster status is available even without a quorum. If only the network statistics fail, this
+/// prints the cluster status and returns the error.
+///
+/// # Errors
+/// Any [`CliError`] of a read.
+pub(crate) async fn run(session: &mut Session<'_>) -> Result<(), CliError> {
+    let cluster = session.send(&Request::get(["cluster"])).await?;
+    let network = session.send(&Request::get(["network", "stats"])).await;
+    let cluster_status = cluster.read()?;
+    let network_stats = network
+        .as_ref()
+        .ok()
+        .map(|response| response.read::<NetworkStats>())
+        .transpose()?;
+    let status = StatusReport {
+        cluster: cluster.body,
+        network: network.as_ref().ok().map(|response| response.body.clone()),
+    };
+    session.output.result(&status, |_| {
+        let mut text = cluster::render(&cluster_status);
+        if let Some(stats) = &network_stats {
+            text.push('\n');
+            text.push_str(&render(stats));
+        }
+        text
+    })?;
+    network.map(|_| ())
+}
+
+fn render(network: &NetworkStats) -> String {
+    // Truncate to whole seconds.
+    let average_uptime = network.average_node_uptime as i64;
+    table::fields([
+        (
+            "Nodes",
+            match (network.total_nodes - network.removed_nodes, network.removed_nodes) {
+                (present, 0) => format!("{} active of {present}", network.active_nodes),
+                (present, removed) => {
+                    format!(
+                        "{} active of {present}, {removed} unregistered",
+                        network.active_nodes
+                    )
+                }
+            },
+        ),
+        (
+            "Storage",
+            display::usage(network.total_storage_used, network.total_storage_capacity),
+        ),
+        ("Files", network.total_files.to_string()),
+        ("Chunks", network.total_chunks.to_string()),
+        (
+            "Network uptime",
+            display::duration(network.network_uptime_seconds),
+        ),
+        (
+            "Node uptime",
+            format!("{} on average", display::duration(average_uptime)),
+        ),
+    ])
+}

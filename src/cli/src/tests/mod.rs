@@ -1,0 +1,68 @@
+//! Complete commands: from the arguments to the requests, the output and the exit code.
+
+mod closing_pipe;
+mod cluster_watch;
+mod commands;
+mod drains;
+mod failures;
+mod files;
+mod watch;
+
+use std::ffi::OsString;
+
+use clap::Parser;
+use zephyrfs_client::testing::FakeServer;
+
+use crate::Command;
+use crate::output::Streams;
+
+#[derive(Parser)]
+struct Cli {
+    #[command(subcommand)]
+    command: Command,
+}
+
+/// Exit code and output of a command.
+#[derive(Debug)]
+struct CommandOutput {
+    code: u8,
+    results: String,
+    messages: String,
+}
+
+impl CommandOutput {
+    fn json(&self) -> serde_json::Value {
+        assert_eq!((self.code, self.messages.as_str()), (0, ""), "{self:?}");
+        serde_json::from_str(&self.results).unwrap()
+    }
+
+    fn table(&self) -> &str {
+        assert_eq!((self.code, self.messages.as_str()), (0, ""), "{self:?}");
+        &self.results
+    }
+}
+
+/// Runs a command with these arguments.
+fn run(arguments: impl IntoIterator<Item = impl Into<OsString>>) -> CommandOutput {
+    let arguments = std::iter::once("coordinator".into()).chain(arguments.into_iter().map(Into::into));
+    let Cli { command } = Cli::try_parse_from(arguments).unwrap();
+    let (mut results, mut messages) = (Vec::new(), Vec::new());
+    let streams = Streams {
+        results: &mut results,
+        messages: &mut messages,
+        is_terminal: false,
+    };
+    let code = command.run(streams);
+    CommandOutput {
+        code,
+        results: String::from_utf8(results).unwrap(),
+        messages: String::from_utf8(messages).unwrap(),
+    }
+}
+
+/// Runs a command against `server`. `line` contains its arguments, separated by spaces.
+fn run_against(server: &FakeServer, format: &str, line: &str) -> CommandOutput {
+    let url = server.url();
+    let options = ["--endpoint", &url, "-o", format, "--timeout", "5s"];
+    run(line.split(' ').chain(options))
+}

@@ -1,0 +1,127 @@
+//! `coordinator token`: creates, lists and revokes tokens.
+
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use serde::Deserialize;
+use serde_json::json;
+use zephyrfs_client::RetrySafety;
+use zephyrfs_tls::Role;
+
+use crate::arguments::{ClientArgs, ListArgs, WriteArgs};
+use crate::display;
+use crate::exit::CliError;
+use crate::list;
+use crate::session::Session;
+use crate::table::{self, Align};
+use crate::values;
+
+/// Create, list and revoke tokens, which identify clients without a certificate
+#[derive(Debug, Args)]
+pub(crate) struct TokenCommand {
+    #[command(flatten)]
+    pub(crate) client: ClientArgs,
+    #[command(subcommand)]
+    pub(crate) action: TokenAction,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum TokenAction {
+    /// Create a token and print it. It cannot be shown again
+    Create {
+        /// Name of the client, for the audit log
+        #[arg(value_parser = values::id)]
+        name: String,
+        /// What the client may do
+        #[arg(long, value_enum)]
+        role: Role,
+        /// Storage node that the token belongs to. Without it, a token with the role `node` admits one new node
+        #[arg(long, value_name = "ID", value_parser = values::id)]
+        node: Option<String>,
+        /// Time until it expires [default: never]
+        #[arg(long, value_name = "DURATION", value_parser = values::token_validity)]
+        valid_for: Option<Duration>,
+    },
+    /// List tokens, without their secret parts
+    List(ListArgs),
+    /// Revoke a token
+    Revoke {
+        /// Id of the token: the part between the first and the second underscore
+        #[arg(value_parser = values::id)]
+        id: String,
+        #[command(flatten)]
+        write: WriteArgs,
+    },
+}
+
+#[derive(Deserialize)]
+struct Created {
+    token: String,
+}
+
+#[derive(Deserialize)]
+struct Token {
+    id: String,
+    name: String,
+    role: String,
+    node_id: Option<String>,
+    expires_at: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Revoked {
+    message: Option<String>,
+}
+
+impl TokenAction {
+    /// Runs the subcommand.
+    ///
+    /// # Errors
+    /// Any [`CliError`].
+    pub(crate) async fn run(self, session: &mut Session<'_>) -> Result<(), CliError> {
+        match self {
+            Self::Create {
+                name,
+                role,
+                node,
+                valid_for,
+            } => {
+                let valid_for = valid_for.map(|span| format!("{}s", span.as_secs()));
+                let body =
+                    json!({"name": name, "role": role.as_str(), "node_id": node, "valid_for": valid_for});
+                // A second attempt would create another token.
+                let safety = RetrySafety::Unsafe;
+                let render = |created: Created| display::text(&created.token) + "\n";
+                session.post(&["tokens"], &body, safety, render).await
+            }
+            Self::List(args) => list::print(session, &["tokens"], None, args, |tokens| render(&tokens)).await,
+            Self::Revoke { id, write } => {
+                let render = |revoked: Revoked| display::outcome(revoked.message, || "revoked".to_owned());
+                session
+                    .delete(&["tokens", &id], write.retry_safety(), render)
+                    .await
+            }
+        }
+    }
+}
+
+fn render(tokens: &[Token]) -> String {
+    let header = [
+        ("ID", Align::Left),
+        ("NAME", Align::Left),
+        ("ROLE", Align::Left),
+        ("NODE", Align::Left),
+        ("EXPIRES", Align::Left),
+    ];
+    let row = |token: &Token| {
+        let optional = |text: &Option<String>| display::text(text.as_deref().unwrap_or("-"));
+        vec![
+            display::text(&token.id),
+            display::text(&token.name),
+            display::text(&token.role),
+            optional(&token.node_id),
+            optional(&token.expires_at),
+        ]
+    };
+    table::rows(&header, tokens.iter().map(row))
+}

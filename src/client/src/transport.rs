@@ -1,0 +1,73 @@
+//! Delivery of requests: over the network, or through a [`Transport`] of the caller.
+
+use std::error::Error;
+use std::fmt::Debug;
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use http_body_util::BodyExt as _;
+use reqwest::{RequestBuilder, Response};
+use tonic::body::Body;
+
+/// Replaces the network, for example with a simulated one. It carries HTTP and gRPC requests, and has no credentials.
+pub trait Transport: Debug + Send + Sync {
+    /// Delivers a request to the host of its URI. Callers apply their own timeouts.
+    fn send(
+        &self,
+        request: http::Request<Body>,
+    ) -> BoxFuture<'static, Result<http::Response<Body>, TransportError>>;
+}
+
+/// Reason why a request has no response.
+#[derive(Debug, thiserror::Error)]
+pub enum TransportError {
+    /// The request cannot have arrived.
+    #[error("{0}")]
+    NotSent(String),
+    /// The request may have arrived.
+    #[error("{0}")]
+    NoResponse(String),
+    /// The time is over. The request may have arrived.
+    #[error("operation timed out")]
+    TimedOut,
+}
+
+/// Builds HTTP requests and sends them.
+#[derive(Debug, Clone)]
+pub(crate) struct Http {
+    pub(crate) client: reqwest::Client,
+    pub(crate) transport: Option<Arc<dyn Transport>>,
+}
+
+impl Http {
+    pub(crate) async fn send(&self, request: RequestBuilder) -> Result<Response, TransportError> {
+        let Some(transport) = &self.transport else {
+            return Ok(request.send().await?);
+        };
+        let request = request.build()?;
+        let limit = request.timeout().copied().unwrap_or(std::time::Duration::MAX);
+        let sending = transport.send(http::Request::try_from(request)?.map(Body::new));
+        let response = tokio::time::timeout(limit, sending)
+            .await
+            .map_err(|_| TransportError::TimedOut)??;
+        Ok(response
+            .map(|body| reqwest::Body::wrap_stream(body.into_data_stream()))
+            .into())
+    }
+}
+
+impl From<reqwest::Error> for TransportError {
+    fn from(error: reqwest::Error) -> Self {
+        // The outer errors only say that a request failed.
+        let mut cause: &dyn Error = &error;
+        while let Some(source) = cause.source() {
+            cause = source;
+        }
+        match (error.is_connect() || error.is_builder(), error.is_timeout()) {
+            (true, true) => Self::NotSent("connection timed out".to_owned()),
+            (true, false) => Self::NotSent(cause.to_string()),
+            (false, true) => Self::TimedOut,
+            (false, false) => Self::NoResponse(cause.to_string()),
+        }
+    }
+}

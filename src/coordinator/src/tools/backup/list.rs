@@ -1,0 +1,93 @@
+//! `coordinator backup list`.
+
+use clap::Args;
+use serde::Serialize;
+use zephyrfs_cli::display::{self, EMPTY};
+use zephyrfs_cli::exit::CliError;
+use zephyrfs_cli::output::{Format, Output};
+use zephyrfs_cli::table::{self, Align};
+use zephyrfs_service::backups::StoredBackup;
+
+use super::stored::stored;
+use crate::config::ConfigArgs;
+use crate::tools::settings;
+
+/// List the backups in the configured `backup.location`, the newest one first. Needs no running coordinator
+#[derive(Args)]
+pub(crate) struct ListCommand {
+    /// Output format [default: table on a terminal, json otherwise]
+    #[arg(short, long, value_name = "FORMAT")]
+    pub(crate) output: Option<Format>,
+    #[command(flatten)]
+    config: ConfigArgs,
+}
+
+#[derive(Serialize)]
+struct ListedBackup {
+    name: String,
+    created_at: String,
+    size_bytes: u64,
+    is_verified: bool,
+    is_scheduled: bool,
+    /// Null if the backup was never verified, like the others.
+    files: Option<u64>,
+    index: Option<u64>,
+    digest: Option<String>,
+    cluster_id: Option<String>,
+}
+
+impl ListCommand {
+    /// Prints the backups.
+    ///
+    /// # Errors
+    /// `Config`; `Local` if the location cannot be read; `Output`.
+    pub(crate) async fn run(&self, output: &mut Output<'_>) -> Result<(), CliError> {
+        let loaded = settings::load(&self.config)?;
+        let (_, backups) = stored(&loaded.config).await?;
+        let backups: Vec<ListedBackup> = backups.into_iter().map(ListedBackup::from).collect();
+        output.result(&backups, |backups| render(backups))
+    }
+}
+
+impl From<StoredBackup> for ListedBackup {
+    fn from(backup: StoredBackup) -> Self {
+        let created_at = display::timestamp(backup.created_at());
+        let description = backup.description.as_ref();
+        Self {
+            name: backup.name,
+            created_at,
+            size_bytes: backup.bytes,
+            is_verified: description.is_some(),
+            is_scheduled: description.is_some_and(|description| description.is_scheduled),
+            files: description.map(|description| description.files),
+            index: description.map(|description| description.index),
+            digest: description.map(|description| description.digest.clone()),
+            cluster_id: description.map(|description| description.cluster_id.clone()),
+        }
+    }
+}
+
+fn render(backups: &[ListedBackup]) -> String {
+    let header = [
+        ("NAME", Align::Left),
+        ("CREATED", Align::Left),
+        ("SIZE", Align::Right),
+        ("FILES", Align::Right),
+        ("STATE", Align::Left),
+    ];
+    let row = |backup: &ListedBackup| {
+        let state = match (backup.is_verified, backup.is_scheduled) {
+            (false, _) => "not verified",
+            (true, true) => "verified, scheduled",
+            (true, false) => "verified",
+        };
+        vec![
+            display::text(&backup.name),
+            backup.created_at.clone(),
+            display::size(i64::try_from(backup.size_bytes).unwrap_or(i64::MAX)),
+            backup.files.map_or(EMPTY.to_owned(), |files| files.to_string()),
+            state.to_owned(),
+        ]
+    };
+    table::rows(&header, backups.iter().map(row))
+}

@@ -1,0 +1,27 @@
+//! `coordinator backup`: writes, lists and restores backups.
+
+mod difference;
+mod list;
+mod restore;
+mod stored;
+
+use clap::{Args, Subcommand};
+use zephyrfs_cli::arguments::ClientArgs;
+
+use list::ListCommand;
+use restore::RestoreCommand;
+
+/// Write, list and restore backups
+#[derive(Args)]
+pub(crate) struct BackupCommand {
+    #[command(subcommand)]
+    pub(crate) action: BackupAction,
+}
+
+#[derive(Subcommand)]
+pub(crate) enum BackupAction {
+    /// Write a backup of a running coordinator to its `backup.location`, and verify it [default timeout: 1h]
+    Create(ClientArgs),
+    List(ListCommand),
+    Restore(RestoreCommand),
+}

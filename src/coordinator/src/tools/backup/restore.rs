@@ -1,0 +1,127 @@
+//! `coordinator backup restore`.
+
+use std::io::Read;
+
+use clap::Args;
+use zephyrfs_cli::display;
+use zephyrfs_cli::exit::CliError;
+use zephyrfs_cli::output::Output;
+use zephyrfs_service::backups::{BackupStore, StoredBackup};
+use zephyrfs_service::dump_file::{DumpEntry, DumpReadError, DumpReader};
+
+use super::difference::Difference;
+use super::stored::stored;
+use crate::config::ConfigArgs;
+use crate::tools::exchange::{CurrentData, Source, import_rows};
+use crate::tools::settings;
+
+/// Name that stands for the newest verified backup.
+const LATEST: &str = "latest";
+
+/// Create a new service from a backup in the configured `backup.location`
+///
+/// Like `coordinator import`, this writes to the storage that the server would use. It must be empty. With the embedded
+/// engine, this replica becomes the only member of a new cluster. Others with empty data directories join it.
+#[derive(Args)]
+pub(crate) struct RestoreCommand {
+    /// Name from `coordinator backup list`, or `latest`
+    name: String,
+    /// Change nothing, but show what would be lost: compare the backup with the data of the stopped replica or the database
+    #[arg(long)]
+    dry_run: bool,
+    /// With --dry-run, compare with this newer backup instead, for example while the coordinator is running
+    #[arg(long, value_name = "NAME", requires = "dry_run")]
+    against: Option<String>,
+    #[command(flatten)]
+    config: ConfigArgs,
+}
+
+impl RestoreCommand {
+    /// Restores the backup, or shows what would be lost.
+    ///
+    /// # Errors
+    /// `Config`; `NotFound` if there is no such backup; otherwise as `coordinator import`.
+    pub(crate) async fn run(&self, output: &mut Output<'_>) -> Result<(), CliError> {
+        let loaded = settings::load(&self.config)?;
+        let config = &loaded.config;
+        let (store, backups) = stored(config).await?;
+        let backup = find(&backups, &self.name)?;
+        if !self.dry_run {
+            if backup.description.is_none() {
+                output.note(&format!(
+                    "{} was not verified when it was written; it is verified now",
+                    display::escaped(&backup.name)
+                ));
+            }
+            output.note(&format!(
+                "restoring {} of {}",
+                display::escaped(&backup.name),
+                display::timestamp(backup.created_at())
+            ));
+            let source = Source::new(read(&store, backup)?, backup.bytes);
+            return import_rows(config, source, output).await;
+        }
+        let mut difference = Difference::default();
+        each_row(read(&store, backup)?, |row| difference.restored(&row))?;
+        let compared = if let Some(name) = &self.against {
+            let newer = find(&backups, name)?;
+            each_row(read(&store, newer)?, |row| difference.current(&row))?;
+            newer.name.clone()
+        } else {
+            let current = CurrentData::open(config, output)
+                .await
+                .map_err(|error| match error {
+                    CliError::Rejected(reason) => CliError::Rejected(format!(
+                        "{reason}; to compare with the newest backup instead, add --against latest"
+                    )),
+                    error => error,
+                })?;
+            let location = current.location.clone();
+            let mut compare = |row| {
+                difference.current(&row);
+                true
+            };
+            current.dump(&mut compare).await?;
+            location
+        };
+        output.text(&format!(
+            "Restoring {} of {} instead of {}:\n{}Nothing was changed.\n",
+            display::escaped(&backup.name),
+            display::timestamp(backup.created_at()),
+            display::escaped(&compared),
+            difference.render(),
+        ))
+    }
+}
+
+/// Returns the backup with this name.
+fn find<'b>(backups: &'b [StoredBackup], name: &str) -> Result<&'b StoredBackup, CliError> {
+    let is_meant = |backup: &&StoredBackup| match name {
+        LATEST => backup.description.is_some(),
+        name => backup.name == name,
+    };
+    backups.iter().find(is_meant).ok_or_else(|| {
+        let name = display::escaped(name);
+        CliError::NotFound(format!("no backup {name}; see `coordinator backup list`"))
+    })
+}
+
+fn read(store: &BackupStore, backup: &StoredBackup) -> Result<DumpReader<Box<dyn Read>>, CliError> {
+    store.read(&backup.name).map_err(|error| unreadable(&error))
+}
+
+fn each_row(
+    mut dump: DumpReader<Box<dyn Read>>,
+    mut take: impl FnMut(zephyrfs_core::row::Row),
+) -> Result<(), CliError> {
+    loop {
+        match dump.next().map_err(|error| unreadable(&error))? {
+            DumpEntry::Row(row) => take(row),
+            DumpEntry::End(_) => return Ok(()),
+        }
+    }
+}
+
+fn unreadable(error: &DumpReadError) -> CliError {
+    CliError::Local(error.to_string())
+}

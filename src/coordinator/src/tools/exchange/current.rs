@@ -1,0 +1,112 @@
+//! The data of a stopped replica, or of a PostgreSQL database that may be in use.
+
+use zephyrfs_cli::exit::CliError;
+use zephyrfs_cli::output::Output;
+use zephyrfs_core::Totals;
+use zephyrfs_core::row::Row;
+use zephyrfs_core::units::AppliedIndex;
+use zephyrfs_postgres::Export;
+use zephyrfs_raft::{Files, StoppedReplica, StoreError};
+
+use super::{database_access, rejected, rejected_at};
+use crate::config::{Config, DatabaseEngine};
+
+/// The data that the server would use.
+pub(crate) struct CurrentData {
+    /// Data file or database.
+    pub(crate) location: String,
+    rows: Rows,
+}
+
+enum Rows {
+    Database(Box<Export>),
+    Replica(Box<StoppedReplica>),
+}
+
+impl CurrentData {
+    /// Opens the data of the configured engine.
+    ///
+    /// # Errors
+    /// `Rejected` if there is none or if it is in use.
+    pub(crate) async fn open(config: &Config, output: &mut Output<'_>) -> Result<Self, CliError> {
+        match config.database.engine {
+            DatabaseEngine::Postgres => {
+                let access = database_access(config)?;
+                let location = access.place().map_err(rejected)?;
+                let export = Export::begin(&access).await.map_err(rejected_at(&location))?;
+                Ok(Self {
+                    location,
+                    rows: Rows::Database(Box::new(export)),
+                })
+            }
+            DatabaseEngine::Redb => Self::open_replica(config, output),
+        }
+    }
+
+    fn open_replica(config: &Config, output: &mut Output<'_>) -> Result<Self, CliError> {
+        let path = config.database_path();
+        // `Files::new` would create the directory.
+        if path.parent().is_some_and(|directory| !directory.exists()) {
+            return Err(CliError::Rejected(format!(
+                "nothing to export: {} does not exist; set DATA_PATH as for the server",
+                path.display()
+            )));
+        }
+        let location = path.display().to_string();
+        let disk = Files::new(path).map_err(rejected)?;
+        let replica = StoppedReplica::open(&disk).map_err(not_stopped)?;
+        let others = match replica.others() {
+            [] => String::new(),
+            others => format!(
+                "; if the log of {} ends later, export from that replica instead",
+                others.join(" or ")
+            ),
+        };
+        output.note(&format!(
+            "the log of {} ends at term {}, index {}{others}",
+            replica.name(),
+            replica.term(),
+            replica.index()
+        ));
+        Ok(Self {
+            location,
+            rows: Rows::Replica(Box::new(replica)),
+        })
+    }
+
+    /// Applied index of the data.
+    pub(super) fn index(&self) -> AppliedIndex {
+        match &self.rows {
+            Rows::Database(export) => export.index(),
+            Rows::Replica(replica) => replica.index(),
+        }
+    }
+
+    /// Approximate totals of the data.
+    pub(super) fn totals(&self) -> &Totals {
+        match &self.rows {
+            Rows::Database(export) => export.totals(),
+            Rows::Replica(replica) => replica.totals(),
+        }
+    }
+
+    /// Passes every row to `take` until it returns false.
+    ///
+    /// # Errors
+    /// `Rejected` if the data cannot be read.
+    pub(crate) async fn dump(self, take: &mut (dyn FnMut(Row) -> bool + Send)) -> Result<(), CliError> {
+        match self.rows {
+            Rows::Database(export) => export.dump(take).await.map_err(rejected_at(&self.location)),
+            Rows::Replica(replica) => replica.dump(take).map_err(rejected),
+        }
+    }
+}
+
+fn not_stopped(error: StoreError) -> CliError {
+    if matches!(error, StoreError::Locked { .. }) {
+        return rejected(format_args!(
+            "{error}; wait if an import is running, or write a backup of a running coordinator with `coordinator backup create`"
+        ));
+    }
+    rejected(error)
+}

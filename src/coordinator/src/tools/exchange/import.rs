@@ -1,0 +1,240 @@
+//! `coordinator import`: creates a new service from a dump.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use clap::Args;
+use indicatif::ProgressBar;
+use zephyrfs_cli::display::escaped;
+use zephyrfs_cli::exit::CliError;
+use zephyrfs_cli::output::Output;
+use zephyrfs_core::row::Row;
+use zephyrfs_core::units::Timestamp;
+use zephyrfs_postgres::{Access, ExchangeError, Import};
+use zephyrfs_raft::{Files, Importer};
+use zephyrfs_service::dump_file::{DumpEntry, DumpReadError, DumpReader, DumpSummary};
+
+use super::{bar, database_access, is_pipe, previous, rejected, rejected_at};
+use crate::config::{Config, ConfigArgs, DatabaseEngine};
+use crate::tools::settings;
+
+/// Create a new service from a dump file of `coordinator export` or a backup, or from the previous server
+///
+/// Writes to the storage that the server would use: the directory in DATA_PATH, or the PostgreSQL database in
+/// DATABASE_URL if that is set. It must be empty, and no coordinator may be using it. The import reads all rows back to
+/// verify them. No coordinator starts before the import is complete; if it was interrupted, run it again. With the
+/// embedded engine, this replica becomes the only member of a new cluster. Others with empty data directories join it.
+#[derive(Args)]
+pub(crate) struct ImportCommand {
+    /// Dump file to read; - for stdin
+    #[arg(required_unless_present = "previous_server")]
+    file: Option<PathBuf>,
+    /// Read the PostgreSQL table of the previous server instead of a dump [default URL: DATABASE_URL]
+    #[arg(long, value_name = "URL", num_args = 0..=1, default_missing_value = "", conflicts_with = "file")]
+    previous_server: Option<String>,
+    #[command(flatten)]
+    config: ConfigArgs,
+}
+
+impl ImportCommand {
+    /// Imports the dump.
+    ///
+    /// # Errors
+    /// `Config`; `Local` if the file cannot be read; `Rejected` if its rows cannot be imported; `Output`.
+    pub(crate) async fn run(&self, output: &mut Output<'_>) -> Result<(), CliError> {
+        let loaded = settings::load(&self.config)?;
+        let config = &loaded.config;
+        let source = match (&self.previous_server, &self.file) {
+            (Some(url), _) => previous_source(url, config, output).await?,
+            (None, Some(file)) => dump_source(file)?,
+            (None, None) => return Err(CliError::Local("name the dump file to import".to_owned())),
+        };
+        import_rows(config, source, output).await
+    }
+}
+
+/// Imports all rows into the configured engine, and prints the result.
+///
+/// # Errors
+/// `Local` if the rows cannot be read; `Rejected` if they cannot be imported; `Output`.
+pub(crate) async fn import_rows(
+    config: &Config,
+    source: Source,
+    output: &mut Output<'_>,
+) -> Result<(), CliError> {
+    let Imported {
+        summary: DumpSummary { rows, digest, .. },
+        location,
+        next_step,
+    } = match config.database.engine {
+        DatabaseEngine::Postgres => into_postgres(config, source, output).await?,
+        DatabaseEngine::Redb => into_replica(config, source)?,
+    };
+    output.text(&format!(
+        "Imported {rows} rows into {location}.\n  digest  {digest} (verified)\n  next    {next_step}\n"
+    ))
+}
+
+fn dump_source(path: &Path) -> Result<Source, CliError> {
+    let unreadable = |error: io::Error| CliError::Local(format!("cannot read {}: {error}", path.display()));
+    let (input, length, name): (Box<dyn Read>, u64, String) = if is_pipe(path) {
+        (Box::new(io::stdin()), 0, "stdin".to_owned())
+    } else {
+        let file = File::open(path).map_err(unreadable)?;
+        let length = file.metadata().map_err(unreadable)?.len();
+        (Box::new(file), length, path.display().to_string())
+    };
+    let reader = DumpReader::begin(input, name).map_err(|error| read_failed(&error))?;
+    Ok(Source::new(reader, length))
+}
+
+/// Reads the data of the previous server, from the database of `config` if `url` is empty.
+async fn previous_source(url: &str, config: &Config, output: &mut Output<'_>) -> Result<Source, CliError> {
+    let access = if url.is_empty() {
+        database_access(config)?
+    } else {
+        Access {
+            url: url.to_owned(),
+            password: None,
+            name: config.cluster.name.clone(),
+        }
+    };
+    let values = access.previous_values().await.map_err(rejected)?;
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let now = Timestamp::from_millis(u64::try_from(now.as_millis()).unwrap_or(u64::MAX));
+    let converted = previous::convert(&values, now);
+    for problem in &converted.problems {
+        output.note(&escaped(&format!("left out {problem}")));
+    }
+    let summary = converted.summary().map_err(rejected)?;
+    Ok(Source {
+        rows: Rows::Previous(converted.rows.into_iter(), summary),
+        bar: ProgressBar::hidden(),
+    })
+}
+
+/// Result of a successful import.
+struct Imported {
+    summary: DumpSummary,
+    /// Data directory or database.
+    location: String,
+    next_step: String,
+}
+
+enum Rows {
+    Dump(Box<DumpReader<Box<dyn Read>>>),
+    Previous(std::vec::IntoIter<Row>, DumpSummary),
+}
+
+/// Source of the rows, with a progress bar.
+pub(crate) struct Source {
+    rows: Rows,
+    bar: ProgressBar,
+}
+
+impl Source {
+    /// Creates a source of the rows of a dump with this length.
+    pub(crate) fn new(reader: DumpReader<Box<dyn Read>>, length: u64) -> Self {
+        Self {
+            rows: Rows::Dump(Box::new(reader)),
+            bar: bar(
+                length,
+                "{bar:40} {bytes} of {total_bytes}, {bytes_per_sec}, {eta} left {msg}",
+            ),
+        }
+    }
+
+    fn next(&mut self) -> Result<DumpEntry, CliError> {
+        let reader = match &mut self.rows {
+            Rows::Dump(reader) => reader,
+            Rows::Previous(rows, summary) => {
+                let end = DumpEntry::End(*summary);
+                return Ok(rows.next().map_or(end, DumpEntry::Row));
+            }
+        };
+        let next = reader.next().map_err(|error| {
+            CliError::Local(format!(
+                "{error}; the import is incomplete and cannot be used, the next import starts over"
+            ))
+        })?;
+        self.bar.set_position(reader.bytes());
+        if matches!(next, DumpEntry::End(_)) {
+            self.bar.set_message("verifying");
+        }
+        Ok(next)
+    }
+}
+
+async fn into_postgres(
+    config: &Config,
+    mut source: Source,
+    output: &mut Output<'_>,
+) -> Result<Imported, CliError> {
+    let access = database_access(config)?;
+    let location = access.place().map_err(rejected)?;
+    let mut import = Import::begin(&access).await.map_err(rejected_at(&location))?;
+    if import.starts_over() {
+        output.note("a previous import was interrupted; its data is deleted");
+    }
+    let summary = loop {
+        match source.next()? {
+            DumpEntry::Row(row) => import.add(row).await.map_err(import_failed(&location))?,
+            DumpEntry::End(summary) => break summary,
+        }
+    };
+    let unanalyzed = import
+        .finish(summary.index)
+        .await
+        .map_err(import_failed(&location))?;
+    source.bar.finish_and_clear();
+    if let Some(reason) = unanalyzed {
+        output.note(&format!(
+            "cannot update the statistics of the database ({reason}); run ANALYZE for better query plans"
+        ));
+    }
+    Ok(Imported {
+        summary,
+        location,
+        next_step: "start the instances".to_owned(),
+    })
+}
+
+fn into_replica(config: &Config, mut source: Source) -> Result<Imported, CliError> {
+    let disk = Files::new(config.database_path()).map_err(rejected)?;
+    let mut importer = Importer::begin(disk).map_err(rejected)?;
+    let summary = loop {
+        match source.next()? {
+            DumpEntry::Row(row) => importer.add(row).map_err(rejected)?,
+            DumpEntry::End(summary) => break summary,
+        }
+    };
+    let imported = importer
+        .finish(summary.index, &settings::peer(config))
+        .map_err(rejected)?;
+    source.bar.finish_and_clear();
+    let next_step = format!(
+        "start this replica, the only member of the new cluster {}; others with empty data directories join it",
+        imported.cluster_id
+    );
+    Ok(Imported {
+        summary,
+        location: config.database_path().display().to_string(),
+        next_step,
+    })
+}
+
+/// Creates a function that adds the location and the next step to errors of an import.
+fn import_failed(location: &str) -> impl Fn(ExchangeError) -> CliError {
+    move |error| match error {
+        ExchangeError::Database(_) => rejected(format_args!(
+            "{location}: {error}; the import is incomplete, run `coordinator import` again to start over"
+        )),
+        error => rejected_at(location)(error),
+    }
+}
+
+fn read_failed(error: &DumpReadError) -> CliError {
+    CliError::Local(error.to_string())
+}

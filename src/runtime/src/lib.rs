@@ -1,0 +1,12 @@
+//! Small parts that the programs and libraries of ZephyrFS share. Nothing here knows a protocol or a row.
+
+pub mod clock;
+pub mod duration;
+pub mod json_field;
+pub mod panics;
+mod random;
+pub mod text;
+mod throttle;
+
+pub use random::Random;
+pub use throttle::Throttle;

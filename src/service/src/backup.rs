@@ -1,0 +1,191 @@
+//! Backups of the state, on request and by schedule.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use tokio::runtime::Handle;
+use tracing::{error, info};
+use zephyrfs_core::Engine;
+use zephyrfs_core::engine::{At, EngineError};
+use zephyrfs_core::row::Row;
+use zephyrfs_core::units::Timestamp;
+use zephyrfs_runtime::panics;
+
+use crate::backups::{BackupError, BackupStore, Description, Location, WrittenBackup, surplus};
+use crate::deadline::wait_until;
+use crate::engine_error::translate;
+use crate::error::ServiceError;
+use crate::request::RequestContext;
+use crate::state::Service;
+
+/// Error that prevented the work with backups.
+#[derive(Debug, thiserror::Error)]
+enum WriteFailed {
+    #[error(transparent)]
+    Backup(#[from] BackupError),
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+}
+
+impl From<WriteFailed> for ServiceError {
+    fn from(error: WriteFailed) -> Self {
+        match error {
+            WriteFailed::Engine(error) => translate(error, false),
+            WriteFailed::Backup(error) => {
+                error!(%error, "Cannot write a backup");
+                Self::Unavailable {
+                    reason: error.to_string(),
+                }
+            }
+        }
+    }
+}
+
+impl Service {
+    /// Writes a consistent backup of this replica's state. It is complete and verified when this returns; if the deadline
+    /// passes first, nothing is kept.
+    ///
+    /// # Errors
+    /// [`ServiceError`]; `Overloaded` while another backup is being written.
+    pub async fn backup(&self, context: RequestContext) -> Result<At<WrittenBackup>, ServiceError> {
+        let written = wait_until(context.deadline, self.write_backup(false)).await;
+        written.unwrap_or_else(|| {
+            Err(ServiceError::DeadlineExceeded {
+                reason: "the deadline passed before the backup was complete; the incomplete file is deleted"
+                    .to_owned(),
+            })
+        })
+    }
+
+    /// Writes a scheduled backup, then deletes the oldest scheduled ones of this cluster, except for `keep`. Returns the time
+    /// of the backup.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    pub async fn scheduled_backup(&self, keep: usize) -> Result<Timestamp, ServiceError> {
+        let now = self.engine.now();
+        self.write_backup(true).await?;
+        let pruned = self.delete_surplus_backups(keep).await;
+        if let Err(error) = pruned {
+            error!(%error, "Cannot delete old backups; they take up space until a later backup succeeds");
+        }
+        Ok(now)
+    }
+
+    /// Returns the time of the newest scheduled backup of this cluster. One from the future has the time of a wrong clock, and
+    /// does not count.
+    ///
+    /// # Errors
+    /// [`ServiceError::Unavailable`].
+    pub async fn last_scheduled_backup(&self) -> Result<Option<Timestamp>, ServiceError> {
+        let (location, cluster_id, now) = self.backup_context();
+        in_thread(async move || {
+            location.prepare()?;
+            let stored = BackupStore::open(&location)?.list().await?;
+            let verified = stored.into_iter().filter_map(|backup| backup.description);
+            let own = verified
+                .filter(|description| description.is_scheduled && description.cluster_id == cluster_id);
+            let times = own.map(|description| description.created_at());
+            Ok(times.filter(|time| *time <= now).max())
+        })
+        .await
+    }
+
+    async fn delete_surplus_backups(&self, keep: usize) -> Result<(), ServiceError> {
+        let (location, cluster_id, now) = self.backup_context();
+        in_thread(async move || {
+            let store = BackupStore::open(&location)?;
+            for name in surplus(&store.list().await?, &cluster_id, keep, now) {
+                store.delete(&name).await?;
+                info!(name, "Old backup deleted");
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    fn backup_context(&self) -> (Location, String, Timestamp) {
+        let cluster_id = self.engine.status().cluster_id;
+        (self.backups.clone(), cluster_id, self.engine.now())
+    }
+
+    async fn write_backup(&self, is_scheduled: bool) -> Result<At<WrittenBackup>, ServiceError> {
+        let permit =
+            Arc::clone(&self.backup_permit)
+                .try_acquire_owned()
+                .map_err(|_| ServiceError::Overloaded {
+                    reason: "another backup is being written; retry when it is complete".to_owned(),
+                })?;
+        let (engine, location) = (Arc::clone(&self.engine), self.backups.clone());
+        let waiting = AbandonOnDrop::default();
+        let abandoned = Arc::clone(&waiting.abandoned);
+        let written = in_thread(async move || {
+            // Held until the thread ends, even if the caller no longer waits.
+            let _permit = permit;
+            write(&*engine, &location, is_scheduled, &abandoned).await
+        })
+        .await?;
+        info!(
+            path = written.value.path,
+            rows = written.value.rows,
+            "Backup written"
+        );
+        Ok(written)
+    }
+}
+
+/// Works with backups in a thread of its own, because a directory on a network can hang.
+async fn in_thread<T: Send + 'static>(
+    work: impl AsyncFnOnce() -> Result<T, WriteFailed> + Send + 'static,
+) -> Result<T, ServiceError> {
+    let runtime = Handle::current();
+    let ended = panics::blocking(move || runtime.block_on(work())).await;
+    let result = ended.map_err(|error| {
+        error!(%error, "The backup thread panicked");
+        ServiceError::Internal
+    })?;
+    Ok(result?)
+}
+
+/// Writes a backup. Blocks, so it needs its own thread; setting `abandoned` stops it.
+async fn write(
+    engine: &dyn Engine,
+    location: &Location,
+    is_scheduled: bool,
+    abandoned: &AtomicBool,
+) -> Result<At<WrittenBackup>, WriteFailed> {
+    let now = engine.now();
+    let description = Description::new(engine.status().cluster_id, now, is_scheduled);
+    location.prepare()?;
+    let store = BackupStore::open(location)?;
+    let mut backup = store.create(now).map_err(BackupError::from)?;
+    let mut failed = None;
+    let mut take = |row: Row| {
+        let result = if abandoned.load(Ordering::Relaxed) {
+            Err(BackupError::Abandoned)
+        } else {
+            backup.add(&row).map_err(BackupError::from)
+        };
+        failed = result.err();
+        failed.is_none()
+    };
+    let index = engine.dump(&mut take).await?;
+    if let Some(error) = failed {
+        return Err(error.into());
+    }
+    let is_abandoned = || abandoned.load(Ordering::Relaxed);
+    let value = backup.finish(index, description, is_abandoned).await?;
+    Ok(At { index, value })
+}
+
+/// Signals the backup thread to stop when the caller no longer waits.
+#[derive(Default)]
+struct AbandonOnDrop {
+    abandoned: Arc<AtomicBool>,
+}
+
+impl Drop for AbandonOnDrop {
+    fn drop(&mut self) {
+        self.abandoned.store(true, Ordering::Relaxed);
+    }
+}

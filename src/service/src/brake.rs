@@ -1,0 +1,177 @@
+//! The repair brake: its status, and its release by an operator.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Instant;
+
+use zephyrfs_core::command::{PAGE, WriteOffNodes};
+use zephyrfs_core::engine::{At, Freshness};
+use zephyrfs_core::id::NodeId;
+use zephyrfs_core::repair::{Brake, NodeLookup as _, TaskClass};
+use zephyrfs_core::{Command, Response};
+
+use crate::engine_error::unexpected_response;
+use crate::error::ServiceError;
+use crate::repair::{RepairReport, RepairStatistics};
+use crate::request::RequestContext;
+use crate::state::Service;
+
+/// Repair activity and the state of the brake.
+#[derive(Debug, Clone)]
+pub struct RepairStatus {
+    /// Set while repair is stopped. Derived from the node rows, so all replicas agree.
+    pub brake: Option<Arc<Brake>>,
+    /// Statistics of the leader; `None` if this replica has received none recently.
+    pub statistics: Option<RepairStatistics>,
+}
+
+/// Result of releasing the brake.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct BrakeRelease {
+    /// Nodes that were written off; 0 if repair was not stopped.
+    pub nodes: u64,
+    /// Nodes of the brake that are late but not inactive yet. They were not written off and may stop repair again.
+    pub late: usize,
+    /// Set if repair is still stopped.
+    pub brake: Option<Brake>,
+}
+
+impl fmt::Display for BrakeRelease {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { nodes, late, brake } = self;
+        match brake {
+            Some(Brake { silent, of, .. }) => write!(
+                f,
+                "Repair is still stopped: {} of {of} nodes fell silent together; {nodes} other nodes were written off",
+                silent.len()
+            )?,
+            None if *nodes == 0 => f.write_str("Repair is not stopped")?,
+            None => write!(f, "Repair resumes; {nodes} silent nodes were written off")?,
+        }
+        if *late > 0 {
+            write!(
+                f,
+                ". {late} more nodes are about to become inactive, which may stop repair again; if so, release it again"
+            )?;
+        }
+        Ok(())
+    }
+}
+
+impl Service {
+    /// Returns the state of repair and of its brake.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    pub async fn repair_status(&self, context: RequestContext) -> Result<At<RepairStatus>, ServiceError> {
+        let node_map = self.fresh_node_map(context.freshness, context.deadline).await?;
+        let value = RepairStatus {
+            brake: node_map.brake.clone().map(Arc::new),
+            statistics: self.repair_statistics(),
+        };
+        let index = self.engine.totals().index;
+        Ok(At { index, value })
+    }
+
+    /// Returns the findings of this replica since it became leader; `None` on other replicas and before its first
+    /// round.
+    pub fn repair_report(&self) -> Option<RepairReport> {
+        let status = self.engine.status();
+        let of_this_term = || self.repair_state.report_of(status.term);
+        status.leads.then(of_this_term).flatten()
+    }
+
+    /// Returns the bytes that this replica assigned to nodes to copy while it was leader, by class.
+    pub fn repair_bytes_assigned(&self) -> Vec<(TaskClass, u64)> {
+        self.repair_state.bytes_assigned()
+    }
+
+    /// Returns the number of chunks that belong to files, from this replica's state.
+    pub fn chunks(&self) -> u64 {
+        self.engine.totals().value.chunks
+    }
+
+    /// Releases the brake: repair no longer waits for the nodes that fell silent together. Writing off one group may
+    /// uncover another that fell silent at a different time; all such groups are written off.
+    ///
+    /// # Errors
+    /// [`ServiceError`]; nodes that were already written off stay so.
+    pub async fn release_brake(&self, context: RequestContext) -> Result<At<BrakeRelease>, ServiceError> {
+        let mut released = BrakeRelease::default();
+        let mut brake_nodes = BTreeSet::new();
+        let mut is_progress = true;
+        loop {
+            let node_map = self
+                .fresh_node_map(Freshness::default(), context.deadline)
+                .await?;
+            // Nodes that returned in the meantime are not written off, so the brake is checked once more before
+            // reporting it.
+            let brake = node_map.brake.as_ref();
+            let Some(brake) = brake.filter(|_| is_progress) else {
+                released.late = brake_nodes.iter().filter(|node| node_map.is_late(node)).count();
+                released.brake = brake.cloned();
+                break;
+            };
+            let written_off = self.write_off(brake, context.deadline).await?;
+            brake_nodes.extend(brake.silent.iter().cloned());
+            released.nodes += written_off;
+            is_progress = written_off > 0;
+        }
+        Ok(At {
+            index: self.engine.totals().index,
+            value: released,
+        })
+    }
+
+    /// Writes off the nodes of a brake. Returns how many were not written off before.
+    async fn write_off(&self, brake: &Brake, deadline: Option<Instant>) -> Result<u64, ServiceError> {
+        let silent: Vec<NodeId> = brake.silent.iter().cloned().collect();
+        let mut written_off = 0;
+        for nodes in silent.chunks(PAGE) {
+            let command = Command::WriteOffNodes(WriteOffNodes {
+                nodes: nodes.to_vec(),
+            });
+            let Response::NodesWrittenOff { nodes } = self.propose(command, None, deadline).await?.value
+            else {
+                return Err(unexpected_response("write_off_nodes"));
+            };
+            written_off += nodes;
+        }
+        if written_off > 0 {
+            tracing::warn!(
+                nodes = written_off,
+                "An operator released the repair brake: silent nodes are written off, their chunks are copied elsewhere"
+            );
+        }
+        Ok(written_off)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use zephyrfs_core::id::NodeId;
+    use zephyrfs_core::repair::Brake;
+    use zephyrfs_core::units::Timestamp;
+
+    use super::BrakeRelease;
+
+    #[test]
+    fn release_that_leaves_repair_stopped_says_so() {
+        let brake = Brake {
+            since: Timestamp::EPOCH,
+            silent: ["a", "b"].map(NodeId::from).into(),
+            of: 3,
+            domains: Vec::new(),
+        };
+        let released = BrakeRelease {
+            nodes: 4,
+            late: 0,
+            brake: Some(brake),
+        };
+        assert_eq!(
+            released.to_string(),
+            "Repair is still stopped: 2 of 3 nodes fell silent together; 4 other nodes were written off"
+        );
+    }
+}

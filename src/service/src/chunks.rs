@@ -1,0 +1,226 @@
+//! Chunks: locations, updates by nodes, and explanations of the placement.
+
+use zephyrfs_core::command::{LocationChange, UpdateChunkLocations};
+use zephyrfs_core::engine::At;
+use zephyrfs_core::id::{ChunkId, NodeId};
+use zephyrfs_core::placement::{Purpose, explain};
+use zephyrfs_core::row::{ChunkRow, NodeStatus, ReplicaState};
+use zephyrfs_core::units::AppliedIndex;
+use zephyrfs_core::{Command, ReadSet, Rejection, Response, View};
+
+use crate::engine_error::unexpected_response;
+use crate::error::ServiceError;
+use crate::fingerprint::Fingerprinter;
+use crate::freshness::local_at;
+use crate::request::{LocationUpdate, LocationsQuery, RequestContext};
+use crate::state::Service;
+use crate::validate::{self, ValidLocationUpdate};
+
+/// A node from which a chunk can be fetched.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ChunkLocation {
+    /// Node id.
+    pub node: NodeId,
+    /// First address of the node; empty if it registered without one.
+    pub address: String,
+}
+
+/// A chunk with its id.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ChunkDetails {
+    /// Chunk id.
+    pub id: ChunkId,
+    /// Stored row: content, home file and replicas.
+    pub chunk: ChunkRow,
+}
+
+/// Explanation of a chunk's placement.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ChunkExplanation {
+    /// Chunk id.
+    pub chunk: ChunkId,
+    /// Desired number of replicas.
+    pub wanted: u32,
+    /// Existing replicas.
+    pub replicas: Vec<ExplainedReplica>,
+    /// All nodes, with the reason if one cannot take a further replica.
+    pub candidates: Vec<ExplainedCandidate>,
+}
+
+/// A replica and the status of its node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ExplainedReplica {
+    /// Node id.
+    pub node: NodeId,
+    /// State of the replica: assigned, stored or deleting.
+    pub state: ReplicaState,
+    /// Status of the node; `None` if it does not exist.
+    pub node_status: Option<NodeStatus>,
+}
+
+/// A candidate node for a further replica.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ExplainedCandidate {
+    /// Node id.
+    pub node: NodeId,
+    /// Reason why the node cannot take a replica; `None` if it can.
+    pub exclusion: Option<String>,
+}
+
+impl Service {
+    /// Records that nodes store a chunk, or no longer store it.
+    ///
+    /// # Errors
+    /// [`ServiceError`]; `UnknownOperation`, or `Rejected` if the chunk or a node does not exist.
+    pub async fn update_chunk_locations(
+        &self,
+        update: LocationUpdate,
+        context: RequestContext,
+    ) -> Result<At<()>, ServiceError> {
+        let ValidLocationUpdate {
+            chunk,
+            nodes,
+            change,
+            hash,
+        } = validate::location_update(&self.limits, update)?;
+        for node in &nodes {
+            context.scope.check(node.as_str())?;
+        }
+        let operation = match change {
+            LocationChange::Add => "add_chunk_locations",
+            LocationChange::Remove => "remove_chunk_locations",
+        };
+        let fingerprint = Fingerprinter::of(operation)
+            .text(chunk.as_str())
+            .list(&nodes, |fingerprinter, node| fingerprinter.text(node.as_str()));
+        let fingerprint = match &hash {
+            Some(hash) => fingerprint.text(hash.as_str()).finish(),
+            None => fingerprint.finish(),
+        };
+        // Until the data version has risen, a report cannot name the content.
+        let hash = hash.filter(|_| self.rules_context().requires_proof());
+        let idempotency = self.idempotency(&context, fingerprint)?;
+        let command = Command::UpdateChunkLocations(UpdateChunkLocations {
+            chunk,
+            nodes,
+            change,
+            max_replicas: self.policy().max_nodes_per_chunk,
+            hash,
+        });
+        let At { index, value } = self.propose(command, idempotency, context.deadline).await?;
+        let Response::ChunkLocationsUpdated = value else {
+            return Err(unexpected_response("update_chunk_locations"));
+        };
+        Ok(At { index, value: () })
+    }
+
+    /// Returns the available nodes of a chunk. Nodes that confirmed their copy come first, assigned ones last.
+    ///
+    /// # Errors
+    /// [`ServiceError`]; `Rejected` if the chunk does not exist.
+    pub async fn find_chunk_locations(
+        &self,
+        query: LocationsQuery,
+        context: RequestContext,
+    ) -> Result<At<Vec<ChunkLocation>>, ServiceError> {
+        let LocationsQuery {
+            chunk_id,
+            preferred_count,
+        } = query;
+        let id: ChunkId = validate::id(&self.limits, "chunk_id", chunk_id)?;
+        let limit = validate::count_or_all("preferred_count", preferred_count)?;
+        let At { index, value: view } = self.view_of_chunk(&id, &context).await?;
+        let chunk = require_chunk(&view, &id, index)?;
+        let value = view
+            .readable_nodes(chunk)
+            .take(limit)
+            .map(|(node, row)| ChunkLocation {
+                node: node.clone(),
+                address: row.first_address().to_owned(),
+            })
+            .collect();
+        Ok(At { index, value })
+    }
+
+    /// Returns one chunk.
+    ///
+    /// # Errors
+    /// [`ServiceError`]; `Rejected` if the chunk does not exist.
+    pub async fn chunk(
+        &self,
+        chunk_id: String,
+        context: RequestContext,
+    ) -> Result<At<ChunkDetails>, ServiceError> {
+        let id: ChunkId = validate::id(&self.limits, "chunk_id", chunk_id)?;
+        let At { index, value: view } = self.view_of_chunk(&id, &context).await?;
+        let chunk = require_chunk(&view, &id, index)?.clone();
+        let value = ChunkDetails { id, chunk };
+        Ok(At { index, value })
+    }
+
+    /// Explains the placement of a chunk, and which nodes could take a further replica.
+    ///
+    /// # Errors
+    /// [`ServiceError`]; `Rejected` if the chunk does not exist.
+    pub async fn explain_chunk(
+        &self,
+        chunk_id: String,
+        context: RequestContext,
+    ) -> Result<At<ChunkExplanation>, ServiceError> {
+        let id: ChunkId = validate::id(&self.limits, "chunk_id", chunk_id)?;
+        let At { index, value: view } = self.view_of_chunk(&id, &context).await?;
+        let chunk = require_chunk(&view, &id, index)?;
+        // The chunk was read with the requested freshness; the nodes only need to be as recent.
+        let nodes = self.fresh_node_map(local_at(index), context.deadline).await?;
+        let replicas = chunk
+            .replicas
+            .iter()
+            .map(|replica| ExplainedReplica {
+                node: replica.node.clone(),
+                state: replica.state,
+                node_status: view.nodes.get(&replica.node).map(|node| node.status()),
+            })
+            .collect();
+        let value = ChunkExplanation {
+            wanted: self.policy().replication_factor,
+            replicas,
+            candidates: explain(
+                chunk,
+                &nodes.candidates,
+                &nodes.topology,
+                self.policy().placement(),
+                Purpose::New,
+            )
+            .into_iter()
+            .map(|(node, verdict)| ExplainedCandidate {
+                node,
+                exclusion: verdict.err().map(|exclusion| exclusion.to_string()),
+            })
+            .collect(),
+            chunk: id,
+        };
+        Ok(At { index, value })
+    }
+
+    async fn view_of_chunk(&self, id: &ChunkId, context: &RequestContext) -> Result<At<View>, ServiceError> {
+        let reads = ReadSet {
+            chunks: vec![id.clone()],
+            replica_nodes: true,
+            ..ReadSet::default()
+        };
+        let view = self.engine.view(reads, context.freshness);
+        self.read("the chunk", context.deadline, view).await
+    }
+}
+
+/// Returns the chunk if it belongs to a file.
+fn require_chunk<'a>(
+    view: &'a View,
+    id: &ChunkId,
+    index: AppliedIndex,
+) -> Result<&'a ChunkRow, ServiceError> {
+    view.referenced_chunk(id).ok_or_else(|| ServiceError::Rejected {
+        rejection: Rejection::ChunkNotFound { chunk: id.clone() },
+        index,
+    })
+}

@@ -1,0 +1,252 @@
+//! Progress of node drains, and the reasons why chunks remain on a draining node.
+
+use std::fmt;
+use std::time::Instant;
+
+use zephyrfs_core::engine::{At, ChunkScan, Freshness};
+use zephyrfs_core::id::{ChunkId, NodeId};
+use zephyrfs_core::repair::{DrainProgress, judge, progress};
+use zephyrfs_core::row::{ChunkRow, DesiredState, Drain, NodeRow, NodeStatus, ReplicaState};
+use zephyrfs_core::units::AppliedIndex;
+use zephyrfs_core::{ReadSet, Rejection, View};
+
+use crate::deadline::{wait_until, with_margin};
+use crate::error::{InvalidField, ServiceError};
+use crate::freshness::{local, local_at};
+use crate::node_map::NodeMap;
+use crate::request::RequestContext;
+use crate::state::Service;
+use crate::validate;
+
+/// Maximum number of chunks that a search for remaining chunks scans before it returns its findings.
+const MAX_SCANNED: usize = 2_000_000;
+
+/// Chunks read per scan.
+const PAGE: usize = 1_000;
+
+/// Maximum number of remaining chunks that a client can request.
+pub const MAX_NAMED_CHUNKS: u32 = 100;
+
+/// Progress of a drain.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DrainStatus {
+    /// Node id.
+    pub node: NodeId,
+    /// Status of the node.
+    pub status: NodeStatus,
+    /// State when the drain started, and what happens to the node afterwards.
+    pub drain: Drain,
+    /// Progress and estimated end.
+    pub progress: DrainProgress,
+    /// Some of the remaining chunks, with the reason for each.
+    pub left: Vec<LeftChunk>,
+}
+
+/// Result of a change of a node's desired state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct NodeStateSet {
+    /// New status of the node.
+    pub status: NodeStatus,
+    /// Set if the drain certainly cannot finish yet.
+    pub blocker: Option<TooFewNodes>,
+}
+
+/// There are fewer other nodes in service than desired copies of each chunk, so some copies must stay on the node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct TooFewNodes {
+    /// Other nodes in service.
+    pub others: usize,
+    /// Desired copies of each chunk.
+    pub wanted: usize,
+}
+
+impl fmt::Display for NodeStateSet {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.status)?;
+        match self.blocker {
+            None => Ok(()),
+            Some(TooFewNodes { others, wanted }) => write!(
+                f,
+                "; the drain cannot finish until nodes are added: each chunk needs {wanted} copies on different nodes, \
+                 and only {others} other nodes are in service"
+            ),
+        }
+    }
+}
+
+/// A chunk that remains on a draining node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LeftChunk {
+    /// Chunk id.
+    pub chunk: ChunkId,
+    /// Reason why the node still has it.
+    pub reason: String,
+}
+
+impl Service {
+    /// Returns the progress of a drain, also if it has finished and the node was unregistered. Names up to `named`
+    /// remaining chunks with reasons, as far as they are found before the deadline.
+    ///
+    /// # Errors
+    /// [`ServiceError`]; `Rejected` if the node does not exist, was unregistered before its drain finished, or is not
+    /// draining.
+    pub async fn drain_status(
+        &self,
+        node_id: String,
+        named: u32,
+        context: RequestContext,
+    ) -> Result<At<DrainStatus>, ServiceError> {
+        let node: NodeId = validate::id(&self.limits, "node_id", node_id)?;
+        if named > MAX_NAMED_CHUNKS {
+            let problem = format!("must be at most {MAX_NAMED_CHUNKS}, got {named}");
+            return Err(InvalidField::new("chunks", problem).into());
+        }
+        let reads = ReadSet {
+            nodes: vec![node.clone()],
+            usage: vec![node.clone()],
+            ..ReadSet::default()
+        };
+        let view = self.engine.view(reads, context.freshness);
+        let At { index, value: view } = self.read("the node", context.deadline, view).await?;
+        let (row, drain) =
+            draining(&view, &node).map_err(|rejection| ServiceError::Rejected { rejection, index })?;
+        // Copies on an unregistered node do not count. Some may exist, of chunks that were added to a file again later.
+        let usage = view.usage.get(&node).filter(|_| !row.is_removed());
+        let usage = usage.copied().unwrap_or_default();
+        let left = if named > 0 && !usage.is_empty() {
+            self.remaining_chunks(&node, named as usize, index, context.deadline)
+                .await?
+        } else {
+            Vec::new()
+        };
+        let value = DrainStatus {
+            progress: progress(&drain, usage, self.engine.now()),
+            node,
+            status: row.status(),
+            drain,
+            left,
+        };
+        Ok(At { index, value })
+    }
+
+    /// Returns the reason if the existing nodes are too few to finish the drain of a node.
+    pub(crate) async fn drain_blocker(
+        &self,
+        node: &NodeId,
+        deadline: Option<Instant>,
+    ) -> Result<Option<TooFewNodes>, ServiceError> {
+        let node_map = self.fresh_node_map(Freshness::default(), deadline).await?;
+        let others = node_map.candidates.iter().filter(|other| other.id != *node);
+        let others = others.filter(|other| other.unfit.is_none()).count();
+        let wanted = self.policy().replication_factor as usize;
+        if others >= wanted {
+            return Ok(None);
+        }
+        let reads = ReadSet {
+            usage: vec![node.clone()],
+            ..ReadSet::default()
+        };
+        let view = self.engine.view(reads, local());
+        let view = self.read("what lies on the node", deadline, view).await?.value;
+        let has_chunks = view.usage.get(node).is_some_and(|usage| !usage.is_empty());
+        Ok(has_chunks.then_some(TooFewNodes { others, wanted }))
+    }
+
+    /// Returns remaining chunks of a node, as far as they are found shortly before the deadline.
+    async fn remaining_chunks(
+        &self,
+        node: &NodeId,
+        named: usize,
+        index: AppliedIndex,
+        deadline: Option<Instant>,
+    ) -> Result<Vec<LeftChunk>, ServiceError> {
+        let mut left = Vec::new();
+        let search = self.find_remaining_chunks(node, named, index, deadline, &mut left);
+        if let Some(ended) = wait_until(with_margin(deadline), search).await {
+            ended?;
+        }
+        Ok(left)
+    }
+
+    /// Searches for `named` chunks that remain on a node. `left` keeps the findings if the search is cancelled.
+    async fn find_remaining_chunks(
+        &self,
+        node: &NodeId,
+        named: usize,
+        index: AppliedIndex,
+        deadline: Option<Instant>,
+        left: &mut Vec<LeftChunk>,
+    ) -> Result<(), ServiceError> {
+        let node_map = self.fresh_node_map(local_at(index), deadline).await?;
+        let (mut cursor, mut scanned) = (None, 0);
+        while left.len() < named && scanned < MAX_SCANNED {
+            let scan = self.engine.scan_chunks(cursor, PAGE);
+            let ChunkScan { items, next } = self.read("the chunks", deadline, scan).await?;
+            scanned += items.len();
+            for (chunk, row) in items {
+                let is_left = row
+                    .replica_on(node)
+                    .is_some_and(|replica| replica.state == ReplicaState::Stored && row.is_referenced());
+                if is_left {
+                    let reason = self
+                        .remaining_reason(node, (&chunk, &row), &node_map, deadline)
+                        .await?;
+                    let chunk = chunk.public();
+                    left.push(LeftChunk { chunk, reason });
+                    // Explaining a chunk checks all nodes: let other tasks run, and the deadline take effect.
+                    tokio::task::yield_now().await;
+                }
+                if left.len() == named {
+                    break;
+                }
+            }
+            match next {
+                Some(next) => cursor = Some(next),
+                None => break,
+            }
+            tokio::task::yield_now().await;
+        }
+        Ok(())
+    }
+
+    /// Returns the reason why a draining node still has a copy of a chunk.
+    async fn remaining_reason(
+        &self,
+        node: &NodeId,
+        (id, row): (&ChunkId, &ChunkRow),
+        node_map: &NodeMap,
+        deadline: Option<Instant>,
+    ) -> Result<String, ServiceError> {
+        let health = judge(row, node_map, self.engine.now(), &self.policy().repair());
+        let is_enough = health.missing == 0 && health.sure.len() >= self.policy().replication_factor as usize;
+        if is_enough && health.has_source && node_map.brake.is_none() {
+            // A silent node cannot be given a task.
+            let next = if health.forgettable.contains(node) {
+                "the node is silent, so its copy will be forgotten"
+            } else {
+                "the node will be told to delete its copy"
+            };
+            return Ok(format!("enough copies are stored elsewhere; {next}"));
+        }
+        self.missing_copy_reason(id, row, &health, node_map, deadline)
+            .await
+    }
+}
+
+/// Returns a node with its current drain, or with the finished drain after which it was unregistered.
+fn draining<'v>(view: &'v View, node: &NodeId) -> Result<(&'v NodeRow, Drain), Rejection> {
+    let row = view
+        .nodes
+        .get(node)
+        .ok_or_else(|| Rejection::NodeNotFound { node: node.clone() })?;
+    match row.desired {
+        DesiredState::Draining(drain) => Ok((row, drain)),
+        DesiredState::Removed {
+            drain: Some(drain), ..
+        } if drain.done_at.is_some() => Ok((row, drain)),
+        DesiredState::Removed { .. } => Err(Rejection::NodeRemoved { node: node.clone() }),
+        DesiredState::InService | DesiredState::Maintenance { .. } => {
+            Err(Rejection::NotDraining { node: node.clone() })
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! All access of the service to the engine. Applies deadlines, admission control and idempotency, and converts the
+//! engine's errors.
+
+use std::time::{Duration, Instant};
+
+use zephyrfs_core::engine::{At, EngineError};
+use zephyrfs_core::row::Fingerprint;
+use zephyrfs_core::units::Millis;
+use zephyrfs_core::{Command, Context, Idempotency, Proposal, Response};
+
+use crate::deadline::{DEFAULT_TIMEOUT, has_passed, time_left, wait_until};
+use crate::engine_error::translate;
+use crate::error::ServiceError;
+use crate::request::RequestContext;
+use crate::state::Service;
+use crate::validate;
+
+impl Service {
+    /// Returns the context in which the rules would decide a command now.
+    pub(crate) fn rules_context(&self) -> Context {
+        Context {
+            index: self.engine.totals().index,
+            now: self.engine.now(),
+            version: self.engine.status().version.current,
+        }
+    }
+
+    /// Proposes a command and waits for its response until the deadline.
+    pub(crate) async fn propose(
+        &self,
+        command: Command,
+        idempotency: Option<Idempotency>,
+        deadline: Option<Instant>,
+    ) -> Result<At<Response>, ServiceError> {
+        if has_passed(deadline) {
+            return Err(ServiceError::DeadlineExceeded {
+                reason: "the deadline passed before the write was sent; nothing was changed".to_owned(),
+            });
+        }
+        let _permit = self.admission.admit()?;
+        let is_keyed = idempotency.is_some();
+        let result = self.execute(command, idempotency, time_left(deadline)).await;
+        result.map_err(|error| translate(error, is_keyed))
+    }
+
+    /// Proposes a command of a background job. It bypasses admission control, so it takes no slot from clients, and has
+    /// the default timeout.
+    pub(crate) async fn propose_internal(&self, command: Command) -> Result<Response, ServiceError> {
+        let result = self.execute(command, None, DEFAULT_TIMEOUT).await;
+        Ok(result.map_err(|error| translate(error, false))?.value)
+    }
+
+    /// Proposes a command to the engine and counts it by name and outcome. All commands of requests and jobs are
+    /// proposed here.
+    pub(crate) async fn execute(
+        &self,
+        command: Command,
+        idempotency: Option<Idempotency>,
+        within: Duration,
+    ) -> Result<At<Response>, EngineError> {
+        let name = command.name();
+        let proposal = Proposal {
+            id: self.ids.request(),
+            idempotency,
+            command,
+        };
+        // The engine enforces the timeout, since only it knows whether the command had been sent by then.
+        let result = self.engine.execute(proposal, within).await;
+        self.commands.with_label_values(&[name, outcome(&result)]).inc();
+        result
+    }
+
+    /// Waits for a read until the deadline. `what` describes the data in errors.
+    pub(crate) async fn read<T>(
+        &self,
+        what: &str,
+        deadline: Option<Instant>,
+        read: impl Future<Output = Result<T, EngineError>>,
+    ) -> Result<T, ServiceError> {
+        let result = if has_passed(deadline) {
+            None
+        } else {
+            wait_until(deadline, read).await
+        };
+        match result {
+            Some(result) => result.map_err(|error| translate(error, false)),
+            None => Err(self.deadline_error(what)),
+        }
+    }
+
+    /// Error for a read that missed its deadline. It is `Unavailable` if the replica is not ready or has no leader,
+    /// since the read could not become fresh enough.
+    fn deadline_error(&self, what: &str) -> ServiceError {
+        let index = self.engine.totals().index;
+        let state =
+            format!("the deadline passed while reading {what}; this replica has applied index {index}");
+        let status = self.engine.status();
+        let problem = status
+            .not_ready
+            .or_else(|| status.leader.is_none().then(|| "there is no leader".to_owned()));
+        match problem {
+            None => ServiceError::DeadlineExceeded { reason: state },
+            Some(problem) => ServiceError::Unavailable {
+                reason: format!("{problem}; {state}"),
+            },
+        }
+    }
+
+    /// Returns the idempotency data if the client sent a key. `fingerprint` identifies the content of the request.
+    pub(crate) fn idempotency(
+        &self,
+        context: &RequestContext,
+        fingerprint: Fingerprint,
+    ) -> Result<Option<Idempotency>, ServiceError> {
+        let Some(key) = context.idempotency_key.clone() else {
+            return Ok(None);
+        };
+        Ok(Some(Idempotency::new(
+            validate::id(&self.limits, "idempotency-key", key)?,
+            fingerprint,
+            Millis::from(self.policy().keep_requests),
+        )))
+    }
+}
+
+/// Returns the value of the label `outcome`.
+const fn outcome(result: &Result<At<Response>, EngineError>) -> &'static str {
+    match result {
+        Ok(_) => "applied",
+        Err(EngineError::Rejected { .. }) => "rejected",
+        Err(EngineError::Unavailable { .. }) => "unavailable",
+        Err(EngineError::Overloaded { .. }) => "overloaded",
+        Err(EngineError::UnknownOutcome { .. }) => "unknown",
+        Err(EngineError::TimedOut { .. }) => "timed_out",
+        Err(EngineError::Unsupported { .. }) => "unsupported",
+        Err(EngineError::Failed { .. }) => "failed",
+    }
+}

@@ -1,0 +1,191 @@
+//! Queries and deletion of files.
+
+use zephyrfs_core::command::{DeleteFile, DeleteFileIf};
+use zephyrfs_core::engine::At;
+use zephyrfs_core::id::{ChunkId, ContentHash, FileId, NodeId};
+use zephyrfs_core::row::FileRow;
+use zephyrfs_core::units::{ByteSize, Timestamp};
+use zephyrfs_core::{Command, ReadSet, Rejection, Response, View};
+
+use crate::engine_error::{inconsistent_state, unexpected_response};
+use crate::error::ServiceError;
+use crate::fingerprint::Fingerprinter;
+use crate::page::ListPage;
+use crate::page::{decode_token, encode_token};
+use crate::request::{FileListQuery, RequestContext};
+use crate::state::Service;
+use crate::validate;
+
+/// A file with its chunks.
+#[derive(Debug, Clone, PartialEq)]
+pub struct FileDetails {
+    /// File id.
+    pub id: FileId,
+    /// Stored row.
+    pub file: FileRow,
+    /// Chunks in ascending order of their index.
+    pub chunks: Vec<FileChunkDetails>,
+    /// Time of the last registration. The coordinator only hands out locations and does not see reads.
+    pub last_accessed: Timestamp,
+}
+
+/// A chunk of a file.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FileChunkDetails {
+    /// Chunk id.
+    pub id: ChunkId,
+    /// Hash of the content.
+    pub hash: ContentHash,
+    /// Length.
+    pub size: ByteSize,
+    /// Index in the file.
+    pub index: u32,
+    /// Nodes that store the chunk, followed by assigned nodes.
+    pub nodes: Vec<NodeId>,
+}
+
+/// A file in a list, without its chunks.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FileSummary {
+    /// File id.
+    pub id: FileId,
+    /// Stored row.
+    pub file: FileRow,
+}
+
+impl Service {
+    /// Returns one file with its chunks.
+    ///
+    /// # Errors
+    /// [`ServiceError`]; `Rejected` if the file does not exist.
+    pub async fn file(
+        &self,
+        file_id: String,
+        context: RequestContext,
+    ) -> Result<At<FileDetails>, ServiceError> {
+        let id: FileId = validate::id(&self.limits, "file_id", file_id)?;
+        let reads = ReadSet {
+            file_chunks: vec![(id.clone(), usize::MAX)],
+            files: vec![id.clone()],
+            ..ReadSet::default()
+        };
+        let view = self.engine.view(reads, context.freshness);
+        let At { index, value: view } = self.read("the file", context.deadline, view).await?;
+        let Some(file) = view.files.get(&id) else {
+            let rejection = Rejection::FileNotFound { file: id };
+            return Err(ServiceError::Rejected { rejection, index });
+        };
+        let value = FileDetails {
+            chunks: chunks_of(&id, file, &view)?,
+            last_accessed: file.created_at,
+            file: file.clone(),
+            id,
+        };
+        Ok(At { index, value })
+    }
+
+    /// Deletes a file and releases its chunks.
+    ///
+    /// # Errors
+    /// [`ServiceError`]; `Rejected` if the file does not exist.
+    pub async fn delete_file(
+        &self,
+        file_id: String,
+        context: RequestContext,
+    ) -> Result<At<()>, ServiceError> {
+        self.delete_file_if(file_id, None, context).await
+    }
+
+    /// Deletes a file like [`Self::delete_file`]. With `expected_hash`, the file must have this hash.
+    ///
+    /// # Errors
+    /// [`ServiceError`]; `Rejected` if the file does not exist or has another hash.
+    pub async fn delete_file_if(
+        &self,
+        file_id: String,
+        expected_hash: Option<String>,
+        context: RequestContext,
+    ) -> Result<At<()>, ServiceError> {
+        let file: FileId = validate::id(&self.limits, "file_id", file_id)?;
+        let fingerprint = Fingerprinter::of("delete_file").text(file.as_str());
+        let deletion = DeleteFile { file };
+        let (fingerprint, command) = match expected_hash {
+            None => (fingerprint, Command::DeleteFile(deletion)),
+            Some(hash) => {
+                let hash = ContentHash::from(validate::plain_text(
+                    "expected_hash",
+                    hash,
+                    self.limits.max_id_length,
+                )?);
+                (
+                    fingerprint.text(hash.as_str()),
+                    Command::DeleteFileIf(DeleteFileIf { deletion, hash }),
+                )
+            }
+        };
+        let idempotency = self.idempotency(&context, fingerprint.finish())?;
+        let At { index, value } = self.propose(command, idempotency, context.deadline).await?;
+        let Response::FileDeleted = value else {
+            return Err(unexpected_response("delete_file"));
+        };
+        Ok(At { index, value: () })
+    }
+
+    /// Returns a page of files, ordered by id.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    pub async fn list_files(
+        &self,
+        FileListQuery { prefix, page }: FileListQuery,
+        context: RequestContext,
+    ) -> Result<At<ListPage<FileSummary>>, ServiceError> {
+        let limit = validate::page_size(&self.limits, page.limit)?;
+        let prefix = validate::plain_text("prefix", prefix, self.limits.max_id_length)?;
+        let after: Option<FileId> = decode_token(&self.limits, &page.token)?;
+        let after = after.or_else(|| just_before(&prefix).map(FileId::from));
+        let files = self.engine.files(after, limit, context.freshness);
+        let At { index, value: page } = self.read("the list of files", context.deadline, files).await?;
+        let is_past_prefix = |id: &FileId| !id.as_str().starts_with(&prefix) && *id.as_str() > *prefix;
+        let next = page.next.filter(|id| !is_past_prefix(id));
+        let items = page.items.into_iter();
+        let value = ListPage {
+            items: items
+                .filter(|(id, _)| id.as_str().starts_with(&prefix))
+                .map(|(id, file)| FileSummary { id, file })
+                .collect(),
+            next_page_token: next.as_ref().map(|id| encode_token(id.as_str())),
+        };
+        Ok(At { index, value })
+    }
+}
+
+/// Returns a text after which all texts with the prefix follow, and hardly any other before them; `None` for an empty prefix.
+fn just_before(prefix: &str) -> Option<String> {
+    let last = prefix.chars().next_back()?;
+    let previous = ('\0'..last).next_back().unwrap_or_default();
+    let shared = &prefix[..prefix.len() - last.len_utf8()];
+    Some(format!("{shared}{previous}{}", char::MAX))
+}
+
+/// Returns the chunks of a file with their nodes.
+fn chunks_of(id: &FileId, file: &FileRow, view: &View) -> Result<Vec<FileChunkDetails>, ServiceError> {
+    file.chunks
+        .iter()
+        .map(|entry| {
+            let chunk = view.chunks.get(&entry.id).ok_or_else(|| {
+                inconsistent_state(&format!(
+                    "file {id} contains chunk {}, which does not exist",
+                    entry.id
+                ))
+            })?;
+            Ok(FileChunkDetails {
+                id: entry.id.clone(),
+                hash: chunk.hash.clone(),
+                size: chunk.size,
+                index: entry.index,
+                nodes: chunk.nodes_stored_first().cloned().collect(),
+            })
+        })
+        .collect()
+}

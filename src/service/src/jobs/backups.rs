@@ -1,0 +1,70 @@
+//! Scheduled backups.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use zephyrfs_core::units::Timestamp;
+
+use super::runner::{Job, JobError};
+use crate::Service;
+use crate::backups::BackupMetrics;
+use crate::backups::is_due;
+
+/// Limits of the interval between checks, and so between attempts after a failure.
+const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(5 * 60);
+
+/// Writes a backup at an interval, and deletes old ones.
+pub struct ScheduledBackups {
+    service: Arc<Service>,
+    metrics: BackupMetrics,
+    interval: Duration,
+    keep: usize,
+    /// Time of the last backup, once it is known.
+    last: Option<Timestamp>,
+}
+
+impl ScheduledBackups {
+    /// Creates a job that writes a backup each `interval` and keeps the newest `keep`.
+    pub fn new(service: Arc<Service>, metrics: BackupMetrics, interval: Duration, keep: usize) -> Self {
+        metrics.interval(interval);
+        Self {
+            service,
+            metrics,
+            interval,
+            keep,
+            last: None,
+        }
+    }
+
+    fn completed(&mut self, at: Timestamp) {
+        self.last = Some(at);
+        self.metrics.completed(at);
+    }
+}
+
+#[async_trait]
+impl Job for ScheduledBackups {
+    fn name(&self) -> &'static str {
+        "backup"
+    }
+
+    fn interval(&self) -> Duration {
+        (self.interval / 10).clamp(MIN_CHECK_INTERVAL, MAX_CHECK_INTERVAL)
+    }
+
+    async fn run(&mut self, _: Duration) -> Result<(), JobError> {
+        if is_due(self.last, self.interval, self.service.now()) {
+            // Another replica may have written one as the leader.
+            if let Some(last) = self.service.last_scheduled_backup().await? {
+                self.completed(last);
+            }
+        }
+        if is_due(self.last, self.interval, self.service.now()) {
+            let written = self.service.scheduled_backup(self.keep).await?;
+            self.completed(written);
+        }
+        Ok(())
+    }
+}

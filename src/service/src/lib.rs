@@ -1,0 +1,91 @@
+//! The coordinator's operations, independent of the API that calls them.
+//!
+//! Requests are plain structs of unchecked values. `validate` converts them to core types, the engine orders commands
+//! and answers reads, and results are core types. Nothing here knows gRPC, HTTP or JSON. Modules are named after the
+//! objects that they operate on: nodes, liveness (heartbeats), registration (of files), files, chunks, network, tasks,
+//! watch, why, cluster, admin.
+
+pub mod backups;
+pub mod dump_file;
+pub mod jobs;
+
+mod admin;
+mod admission;
+mod backup;
+mod brake;
+mod chunks;
+mod cluster;
+mod cluster_state;
+mod deadline;
+mod deletions;
+mod drains;
+mod engine;
+mod engine_error;
+mod error;
+mod file_batch;
+mod file_owner;
+mod files;
+mod fingerprint;
+mod freshness;
+mod heartbeats;
+mod housekeeping;
+mod ids;
+mod inventory;
+mod limits;
+mod liveness;
+mod missing_copies;
+mod network;
+mod no_room;
+mod node_map;
+mod node_selection;
+mod nodes;
+mod page;
+mod policy;
+mod registration;
+mod repair;
+mod request;
+mod reservations;
+mod silent_nodes;
+mod state;
+mod stored_chunks;
+mod supervision;
+mod tasks;
+mod tokens;
+mod validate;
+mod watch;
+mod why;
+mod windows;
+
+pub use admin::DatabaseStats;
+pub use brake::{BrakeRelease, RepairStatus};
+pub use chunks::{ChunkDetails, ChunkExplanation, ChunkLocation, ExplainedCandidate, ExplainedReplica};
+pub use deadline::DEFAULT_TIMEOUT;
+pub use deletions::{DeletionDecision, DeletionStatus};
+pub use drains::MAX_NAMED_CHUNKS;
+pub use drains::{DrainStatus, LeftChunk, NodeStateSet, TooFewNodes};
+pub use error::{InvalidField, ServiceError};
+pub use file_batch::RegisteredFiles;
+pub use files::{FileChunkDetails, FileDetails, FileSummary};
+pub use housekeeping::HousekeepingResult;
+pub use ids::IdSource;
+pub use inventory::{Inventory, InventoryResult};
+pub use limits::Limits;
+pub use network::{NetworkStats, NetworkStatus, NetworkSummary};
+pub use nodes::{NodeDetails, RegisteredNode};
+pub use page::ListPage;
+pub use policy::Policy;
+pub use registration::RegisteredFile;
+pub use repair::{PassReport, Repair, RepairReport, RepairStatistics, RunningPass};
+pub use request::{
+    ActiveNodesQuery, ChunkDescription, FileListQuery, FileRegistration, HeartbeatReport, LocationUpdate,
+    LocationsQuery, NewToken, NodeListQuery, NodeRegistration, NodeRemoval, NodeStateRequest, PageQuery,
+    ReportedStats, RequestContext, Scope, TaskListQuery, WatchQuery,
+};
+pub use state::Service;
+pub use stored_chunks::RejectedCopies;
+pub use tasks::TaskDetails;
+pub use tokens::{CreatedToken, TokenDetails, TokenHolder, TokenText, is_own_token};
+pub use watch::{ChangeDetails, ChangedReplica, CutOff, Watch, WatchItem, Watchers};
+pub use why::{ChunkFacts, NodeFacts, TaskCount, Why, WhyReplica};
+pub use windows::HeartbeatOutcome;
+pub use zephyrfs_core::engine::{At, Consistency, Freshness};

@@ -1,0 +1,101 @@
+//! Explanations of why a chunk has too few copies.
+
+use std::time::Instant;
+
+use zephyrfs_core::ReadSet;
+use zephyrfs_core::id::ChunkId;
+use zephyrfs_core::placement::{Purpose, explain};
+use zephyrfs_core::repair::{Brake, ChunkHealth};
+use zephyrfs_core::row::{ChunkRow, Replica, ReplicaState};
+use zephyrfs_core::units::Timestamp;
+
+use crate::error::ServiceError;
+use crate::freshness::local;
+use crate::node_map::NodeMap;
+use crate::state::Service;
+
+/// Describes the brake that stops repair of all chunks.
+pub(crate) fn brake_summary(brake: &Brake) -> String {
+    format!(
+        "repair is stopped: {} of {} nodes fell silent together",
+        brake.silent.len(),
+        brake.of
+    )
+}
+
+impl Service {
+    /// Returns the reason why a chunk does not have another copy yet.
+    pub(crate) async fn missing_copy_reason(
+        &self,
+        id: &ChunkId,
+        row: &ChunkRow,
+        health: &ChunkHealth,
+        node_map: &NodeMap,
+        deadline: Option<Instant>,
+    ) -> Result<String, ServiceError> {
+        if let Some(brake) = &node_map.brake {
+            return Ok(brake_summary(brake));
+        }
+        if !health.has_source {
+            return Ok("no node with a copy is available".to_owned());
+        }
+        let under_way = row
+            .replicas
+            .iter()
+            .filter(|replica| replica.state == ReplicaState::Assigned);
+        let reads = ReadSet {
+            tasks: under_way
+                .map(|replica| (replica.node.clone(), id.clone()))
+                .collect(),
+            ..ReadSet::default()
+        };
+        let view = self.engine.view(reads, local());
+        let tasks = self.read("the chunk's tasks", deadline, view).await?.value.tasks;
+        if let Some(((target, _), task)) = tasks.first_key_value() {
+            return Ok(format!(
+                "node {target} is assigned to fetch a copy (attempt {})",
+                task.attempt
+            ));
+        }
+        if health.missing == 0 {
+            return Ok(awaited_copy(row, health, self.engine.now()));
+        }
+        let explained = explain(
+            row,
+            &node_map.candidates,
+            &node_map.topology,
+            self.policy().placement(),
+            Purpose::Repair,
+        );
+        if explained.iter().any(|(_, verdict)| verdict.is_ok()) {
+            return Ok("queued for repair".to_owned());
+        }
+        let mut reasons: Vec<String> = explained
+            .into_iter()
+            .filter_map(|(_, verdict)| verdict.err().map(|exclusion| exclusion.to_string()))
+            .collect();
+        reasons.sort();
+        let counted = reasons
+            .chunk_by(|one, other| one == other)
+            .map(|group| format!("{} x {}", group.len(), group.first().map_or("", String::as_str)));
+        Ok(format!(
+            "no node can take a copy: {}",
+            counted.collect::<Vec<_>>().join("; ")
+        ))
+    }
+}
+
+/// Returns the copy that is awaited if enough nodes have one or were assigned one.
+fn awaited_copy(row: &ChunkRow, health: &ChunkHealth, now: Timestamp) -> String {
+    if let Some(until) = health.waits_until {
+        let left = until.since(now).get() / 1_000;
+        return format!("waiting {left} s more for a silent node with a copy to return");
+    }
+    let is_expected =
+        |replica: &Replica| replica.state == ReplicaState::Assigned && health.kept.contains(&replica.node);
+    if row.replicas.iter().any(is_expected) {
+        "waiting for a client to upload a copy".to_owned()
+    } else {
+        "waiting for a node with a copy to return".to_owned()
+    }
+}

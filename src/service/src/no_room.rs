@@ -1,0 +1,62 @@
+//! Explains why no node can take a chunk.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use zephyrfs_core::Rejection;
+use zephyrfs_core::engine::At;
+use zephyrfs_core::units::AppliedIndex;
+
+use crate::error::ServiceError;
+use crate::nodes::NodeDetails;
+use crate::request::RequestContext;
+use crate::state::Service;
+
+impl Service {
+    /// Adds the states of the nodes to the rejection of a file for which no node has room.
+    pub(crate) async fn no_room(
+        &self,
+        rejection: Rejection,
+        capability: &str,
+        index: AppliedIndex,
+        deadline: Option<Instant>,
+    ) -> ServiceError {
+        let context = RequestContext {
+            deadline,
+            ..RequestContext::default()
+        };
+        // Without them, the rejection is still correct.
+        match self.all_nodes(&context).await {
+            Ok(At { value, .. }) => ServiceError::NoRoom {
+                rejection,
+                nodes: states_of(&value, capability),
+                index,
+            },
+            Err(_) => ServiceError::Rejected { rejection, index },
+        }
+    }
+}
+
+/// Describes how many nodes have which status: "all 3 nodes are draining". Only nodes with the capability count, if it is not
+/// empty.
+fn states_of(nodes: &[NodeDetails], capability: &str) -> String {
+    let is_capable =
+        |node: &&NodeDetails| capability.is_empty() || node.node.capabilities.contains_key(capability);
+    if !nodes.is_empty() && !nodes.iter().any(|node| is_capable(&node)) {
+        return format!("no storage node has the capability {capability}");
+    }
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+    for node in nodes.iter().filter(is_capable) {
+        *counts.entry(node.status().as_str()).or_default() += 1;
+    }
+    let mut states = counts.iter();
+    match (states.next(), states.next()) {
+        (None, _) => "no storage node is registered".to_owned(),
+        (Some((status, 1)), None) => format!("the only node is {status}"),
+        (Some((status, count)), None) => format!("all {count} nodes are {status}"),
+        _ => {
+            let counts = counts.iter().map(|(status, count)| format!("{count} {status}"));
+            format!("the nodes are {}", counts.collect::<Vec<_>>().join(", "))
+        }
+    }
+}

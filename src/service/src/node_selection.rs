@@ -1,0 +1,94 @@
+//! Selection of nodes for chunks and of bootstrap peers for new nodes. Combines the node map, the reservations and the
+//! planner of the core.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use zephyrfs_core::engine::Freshness;
+use zephyrfs_core::id::NodeId;
+use zephyrfs_core::placement::{PlacementPlan, PlanNodes};
+use zephyrfs_core::units::ByteSize;
+
+use crate::error::ServiceError;
+use crate::node_map::NodeMap;
+use crate::state::Service;
+
+impl Service {
+    /// Returns the cached node map.
+    pub(crate) async fn cached_node_map(
+        &self,
+        deadline: Option<Instant>,
+    ) -> Result<Arc<NodeMap>, ServiceError> {
+        self.refresh_cluster_state().await?;
+        let node_map = self
+            .node_map_cache
+            .get(&*self.engine, &self.reservations, &self.brake_policy);
+        self.read("the list of nodes", deadline, node_map).await
+    }
+
+    /// Returns a new node map of a state with the given freshness.
+    pub(crate) async fn fresh_node_map(
+        &self,
+        freshness: Freshness,
+        deadline: Option<Instant>,
+    ) -> Result<Arc<NodeMap>, ServiceError> {
+        self.refresh_cluster_state().await?;
+        let node_map =
+            self.node_map_cache
+                .refresh(&*self.engine, &self.reservations, freshness, &self.brake_policy);
+        self.read("the list of nodes", deadline, node_map).await
+    }
+
+    /// Returns the first addresses of some other active nodes, as bootstrap peers of a node.
+    pub(crate) async fn peers_for(
+        &self,
+        node: &NodeId,
+        deadline: Option<Instant>,
+    ) -> Result<Vec<String>, ServiceError> {
+        let node_map = self.cached_node_map(deadline).await?;
+        Ok(node_map.peers_for(node, self.ids.seed()))
+    }
+
+    /// Selects nodes for chunks of the given sizes; a chunk that fits on no node gets none. Reserves `new_bytes` of
+    /// each chunk on its nodes. Each chunk gets `spare` nodes in addition to the desired number, as replacements for
+    /// nodes that turn out to be unusable.
+    pub(crate) fn plan_placement(
+        &self,
+        node_map: &NodeMap,
+        nodes: PlanNodes<'_>,
+        sizes: &[ByteSize],
+        new_bytes: &[ByteSize],
+        spare: usize,
+    ) -> ReservedPlan {
+        let policy = self.policy().placement();
+        let wanted = (self.policy().replication_factor as usize).saturating_add(spare);
+        let mut ledger = self.reservations.lock();
+        let seed = self.ids.seed();
+        let plan = node_map
+            .topology
+            .plan_among(nodes, sizes, wanted, policy, seed, ledger.since_node_map());
+        let reserved: Vec<_> = plan
+            .bytes(new_bytes)
+            .filter(|(node, bytes)| *bytes > ByteSize::ZERO && Some(*node) != nodes.holder)
+            .map(|(node, bytes)| (node.clone(), bytes))
+            .collect();
+        for (node, bytes) in &reserved {
+            ledger.reserve(node, *bytes, node_map.last_beat(node));
+        }
+        ReservedPlan { plan, reserved }
+    }
+
+    /// Releases reservations of a plan that was not carried out.
+    pub(crate) fn release_reservations(&self, reserved: &[(NodeId, ByteSize)]) {
+        let mut ledger = self.reservations.lock();
+        for (node, bytes) in reserved {
+            ledger.release(node, *bytes);
+        }
+    }
+}
+
+/// A placement plan with its reservations.
+pub(crate) struct ReservedPlan {
+    pub(crate) plan: PlacementPlan,
+    pub(crate) reserved: Vec<(NodeId, ByteSize)>,
+}

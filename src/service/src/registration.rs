@@ -1,0 +1,344 @@
+//! Registration of files: selects nodes for the chunks and proposes them together with the file.
+//!
+//! The selection uses a cached node map that may be a second old. If a selected node turns out to be unavailable, the
+//! nodes are read again and the selection is repeated.
+
+use std::collections::BTreeSet;
+use std::time::Instant;
+
+use tracing::debug;
+use zephyrfs_core::command::{ChunkPlan, RegisterFile};
+use zephyrfs_core::engine::{At, Freshness};
+use zephyrfs_core::id::{ChunkId, NodeId};
+use zephyrfs_core::placement::PlanNodes;
+use zephyrfs_core::row::Fingerprint;
+use zephyrfs_core::units::ByteSize;
+use zephyrfs_core::{Command, Idempotency, Placement, ReadSet, Rejection, Response};
+
+use crate::engine_error::{inconsistent_state, unexpected_response};
+use crate::error::{InvalidField, ServiceError};
+use crate::fingerprint::Fingerprinter;
+use crate::freshness::local;
+use crate::node_map::NodeMap;
+use crate::node_selection::ReservedPlan;
+use crate::request::{FileRegistration, RequestContext};
+use crate::state::Service;
+use crate::validate::{self, ValidFile};
+
+/// Attempts to select nodes before the network counts as full.
+const MAX_ATTEMPTS: u32 = 3;
+
+/// Chunks of the file that are already stored in the coordinator.
+struct KnownChunks {
+    /// These chunks reserve no further space.
+    chunks: BTreeSet<ChunkId>,
+    /// Highest number of nodes with an old copy of the same chunk. They cannot take a new one, or would overwrite it.
+    max_deleting: usize,
+    /// The file gives one of them other content.
+    overwrites: bool,
+}
+
+/// Placement of a registered file's chunks.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RegisteredFile {
+    /// One for each chunk index, in order.
+    pub placements: Vec<Placement>,
+    /// Desired number of replicas of each chunk.
+    pub wanted: u32,
+}
+
+impl Service {
+    /// Registers a file and selects nodes for its chunks.
+    ///
+    /// # Errors
+    /// [`ServiceError`]; `Rejected` with `NoRoom` if no node has room for a chunk, `Conflict` if a chunk id is already
+    /// in use for different content.
+    pub async fn register_file(
+        &self,
+        registration: FileRegistration,
+        context: RequestContext,
+    ) -> Result<At<RegisteredFile>, ServiceError> {
+        let file = validate::file(&self.limits, registration)?;
+        if let Some(owner) = &file.owner {
+            context.scope.check(owner.as_str())?;
+        }
+        let idempotency = self.idempotency(&context, fingerprint_of(&file))?;
+        let mut known = self.known_chunks(&file, local(), context.deadline).await?;
+        let mut node_map = self.cached_node_map(context.deadline).await?;
+        let mut attempts = 1;
+        loop {
+            let result = self
+                .try_register(&file, &known, &node_map, idempotency.clone(), context.deadline)
+                .await;
+            if attempts == MAX_ATTEMPTS || !should_retry(&result, attempts > 1) {
+                let mut result = self.translate_rejection(&file, result, context.deadline).await;
+                if let Ok(registered) = &mut result
+                    && let Some(owner) = file.owner.as_ref().filter(|owner| node_map.is_active(owner))
+                {
+                    self.add_owner(owner, registered, context.deadline).await;
+                }
+                return result;
+            }
+            debug!(file_id = %file.id, tries = attempts, "Selecting nodes for a file again");
+            known = self
+                .known_chunks(&file, Freshness::default(), context.deadline)
+                .await?;
+            node_map = self
+                .fresh_node_map(Freshness::default(), context.deadline)
+                .await?;
+            attempts += 1;
+        }
+    }
+
+    async fn try_register(
+        &self,
+        file: &ValidFile,
+        known: &KnownChunks,
+        node_map: &NodeMap,
+        idempotency: Option<Idempotency>,
+        deadline: Option<Instant>,
+    ) -> Result<At<RegisteredFile>, ServiceError> {
+        let sizes: Vec<_> = file.chunks.iter().map(|chunk| chunk.size).collect();
+        let new_bytes: Vec<_> = file
+            .chunks
+            .iter()
+            .map(|chunk| {
+                if known.chunks.contains(&chunk.id) {
+                    ByteSize::ZERO
+                } else {
+                    chunk.size
+                }
+            })
+            .collect();
+        // A lack of space is no error yet: the file may already be registered and need none.
+        let holder = file.owner.as_ref().filter(|owner| node_map.is_active(owner));
+        let nodes = PlanNodes {
+            holder,
+            is_eligible: &|node| {
+                file.capability.is_empty() || node_map.has_capability(node, &file.capability)
+            },
+        };
+        let ReservedPlan { plan, reserved } =
+            self.plan_placement(node_map, nodes, &sizes, &new_bytes, known.max_deleting);
+        let command = Command::RegisterFile(RegisterFile {
+            file: file.id.clone(),
+            name: file.name.clone(),
+            size: file.size,
+            hash: file.hash.clone(),
+            owner: file.owner.clone(),
+            chunks: chunk_plans(file, plan.targets),
+            nodes: plan.nodes,
+            wanted: self.policy().replication_factor,
+            max_replicas: self.policy().max_nodes_per_chunk,
+            task_time: self.task_time(),
+            overwrites: known.overwrites,
+            replaces: file.replaces.clone(),
+            repeats: file.repeats.clone(),
+        });
+        let result = self.propose(command, idempotency, deadline).await;
+        // If the outcome is unknown, the space may be in use.
+        if !matches!(result, Ok(_) | Err(ServiceError::UnknownOutcome { .. })) {
+            self.release_reservations(&reserved);
+        }
+        let At { index, value } = result?;
+        let Response::FileRegistered { placements, wanted } = value else {
+            return Err(unexpected_response("register_file"));
+        };
+        let placements = if file.repeats.is_empty() {
+            placements
+        } else {
+            let places = file.places();
+            places
+                .filter_map(|chunk| placements.get(chunk).cloned())
+                .collect()
+        };
+        let value = RegisteredFile { placements, wanted };
+        Ok(At { index, value })
+    }
+
+    /// Reads the rows of the file's chunks.
+    async fn known_chunks(
+        &self,
+        file: &ValidFile,
+        freshness: Freshness,
+        deadline: Option<Instant>,
+    ) -> Result<KnownChunks, ServiceError> {
+        let reads = ReadSet {
+            chunks: file.chunks.iter().map(|chunk| chunk.id.clone()).collect(),
+            ..ReadSet::default()
+        };
+        let view = self
+            .read("the file's chunks", deadline, self.engine.view(reads, freshness))
+            .await?;
+        let chunks = view.value.chunks;
+        let context = if chunks.is_empty() {
+            None
+        } else {
+            Some(self.rules_context())
+        };
+        let mut max_deleting = 0;
+        let mut overwrites = false;
+        for chunk in &file.chunks {
+            let Some(known) = chunks.get(&chunk.id) else {
+                continue;
+            };
+            let is_overwritten = context.is_some_and(|context| {
+                context.requires_proof() && !context.has_content(known, &chunk.hash, chunk.size)
+            });
+            let old_copies = if is_overwritten {
+                known.replicas.len()
+            } else {
+                known.replicas.len() - known.copies()
+            };
+            overwrites |= is_overwritten;
+            max_deleting = max_deleting.max(old_copies);
+        }
+        Ok(KnownChunks {
+            max_deleting,
+            overwrites,
+            chunks: chunks.into_keys().collect(),
+        })
+    }
+
+    /// Expresses a rejection in terms of the client's request.
+    async fn translate_rejection(
+        &self,
+        file: &ValidFile,
+        result: Result<At<RegisteredFile>, ServiceError>,
+        deadline: Option<Instant>,
+    ) -> Result<At<RegisteredFile>, ServiceError> {
+        let Err(ServiceError::Rejected { rejection, index }) = result else {
+            return result;
+        };
+        let problem = rejection.to_string();
+        Err(match rejection {
+            Rejection::ChunkConflict { chunk, .. } => ServiceError::Conflict {
+                field: InvalidField::new(self.conflicting_field(file, &chunk, deadline).await?, problem),
+                index,
+            },
+            // The selected nodes became unavailable in every attempt.
+            Rejection::PlacementStale { chunk } => {
+                let size = file.chunk(&chunk).map_or(ByteSize::ZERO, |chunk| chunk.size);
+                let rejection = Rejection::NoRoom { chunk, size };
+                self.no_room(rejection, &file.capability, index, deadline).await
+            }
+            rejection @ Rejection::NoRoom { .. } => {
+                self.no_room(rejection, &file.capability, index, deadline).await
+            }
+            rejection => ServiceError::Rejected { rejection, index },
+        })
+    }
+
+    /// Returns the field of the request that contradicts the stored chunk.
+    async fn conflicting_field(
+        &self,
+        file: &ValidFile,
+        id: &ChunkId,
+        deadline: Option<Instant>,
+    ) -> Result<String, ServiceError> {
+        let Some(described) = file.chunk(id) else {
+            return Err(inconsistent_state(&format!(
+                "chunk {id} conflicts with a file that does not contain it"
+            )));
+        };
+        let reads = ReadSet {
+            chunks: vec![id.clone()],
+            ..ReadSet::default()
+        };
+        let view = self.engine.view(reads, Freshness::default());
+        let view = self.read("the conflicting chunk", deadline, view).await?.value;
+        let has_same_hash = view
+            .chunks
+            .get(id)
+            .is_some_and(|chunk| chunk.hash == described.hash);
+        let name = if has_same_hash { "size" } else { "hash" };
+        Ok(format!("chunks[{}].{name}", described.position))
+    }
+}
+
+/// Returns true if selecting nodes again may succeed. `is_fresh` says that the nodes were read for this attempt.
+fn should_retry(result: &Result<At<RegisteredFile>, ServiceError>, is_fresh: bool) -> bool {
+    let Err(ServiceError::Rejected { rejection, .. }) = result else {
+        return false;
+    };
+    match rejection {
+        Rejection::PlacementStale { .. } | Rejection::ChunkBeingDeleted { .. } => true,
+        // The cached node map may have missed free space.
+        Rejection::NoRoom { .. } => !is_fresh,
+        Rejection::NodeNotFound { .. }
+        | Rejection::NodeRemoved { .. }
+        | Rejection::FileNotFound { .. }
+        | Rejection::ChunkNotFound { .. }
+        | Rejection::ChunkConflict { .. }
+        | Rejection::DuplicateChunk { .. }
+        | Rejection::TooManyReplicas { .. }
+        | Rejection::IdempotencyKeyReused { .. }
+        | Rejection::ReleaseFinished
+        | Rejection::CopyBeingDeleted { .. }
+        | Rejection::NotDraining { .. }
+        | Rejection::NodeDrained { .. }
+        | Rejection::FileChanged { .. }
+        | Rejection::TokenNotFound { .. }
+        | Rejection::TokenNotForNode { .. } => false,
+    }
+}
+
+fn chunk_plans(file: &ValidFile, targets: Vec<Vec<u32>>) -> Vec<ChunkPlan> {
+    file.chunks
+        .iter()
+        .zip(targets)
+        .map(|(chunk, targets)| ChunkPlan {
+            id: chunk.id.clone(),
+            hash: chunk.hash.clone(),
+            size: chunk.size,
+            index: chunk.index,
+            targets,
+        })
+        .collect()
+}
+
+fn fingerprint_of(file: &ValidFile) -> Fingerprint {
+    let ValidFile {
+        id,
+        name,
+        size,
+        hash,
+        owner,
+        chunks,
+        repeats,
+        replaces,
+        capability,
+    } = file;
+    let fingerprint = Fingerprinter::of("register_file")
+        .text(id.as_str())
+        .text(name)
+        .number(size.get())
+        .text(hash.as_str())
+        .text(owner.as_ref().map_or("", NodeId::as_str))
+        .list(chunks, |fingerprinter, chunk| {
+            fingerprinter
+                .text(chunk.id.as_str())
+                .text(chunk.hash.as_str())
+                .number(chunk.size.get())
+                .number(u64::from(chunk.index))
+        });
+    let fingerprint = if repeats.is_empty() {
+        fingerprint
+    } else {
+        fingerprint.list(repeats, |fingerprinter, repeat| {
+            fingerprinter
+                .number(u64::from(repeat.chunk))
+                .number(u64::from(repeat.index))
+        })
+    };
+    let fingerprint = if capability.is_empty() {
+        fingerprint
+    } else {
+        fingerprint.text("capability").text(capability)
+    };
+    // Requests without newer fields have the same fingerprint as in older programs.
+    match replaces {
+        Some(replaces) => fingerprint.text(replaces.as_str()).finish(),
+        None => fingerprint.finish(),
+    }
+}

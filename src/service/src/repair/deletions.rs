@@ -1,0 +1,237 @@
+//! Deletion of unreferenced chunks after their grace period.
+
+use std::time::Duration;
+
+use zephyrfs_core::command::{DeleteCopies, PAGE, UpdateCluster};
+use zephyrfs_core::engine::Page;
+use zephyrfs_core::id::{ChunkId, NodeId};
+use zephyrfs_core::repair::{TaskLimits, deletable};
+use zephyrfs_core::row::{ChunkRow, ClusterRow};
+use zephyrfs_core::units::Timestamp;
+use zephyrfs_core::{Command, ReadSet, Response, Usage};
+use zephyrfs_runtime::clock;
+
+use super::pass_schedule::PassSchedule;
+use super::tasks::OpenTasks;
+use crate::deletions::is_waiting;
+use crate::engine_error::unexpected_response;
+use crate::error::ServiceError;
+use crate::freshness::local;
+use crate::node_map::NodeMap;
+use crate::state::Service;
+
+/// Pages of unreferenced chunks processed per round.
+const PAGES_PER_ROUND: usize = 10;
+
+/// If more than one in this many chunks is unknown, an operator has to allow their deletion.
+const MAX_UNKNOWN_SHARE: u64 = 10;
+
+/// Unknown chunks that were found in the current pass, and whose deletion is not allowed yet.
+#[derive(Debug, Default)]
+pub(super) struct UnknownChunks {
+    /// Start of the pass.
+    since: Timestamp,
+    found: Usage,
+}
+
+impl UnknownChunks {
+    fn count(&mut self, page: &[(ChunkId, ChunkRow)], cluster: Option<&ClusterRow>) {
+        for (_, row) in page {
+            if row.created_at <= self.since && is_waiting(row, cluster) {
+                self.found.add(row.size);
+            }
+        }
+    }
+}
+
+/// Result of deleting copies.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct DeletionCounts {
+    /// Tasks created for nodes to delete copies.
+    pub(crate) started: u64,
+    /// Chunks removed because no node had a copy.
+    pub(crate) forgotten: u64,
+}
+
+impl Service {
+    /// Processes the next unreferenced chunks.
+    pub(super) async fn delete_unreferenced(
+        &self,
+        node_map: &NodeMap,
+        open: &mut OpenTasks,
+        schedule: &mut PassSchedule<ChunkId>,
+        unknown: &mut UnknownChunks,
+    ) -> Result<(), ServiceError> {
+        let pause = (self.policy().gc_grace / 10).clamp(Duration::from_millis(500), Duration::from_secs(30));
+        let now = (clock::now(), self.engine.now());
+        if !schedule.is_due(pause, self.engine.registry_version(), now) {
+            return Ok(());
+        }
+        if schedule.cursor().is_none() {
+            *unknown = UnknownChunks {
+                since: now.1,
+                ..UnknownChunks::default()
+            };
+        }
+        for _ in 0..PAGES_PER_ROUND {
+            let Page { items, next } = self.unreferenced_after(schedule.cursor()).await?;
+            unknown.count(&items, self.cluster_state.get().as_ref());
+            if !self.delete_page(items, node_map, open).await? {
+                schedule.note(true, None);
+            }
+            if !schedule.advance(next, clock::now()) {
+                return self.allow_deletions(unknown).await;
+            }
+            tokio::task::yield_now().await;
+        }
+        Ok(())
+    }
+
+    /// After a pass, allows the deletion of unknown chunks if there are few. Otherwise the state is probably wrong, so an
+    /// operator has to decide.
+    async fn allow_deletions(&self, unknown: &UnknownChunks) -> Result<(), ServiceError> {
+        let found = unknown.found.copies;
+        let all = self.engine.totals().value.chunks.saturating_add(found);
+        let is_restored = self
+            .cluster_state
+            .get()
+            .is_some_and(|cluster| cluster.needs_operator());
+        let needs_decision = found > 0 && (is_restored || found.saturating_mul(MAX_UNKNOWN_SHARE) > all);
+        self.repair_state
+            .set_waiting_deletions(if needs_decision { found } else { 0 });
+        if found > 0 && !needs_decision {
+            let update = UpdateCluster::DeleteUnknown {
+                until: unknown.since,
+                by_operator: false,
+            };
+            self.update_cluster_state(update).await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes all unreferenced chunks whose grace period has expired. Returns `None`, and deletes nothing, while
+    /// repair is stopped because very many nodes fell silent together.
+    pub(crate) async fn delete_all_unreferenced(&self) -> Result<Option<DeletionCounts>, ServiceError> {
+        let node_map = self.cached_node_map(None).await?;
+        if node_map.brake.is_some() {
+            return Ok(None);
+        }
+        let mut open = self.open_tasks(&node_map, TaskLimits::default()).await?;
+        let mut cursor = None;
+        let mut deleted = DeletionCounts::default();
+        loop {
+            let Page { items, next } = self.unreferenced_after(cursor).await?;
+            let due = self.due_for_deletion(items, &node_map, &mut open).0;
+            let due = self.without_kept(due).await?;
+            let page = self.delete_copies(due).await?;
+            deleted.started += page.started;
+            deleted.forgotten += page.forgotten;
+            match next {
+                Some(last) => cursor = Some(last),
+                None => return Ok(Some(deleted)),
+            }
+        }
+    }
+
+    async fn unreferenced_after(
+        &self,
+        cursor: Option<ChunkId>,
+    ) -> Result<Page<ChunkId, ChunkRow>, ServiceError> {
+        let page = self.engine.unreferenced_chunks(cursor, PAGE);
+        self.read("the unreferenced chunks", None, page).await
+    }
+
+    /// Deletes the due copies of a page. Returns false if some have to wait for free task slots.
+    async fn delete_page(
+        &self,
+        page: Vec<(ChunkId, ChunkRow)>,
+        node_map: &NodeMap,
+        open: &mut OpenTasks,
+    ) -> Result<bool, ServiceError> {
+        let (due, is_all) = self.due_for_deletion(page, node_map, open);
+        let due = self.without_kept(due).await?;
+        let DeletionCounts { started, forgotten } = self.delete_copies(due).await?;
+        if started + forgotten > 0 {
+            tracing::info!(started, forgotten, "Deleting unreferenced chunks");
+        }
+        Ok(is_all)
+    }
+
+    /// Removes copies of previous content that are kept as long as the chunk exists: their nodes are unregistered, and must not
+    /// confirm the current content with them when they return.
+    async fn without_kept(
+        &self,
+        due: Vec<(ChunkId, NodeId)>,
+    ) -> Result<Vec<(ChunkId, NodeId)>, ServiceError> {
+        let previous = || due.iter().map(|(id, _)| id).filter(|id| id.is_previous());
+        if previous().next().is_none() {
+            return Ok(due);
+        }
+        let reads = ReadSet {
+            chunks: previous().flat_map(|id| [id.clone(), id.counterpart()]).collect(),
+            replica_nodes: true,
+            ..ReadSet::default()
+        };
+        let view = self.engine.view(reads, local());
+        let view = self.read("the replaced chunks", None, view).await?.value;
+        let is_reachable = |node: &NodeId| view.nodes.get(node).is_some_and(|node| node.serves_reads());
+        let is_due = |(id, node): &(ChunkId, NodeId)| {
+            !id.is_previous() || is_reachable(node) || DeleteCopies::can_forget(id, node, &view)
+        };
+        Ok(due.into_iter().filter(is_due).collect())
+    }
+
+    /// Returns the copies of a page that can be deleted now, and whether these are all that are due.
+    fn due_for_deletion(
+        &self,
+        page: Vec<(ChunkId, ChunkRow)>,
+        node_map: &NodeMap,
+        open: &mut OpenTasks,
+    ) -> (Vec<(ChunkId, NodeId)>, bool) {
+        let unreferenced_since = self.unreferenced_since();
+        let cluster = self.cluster_state.get();
+        let is_supervised = cluster
+            .as_ref()
+            .is_none_or(|cluster| cluster.is_supervised_since_before(unreferenced_since, self.engine.now()));
+        let mut due = Vec::new();
+        let mut is_all = true;
+        for (id, row) in page {
+            let is_kept = match &cluster {
+                Some(cluster) => !cluster.may_delete(&row),
+                None => row.is_unknown(),
+            };
+            if !is_supervised || is_kept || !row.is_unreferenced_since_before(unreferenced_since) {
+                continue;
+            }
+            for (node, needs_task) in deletable(&row, node_map) {
+                if needs_task && !open.add_deletion(node) {
+                    is_all = false;
+                    continue;
+                }
+                due.push((id.clone(), node.clone()));
+            }
+        }
+        (due, is_all)
+    }
+
+    async fn delete_copies(&self, copies: Vec<(ChunkId, NodeId)>) -> Result<DeletionCounts, ServiceError> {
+        let mut deleted = DeletionCounts::default();
+        for copies in copies.chunks(PAGE) {
+            let command = Command::DeleteCopies(DeleteCopies {
+                copies: copies.to_vec(),
+                unreferenced_since: self.unreferenced_since(),
+                time: self.task_time(),
+            });
+            let Response::CopiesDeleted { started, forgotten } = self.propose_internal(command).await? else {
+                return Err(unexpected_response("delete_copies"));
+            };
+            deleted.started += started;
+            deleted.forgotten += forgotten;
+        }
+        Ok(deleted)
+    }
+
+    fn unreferenced_since(&self) -> Timestamp {
+        self.engine.now().minus(self.policy().gc_grace.into())
+    }
+}

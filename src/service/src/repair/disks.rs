@@ -1,0 +1,185 @@
+//! Disks of nodes that started again: checks whether they still have their copies, and records lost ones.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use zephyrfs_core::command::{PAGE, RecordInventory, ReviewDisks};
+use zephyrfs_core::id::{ChunkId, NodeId};
+use zephyrfs_core::repair::{CopyCount, has_lost_disk};
+use zephyrfs_core::row::{DiskEvidence, DiskState, Row};
+use zephyrfs_core::units::Timestamp;
+use zephyrfs_core::{Command, ReadSet, Response};
+
+use crate::engine_error::unexpected_response;
+use crate::error::ServiceError;
+use crate::freshness::local;
+use crate::node_map::NodeMap;
+use crate::state::Service;
+
+/// Nodes whose disks were reviewed.
+#[derive(Debug, Default)]
+pub(super) struct ReviewedDisks {
+    /// Last heartbeat of each node in doubt that was compared with its copies.
+    heartbeats: BTreeMap<NodeId, Timestamp>,
+    /// Nodes whose id is used by two machines, as logged.
+    shared: BTreeSet<NodeId>,
+}
+
+impl Service {
+    /// Looks for nodes that have lost their chunks: they report hardly any since their last start.
+    pub(super) async fn review_disks(
+        &self,
+        node_map: &NodeMap,
+        reviewed: &mut ReviewedDisks,
+    ) -> Result<(), ServiceError> {
+        let is_unproven =
+            |disk: &DiskState| disk.evidence != DiskEvidence::Confirmed || disk.shared_at.is_some();
+        let unproven = node_map
+            .nodes()
+            .filter(|node| !node.row.is_removed() && is_unproven(&node.row.disk));
+        self.repair_state.set_unproven_nodes(unproven.count());
+        let shared = node_map.nodes().filter(|node| node.row.disk.shared_at.is_some());
+        let shared: BTreeSet<NodeId> = shared.map(|node| node.id.clone()).collect();
+        for node in shared.difference(&reviewed.shared) {
+            tracing::warn!(
+                node_id = %node,
+                "Two machines send heartbeats under this node id. It gets no new chunks until each has its own id"
+            );
+        }
+        reviewed.shared = shared;
+        let due: BTreeMap<NodeId, Timestamp> = node_map
+            .nodes()
+            .filter(|node| ReviewDisks::is_due(node.row, node.last))
+            .filter_map(|node| Some((node.id.clone(), node.last?)))
+            .collect();
+        let new = due
+            .iter()
+            .filter(|(node, last)| reviewed.heartbeats.get(*node) != Some(*last));
+        let new: Vec<NodeId> = new.map(|(node, _)| node.clone()).collect();
+        for nodes in new.chunks(PAGE) {
+            let reads = ReadSet {
+                nodes: nodes.to_vec(),
+                usage: nodes.to_vec(),
+                ..ReadSet::default()
+            };
+            let view = self.engine.view(reads, local());
+            let view = self.read("the usage of restarted nodes", None, view).await?.value;
+            let has_news = |id: &&NodeId| {
+                let usage = view.usage.get(*id).copied().unwrap_or_default();
+                let (node, beat) = (view.nodes.get(*id), view.beats.get(*id));
+                node.zip(beat).is_some_and(|(node, beat)| {
+                    let disk = node.disk.reviewed(beat.stats.chunks_stored, usage.copies);
+                    // The usage lacks copies that are being deleted, so it does not prove that none was lost.
+                    disk != node.disk && disk.evidence != DiskEvidence::Confirmed
+                })
+            };
+            let changed: Vec<NodeId> = nodes.iter().filter(has_news).cloned().collect();
+            if !changed.is_empty() {
+                self.propose_review(changed, Vec::new()).await?;
+            }
+        }
+        reviewed.heartbeats = due;
+        Ok(())
+    }
+
+    /// Confirms the disks of restarted nodes that report as many chunks as they should have. This reads all rows if a node is
+    /// in doubt.
+    ///
+    /// # Errors
+    /// [`ServiceError`]; the next call repeats the comparison.
+    pub async fn confirm_restarted_nodes(&self) -> Result<(), ServiceError> {
+        let nodes = self.engine.nodes(local());
+        let nodes = self.read("the nodes", None, nodes).await?.value;
+        let rows = nodes.iter();
+        let mut count = CopyCount::new(rows.map(|(id, (node, beat))| (id, &**node, beat.as_ref())));
+        if count.is_empty() {
+            return Ok(());
+        }
+        let mut take = |row| {
+            if let Row::Chunk(_, chunk) = &row {
+                count.add(chunk);
+            }
+            true
+        };
+        self.read("the copies of restarted nodes", None, self.engine.dump(&mut take))
+            .await?;
+        let complete = count.complete_nodes();
+        if complete.is_empty() {
+            return Ok(());
+        }
+        let names: Vec<NodeId> = complete.iter().map(|(node, _)| node.clone()).collect();
+        self.propose_review(Vec::new(), complete).await?;
+        for node in names {
+            tracing::info!(node_id = %node, "Node still has its chunks after its restart");
+        }
+        Ok(())
+    }
+
+    /// Ends the search for lost copies after a pass over all chunks that began at `began`.
+    pub(super) async fn confirm_disks(
+        &self,
+        node_map: &NodeMap,
+        began: Timestamp,
+    ) -> Result<(), ServiceError> {
+        let delay = self.policy().repair().delay_few;
+        // A draining node keeps its copies until there are others.
+        let searched = node_map
+            .nodes()
+            .filter(|node| has_lost_disk(node.row, began, delay) && node.row.drain().is_none());
+        let searched: Vec<_> = searched.map(|node| (node.id.clone(), began)).collect();
+        if searched.is_empty() {
+            return Ok(());
+        }
+        self.propose_review(Vec::new(), searched).await
+    }
+
+    async fn propose_review(
+        &self,
+        nodes: Vec<NodeId>,
+        compared: Vec<(NodeId, Timestamp)>,
+    ) -> Result<(), ServiceError> {
+        let command = Command::ReviewDisks(ReviewDisks {
+            nodes,
+            compared,
+            ..ReviewDisks::default()
+        });
+        let Response::DisksReviewed { confirmed, lost } = self.propose_internal(command).await? else {
+            return Err(unexpected_response("review_disks"));
+        };
+        for node in confirmed {
+            tracing::info!(node_id = %node, "Node still has its chunks after its restart");
+        }
+        for node in lost {
+            tracing::warn!(
+                node_id = %node,
+                "Node has lost its chunks: it reports hardly any since its restart. They are copied again after \
+                 coordinator.repair_delay_few unless the disk returns"
+            );
+        }
+        Ok(())
+    }
+
+    /// Records copies that nodes have lost together with their disks.
+    pub(super) async fn record_lost(&self, copies: &[(NodeId, ChunkId)]) -> Result<(), ServiceError> {
+        let mut by_node: BTreeMap<&NodeId, Vec<ChunkId>> = BTreeMap::new();
+        for (node, chunk) in copies {
+            by_node.entry(node).or_default().push(chunk.clone());
+        }
+        for (node, chunks) in by_node {
+            for missing in chunks.chunks(PAGE) {
+                let command = Command::RecordInventory(RecordInventory {
+                    node: node.clone(),
+                    held: Vec::new(),
+                    missing: missing.to_vec(),
+                    quarantine: self.policy().quarantine.into(),
+                    max_replicas: self.policy().max_nodes_per_chunk,
+                });
+                let Response::InventoryRecorded { missing, .. } = self.propose_internal(command).await?
+                else {
+                    return Err(unexpected_response("record_inventory"));
+                };
+                tracing::info!(node_id = %node, copies = missing, "Recorded copies that a node has lost");
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,156 @@
+//! Repair, run by the leader: scans all chunks and proposes missing copies, deletes unneeded copies, completes drains,
+//! and renews or abandons due tasks.
+//!
+//! The planners in the core decide what to do; this module reads their input, proposes the commands and reports
+//! progress. Its state is expendable: a new leader starts at the first chunk and finds the same work again. Each
+//! command checks its own preconditions, so a replica that wrongly considers itself leader does no harm.
+
+mod alarm;
+mod current_pass;
+mod deletions;
+mod disks;
+mod drains;
+mod due_tasks;
+mod pass_schedule;
+mod patrol;
+mod report;
+mod statistics;
+mod task_action;
+mod tasks;
+
+use std::time::Duration;
+
+use zephyrfs_core::ReadSet;
+use zephyrfs_core::engine::{Freshness, ScanCursor};
+use zephyrfs_core::id::ChunkId;
+use zephyrfs_core::repair::{BandwidthBudget, CongestionWindow, RepairMemory, TaskLimits};
+use zephyrfs_core::units::{Millis, Timestamp};
+use zephyrfs_runtime::clock;
+
+use crate::engine_error::translate;
+use crate::error::ServiceError;
+use crate::node_map::NodeMap;
+use crate::state::Service;
+use current_pass::CurrentPass;
+use deletions::UnknownChunks;
+use disks::ReviewedDisks;
+use pass_schedule::PassSchedule;
+
+pub(crate) use report::RepairState;
+pub use report::{PassReport, RepairReport};
+pub use statistics::{RepairStatistics, RunningPass};
+
+/// Latency measurements per round.
+const LATENCY_SAMPLES: usize = 3;
+
+/// Timeout of a measurement. Anything slower counts as very slow, whatever the cause.
+const MAX_LATENCY: Duration = Duration::from_secs(1);
+
+/// Progress of repair.
+#[derive(Debug, Default)]
+pub struct Repair {
+    /// Term in which this replica is leader; the state is reset when it changes.
+    term: u64,
+    memory: RepairMemory,
+    /// Start of the supervision without a long pause.
+    supervised_since: Option<Timestamp>,
+    pace: CongestionWindow,
+    chunks: PassSchedule<ScanCursor>,
+    pass: CurrentPass,
+    unreferenced: PassSchedule<ChunkId>,
+    unknown: UnknownChunks,
+    reviewed: ReviewedDisks,
+    /// There was no leader for so long that the known node states are outdated. `None` until the first node map.
+    had_leader_gap: Option<bool>,
+}
+
+impl Service {
+    /// Runs one round, which covers a bounded part of all chunks. `led_for` is the time for which this replica has been
+    /// leader without interruption.
+    ///
+    /// # Errors
+    /// [`ServiceError`]; a later round finds the remaining work again.
+    pub async fn repair(&self, repair: &mut Repair, led_for: Duration) -> Result<(), ServiceError> {
+        let term = self.engine.status().term;
+        let result = self.run_round(repair, term, led_for).await;
+        self.share_repair_statistics(term);
+        result
+    }
+
+    async fn run_round(&self, repair: &mut Repair, term: u64, led_for: Duration) -> Result<(), ServiceError> {
+        if repair.term != term {
+            *repair = Repair {
+                term,
+                memory: RepairMemory::new(BandwidthBudget::new(self.policy().repair_rates)),
+                ..Repair::default()
+            };
+        }
+        self.adjust_pace(&mut repair.pace).await?;
+        self.supervise().await?;
+        let supervised_since = self.cluster_state.get().map(|row| row.supervised_since);
+        if repair.supervised_since != supervised_since {
+            repair.supervised_since = supervised_since;
+            repair.memory.restart_surplus();
+        }
+        let node_map = self.cached_node_map(None).await?;
+        self.repair_state.set_brake(term, node_map.brake.as_ref());
+        self.repair_state.set_window(repair.pace.window());
+        self.review_disks(&node_map, &mut repair.reviewed).await?;
+        if node_map.brake.is_some() {
+            return Ok(());
+        }
+        repair.memory.tidy(self.engine.now(), self.task_time());
+        let limits = TaskLimits {
+            window: repair.pace.window(),
+            ..TaskLimits::default()
+        };
+        let mut open = self.open_tasks(&node_map, limits).await?;
+        repair.pace.under_way(open.workload.under_way());
+        let had_leader_gap = *repair
+            .had_leader_gap
+            .get_or_insert_with(|| self.had_leader_gap(&node_map));
+        if !had_leader_gap || led_for >= self.policy().heartbeat_interval * 2 + self.policy().heartbeat_flush
+        {
+            self.handle_due_tasks(&node_map, &open, &mut repair.memory)
+                .await?;
+            self.patrol(&node_map, &mut open, repair).await?;
+        }
+        self.delete_unreferenced(
+            &node_map,
+            &mut open,
+            &mut repair.unreferenced,
+            &mut repair.unknown,
+        )
+        .await?;
+        self.finish_drains(&node_map).await
+    }
+
+    /// Measures the latency of the coordinator and adjusts the amount of concurrent repair to it.
+    async fn adjust_pace(&self, pace: &mut CongestionWindow) -> Result<(), ServiceError> {
+        for _ in 0..LATENCY_SAMPLES {
+            let began = clock::now();
+            let view = self.engine.view(ReadSet::default(), Freshness::default());
+            match tokio::time::timeout(MAX_LATENCY, view).await {
+                Ok(Err(error)) => return Err(translate(error, false)),
+                // A timeout counts as a very slow response.
+                Ok(Ok(_)) | Err(_) => pace.answered(clock::since(began)),
+            }
+        }
+        let settles_in = self.policy().heartbeat_interval + self.policy().heartbeat_flush;
+        pace.adjust(self.engine.now(), settles_in.into());
+        Ok(())
+    }
+
+    /// Returns true if no heartbeat was recorded for so long that there cannot have been a leader. Nodes that were
+    /// silent before may have returned, and nodes that fetched copies could not report them, so they get time to do so.
+    fn had_leader_gap(&self, node_map: &NodeMap) -> bool {
+        let span = self.policy().heartbeat_interval + self.policy().heartbeat_flush;
+        let newest = node_map.nodes().filter_map(|node| node.last).max();
+        newest.is_some_and(|newest| self.engine.now().since(newest) > Millis::from(span))
+    }
+
+    /// Returns the time limit of a task.
+    pub(crate) fn task_time(&self) -> Millis {
+        self.policy().task_time()
+    }
+}

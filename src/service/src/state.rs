@@ -1,0 +1,90 @@
+//! The service and the state that its operations share.
+
+use std::sync::Arc;
+
+use prometheus::IntCounterVec;
+use tokio::sync::Semaphore;
+use zephyrfs_core::Engine;
+use zephyrfs_core::repair::BrakePolicy;
+use zephyrfs_core::units::Timestamp;
+
+use crate::admission::Admission;
+use crate::backups::Location;
+use crate::cluster_state::ClusterState;
+use crate::heartbeats::{PendingBeats, UrgentBeats};
+use crate::ids::IdSource;
+use crate::inventory;
+use crate::limits::Limits;
+use crate::node_map::NodeMapCache;
+use crate::policy::Policy;
+use crate::repair::RepairState;
+use crate::reservations::Reservations;
+use crate::watch::Watchers;
+
+/// The coordinator's operations. Each process has one instance, shared by the APIs.
+pub struct Service {
+    pub(crate) engine: Arc<dyn Engine>,
+    pub(crate) limits: Limits,
+    /// Settings of this replica. [`Service::policy`] returns those in effect.
+    pub(crate) configured: Arc<Policy>,
+    pub(crate) cluster_state: ClusterState,
+    /// Place of backups.
+    pub(crate) backups: Location,
+    pub(crate) ids: IdSource,
+    /// Number of proposed commands by name and outcome.
+    pub(crate) commands: IntCounterVec,
+    pub(crate) admission: Admission,
+    pub(crate) pending_beats: PendingBeats,
+    pub(crate) urgent_beats: UrgentBeats,
+    pub(crate) node_map_cache: NodeMapCache,
+    pub(crate) reservations: Reservations,
+    pub(crate) brake_policy: BrakePolicy,
+    pub(crate) repair_state: RepairState,
+    pub(crate) watchers: Arc<Watchers>,
+    /// Allows one backup at a time.
+    pub(crate) backup_permit: Arc<Semaphore>,
+    /// Limits concurrent inventories.
+    pub(crate) inventory_slots: Arc<inventory::InventorySlots>,
+}
+
+impl Service {
+    /// Creates a service that uses an engine. `commands` counts the proposed commands by name and outcome.
+    pub fn new(
+        engine: Arc<dyn Engine>,
+        limits: Limits,
+        policy: Policy,
+        backups: Location,
+        ids: IdSource,
+        commands: IntCounterVec,
+    ) -> Self {
+        Self {
+            admission: Admission::new(limits.max_pending_writes),
+            watchers: Arc::new(Watchers::new(limits.max_watchers)),
+            urgent_beats: UrgentBeats::new(limits.max_pending_writes),
+            pending_beats: PendingBeats::default(),
+            node_map_cache: NodeMapCache::default(),
+            reservations: Reservations::default(),
+            brake_policy: policy.brake(),
+            repair_state: RepairState::default(),
+            backup_permit: Arc::new(Semaphore::new(1)),
+            inventory_slots: Arc::default(),
+            engine,
+            limits,
+            configured: Arc::new(policy),
+            cluster_state: ClusterState::default(),
+            backups,
+            ids,
+            commands,
+        }
+    }
+
+    /// Returns the current time of the engine.
+    pub fn now(&self) -> Timestamp {
+        self.engine.now()
+    }
+
+    /// Returns the limits of requests.
+    pub const fn limits(&self) -> &Limits {
+        &self.limits
+    }
+}

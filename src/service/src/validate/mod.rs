@@ -1,0 +1,26 @@
+//! Validation of requests: converts received values to core types.
+//!
+//! Each function gets the name of the field as the client wrote it, for use in errors. A malformed value is
+//! [`ServiceError::Invalid`]; an exceeded limit is [`ServiceError::TooLarge`]. Only values that were validated here
+//! reach the engine.
+
+mod chunks;
+mod cluster;
+mod files;
+mod nodes;
+mod number;
+mod page;
+mod problem;
+mod stats;
+mod tasks;
+mod text;
+
+pub(crate) use chunks::{ValidLocationUpdate, held_chunks, location_update, stored_chunks};
+pub(crate) use cluster::replicas;
+pub(crate) use files::{ValidFile, batch_key, file, file_count};
+pub(crate) use nodes::{ValidRegistration, node_ids, node_state, registration, status};
+pub(crate) use number::count_or_all;
+pub(crate) use page::page_size;
+pub(crate) use stats::stats;
+pub(crate) use tasks::{TaskState, task_state};
+pub(crate) use text::{free_text, id, optional_id, plain_text, quoted};

@@ -1,0 +1,113 @@
+//! Streams of changes, one per watcher. A stream can be resumed on any replica.
+//!
+//! The service stores no changes for watchers. It reads them from the engine's recent changes as fast as the watcher
+//! receives them. If a watcher is too slow, its next changes may no longer be available, or it is disconnected. In both
+//! cases the error contains the index from which it can continue.
+
+mod details;
+mod events_error;
+mod feed;
+mod filter;
+mod recent;
+mod watchers;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tokio::sync::{mpsc, oneshot};
+use zephyrfs_core::units::AppliedIndex;
+use zephyrfs_runtime::clock;
+use zephyrfs_runtime::panics;
+
+pub use details::{ChangeDetails, ChangedReplica, WatchItem};
+pub(crate) use recent::RecentChanges;
+pub use watchers::{CutOff, Watchers};
+
+use crate::deadline::has_passed;
+use crate::error::ServiceError;
+use crate::request::WatchQuery;
+use crate::state::Service;
+use events_error::refused;
+use feed::Feed;
+use filter::Filter;
+
+/// Maximum number of changes that are queued for a watcher, apart from those in the transport.
+const QUEUE_LENGTH: usize = 16;
+
+/// Stream of changes. Dropping it ends the watch.
+#[derive(Debug)]
+pub struct Watch {
+    /// The stream contains the matching changes after this index.
+    pub after: AppliedIndex,
+    items: mpsc::Receiver<WatchItem>,
+    /// Receives the final error; `None` after it was returned.
+    end: Option<oneshot::Receiver<ServiceError>>,
+}
+
+impl Watch {
+    /// Returns the next item. An error ends the stream; after that this returns `None`.
+    ///
+    /// # Errors
+    /// Reason for the end of the watch, with the index to resume after.
+    pub async fn next(&mut self) -> Option<Result<WatchItem, ServiceError>> {
+        if let Some(item) = self.items.recv().await {
+            return Some(Ok(item));
+        }
+        self.end.take()?.await.ok().map(Err)
+    }
+}
+
+impl Service {
+    /// Starts a watch. `deadline` is set by the client, if at all.
+    ///
+    /// # Errors
+    /// [`ServiceError`]; `TooOld` if changes after the requested index are no longer available.
+    pub async fn watch(&self, query: WatchQuery, deadline: Option<Instant>) -> Result<Watch, ServiceError> {
+        let WatchQuery { after, kinds, ids } = query;
+        let filter = Filter::new(&self.limits, &kinds, ids)?;
+        if has_passed(deadline) {
+            return Err(ServiceError::DeadlineExceeded {
+                reason: "the deadline passed before the watch started".to_owned(),
+            });
+        }
+        let slot = self.watchers.acquire()?;
+        let after = after.map_or_else(|| self.engine.totals().index, AppliedIndex::new);
+        // Reports immediately if the requested index is too old.
+        let looked = self.engine.events(after, 1, Duration::ZERO).await;
+        looked.map_err(|error| refused(after, error))?;
+        let (sender, items) = mpsc::channel(QUEUE_LENGTH);
+        let (end_sender, end) = oneshot::channel();
+        let feed = Feed {
+            engine: Arc::clone(&self.engine),
+            slot,
+            filter,
+            deadline: deadline.map(Into::into),
+            sender,
+            after,
+            last_polled: clock::now().into(),
+            leaderless_since: None,
+        };
+        tokio::spawn(async move {
+            let ended = panics::isolate(feed.run()).await;
+            if let Some(error) = ended.unwrap_or(Some(ServiceError::Internal)) {
+                // The receiver is gone if the watcher disconnected.
+                let _ = end_sender.send(error);
+            }
+        });
+        Ok(Watch {
+            after,
+            items,
+            end: Some(end),
+        })
+    }
+
+    /// Ends all watches and rejects new ones, because this process stops.
+    pub fn end_watches(&self) {
+        self.watchers.end();
+    }
+
+    /// Returns the watchers of this process.
+    pub fn watchers(&self) -> Arc<Watchers> {
+        Arc::clone(&self.watchers)
+    }
+}

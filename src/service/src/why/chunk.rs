@@ -1,0 +1,183 @@
+//! Explanation of a chunk's state.
+
+use std::time::Instant;
+
+use zephyrfs_core::engine::{At, TaskKey};
+use zephyrfs_core::id::{ChunkId, NodeId};
+use zephyrfs_core::repair::{ChunkHealth, NodeLookup as _, TaskClass, judge};
+use zephyrfs_core::row::{ChunkRow, Replica, ReplicaState, TaskRow};
+use zephyrfs_core::units::Millis;
+use zephyrfs_core::{ReadSet, Rejection};
+
+use super::chunk_facts::{ChunkFacts, WhyReplica};
+use super::format::rfc3339;
+use super::{MAX_TASKS, Why};
+use crate::deletions::is_waiting;
+use crate::error::ServiceError;
+use crate::freshness::local_at;
+use crate::node_map::NodeMap;
+use crate::request::RequestContext;
+use crate::state::Service;
+use crate::validate;
+use crate::watch::RecentChanges;
+
+impl Service {
+    /// Explains the state of a chunk.
+    pub(super) async fn why_chunk(
+        &self,
+        id: String,
+        context: &RequestContext,
+    ) -> Result<At<Why>, ServiceError> {
+        let id: ChunkId = validate::id(&self.limits, "id", id)?;
+        let reads = ReadSet {
+            chunks: vec![id.clone(), id.previous()],
+            ..ReadSet::default()
+        };
+        let view = self.engine.view(reads, context.freshness);
+        let At { index, value: view } = self.read("the chunk", context.deadline, view).await?;
+        let Some(row) = view.chunks.get(&id) else {
+            let rejection = Rejection::ChunkNotFound { chunk: id };
+            return Err(ServiceError::Rejected { rejection, index });
+        };
+        let node_map = self.fresh_node_map(local_at(index), context.deadline).await?;
+        let (facts, mut obstacles) = self.chunk_facts(&id, row, &node_map, context.deadline).await?;
+        if let Some(previous) = view.chunks.get(&id.previous()) {
+            obstacles.push(format!(
+                "{} copies of its previous content ({}) are kept until the new one is stored, and then for gc_grace",
+                previous.copies(),
+                previous.hash
+            ));
+        }
+        let reads = ReadSet {
+            tasks: row
+                .replicas
+                .iter()
+                .map(|replica| (replica.node.clone(), id.clone()))
+                .collect(),
+            ..ReadSet::default()
+        };
+        let view = self.engine.view(reads, local_at(index));
+        let tasks = self.read("the chunk's tasks", context.deadline, view).await?;
+        let tasks: Vec<(TaskKey, TaskRow)> = tasks.value.tasks.into_iter().take(MAX_TASKS).collect();
+        let tasks = self.task_details(tasks, context, local_at(index)).await?;
+        let RecentChanges { changes, after } = self.recent_changes(&["chunk", "task"], id.as_str()).await?;
+        let value = Why {
+            summary: summary(&id, &facts, &obstacles),
+            kind: "chunk",
+            id: id.into(),
+            obstacles,
+            chunk: Some(facts),
+            node: None,
+            tasks,
+            events: changes,
+            events_after: after,
+        };
+        Ok(At { index, value })
+    }
+
+    /// Returns the facts about a chunk, and the reasons why it has too few copies or will be deleted.
+    pub(super) async fn chunk_facts(
+        &self,
+        id: &ChunkId,
+        row: &ChunkRow,
+        node_map: &NodeMap,
+        deadline: Option<Instant>,
+    ) -> Result<(ChunkFacts, Vec<String>), ServiceError> {
+        let now = self.engine.now();
+        let health = judge(row, node_map, now, &self.policy().repair());
+        let wanted = self.policy().replication_factor as usize;
+        let in_quarantine = row.unreferenced_since.is_some_and(|until| now < until);
+        let mut obstacles = Vec::new();
+        match row.unreferenced_since {
+            Some(_) if !in_quarantine && is_waiting(row, self.cluster_state.get().as_ref()) => obstacles.push(
+                "no known file contains it, but the coordinator's state may be incomplete: its copies are kept until an \
+                 operator decides, see `coordinator deletions status`"
+                    .to_owned(),
+            ),
+            Some(until) if in_quarantine => obstacles.push(format!(
+                "a node reported it and no known file contains it: it is kept until {}",
+                rfc3339(until)
+            )),
+            Some(since) => obstacles.push(format!(
+                "no file contains it: its copies are deleted after {}",
+                rfc3339(since.plus(Millis::from(self.policy().gc_grace)))
+            )),
+            None if health.sure.len() < wanted => {
+                let waits = self.missing_copy_reason(id, row, &health, node_map, deadline);
+                obstacles.push(waits.await?);
+            }
+            None => {}
+        }
+        let facts = ChunkFacts {
+            size: row.size,
+            created_at: row.created_at,
+            home: row.home.clone(),
+            sharers: row.sharers,
+            unreferenced_since: row.unreferenced_since.filter(|_| !in_quarantine),
+            quarantine_until: row.unreferenced_since.filter(|_| in_quarantine),
+            replicas: row
+                .replicas
+                .iter()
+                .map(|replica| WhyReplica {
+                    node: replica.node.clone(),
+                    state: replica.state,
+                    node_status: node_map.node(&replica.node).map(|node| node.status()),
+                    counts: counts(row, replica, &health),
+                })
+                .collect(),
+            wanted,
+            sure: health.sure.len(),
+            missing: health.missing,
+            class: health.lacking_since.map(|_| TaskClass::from(health.reason)),
+            lacking_since: health.lacking_since,
+            waits_until: health.waits_until,
+        };
+        Ok((facts, obstacles))
+    }
+}
+
+/// Explains how a copy counts for repair.
+fn counts(row: &ChunkRow, replica: &Replica, health: &ChunkHealth) -> &'static str {
+    let is_among = |nodes: &[NodeId]| nodes.contains(&replica.node);
+    match replica.state {
+        ReplicaState::Deleting => "not counted: its node was told to delete it",
+        ReplicaState::Assigned | ReplicaState::Stored if !row.is_referenced() => {
+            "not counted: no file contains the chunk"
+        }
+        ReplicaState::Stored if is_among(&health.proven) => "counted: stored on an available node",
+        ReplicaState::Stored if is_among(&health.sure) => {
+            "counted, but not certain: its node has not confirmed it since a restart or restoration"
+        }
+        ReplicaState::Stored if is_among(&health.draining) => {
+            "source for further copies: its node is draining"
+        }
+        ReplicaState::Stored if is_among(&health.kept) => "expected: its silent node may return",
+        ReplicaState::Stored => "not counted: its node is gone, or silent for too long",
+        ReplicaState::Assigned if is_among(&health.kept) => "expected: the copy is not confirmed yet",
+        ReplicaState::Assigned => "not counted: its node takes no copies now",
+    }
+}
+
+fn summary(id: &ChunkId, facts: &ChunkFacts, obstacles: &[String]) -> String {
+    let obstacle = obstacles.first().map_or("", String::as_str);
+    let Some(home) = &facts.home else {
+        return format!("Chunk {id} ({}): {obstacle}.", facts.size);
+    };
+    let ChunkFacts {
+        size, wanted, sure, ..
+    } = facts;
+    let holders = match facts.sharers {
+        0 => format!("of file {home}"),
+        sharers => format!("of file {home} and {sharers} others"),
+    };
+    match facts.lacking_since {
+        None => format!(
+            "Chunk {id} ({size}, {holders}) has enough copies: {sure} are available, {wanted} are desired."
+        ),
+        Some(since) => format!(
+            "Chunk {id} ({size}, {holders}) has been under-replicated since {}: {sure} of {wanted} copies are \
+             available; {obstacle}.",
+            rfc3339(since)
+        ),
+    }
+}

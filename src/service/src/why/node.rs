@@ -1,0 +1,259 @@
+//! Explanation of a node's state.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use zephyrfs_core::ReadSet;
+use zephyrfs_core::engine::{At, Page, TaskKey};
+use zephyrfs_core::id::NodeId;
+use zephyrfs_core::placement::{Exclusion, Purpose};
+use zephyrfs_core::repair::{NodeLookup as _, TaskClass, progress};
+use zephyrfs_core::row::{DesiredState, DiskEvidence, DiskState, ObservedState, TaskKind, TaskRow};
+use zephyrfs_core::units::{AppliedIndex, ByteSize};
+
+use super::format::rfc3339;
+use super::node_facts::{NodeFacts, TaskCount};
+use super::{MAX_TASKS, Why};
+use crate::drains::DrainStatus;
+use crate::error::ServiceError;
+use crate::freshness::local_at;
+use crate::missing_copies::brake_summary;
+use crate::node_map::NodeMap;
+use crate::nodes::NodeDetails;
+use crate::request::RequestContext;
+use crate::state::Service;
+use crate::watch::RecentChanges;
+
+/// Tasks per read.
+const PAGE: usize = 1_000;
+
+/// Maximum number of pages to count. Nodes have slots for far fewer tasks.
+const MAX_PAGES: usize = 100;
+
+/// Smallest chunk size, to check whether a node takes any chunks at all.
+const ANYTHING: ByteSize = ByteSize::new(1);
+
+impl Service {
+    /// Explains the state of a node.
+    pub(super) async fn why_node(
+        &self,
+        id: String,
+        context: RequestContext,
+    ) -> Result<At<Why>, ServiceError> {
+        let At {
+            index,
+            value: details,
+        } = self.node(id, context.clone()).await?;
+        let node_map = self.fresh_node_map(local_at(index), context.deadline).await?;
+        let (facts, tasks) = self
+            .node_facts(&details, &node_map, index, context.deadline)
+            .await?;
+        let tasks = self.task_details(tasks, &context, local_at(index)).await?;
+        let id = details.id;
+        let RecentChanges { changes, after } = self.recent_changes(&["node", "task"], id.as_str()).await?;
+        let mut obstacles = obstacles(&details.node.desired, &facts, &node_map);
+        obstacles.extend(disk_doubts(&details.node.disk));
+        let value = Why {
+            summary: summary(&id, &facts, &obstacles),
+            kind: "node",
+            id: id.into(),
+            obstacles,
+            chunk: None,
+            node: Some(facts),
+            tasks,
+            events: changes,
+            events_after: after,
+        };
+        Ok(At { index, value })
+    }
+
+    /// Returns the facts about a node, and its first tasks.
+    pub(super) async fn node_facts(
+        &self,
+        details: &NodeDetails,
+        node_map: &NodeMap,
+        index: AppliedIndex,
+        deadline: Option<Instant>,
+    ) -> Result<(NodeFacts, Vec<(TaskKey, TaskRow)>), ServiceError> {
+        let NodeDetails {
+            id,
+            node,
+            beat,
+            flapping,
+        } = details;
+        let reads = ReadSet {
+            usage: vec![id.clone()],
+            ..ReadSet::default()
+        };
+        let view = self.engine.view(reads, local_at(index));
+        let view = self.read("the node's usage", deadline, view).await?;
+        let usage = view.value.usage.get(id).copied().unwrap_or_default();
+        let (tasks, first) = self.count_tasks(id, index, deadline).await?;
+        let candidate = node_map.candidates.iter().find(|candidate| candidate.id == *id);
+        let exclusion = |purpose| {
+            let late = node_map.is_late(id).then_some(Exclusion::Late);
+            let found = candidate.and_then(|candidate| candidate.exclusion(ANYTHING, purpose));
+            found
+                .or(late.filter(|_| purpose == Purpose::Repair))
+                .map(|exclusion| exclusion.to_string())
+        };
+        let (silent_since, written_off) = match node.observed {
+            ObservedState::Active => (None, false),
+            ObservedState::Inactive { since, written_off } => (Some(since), written_off),
+        };
+        let facts = NodeFacts {
+            status: details.status(),
+            wanted: match node.desired {
+                DesiredState::InService => "in_service",
+                DesiredState::Maintenance { .. } => "maintenance",
+                DesiredState::Draining(_) => "draining",
+                DesiredState::Removed { .. } => "removed",
+            },
+            observed: if silent_since.is_some() {
+                "inactive"
+            } else {
+                "active"
+            },
+            silent_since,
+            written_off,
+            last_heard: beat.map(|beat| beat.at),
+            flapping: *flapping,
+            not_for_new_chunks: exclusion(Purpose::New),
+            not_for_repair: exclusion(Purpose::Repair),
+            used_permille: candidate.map_or(0, |candidate| candidate.used_permille()),
+            usage,
+            tasks,
+            drain: node.drain().map(|drain| DrainStatus {
+                node: id.clone(),
+                status: details.status(),
+                drain: *drain,
+                progress: progress(drain, usage, self.engine.now()),
+                left: Vec::new(),
+            }),
+            in_brake: node_map
+                .brake
+                .as_ref()
+                .is_some_and(|brake| brake.silent.contains(id)),
+        };
+        Ok((facts, first))
+    }
+
+    /// Counts a node's tasks by class and kind. Also returns the first of them.
+    async fn count_tasks(
+        &self,
+        node: &NodeId,
+        index: AppliedIndex,
+        deadline: Option<Instant>,
+    ) -> Result<(Vec<TaskCount>, Vec<(TaskKey, TaskRow)>), ServiceError> {
+        let (mut counts, mut first) = (BTreeMap::<(TaskClass, TaskKind), u64>::new(), Vec::new());
+        let mut after = None;
+        for _ in 0..MAX_PAGES {
+            let tasks = self
+                .engine
+                .tasks(Some(node.clone()), after, PAGE, local_at(index));
+            let Page { items, next } = self.read("the node's tasks", deadline, tasks).await?.value;
+            for (key, task) in items {
+                *counts
+                    .entry((TaskClass::from(task.reason), task.kind))
+                    .or_default() += 1;
+                if first.len() < MAX_TASKS {
+                    first.push((key, task));
+                }
+            }
+            after = next;
+            if after.is_none() {
+                break;
+            }
+        }
+        let counts = counts
+            .into_iter()
+            .map(|((class, kind), tasks)| TaskCount { class, kind, tasks });
+        Ok((counts.collect(), first))
+    }
+}
+
+/// Reasons why the copies on the node do not justify the deletion of others.
+fn disk_doubts(disk: &DiskState) -> Option<String> {
+    let since = rfc3339(disk.since);
+    if disk.shared_at.is_some() {
+        return Some("two machines send heartbeats under its id; give each its own".to_owned());
+    }
+    match disk.evidence {
+        DiskEvidence::Confirmed => None,
+        DiskEvidence::Missing => Some(format!(
+            "it started again at {since} and has not shown that it still has its chunks, so no other copy is deleted in \
+             favour of its own"
+        )),
+        DiskEvidence::Lost => Some(format!(
+            "it has lost its chunks, or its disk is not mounted, since {since}"
+        )),
+        DiskEvidence::Restored => Some(format!(
+            "it has not sent an inventory since the state of the coordinator was restored at {since}, so no other copy is \
+             deleted in favour of its own"
+        )),
+    }
+}
+
+fn obstacles(desired: &DesiredState, facts: &NodeFacts, node_map: &NodeMap) -> Vec<String> {
+    let mut obstacles = Vec::new();
+    match desired {
+        DesiredState::InService => {}
+        DesiredState::Maintenance { until } => {
+            obstacles.push(format!("it is in maintenance until {}", rfc3339(*until)))
+        }
+        DesiredState::Draining(drain) => obstacles.push(match (drain.done_at, &facts.drain) {
+            (Some(at), _) => format!("it was drained at {} and can be switched off", rfc3339(at)),
+            (None, Some(DrainStatus { progress, .. })) => format!(
+                "it is draining: {}.{} % done, {} copies are left",
+                progress.done_permille / 10,
+                progress.done_permille % 10,
+                progress.left.copies
+            ),
+            (None, None) => "it is draining".to_owned(),
+        }),
+        DesiredState::Removed { at, reason, .. } if reason.is_empty() => {
+            obstacles.push(format!("it was unregistered at {}", rfc3339(*at)));
+        }
+        DesiredState::Removed { at, reason, .. } => {
+            obstacles.push(format!("it was unregistered at {}: {reason}", rfc3339(*at)));
+        }
+    }
+    if let Some(since) = facts.silent_since {
+        let heard = facts.last_heard.map_or("without any heartbeat".to_owned(), |at| {
+            format!("last heartbeat at {}", rfc3339(at))
+        });
+        obstacles.push(format!("it has been silent since {}, {heard}", rfc3339(since)));
+        if facts.written_off {
+            obstacles.push("an operator wrote it off, so repair does not wait for it".to_owned());
+        }
+    }
+    if let Some(brake) = node_map.brake.as_ref().filter(|_| facts.in_brake) {
+        obstacles.push(brake_summary(brake));
+    }
+    if let Some((until, returns)) = facts.flapping {
+        obstacles.push(format!(
+            "it is flapping: it returned {returns} times in a row and did not stay; held down until {}",
+            rfc3339(until)
+        ));
+    }
+    if let Some(reason) = &facts.not_for_new_chunks {
+        obstacles.push(format!("it gets no new chunks: {reason}"));
+    }
+    if let Some(reason) = facts
+        .not_for_repair
+        .as_ref()
+        .filter(|reason| facts.not_for_new_chunks.as_ref() != Some(reason))
+    {
+        obstacles.push(format!("it gets no copies from repair: {reason}"));
+    }
+    obstacles
+}
+
+fn summary(id: &NodeId, facts: &NodeFacts, obstacles: &[String]) -> String {
+    let NodeFacts { status, usage, .. } = facts;
+    let obstacle = obstacles.first().map_or("it can take chunks", String::as_str);
+    format!(
+        "Node {id} is {status} and stores {} copies with {}; {obstacle}.",
+        usage.copies, usage.bytes
+    )
+}
