@@ -13,7 +13,6 @@ mod expire_nodes;
 mod finish_drains;
 mod forget_expired;
 mod forget_replicas;
-mod page;
 mod record_heartbeats;
 mod record_inventory;
 mod register_file;
@@ -41,7 +40,6 @@ pub use expire_nodes::ExpireNodes;
 pub use finish_drains::FinishDrains;
 pub use forget_expired::ForgetExpired;
 pub use forget_replicas::ForgetReplicas;
-pub use page::PAGE;
 pub use record_heartbeats::{Heartbeat, RecordHeartbeats};
 pub use record_inventory::{HeldChunk, RecordInventory};
 pub use register_file::{ChunkPlan, RegisterFile, Repeat};
@@ -64,6 +62,10 @@ use crate::id::RequestId;
 use crate::next_version::ForgetRequest;
 use crate::rejection::Rejection;
 use crate::view::{ReadSet, View};
+
+/// Maximum number of rows of one kind that a command processes in addition to those that it names. Further commands
+/// process the rest, so that no single command delays the ones behind it for long.
+pub const PAGE: usize = 1_000;
 
 /// A change of the state.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

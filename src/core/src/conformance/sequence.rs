@@ -24,7 +24,8 @@ use crate::units::{AppliedIndex, Millis, Timestamp};
 pub struct Sequence(Vec<Envelope>);
 
 impl Sequence {
-    pub(super) const fn new(commands: Vec<Envelope>) -> Self {
+    /// Creates a sequence from recorded commands.
+    pub const fn new(commands: Vec<Envelope>) -> Self {
         Self(commands)
     }
 

@@ -3,7 +3,6 @@
 //! Ids that clients choose are text. Clones share one allocation in memory; the log and stored rows contain a packed
 //! form (see `packed`). The service, not the rules, limits the length of ids.
 
-mod digest;
 mod packed;
 mod previous;
 
@@ -13,7 +12,6 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-pub use digest::digest;
 pub use packed::{PackError, pack, unpack};
 
 /// Declares a text id with cheap clones. Binary formats contain it packed, JSON contains it as plain text.
@@ -155,6 +153,17 @@ generated_id!(
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("expected 32 hex digits")]
 pub struct ParseIdError;
+
+/// Returns an 8-byte digest of a chunk's id. Collisions are very unlikely but possible, so callers may only use it
+/// where a collision does no harm.
+pub fn digest(chunk: &ChunkId) -> u64 {
+    let mut bytes = [0; 8];
+    blake3::Hasher::new()
+        .update(chunk.as_str().as_bytes())
+        .finalize_xof()
+        .fill(&mut bytes);
+    u64::from_le_bytes(bytes)
+}
 
 #[cfg(test)]
 mod tests {

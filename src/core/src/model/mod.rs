@@ -97,6 +97,36 @@ impl Model {
         self.tasks.iter().map(|((node, chunk), task)| (node, chunk, task))
     }
 
+    /// Returns the nodes.
+    pub const fn nodes(&self) -> &BTreeMap<NodeId, Arc<NodeRow>> {
+        &self.nodes
+    }
+
+    /// Returns the last heartbeats.
+    pub const fn beats(&self) -> &BTreeMap<NodeId, HeartbeatRow> {
+        &self.beats
+    }
+
+    /// Returns the files.
+    pub const fn files(&self) -> &BTreeMap<FileId, FileRow> {
+        &self.files
+    }
+
+    /// Returns the chunks.
+    pub const fn chunks(&self) -> &BTreeMap<ChunkId, ChunkRow> {
+        &self.chunks
+    }
+
+    /// Returns the remembered requests.
+    pub const fn requests(&self) -> &BTreeMap<String, RequestRow> {
+        &self.requests
+    }
+
+    /// Returns the tokens.
+    pub const fn tokens(&self) -> &BTreeMap<String, TokenRow> {
+        &self.tokens
+    }
+
     /// Returns all rows in dump order.
     pub fn rows(&self) -> Vec<Row> {
         self.iter().collect()

@@ -7,9 +7,9 @@
 
 use std::collections::BTreeSet;
 
-use super::{BrakePolicy, NodeLiveness, OutageSweep, Successors};
+use super::{NodeLiveness, OutageSweep, Successors};
 use crate::id::NodeId;
-use crate::units::Timestamp;
+use crate::units::{Millis, Timestamp};
 
 /// Minimum number of nodes in a mass failure. A single silent node never triggers the brake.
 const MIN_SILENT_NODES: usize = 2;
@@ -171,6 +171,17 @@ fn check_window(
         of: sweep.present(),
         domains: sweep.lost_domains().filter(|_| can_include_domains).collect(),
     })
+}
+
+/// Conditions under which repair stops.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct BrakePolicy {
+    /// Repair stops if more than this share of the active nodes, in permille, becomes silent together.
+    pub ratio_permille: u64,
+    /// Nodes that become silent within this time of each other count as one event.
+    pub window: Millis,
+    /// A node without a heartbeat for this long is late. It counts as silent if other nodes became inactive just now.
+    pub late_after: Millis,
 }
 
 #[cfg(test)]

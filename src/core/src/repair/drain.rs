@@ -1,8 +1,7 @@
 //! Progress of a drain, and a check that it can finish.
 
 use crate::placement::{Candidate, Purpose};
-use crate::row::Drain;
-use crate::row::Usage;
+use crate::row::{Drain, Usage};
 use crate::units::{ByteSize, Millis, Timestamp};
 
 /// Progress of a drain.

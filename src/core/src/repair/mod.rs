@@ -12,7 +12,6 @@
 //! - Copies move from full nodes to emptier ones only while no copies are missing ([`Imbalance`]).
 
 mod brake;
-mod brake_policy;
 mod budget;
 mod chunk_counts;
 mod class;
@@ -31,8 +30,7 @@ mod successors;
 mod tests;
 mod workload;
 
-pub use brake::{Brake, brake};
-pub use brake_policy::BrakePolicy;
+pub use brake::{Brake, BrakePolicy, brake};
 pub use budget::{BandwidthBudget, CopyRates};
 pub use chunk_counts::{ChunkCounts, PendingWork};
 pub use class::TaskClass;
