@@ -52,7 +52,7 @@ impl Service {
     async fn run_cleanup(&self) -> Result<At<HousekeepingResult>, ServiceError> {
         let At { index, value } = Round::run(self).await?;
         // Runs after the releases, since they may leave further unreferenced chunks.
-        let deleted = self.delete_all_unreferenced().await?;
+        let deleted = self.repairer().delete_all_unreferenced().await?;
         let value = HousekeepingResult {
             chunks: deleted.map_or(0, |deleted| deleted.forgotten),
             keeps_chunks: deleted.is_none(),

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
 use tracing::{error, info};
 use zephyrfs_core::Engine;
 use zephyrfs_core::engine::{At, EngineError};
@@ -41,6 +42,14 @@ impl From<WriteFailed> for ServiceError {
     }
 }
 
+/// Writes, finds and deletes the backups of one replica.
+pub(crate) struct Backups {
+    engine: Arc<dyn Engine>,
+    location: Location,
+    /// Allows one backup at a time.
+    permit: Arc<Semaphore>,
+}
+
 impl Service {
     /// Writes a consistent backup of this replica's state. It is complete and verified when this returns; if the deadline
     /// passes first, nothing is kept.
@@ -48,7 +57,7 @@ impl Service {
     /// # Errors
     /// [`ServiceError`]; `Overloaded` while another backup is being written.
     pub async fn backup(&self, context: RequestContext) -> Result<At<WrittenBackup>, ServiceError> {
-        let written = wait_until(context.deadline, self.write_backup(false)).await;
+        let written = wait_until(context.deadline, self.backups.write_backup(false)).await;
         written.unwrap_or_else(|| {
             Err(ServiceError::DeadlineExceeded {
                 reason: "the deadline passed before the backup was complete; the incomplete file is deleted"
@@ -64,8 +73,8 @@ impl Service {
     /// [`ServiceError`].
     pub async fn scheduled_backup(&self, keep: usize) -> Result<Timestamp, ServiceError> {
         let now = self.engine.now();
-        self.write_backup(true).await?;
-        let pruned = self.delete_surplus_backups(keep).await;
+        self.backups.write_backup(true).await?;
+        let pruned = self.backups.delete_surplus_backups(keep).await;
         if let Err(error) = pruned {
             error!(%error, "Cannot delete old backups; they take up space until a later backup succeeds");
         }
@@ -78,6 +87,20 @@ impl Service {
     /// # Errors
     /// [`ServiceError::Unavailable`].
     pub async fn last_scheduled_backup(&self) -> Result<Option<Timestamp>, ServiceError> {
+        self.backups.last_scheduled().await
+    }
+}
+
+impl Backups {
+    pub(crate) fn new(engine: Arc<dyn Engine>, location: Location) -> Self {
+        Self {
+            engine,
+            location,
+            permit: Arc::new(Semaphore::new(1)),
+        }
+    }
+
+    async fn last_scheduled(&self) -> Result<Option<Timestamp>, ServiceError> {
         let (location, cluster_id, now) = self.backup_context();
         in_thread(async move || {
             location.prepare()?;
@@ -106,17 +129,16 @@ impl Service {
 
     fn backup_context(&self) -> (Location, String, Timestamp) {
         let cluster_id = self.engine.status().cluster_id;
-        (self.backups.clone(), cluster_id, self.engine.now())
+        (self.location.clone(), cluster_id, self.engine.now())
     }
 
     async fn write_backup(&self, is_scheduled: bool) -> Result<At<WrittenBackup>, ServiceError> {
-        let permit =
-            Arc::clone(&self.backup_permit)
-                .try_acquire_owned()
-                .map_err(|_| ServiceError::Overloaded {
-                    reason: "another backup is being written; retry when it is complete".to_owned(),
-                })?;
-        let (engine, location) = (Arc::clone(&self.engine), self.backups.clone());
+        let permit = Arc::clone(&self.permit)
+            .try_acquire_owned()
+            .map_err(|_| ServiceError::Overloaded {
+                reason: "another backup is being written; retry when it is complete".to_owned(),
+            })?;
+        let (engine, location) = (Arc::clone(&self.engine), self.location.clone());
         let waiting = AbandonOnDrop::default();
         let abandoned = Arc::clone(&waiting.abandoned);
         let written = in_thread(async move || {

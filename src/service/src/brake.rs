@@ -68,7 +68,7 @@ impl Service {
         let node_map = self.fresh_node_map(context.freshness, context.deadline).await?;
         let value = RepairStatus {
             brake: node_map.brake.clone().map(Arc::new),
-            statistics: self.repair_statistics(),
+            statistics: self.repair_state.statistics(&*self.engine),
         };
         let index = self.engine.totals().index;
         Ok(At { index, value })

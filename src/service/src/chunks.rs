@@ -8,10 +8,10 @@ use zephyrfs_core::row::{ChunkRow, NodeStatus, ReplicaState};
 use zephyrfs_core::units::AppliedIndex;
 use zephyrfs_core::{Command, ReadSet, Rejection, Response, View};
 
+use crate::engine::local_at;
 use crate::engine_error::unexpected_response;
 use crate::error::ServiceError;
 use crate::fingerprint::Fingerprinter;
-use crate::freshness::local_at;
 use crate::request::{LocationUpdate, LocationsQuery, RequestContext};
 use crate::state::Service;
 use crate::validate::{self, ValidLocationUpdate};

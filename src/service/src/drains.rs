@@ -5,14 +5,14 @@ use std::time::Instant;
 
 use zephyrfs_core::engine::{At, ChunkScan, Freshness};
 use zephyrfs_core::id::{ChunkId, NodeId};
-use zephyrfs_core::repair::{DrainProgress, judge, progress};
-use zephyrfs_core::row::{ChunkRow, DesiredState, Drain, NodeRow, NodeStatus, ReplicaState};
-use zephyrfs_core::units::AppliedIndex;
+use zephyrfs_core::repair::{DrainProgress, NodeLookup as _, check_room, judge, progress};
+use zephyrfs_core::row::{AfterDrain, ChunkRow, DesiredState, Drain, NodeRow, NodeStatus, ReplicaState};
+use zephyrfs_core::units::{AppliedIndex, ByteSize};
 use zephyrfs_core::{ReadSet, Rejection, View};
 
 use crate::deadline::{wait_until, with_margin};
+use crate::engine::{local, local_at};
 use crate::error::{InvalidField, ServiceError};
-use crate::freshness::{local, local_at};
 use crate::node_map::NodeMap;
 use crate::request::RequestContext;
 use crate::state::Service;
@@ -127,6 +127,50 @@ impl Service {
             left,
         };
         Ok(At { index, value })
+    }
+
+    /// Rejects a drain if the other nodes have no space for the chunks, or if fewer than `others_needed` are in
+    /// service.
+    ///
+    /// # Errors
+    /// [`ServiceError::DrainRefused`] with the shortfall, or the error of a failed read.
+    pub(crate) async fn check_drain(
+        &self,
+        node: &NodeId,
+        then: AfterDrain,
+        others_needed: usize,
+        deadline: Option<Instant>,
+    ) -> Result<(), ServiceError> {
+        let node_map = self.fresh_node_map(Freshness::default(), deadline).await?;
+        // A repeated request, for example after a lost response, is accepted even if space has run out since.
+        let is_in_progress =
+            |row: &NodeRow| row.is_removed() || row.drain().is_some_and(|drain| drain.then == then);
+        if node_map.node(node).is_some_and(is_in_progress) {
+            return Ok(());
+        }
+        let leaving: Vec<NodeId> = node_map
+            .nodes()
+            .filter(|other| other.row.drain().is_some() && other.id != node)
+            .map(|other| other.id.clone())
+            .collect();
+        let reads = ReadSet {
+            usage: leaving.iter().chain([node]).cloned().collect(),
+            ..ReadSet::default()
+        };
+        let view = self.engine.view(reads, local());
+        let view = self.read("what lies on the node", deadline, view).await?;
+        let usage = |node: &NodeId| view.value.usage.get(node).copied().unwrap_or_default();
+        let leaving = leaving
+            .iter()
+            .fold(ByteSize::ZERO, |sum, other| sum.plus(usage(other).bytes));
+        let others = node_map.candidates.iter().filter(|other| other.id != *node);
+        check_room(usage(node), others, leaving, others_needed).map_err(|shortfall| {
+            ServiceError::DrainRefused {
+                node: node.clone(),
+                shortfall,
+                index: view.index,
+            }
+        })
     }
 
     /// Returns the reason if the existing nodes are too few to finish the drain of a node.

@@ -3,9 +3,10 @@
 
 use std::time::{Duration, Instant};
 
-use zephyrfs_core::engine::{At, EngineError};
+use tokio::sync::{Semaphore, SemaphorePermit};
+use zephyrfs_core::engine::{At, Consistency, EngineError, Freshness};
 use zephyrfs_core::row::Fingerprint;
-use zephyrfs_core::units::Millis;
+use zephyrfs_core::units::{AppliedIndex, Millis};
 use zephyrfs_core::{Command, Context, Idempotency, Proposal, Response};
 
 use crate::deadline::{DEFAULT_TIMEOUT, has_passed, time_left, wait_until};
@@ -134,5 +135,59 @@ const fn outcome(result: &Result<At<Response>, EngineError>) -> &'static str {
         Err(EngineError::TimedOut { .. }) => "timed_out",
         Err(EngineError::Unsupported { .. }) => "unsupported",
         Err(EngineError::Failed { .. }) => "failed",
+    }
+}
+
+/// Reads this replica's current state.
+pub(crate) const fn local() -> Freshness {
+    Freshness {
+        consistency: Consistency::Local,
+        at_least: None,
+        max_staleness: None,
+    }
+}
+
+/// Reads this replica's state at `index` or later. Used for further reads of a response whose first read was at that
+/// index.
+pub(crate) const fn local_at(index: AppliedIndex) -> Freshness {
+    Freshness {
+        consistency: Consistency::Local,
+        at_least: Some(index),
+        max_staleness: None,
+    }
+}
+
+/// Counts waiting writes. Their memory is limited by the engine.
+pub(crate) struct Admission(Semaphore);
+
+impl Admission {
+    /// Creates a limit on waiting writes.
+    pub(crate) fn new(max_pending_writes: usize) -> Self {
+        Self(Semaphore::new(max_pending_writes.min(Semaphore::MAX_PERMITS)))
+    }
+
+    /// Acquires a permit for a write; dropping it releases the permit.
+    ///
+    /// # Errors
+    /// `Overloaded` if the limit is reached.
+    pub(crate) fn admit(&self) -> Result<SemaphorePermit<'_>, ServiceError> {
+        self.0.try_acquire().map_err(|_| ServiceError::Overloaded {
+            reason: "too many writes are waiting; nothing was changed, retry in a moment".to_owned(),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Admission;
+
+    #[test]
+    fn write_over_the_limit_is_rejected_until_another_finishes() {
+        let admission = Admission::new(2);
+        let first = admission.admit().unwrap();
+        let _second = admission.admit().unwrap();
+        assert!(admission.admit().is_err());
+        drop(first);
+        assert!(admission.admit().is_ok());
     }
 }

@@ -2,8 +2,7 @@
 //!
 //! The files are registered concurrently, so that the engine writes many of them to the log together.
 
-use futures::StreamExt as _;
-use futures::stream;
+use futures::{StreamExt as _, stream};
 use zephyrfs_core::engine::At;
 use zephyrfs_core::units::AppliedIndex;
 use zephyrfs_runtime::clock;

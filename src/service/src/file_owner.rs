@@ -39,7 +39,7 @@ impl Service {
             let command = Command::AssignReplicas(AssignReplicas {
                 copies: page.iter().map(copy).collect(),
                 wanted: wanted.saturating_add(1),
-                time: self.task_time(),
+                time: self.policy().task_time(),
             });
             match self.propose(command, None, deadline).await {
                 Ok(At { index, value }) => {

@@ -10,9 +10,9 @@ use zephyrfs_core::units::AppliedIndex;
 use zephyrfs_core::{Command, ReadSet, Rejection, Response, View};
 
 use crate::deadline::DEFAULT_TIMEOUT;
+use crate::engine::local;
 use crate::engine_error::{translate, unexpected_response};
 use crate::error::ServiceError;
-use crate::freshness::local;
 use crate::state::Service;
 
 /// Result of a housekeeping round.

@@ -9,8 +9,8 @@ use zephyrfs_core::repair::{Brake, ChunkHealth};
 use zephyrfs_core::row::{ChunkRow, Replica, ReplicaState};
 use zephyrfs_core::units::Timestamp;
 
+use crate::engine::local;
 use crate::error::ServiceError;
-use crate::freshness::local;
 use crate::node_map::NodeMap;
 use crate::state::Service;
 

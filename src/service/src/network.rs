@@ -7,10 +7,9 @@ use zephyrfs_core::row::NodeStatus;
 use zephyrfs_core::units::{AppliedIndex, ByteSize, Timestamp};
 use zephyrfs_core::{ReadSet, Totals};
 
+use crate::engine::local_at;
 use crate::error::ServiceError;
-use crate::freshness::local_at;
-use crate::nodes::NodeDetails;
-use crate::nodes::longest_uptime_first;
+use crate::nodes::{NodeDetails, longest_uptime_first};
 use crate::request::RequestContext;
 use crate::state::Service;
 

@@ -14,10 +14,9 @@ use zephyrfs_core::repair::{Brake, BrakePolicy, NodeLiveness, NodeLookup, brake}
 use zephyrfs_core::row::{HeartbeatRow, NodeRow};
 use zephyrfs_core::units::{Millis, Timestamp};
 use zephyrfs_core::{Engine, ReadSet};
-use zephyrfs_runtime::clock;
-use zephyrfs_runtime::panics;
+use zephyrfs_runtime::{clock, panics};
 
-use crate::freshness::local;
+use crate::engine::local;
 use crate::reservations::{Ledger, Reservations};
 
 /// Maximum age of a node map. Heartbeats are not recorded more often either.

@@ -18,8 +18,7 @@ use crate::drains::NodeStateSet;
 use crate::engine_error::unexpected_response;
 use crate::error::ServiceError;
 use crate::fingerprint::Fingerprinter;
-use crate::page::ListPage;
-use crate::page::{decode_token, encode_token};
+use crate::page::{ListPage, decode_token, encode_token};
 use crate::request::{
     ActiveNodesQuery, NodeListQuery, NodeRegistration, NodeRemoval, NodeStateRequest, RequestContext, Scope,
 };

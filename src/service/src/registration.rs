@@ -15,10 +15,10 @@ use zephyrfs_core::row::Fingerprint;
 use zephyrfs_core::units::ByteSize;
 use zephyrfs_core::{Command, Idempotency, Placement, ReadSet, Rejection, Response};
 
+use crate::engine::local;
 use crate::engine_error::{inconsistent_state, unexpected_response};
 use crate::error::{InvalidField, ServiceError};
 use crate::fingerprint::Fingerprinter;
-use crate::freshness::local;
 use crate::node_map::NodeMap;
 use crate::node_selection::ReservedPlan;
 use crate::request::{FileRegistration, RequestContext};
@@ -130,7 +130,7 @@ impl Service {
             nodes: plan.nodes,
             wanted: self.policy().replication_factor,
             max_replicas: self.policy().max_nodes_per_chunk,
-            task_time: self.task_time(),
+            task_time: self.policy().task_time(),
             overwrites: known.overwrites,
             replaces: file.replaces.clone(),
             repeats: file.repeats.clone(),

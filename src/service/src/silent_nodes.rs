@@ -10,9 +10,9 @@ use zephyrfs_core::row::{DesiredState, NodeRow, ObservedState, Replica, ReplicaS
 use zephyrfs_core::units::Millis;
 use zephyrfs_core::{Command, ReadSet, Response};
 
+use crate::engine::local;
 use crate::engine_error::unexpected_response;
 use crate::error::ServiceError;
-use crate::freshness::local;
 use crate::state::Service;
 
 /// Time after which a silent node without copies is unregistered.

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use prometheus::IntCounterVec;
-use tokio::sync::Semaphore;
 use zephyrfs_core::Engine;
 use zephyrfs_core::repair::BrakePolicy;
 use zephyrfs_core::units::Timestamp;
 
-use crate::admission::Admission;
+use crate::backup::Backups;
 use crate::backups::Location;
 use crate::cluster_state::ClusterState;
+use crate::engine::Admission;
 use crate::heartbeats::{PendingBeats, UrgentBeats};
 use crate::ids::IdSource;
 use crate::inventory;
@@ -28,8 +28,7 @@ pub struct Service {
     /// Settings of this replica. [`Service::policy`] returns those in effect.
     pub(crate) configured: Arc<Policy>,
     pub(crate) cluster_state: ClusterState,
-    /// Place of backups.
-    pub(crate) backups: Location,
+    pub(crate) backups: Backups,
     pub(crate) ids: IdSource,
     /// Number of proposed commands by name and outcome.
     pub(crate) commands: IntCounterVec,
@@ -41,8 +40,6 @@ pub struct Service {
     pub(crate) brake_policy: BrakePolicy,
     pub(crate) repair_state: RepairState,
     pub(crate) watchers: Arc<Watchers>,
-    /// Allows one backup at a time.
-    pub(crate) backup_permit: Arc<Semaphore>,
     /// Limits concurrent inventories.
     pub(crate) inventory_slots: Arc<inventory::InventorySlots>,
 }
@@ -66,13 +63,12 @@ impl Service {
             reservations: Reservations::default(),
             brake_policy: policy.brake(),
             repair_state: RepairState::default(),
-            backup_permit: Arc::new(Semaphore::new(1)),
+            backups: Backups::new(Arc::clone(&engine), backups),
             inventory_slots: Arc::default(),
             engine,
             limits,
             configured: Arc::new(policy),
             cluster_state: ClusterState::default(),
-            backups,
             ids,
             commands,
         }

@@ -8,9 +8,9 @@ use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::row::ReplicaState;
 use zephyrfs_core::{Command, ReadSet, Response};
 
+use crate::engine::local_at;
 use crate::engine_error::unexpected_response;
 use crate::error::ServiceError;
-use crate::freshness::local_at;
 use crate::request::{ChunkDescription, RequestContext};
 use crate::state::Service;
 use crate::validate;

@@ -10,9 +10,9 @@ use zephyrfs_core::units::Millis;
 use zephyrfs_core::{Command, ReadSet};
 
 use crate::deadline::DEFAULT_TIMEOUT;
+use crate::engine::{local, local_at};
 use crate::engine_error::translate;
 use crate::error::ServiceError;
-use crate::freshness::{local, local_at};
 use crate::policy::Policy;
 use crate::request::RequestContext;
 use crate::state::Service;

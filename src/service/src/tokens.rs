@@ -14,10 +14,10 @@ use zephyrfs_core::units::{AppliedIndex, Millis};
 use zephyrfs_core::{Command, ReadSet, Response};
 use zephyrfs_tls::{TOKEN_PREFIX, Ticket, secret_digest};
 
+use crate::engine::local;
 use crate::engine_error::unexpected_response;
 use crate::error::ServiceError;
 use crate::fingerprint::Fingerprinter;
-use crate::freshness::local;
 use crate::page::{ListPage, decode_token, encode_token};
 use crate::request::{NewToken, PageQuery, RequestContext};
 use crate::state::Service;

@@ -22,4 +22,4 @@ mod stream_age;
 mod watch_stream;
 
 pub use dispatcher::Dispatcher;
-pub use server::{Options, ServeError, serve};
+pub use server::{Options, ServeError, in_process, serve};

@@ -132,22 +132,7 @@ where
     // Otherwise the health service would start with `SERVING`.
     health::set_serving(&reporter, false).await;
     let stopping = CancellationToken::new();
-    let streams = HeartbeatStreams::new(
-        Arc::clone(&service),
-        options.max_heartbeat_streams,
-        options.message_timeout,
-        options.max_connection_age,
-        stopping.clone(),
-    );
-    let inventories = Inventories::new(Arc::clone(&service), stopping.clone());
-    let handlers = Handlers::new(
-        Arc::clone(&service),
-        streams,
-        inventories,
-        options.max_message_size,
-        options.max_connection_age,
-    );
-    let dispatcher = dispatcher(&service, handlers, health_server, &options)?;
+    let dispatcher = dispatcher(&service, &stopping, health_server, &options)?;
     let server = Server::builder()
         .max_connection_age(options.max_connection_age)
         .max_concurrent_streams(options.max_streams_per_connection)
@@ -190,12 +175,40 @@ async fn stop(reporter: &HealthReporter, stopping: &CancellationToken, drain: Du
     );
 }
 
+/// Returns the API with its middleware, for callers that bring their own transport.
+///
+/// # Errors
+/// [`ServeError`].
+pub fn in_process(service: &Arc<Service>, options: &Options) -> Result<Dispatcher, ServeError> {
+    dispatcher(
+        service,
+        &CancellationToken::new(),
+        tonic_health::server::health_reporter().1,
+        options,
+    )
+}
+
 fn dispatcher(
     service: &Arc<Service>,
-    handlers: Handlers,
+    stopping: &CancellationToken,
     health: HealthServer<impl Health>,
     options: &Options,
 ) -> Result<Dispatcher, ServeError> {
+    let streams = HeartbeatStreams::new(
+        Arc::clone(service),
+        options.max_heartbeat_streams,
+        options.message_timeout,
+        options.max_connection_age,
+        stopping.clone(),
+    );
+    let inventories = Inventories::new(Arc::clone(service), stopping.clone());
+    let handlers = Handlers::new(
+        Arc::clone(service),
+        streams,
+        inventories,
+        options.max_message_size,
+        options.max_connection_age,
+    );
     let coordinator = CoordinatorServiceServer::new(handlers)
         .max_decoding_message_size(options.max_message_size)
         .send_compressed(CompressionEncoding::Gzip);

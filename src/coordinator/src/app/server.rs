@@ -15,9 +15,7 @@ use zephyrfs_api::spans::SpanExport;
 use zephyrfs_core::Engine;
 use zephyrfs_raft::{Files, StartError, serve_peers};
 use zephyrfs_server::{http, panics};
-use zephyrfs_service::jobs::{
-    Expiry, Housekeeping, Jobs, Releases, Repair, RestartedNodes, ScheduledBackups,
-};
+use zephyrfs_service::jobs::{Jobs, ScheduledBackups};
 use zephyrfs_service::{IdSource, Service};
 use zephyrfs_tls::Port;
 
@@ -193,7 +191,7 @@ pub(super) async fn run(config: &Config, mut signals: StopSignals) -> Result<(),
     // why there is none.
     let serving = async {
         opened.wait_until_ready().await?;
-        start_jobs(&jobs, &engine, &service, config);
+        jobs.start_all(&service, config.coordinator.cleanup_interval);
         if !config.backup.interval.is_zero() {
             let (interval, keep) = (config.backup.interval, config.backup.keep);
             let shown = metrics.backups()?;
@@ -247,22 +245,6 @@ pub(super) async fn run(config: &Config, mut signals: StopSignals) -> Result<(),
     closed?;
     tracing::info!("Coordinator stopped");
     Ok(())
-}
-
-/// Starts the background jobs.
-fn start_jobs(jobs: &Jobs, engine: &Arc<dyn Engine>, service: &Arc<Service>, config: &Config) {
-    jobs.start(Expiry::new(
-        Arc::clone(engine),
-        Arc::clone(service),
-        config.coordinator.node_inactive_after,
-    ));
-    jobs.start(Releases::new(Arc::clone(service)));
-    jobs.start(RestartedNodes::new(Arc::clone(service)));
-    jobs.start(Repair::new(Arc::clone(service)));
-    jobs.start(Housekeeping::new(
-        Arc::clone(service),
-        config.coordinator.cleanup_interval,
-    ));
 }
 
 /// Background tasks with their cancellation tokens. Servers stop first, then the tasks that they depend on.

@@ -1,9 +1,8 @@
 //! Incomplete files of processes that were killed during a backup.
 
-use std::fs;
-use std::io;
 use std::path::Path;
 use std::time::Duration;
+use std::{fs, io};
 
 /// Younger files may belong to another replica that uses the same directory.
 const MIN_AGE: Duration = Duration::from_hours(24);

@@ -1,10 +1,8 @@
 //! Place of backups.
 
-use std::fmt;
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::{fmt, fs, io};
 
 use object_store::local::LocalFileSystem;
 use object_store::prefix::PrefixStore;

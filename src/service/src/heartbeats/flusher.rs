@@ -11,15 +11,14 @@ use zephyrfs_core::command::{Heartbeat, PAGE, RecordHeartbeats};
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::units::AppliedIndex;
 use zephyrfs_core::{Command, ReadSet, Rejection, Response};
-use zephyrfs_runtime::Throttle;
-use zephyrfs_runtime::clock;
+use zephyrfs_runtime::{Throttle, clock};
 
-use super::received::ReceivedBeat;
+use super::pending::ReceivedBeat;
 use super::urgent::UrgentBeat;
 use crate::deadline::wait_until;
+use crate::engine::local_at;
 use crate::engine_error::{translate, unexpected_response};
 use crate::error::ServiceError;
-use crate::freshness::local_at;
 use crate::state::Service;
 
 /// Timeout of a command. Its heartbeats are then proposed again, since recording one twice is harmless.
@@ -48,13 +47,13 @@ impl Service {
         let mut failures = FailureLog::none();
         loop {
             tokio::select! {
+                biased;
                 () = stop.cancelled() => break,
-                () = self.urgent_beats.arrived() => self.record_urgent().await,
-                _ = ticks.tick() => {
-                    let result = self.record_pending().await;
-                    failures.note(result);
-                }
+                _ = ticks.tick() => failures.note(self.record_pending().await),
+                () = self.urgent_beats.arrived() => {}
             }
+            // After each tick too, so that slow flushes cannot starve the senders that wait.
+            self.record_urgent().await;
         }
         self.urgent_beats.close();
         self.record_urgent().await;

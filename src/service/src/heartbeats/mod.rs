@@ -6,9 +6,8 @@
 
 mod flusher;
 mod pending;
-mod received;
 mod urgent;
 
 pub(crate) use pending::PendingBeats;
-pub(crate) use received::ReceivedBeat;
+pub(crate) use pending::ReceivedBeat;
 pub(crate) use urgent::UrgentBeats;

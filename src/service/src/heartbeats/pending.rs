@@ -9,10 +9,8 @@ use std::time::Instant;
 use parking_lot::{Mutex, MutexGuard};
 use zephyrfs_core::engine::NodeWithHeartbeat;
 use zephyrfs_core::id::NodeId;
-use zephyrfs_core::row::{HeartbeatRow, NodeRow};
-use zephyrfs_core::units::Timestamp;
-
-use super::received::ReceivedBeat;
+use zephyrfs_core::row::{HeartbeatRow, NodeRow, NodeStats};
+use zephyrfs_core::units::{Millis, Timestamp};
 
 /// Heartbeats of one node between two recordings contradict each other if their uptimes differ by more than this many
 /// seconds.
@@ -170,6 +168,22 @@ fn newest_of(
         at: recorded.map_or(received_at, |recorded| recorded.at.max(received_at)),
         stats: pending.stats,
     })
+}
+
+/// A heartbeat received by this process.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(crate) struct ReceivedBeat {
+    /// Time by the monotonic clock of this process. The command contains the age instead.
+    pub(crate) received: Instant,
+    /// Statistics sent by the node.
+    pub(crate) stats: NodeStats,
+}
+
+impl ReceivedBeat {
+    /// Returns the time since the heartbeat was received.
+    pub(super) fn age(&self, now: Instant) -> Millis {
+        Millis::from(now.saturating_duration_since(self.received))
+    }
 }
 
 #[cfg(test)]

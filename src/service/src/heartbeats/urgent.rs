@@ -8,7 +8,7 @@ use tokio::sync::{Notify, oneshot};
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::units::AppliedIndex;
 
-use super::received::ReceivedBeat;
+use super::pending::ReceivedBeat;
 use crate::error::ServiceError;
 
 /// Result of recording a heartbeat.

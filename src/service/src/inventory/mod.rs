@@ -22,9 +22,9 @@ use zephyrfs_core::row::{DiskEvidence, ReplicaState};
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
 use zephyrfs_core::{Command, ReadSet, Rejection, Response, View};
 
+use crate::engine::local_at;
 use crate::engine_error::unexpected_response;
 use crate::error::{InvalidField, ServiceError};
-use crate::freshness::local_at;
 use crate::request::ChunkDescription;
 use crate::state::Service;
 use crate::validate;

@@ -6,8 +6,8 @@ use zephyrfs_core::row::TaskKind;
 use zephyrfs_core::{Command, ReadSet};
 
 use super::Inventory;
+use crate::engine::local_at;
 use crate::error::ServiceError;
-use crate::freshness::local_at;
 
 impl Inventory {
     /// Forgets the deletions of reported copies if they come from a restored state. The other copies may have been lost since

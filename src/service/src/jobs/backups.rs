@@ -8,8 +8,7 @@ use zephyrfs_core::units::Timestamp;
 
 use super::runner::{Job, JobError};
 use crate::Service;
-use crate::backups::BackupMetrics;
-use crate::backups::is_due;
+use crate::backups::{BackupMetrics, is_due};
 
 /// Limits of the interval between checks, and so between attempts after a failure.
 const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(100);

@@ -12,7 +12,8 @@ use zephyrfs_core::Engine;
 use zephyrfs_core::engine::EngineError;
 use zephyrfs_runtime::panics;
 
-use crate::ServiceError;
+use super::{Expiry, Housekeeping, Releases, Repair, RestartedNodes};
+use crate::{Service, ServiceError};
 
 /// Interval at which a running job's leadership is checked.
 const LEADERSHIP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -72,6 +73,20 @@ impl Jobs {
         });
     }
 
+    /// Starts the jobs that every coordinator runs.
+    pub fn start_all(&self, service: &Arc<Service>, cleanup_interval: Duration) {
+        let inactive_after = service.configured.node_inactive_after;
+        self.start(Expiry::new(
+            Arc::clone(&self.engine),
+            Arc::clone(service),
+            inactive_after,
+        ));
+        self.start(Releases::new(Arc::clone(service)));
+        self.start(RestartedNodes::new(Arc::clone(service)));
+        self.start(Repair::new(Arc::clone(service)));
+        self.start(Housekeeping::new(Arc::clone(service), cleanup_interval));
+    }
+
     /// Waits until all jobs have ended after `stop` was cancelled.
     pub async fn ended(&self) {
         self.tasks.close();
@@ -96,6 +111,7 @@ async fn run_while_leading(engine: &dyn Engine, job: &mut impl Job) {
         };
         leading = Some((status.term, since));
         let result = tokio::select! {
+            biased;
             result = job.run(since.elapsed()) => result,
             // Commands that are already proposed may still be applied, but the job proposes no others.
             () = until_leadership_lost(engine, status.term) => continue,

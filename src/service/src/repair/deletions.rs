@@ -11,14 +11,14 @@ use zephyrfs_core::units::Timestamp;
 use zephyrfs_core::{Command, ReadSet, Response, Usage};
 use zephyrfs_runtime::clock;
 
+use super::Repairer;
 use super::pass_schedule::PassSchedule;
 use super::tasks::OpenTasks;
 use crate::deletions::is_waiting;
+use crate::engine::local;
 use crate::engine_error::unexpected_response;
 use crate::error::ServiceError;
-use crate::freshness::local;
 use crate::node_map::NodeMap;
-use crate::state::Service;
 
 /// Pages of unreferenced chunks processed per round.
 const PAGES_PER_ROUND: usize = 10;
@@ -53,7 +53,7 @@ pub(crate) struct DeletionCounts {
     pub(crate) forgotten: u64,
 }
 
-impl Service {
+impl Repairer<'_> {
     /// Processes the next unreferenced chunks.
     pub(super) async fn delete_unreferenced(
         &self,
@@ -62,9 +62,10 @@ impl Service {
         schedule: &mut PassSchedule<ChunkId>,
         unknown: &mut UnknownChunks,
     ) -> Result<(), ServiceError> {
-        let pause = (self.policy().gc_grace / 10).clamp(Duration::from_millis(500), Duration::from_secs(30));
-        let now = (clock::now(), self.engine.now());
-        if !schedule.is_due(pause, self.engine.registry_version(), now) {
+        let pause =
+            (self.service.policy().gc_grace / 10).clamp(Duration::from_millis(500), Duration::from_secs(30));
+        let now = (clock::now(), self.service.engine.now());
+        if !schedule.is_due(pause, self.service.engine.registry_version(), now) {
             return Ok(());
         }
         if schedule.cursor().is_none() {
@@ -75,7 +76,7 @@ impl Service {
         }
         for _ in 0..PAGES_PER_ROUND {
             let Page { items, next } = self.unreferenced_after(schedule.cursor()).await?;
-            unknown.count(&items, self.cluster_state.get().as_ref());
+            unknown.count(&items, self.service.cluster_state.get().as_ref());
             if !self.delete_page(items, node_map, open).await? {
                 schedule.note(true, None);
             }
@@ -91,20 +92,21 @@ impl Service {
     /// operator has to decide.
     async fn allow_deletions(&self, unknown: &UnknownChunks) -> Result<(), ServiceError> {
         let found = unknown.found.copies;
-        let all = self.engine.totals().value.chunks.saturating_add(found);
+        let all = self.service.engine.totals().value.chunks.saturating_add(found);
         let is_restored = self
+            .service
             .cluster_state
             .get()
             .is_some_and(|cluster| cluster.needs_operator());
         let needs_decision = found > 0 && (is_restored || found.saturating_mul(MAX_UNKNOWN_SHARE) > all);
-        self.repair_state
+        self.findings
             .set_waiting_deletions(if needs_decision { found } else { 0 });
         if found > 0 && !needs_decision {
             let update = UpdateCluster::DeleteUnknown {
                 until: unknown.since,
                 by_operator: false,
             };
-            self.update_cluster_state(update).await?;
+            self.service.update_cluster_state(update).await?;
         }
         Ok(())
     }
@@ -112,7 +114,7 @@ impl Service {
     /// Deletes all unreferenced chunks whose grace period has expired. Returns `None`, and deletes nothing, while
     /// repair is stopped because very many nodes fell silent together.
     pub(crate) async fn delete_all_unreferenced(&self) -> Result<Option<DeletionCounts>, ServiceError> {
-        let node_map = self.cached_node_map(None).await?;
+        let node_map = self.service.cached_node_map(None).await?;
         if node_map.brake.is_some() {
             return Ok(None);
         }
@@ -137,8 +139,8 @@ impl Service {
         &self,
         cursor: Option<ChunkId>,
     ) -> Result<Page<ChunkId, ChunkRow>, ServiceError> {
-        let page = self.engine.unreferenced_chunks(cursor, PAGE);
-        self.read("the unreferenced chunks", None, page).await
+        let page = self.service.engine.unreferenced_chunks(cursor, PAGE);
+        self.service.read("the unreferenced chunks", None, page).await
     }
 
     /// Deletes the due copies of a page. Returns false if some have to wait for free task slots.
@@ -172,8 +174,8 @@ impl Service {
             replica_nodes: true,
             ..ReadSet::default()
         };
-        let view = self.engine.view(reads, local());
-        let view = self.read("the replaced chunks", None, view).await?.value;
+        let view = self.service.engine.view(reads, local());
+        let view = self.service.read("the replaced chunks", None, view).await?.value;
         let is_reachable = |node: &NodeId| view.nodes.get(node).is_some_and(|node| node.serves_reads());
         let is_due = |(id, node): &(ChunkId, NodeId)| {
             !id.is_previous() || is_reachable(node) || DeleteCopies::can_forget(id, node, &view)
@@ -189,10 +191,10 @@ impl Service {
         open: &mut OpenTasks,
     ) -> (Vec<(ChunkId, NodeId)>, bool) {
         let unreferenced_since = self.unreferenced_since();
-        let cluster = self.cluster_state.get();
-        let is_supervised = cluster
-            .as_ref()
-            .is_none_or(|cluster| cluster.is_supervised_since_before(unreferenced_since, self.engine.now()));
+        let cluster = self.service.cluster_state.get();
+        let is_supervised = cluster.as_ref().is_none_or(|cluster| {
+            cluster.is_supervised_since_before(unreferenced_since, self.service.engine.now())
+        });
         let mut due = Vec::new();
         let mut is_all = true;
         for (id, row) in page {
@@ -220,9 +222,11 @@ impl Service {
             let command = Command::DeleteCopies(DeleteCopies {
                 copies: copies.to_vec(),
                 unreferenced_since: self.unreferenced_since(),
-                time: self.task_time(),
+                time: self.service.policy().task_time(),
             });
-            let Response::CopiesDeleted { started, forgotten } = self.propose_internal(command).await? else {
+            let Response::CopiesDeleted { started, forgotten } =
+                self.service.propose_internal(command).await?
+            else {
                 return Err(unexpected_response("delete_copies"));
             };
             deleted.started += started;
@@ -232,6 +236,9 @@ impl Service {
     }
 
     fn unreferenced_since(&self) -> Timestamp {
-        self.engine.now().minus(self.policy().gc_grace.into())
+        self.service
+            .engine
+            .now()
+            .minus(self.service.policy().gc_grace.into())
     }
 }

@@ -9,11 +9,11 @@ use zephyrfs_core::row::{DiskEvidence, DiskState, Row};
 use zephyrfs_core::units::Timestamp;
 use zephyrfs_core::{Command, ReadSet, Response};
 
+use super::Repairer;
+use crate::engine::local;
 use crate::engine_error::unexpected_response;
 use crate::error::ServiceError;
-use crate::freshness::local;
 use crate::node_map::NodeMap;
-use crate::state::Service;
 
 /// Nodes whose disks were reviewed.
 #[derive(Debug, Default)]
@@ -24,7 +24,7 @@ pub(super) struct ReviewedDisks {
     shared: BTreeSet<NodeId>,
 }
 
-impl Service {
+impl Repairer<'_> {
     /// Looks for nodes that have lost their chunks: they report hardly any since their last start.
     pub(super) async fn review_disks(
         &self,
@@ -36,7 +36,7 @@ impl Service {
         let unproven = node_map
             .nodes()
             .filter(|node| !node.row.is_removed() && is_unproven(&node.row.disk));
-        self.repair_state.set_unproven_nodes(unproven.count());
+        self.findings.set_unproven_nodes(unproven.count());
         let shared = node_map.nodes().filter(|node| node.row.disk.shared_at.is_some());
         let shared: BTreeSet<NodeId> = shared.map(|node| node.id.clone()).collect();
         for node in shared.difference(&reviewed.shared) {
@@ -61,8 +61,12 @@ impl Service {
                 usage: nodes.to_vec(),
                 ..ReadSet::default()
             };
-            let view = self.engine.view(reads, local());
-            let view = self.read("the usage of restarted nodes", None, view).await?.value;
+            let view = self.service.engine.view(reads, local());
+            let view = self
+                .service
+                .read("the usage of restarted nodes", None, view)
+                .await?
+                .value;
             let has_news = |id: &&NodeId| {
                 let usage = view.usage.get(*id).copied().unwrap_or_default();
                 let (node, beat) = (view.nodes.get(*id), view.beats.get(*id));
@@ -81,14 +85,10 @@ impl Service {
         Ok(())
     }
 
-    /// Confirms the disks of restarted nodes that report as many chunks as they should have. This reads all rows if a node is
-    /// in doubt.
-    ///
-    /// # Errors
-    /// [`ServiceError`]; the next call repeats the comparison.
-    pub async fn confirm_restarted_nodes(&self) -> Result<(), ServiceError> {
-        let nodes = self.engine.nodes(local());
-        let nodes = self.read("the nodes", None, nodes).await?.value;
+    /// Reads all rows if a node is in doubt.
+    pub(super) async fn confirm_restarted_nodes(&self) -> Result<(), ServiceError> {
+        let nodes = self.service.engine.nodes(local());
+        let nodes = self.service.read("the nodes", None, nodes).await?.value;
         let rows = nodes.iter();
         let mut count = CopyCount::new(rows.map(|(id, (node, beat))| (id, &**node, beat.as_ref())));
         if count.is_empty() {
@@ -100,7 +100,12 @@ impl Service {
             }
             true
         };
-        self.read("the copies of restarted nodes", None, self.engine.dump(&mut take))
+        self.service
+            .read(
+                "the copies of restarted nodes",
+                None,
+                self.service.engine.dump(&mut take),
+            )
             .await?;
         let complete = count.complete_nodes();
         if complete.is_empty() {
@@ -120,7 +125,7 @@ impl Service {
         node_map: &NodeMap,
         began: Timestamp,
     ) -> Result<(), ServiceError> {
-        let delay = self.policy().repair().delay_few;
+        let delay = self.service.policy().repair().delay_few;
         // A draining node keeps its copies until there are others.
         let searched = node_map
             .nodes()
@@ -142,7 +147,8 @@ impl Service {
             compared,
             ..ReviewDisks::default()
         });
-        let Response::DisksReviewed { confirmed, lost } = self.propose_internal(command).await? else {
+        let Response::DisksReviewed { confirmed, lost } = self.service.propose_internal(command).await?
+        else {
             return Err(unexpected_response("review_disks"));
         };
         for node in confirmed {
@@ -170,10 +176,11 @@ impl Service {
                     node: node.clone(),
                     held: Vec::new(),
                     missing: missing.to_vec(),
-                    quarantine: self.policy().quarantine.into(),
-                    max_replicas: self.policy().max_nodes_per_chunk,
+                    quarantine: self.service.policy().quarantine.into(),
+                    max_replicas: self.service.policy().max_nodes_per_chunk,
                 });
-                let Response::InventoryRecorded { missing, .. } = self.propose_internal(command).await?
+                let Response::InventoryRecorded { missing, .. } =
+                    self.service.propose_internal(command).await?
                 else {
                     return Err(unexpected_response("record_inventory"));
                 };

@@ -5,17 +5,12 @@
 //! progress. Its state is expendable: a new leader starts at the first chunk and finds the same work again. Each
 //! command checks its own preconditions, so a replica that wrongly considers itself leader does no harm.
 
-mod alarm;
-mod current_pass;
 mod deletions;
 mod disks;
 mod drains;
-mod due_tasks;
 mod pass_schedule;
 mod patrol;
 mod report;
-mod statistics;
-mod task_action;
 mod tasks;
 
 use std::time::Duration;
@@ -31,14 +26,13 @@ use crate::engine_error::translate;
 use crate::error::ServiceError;
 use crate::node_map::NodeMap;
 use crate::state::Service;
-use current_pass::CurrentPass;
 use deletions::UnknownChunks;
 use disks::ReviewedDisks;
 use pass_schedule::PassSchedule;
+use patrol::CurrentPass;
 
 pub(crate) use report::RepairState;
-pub use report::{PassReport, RepairReport};
-pub use statistics::{RepairStatistics, RunningPass};
+pub use report::{PassReport, RepairReport, RepairStatistics, RunningPass};
 
 /// Latency measurements per round.
 const LATENCY_SAMPLES: usize = 3;
@@ -64,7 +58,29 @@ pub struct Repair {
     had_leader_gap: Option<bool>,
 }
 
+/// Repair at work. It reads and proposes through the service; the rest of the service sees only its [`RepairState`].
+#[derive(Clone, Copy)]
+pub(crate) struct Repairer<'s> {
+    service: &'s Service,
+    findings: &'s RepairState,
+}
+
 impl Service {
+    pub(crate) const fn repairer(&self) -> Repairer<'_> {
+        Repairer {
+            service: self,
+            findings: &self.repair_state,
+        }
+    }
+
+    /// Confirms the disks of restarted nodes that report as many chunks as they should have.
+    ///
+    /// # Errors
+    /// [`ServiceError`]; the next call repeats the comparison.
+    pub async fn confirm_restarted_nodes(&self) -> Result<(), ServiceError> {
+        self.repairer().confirm_restarted_nodes().await
+    }
+
     /// Runs one round, which covers a bounded part of all chunks. `led_for` is the time for which this replica has been
     /// leader without interruption.
     ///
@@ -72,34 +88,38 @@ impl Service {
     /// [`ServiceError`]; a later round finds the remaining work again.
     pub async fn repair(&self, repair: &mut Repair, led_for: Duration) -> Result<(), ServiceError> {
         let term = self.engine.status().term;
-        let result = self.run_round(repair, term, led_for).await;
-        self.share_repair_statistics(term);
+        let result = self.repairer().run_round(repair, term, led_for).await;
+        self.repair_state.share(&*self.engine, term);
         result
     }
+}
 
+impl Repairer<'_> {
     async fn run_round(&self, repair: &mut Repair, term: u64, led_for: Duration) -> Result<(), ServiceError> {
         if repair.term != term {
             *repair = Repair {
                 term,
-                memory: RepairMemory::new(BandwidthBudget::new(self.policy().repair_rates)),
+                memory: RepairMemory::new(BandwidthBudget::new(self.service.policy().repair_rates)),
                 ..Repair::default()
             };
         }
         self.adjust_pace(&mut repair.pace).await?;
-        self.supervise().await?;
-        let supervised_since = self.cluster_state.get().map(|row| row.supervised_since);
+        self.service.supervise().await?;
+        let supervised_since = self.service.cluster_state.get().map(|row| row.supervised_since);
         if repair.supervised_since != supervised_since {
             repair.supervised_since = supervised_since;
             repair.memory.restart_surplus();
         }
-        let node_map = self.cached_node_map(None).await?;
-        self.repair_state.set_brake(term, node_map.brake.as_ref());
-        self.repair_state.set_window(repair.pace.window());
+        let node_map = self.service.cached_node_map(None).await?;
+        self.findings.set_brake(term, node_map.brake.as_ref());
+        self.findings.set_window(repair.pace.window());
         self.review_disks(&node_map, &mut repair.reviewed).await?;
         if node_map.brake.is_some() {
             return Ok(());
         }
-        repair.memory.tidy(self.engine.now(), self.task_time());
+        repair
+            .memory
+            .tidy(self.service.engine.now(), self.service.policy().task_time());
         let limits = TaskLimits {
             window: repair.pace.window(),
             ..TaskLimits::default()
@@ -109,7 +129,8 @@ impl Service {
         let had_leader_gap = *repair
             .had_leader_gap
             .get_or_insert_with(|| self.had_leader_gap(&node_map));
-        if !had_leader_gap || led_for >= self.policy().heartbeat_interval * 2 + self.policy().heartbeat_flush
+        if !had_leader_gap
+            || led_for >= self.service.policy().heartbeat_interval * 2 + self.service.policy().heartbeat_flush
         {
             self.handle_due_tasks(&node_map, &open, &mut repair.memory)
                 .await?;
@@ -129,28 +150,23 @@ impl Service {
     async fn adjust_pace(&self, pace: &mut CongestionWindow) -> Result<(), ServiceError> {
         for _ in 0..LATENCY_SAMPLES {
             let began = clock::now();
-            let view = self.engine.view(ReadSet::default(), Freshness::default());
+            let view = self.service.engine.view(ReadSet::default(), Freshness::default());
             match tokio::time::timeout(MAX_LATENCY, view).await {
                 Ok(Err(error)) => return Err(translate(error, false)),
                 // A timeout counts as a very slow response.
                 Ok(Ok(_)) | Err(_) => pace.answered(clock::since(began)),
             }
         }
-        let settles_in = self.policy().heartbeat_interval + self.policy().heartbeat_flush;
-        pace.adjust(self.engine.now(), settles_in.into());
+        let settles_in = self.service.policy().heartbeat_interval + self.service.policy().heartbeat_flush;
+        pace.adjust(self.service.engine.now(), settles_in.into());
         Ok(())
     }
 
     /// Returns true if no heartbeat was recorded for so long that there cannot have been a leader. Nodes that were
     /// silent before may have returned, and nodes that fetched copies could not report them, so they get time to do so.
     fn had_leader_gap(&self, node_map: &NodeMap) -> bool {
-        let span = self.policy().heartbeat_interval + self.policy().heartbeat_flush;
+        let span = self.service.policy().heartbeat_interval + self.service.policy().heartbeat_flush;
         let newest = node_map.nodes().filter_map(|node| node.last).max();
-        newest.is_some_and(|newest| self.engine.now().since(newest) > Millis::from(span))
-    }
-
-    /// Returns the time limit of a task.
-    pub(crate) fn task_time(&self) -> Millis {
-        self.policy().task_time()
+        newest.is_some_and(|newest| self.service.engine.now().since(newest) > Millis::from(span))
     }
 }

@@ -5,18 +5,17 @@ use std::time::{Duration, Instant};
 use zephyrfs_core::command::{AssignReplicas, ForgetReplicas, PAGE, TrimCopies};
 use zephyrfs_core::engine::ChunkScan;
 use zephyrfs_core::id::ChunkId;
-use zephyrfs_core::repair::{Imbalance, RepairPlan, RepairRound, TaskClass, plan};
+use zephyrfs_core::repair::{ChunkCounts, Imbalance, RepairPlan, RepairRound, TaskClass, plan};
 use zephyrfs_core::row::ChunkRow;
 use zephyrfs_core::units::{Millis, Timestamp};
 use zephyrfs_core::{Command, Response};
 use zephyrfs_runtime::clock;
 
 use super::tasks::OpenTasks;
-use super::{PassReport, Repair};
+use super::{PassReport, Repair, Repairer};
 use crate::engine_error::unexpected_response;
 use crate::error::ServiceError;
 use crate::node_map::NodeMap;
-use crate::state::Service;
 
 /// Chunks per page: few enough that neither planning a page nor the resulting command delays clients.
 const CHUNKS_PER_PAGE: usize = 200;
@@ -57,7 +56,7 @@ impl Drop for RoundCounts {
     }
 }
 
-impl Service {
+impl Repairer<'_> {
     /// Scans the next chunks.
     pub(super) async fn patrol(
         &self,
@@ -66,14 +65,15 @@ impl Service {
         repair: &mut Repair,
     ) -> Result<(), ServiceError> {
         let shortest = self
+            .service
             .policy()
             .repair_delay_last
-            .min(self.policy().repair_delay_few);
+            .min(self.service.policy().repair_delay_few);
         let pause = (shortest / 2).clamp(Duration::from_millis(500), Duration::from_secs(30));
-        let now = self.engine.now();
+        let now = self.service.engine.now();
         if !repair
             .chunks
-            .is_due(pause, self.engine.registry_version(), (clock::now(), now))
+            .is_due(pause, self.service.engine.registry_version(), (clock::now(), now))
         {
             return Ok(());
         }
@@ -94,8 +94,11 @@ impl Service {
         };
         let mut counts = RoundCounts::default();
         loop {
-            let scan = self.engine.scan_chunks(repair.chunks.cursor(), CHUNKS_PER_PAGE);
-            let ChunkScan { items, next } = self.read("a page of chunks", None, scan).await?;
+            let scan = self
+                .service
+                .engine
+                .scan_chunks(repair.chunks.cursor(), CHUNKS_PER_PAGE);
+            let ChunkScan { items, next } = self.service.read("a page of chunks", None, scan).await?;
             let plan = self.plan_page(&items, node_map, open, repair);
             self.propose_plan(&plan, &mut counts).await?;
             // Counted after the proposal succeeded: a page whose plan could not be proposed is scanned again.
@@ -103,7 +106,7 @@ impl Service {
             repair.chunks.note(plan.has_unplanned_work, plan.due_at);
             let looked_at = repair.pass.tally.chunks;
             let rebalances = repair.memory.rebalances;
-            self.repair_state.set_pass_progress(began, looked_at, rebalances);
+            self.findings.set_pass_progress(began, looked_at, rebalances);
             if !repair.chunks.advance(next, clock::now()) {
                 if let Some(began) = repair.pass.began_at {
                     self.confirm_disks(node_map, began).await?;
@@ -120,7 +123,7 @@ impl Service {
     }
 
     fn imbalance(&self, node_map: &NodeMap, rebalances: bool, has_missing_copies: bool) -> Imbalance {
-        if has_missing_copies || !self.policy().rebalance {
+        if has_missing_copies || !self.service.policy().rebalance {
             return Imbalance::default();
         }
         Imbalance::of(&node_map.candidates, rebalances)
@@ -130,7 +133,7 @@ impl Service {
         repair.memory.end_pass();
         let pass = std::mem::take(&mut repair.pass);
         repair.pass.has_missing_copies = pass.tally.has_missing_copies();
-        self.repair_state.finish_pass(PassReport {
+        self.findings.finish_pass(PassReport {
             tally: pass.tally,
             took: clock::since(began),
             ended: now,
@@ -145,16 +148,16 @@ impl Service {
         open: &mut OpenTasks,
         repair: &mut Repair,
     ) -> RepairPlan {
-        let policy = self.policy().repair();
-        let mut ledger = self.reservations.lock();
+        let policy = self.service.policy().repair();
+        let mut ledger = self.service.reservations.lock();
         let round = RepairRound {
             nodes: node_map,
             topology: &node_map.topology,
             policy: &policy,
-            placement: self.policy().placement(),
-            trim_after: self.policy().trim_after.into(),
-            now: self.engine.now(),
-            seed: self.ids.seed(),
+            placement: self.service.policy().placement(),
+            trim_after: self.service.policy().trim_after.into(),
+            now: self.service.engine.now(),
+            seed: self.service.ids.seed(),
             promised: ledger.since_node_map(),
         };
         let plan = plan(
@@ -171,18 +174,18 @@ impl Service {
     }
 
     async fn propose_plan(&self, plan: &RepairPlan, counts: &mut RoundCounts) -> Result<(), ServiceError> {
-        let wanted = self.policy().replication_factor;
-        let time = self.task_time();
+        let wanted = self.service.policy().replication_factor;
+        let time = self.service.policy().task_time();
         self.record_lost(&plan.lost).await?;
         self.propose_copies(plan, counts).await?;
         for copies in plan.trims.chunks(PAGE) {
             let command = Command::TrimCopies(TrimCopies {
                 copies: copies.to_vec(),
                 wanted,
-                not_after: self.engine.now().plus(PLAN_VALIDITY),
+                not_after: self.service.engine.now().plus(PLAN_VALIDITY),
                 time,
             });
-            let Response::CopiesTrimmed { trimmed } = self.propose_internal(command).await? else {
+            let Response::CopiesTrimmed { trimmed } = self.service.propose_internal(command).await? else {
                 return Err(unexpected_response("trim_copies"));
             };
             counts.trimmed += trimmed;
@@ -191,9 +194,10 @@ impl Service {
             let command = Command::ForgetReplicas(ForgetReplicas {
                 replicas: replicas.to_vec(),
                 wanted,
-                not_after: self.engine.now().plus(PLAN_VALIDITY),
+                not_after: self.service.engine.now().plus(PLAN_VALIDITY),
             });
-            let Response::ReplicasForgotten { forgotten } = self.propose_internal(command).await? else {
+            let Response::ReplicasForgotten { forgotten } = self.service.propose_internal(command).await?
+            else {
                 return Err(unexpected_response("forget_replicas"));
             };
             counts.forgotten += forgotten;
@@ -208,17 +212,17 @@ impl Service {
             let reserved = reservations.next().unwrap_or_default();
             let command = Command::AssignReplicas(AssignReplicas {
                 copies: copies.to_vec(),
-                wanted: self.policy().replication_factor,
-                time: self.task_time(),
+                wanted: self.service.policy().replication_factor,
+                time: self.service.policy().task_time(),
             });
-            let response = match self.propose_internal(command).await {
+            let response = match self.service.propose_internal(command).await {
                 Ok(response) => response,
                 Err(error) => {
                     // If the outcome is unknown, the space may be in use.
                     if !matches!(error, ServiceError::UnknownOutcome { .. }) {
-                        self.release_reservations(reserved);
+                        self.service.release_reservations(reserved);
                     }
-                    reservations.for_each(|reserved| self.release_reservations(reserved));
+                    reservations.for_each(|reserved| self.service.release_reservations(reserved));
                     return Err(error);
                 }
             };
@@ -226,10 +230,23 @@ impl Service {
                 return Err(unexpected_response("assign_replicas"));
             };
             for (copy, (_, bytes)) in copies.iter().zip(reserved) {
-                self.repair_state.add_bytes(TaskClass::from(copy.reason), *bytes);
+                self.findings.add_bytes(TaskClass::from(copy.reason), *bytes);
             }
             counts.started += started;
         }
         Ok(())
     }
+}
+
+/// State of the current pass.
+#[derive(Debug, Default)]
+pub(super) struct CurrentPass {
+    pub(super) began: Option<Instant>,
+    /// The same by the engine's clock.
+    pub(super) began_at: Option<Timestamp>,
+    pub(super) tally: ChunkCounts,
+    /// Copies to move between nodes in this pass.
+    pub(super) imbalance: Imbalance,
+    /// The previous pass found chunks with missing copies, so no copies are moved for balance.
+    pub(super) has_missing_copies: bool,
 }

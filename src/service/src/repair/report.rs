@@ -5,13 +5,11 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
-use zephyrfs_core::Usage;
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::repair::{Brake, ChunkCounts, TaskClass};
 use zephyrfs_core::units::{ByteSize, Timestamp};
+use zephyrfs_core::{Engine, Usage};
 use zephyrfs_runtime::clock;
-
-use super::alarm;
 
 /// Progress and findings of repair on this replica. Only the leader scans chunks.
 #[derive(Debug, Clone, Default)]
@@ -84,8 +82,8 @@ impl RepairState {
         }
         let report = &mut state.report;
         match (&report.brake, brake) {
-            (None, Some(brake)) => alarm::repair_stopped(brake),
-            (Some(_), None) => alarm::repair_resumed(),
+            (None, Some(brake)) => log_repair_stopped(brake),
+            (Some(_), None) => log_repair_resumed(),
             (None, None) | (Some(_), Some(_)) => {}
         }
         report.brake = brake.map(|brake| Arc::new(brake.clone()));
@@ -95,7 +93,7 @@ impl RepairState {
     pub(super) fn set_waiting_deletions(&self, chunks: u64) {
         let report = &mut self.lock().report;
         if report.waiting_deletions == 0 && chunks > 0 {
-            alarm::deletions_stopped(chunks);
+            log_deletions_stopped(chunks);
         }
         report.waiting_deletions = chunks;
     }
@@ -157,5 +155,103 @@ impl TermReport {
                 ..RepairReport::default()
             },
         };
+    }
+}
+
+/// Maximum number of silent nodes in the log message; the list of nodes shows all of them.
+const MAX_LOGGED_NODES: usize = 10;
+
+/// Logs that repair stopped, and what to do.
+fn log_repair_stopped(brake: &Brake) {
+    let named: Vec<&str> = brake
+        .silent
+        .iter()
+        .take(MAX_LOGGED_NODES)
+        .map(|node| node.as_str())
+        .collect();
+    tracing::error!(
+        silent = brake.silent.len(),
+        of = brake.of,
+        domains = brake.domains.join(", "),
+        nodes = named.join(", "),
+        "Repair stopped: very many nodes fell silent together. It resumes when they return; if they are lost, run \
+         `coordinator repair release`"
+    );
+}
+
+/// Logs that repair resumed.
+fn log_repair_resumed() {
+    tracing::info!("Repair resumed");
+}
+
+/// Logs that unknown chunks are kept until an operator decides.
+fn log_deletions_stopped(chunks: u64) {
+    tracing::error!(
+        chunks,
+        "Nodes have very many chunks that the coordinator does not know. They are kept: its state may be lost or too old. \
+         See `coordinator deletions status`, then run `coordinator deletions approve` or `keep`"
+    );
+}
+
+/// Statistics of the leader since its election. Replicas of two versions exchange them, so fields may only be added.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RepairStatistics {
+    /// Last complete pass over all chunks; `None` before the first.
+    pub last_pass: Option<PassReport>,
+    /// Current pass; `None` between passes.
+    pub running_pass: Option<RunningPass>,
+    /// Copies are being moved from full nodes to emptier ones.
+    pub rebalances: bool,
+}
+
+/// A pass that has not finished.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RunningPass {
+    /// Time since its start.
+    pub elapsed: Duration,
+    /// Chunks checked so far.
+    pub chunks: u64,
+}
+
+impl From<RepairReport> for RepairStatistics {
+    fn from(report: RepairReport) -> Self {
+        Self {
+            last_pass: report.last_pass.as_deref().cloned(),
+            running_pass: report.pass_began.map(|began| RunningPass {
+                elapsed: began.elapsed(),
+                chunks: report.looked_at,
+            }),
+            rebalances: report.rebalances,
+        }
+    }
+}
+
+impl RepairState {
+    /// Sends the statistics of this replica as the leader of a term to the others.
+    pub(super) fn share(&self, engine: &dyn Engine, term: u64) {
+        let Some(report) = self.report_of(term) else {
+            return;
+        };
+        match serde_json::to_vec(&RepairStatistics::from(report)) {
+            Ok(report) => engine.share_report(term, report),
+            Err(error) => {
+                tracing::warn!(%error, "Cannot share the repair statistics with the other replicas")
+            }
+        }
+    }
+
+    /// Returns the statistics of the leader; `None` if this replica has received none recently.
+    pub(crate) fn statistics(&self, engine: &dyn Engine) -> Option<RepairStatistics> {
+        let status = engine.status();
+        if status.leads {
+            let report = self.report_of(status.term);
+            return Some(report.unwrap_or_default().into());
+        }
+        let report = engine.leader_report()?;
+        serde_json::from_slice(&report)
+            .inspect_err(|error| tracing::debug!(%error, "Cannot read the repair statistics of the leader"))
+            .ok()
     }
 }

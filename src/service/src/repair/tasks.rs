@@ -1,16 +1,20 @@
 //! Tasks that are currently assigned to nodes.
 
-use zephyrfs_core::command::PAGE;
+use std::collections::BTreeSet;
+
+use zephyrfs_core::command::{AbandonTasks, PAGE, RenewTasks, TaskRef, UNREGISTERED_TASK_LIFETIME};
 use zephyrfs_core::engine::{At, Page, TaskKey};
 use zephyrfs_core::id::{ChunkId, NodeId};
-use zephyrfs_core::repair::{NodeLookup, TaskLimits, Workload};
-use zephyrfs_core::row::{NodeRow, TaskKind, TaskReason, TaskRow};
+use zephyrfs_core::repair::{NodeLookup, RepairMemory, TaskLimits, Workload};
+use zephyrfs_core::row::{ChunkRow, DesiredState, NodeRow, ReplicaState, TaskKind, TaskReason, TaskRow};
+use zephyrfs_core::units::Timestamp;
+use zephyrfs_core::{Command, ReadSet, Response};
 
-use super::task_action::{TaskAction, task_action};
+use super::Repairer;
+use crate::engine::local;
+use crate::engine_error::unexpected_response;
 use crate::error::ServiceError;
-use crate::freshness::local;
 use crate::node_map::NodeMap;
-use crate::state::Service;
 
 /// Maximum number of due tasks that a round handles; the next round handles the rest.
 const MAX_DUE_TASKS: usize = 10_000;
@@ -34,7 +38,7 @@ impl OpenTasks {
     }
 }
 
-impl Service {
+impl Repairer<'_> {
     /// Reads all tasks. Keeps only those that need an action, since there may be very many deletions.
     pub(super) async fn open_tasks(
         &self,
@@ -45,11 +49,11 @@ impl Service {
             due: Vec::new(),
             workload: Workload::new(limits),
         };
-        let now = self.engine.now();
+        let now = self.service.engine.now();
         let mut after = None;
         loop {
-            let page = self.engine.tasks(None, after, PAGE, local());
-            let At { value, .. } = self.read("the tasks", None, page).await?;
+            let page = self.service.engine.tasks(None, after, PAGE, local());
+            let At { value, .. } = self.service.read("the tasks", None, page).await?;
             let Page { items, next } = value;
             for (key, task) in items {
                 let (node, chunk): (&NodeId, &ChunkId) = (&key.0, &key.1);
@@ -67,5 +71,242 @@ impl Service {
             }
             tokio::task::yield_now().await;
         }
+    }
+}
+
+impl Repairer<'_> {
+    /// Renews due tasks, and abandons those that their nodes will not do.
+    pub(super) async fn handle_due_tasks(
+        &self,
+        node_map: &NodeMap,
+        open: &OpenTasks,
+        memory: &mut RepairMemory,
+    ) -> Result<(), ServiceError> {
+        let names = |wanted: TaskAction| -> Vec<TaskRef> {
+            let due = open.due.iter().filter(|(_, _, action)| *action == wanted);
+            due.map(|(key, task, _)| task_name(key, task)).collect()
+        };
+        let (renewed, abandoned) = (names(TaskAction::Renew), names(TaskAction::Abandon));
+        let failed = self.failed_nodes(node_map, open).await?;
+        for tasks in renewed.chunks(PAGE) {
+            let command = Command::RenewTasks(RenewTasks {
+                tasks: tasks.to_vec(),
+                time: self.service.policy().task_time(),
+            });
+            let Response::TasksRenewed { renewed } = self.service.propose_internal(command).await? else {
+                return Err(unexpected_response("renew_tasks"));
+            };
+            tracing::debug!(renewed, "Tasks renewed");
+        }
+        for tasks in abandoned.chunks(PAGE) {
+            let tasks = tasks.to_vec();
+            let command = Command::AbandonTasks(AbandonTasks { tasks });
+            let Response::TasksAbandoned { abandoned } = self.service.propose_internal(command).await? else {
+                return Err(unexpected_response("abandon_tasks"));
+            };
+            tracing::info!(
+                abandoned,
+                "Tasks abandoned because their nodes did not finish them"
+            );
+        }
+        for node in failed {
+            memory.failed(
+                &node,
+                self.service.engine.now(),
+                self.service.policy().task_time(),
+            );
+        }
+        Ok(())
+    }
+
+    /// Returns the nodes that failed to fetch a copy although they could have. A node is not at fault if it takes no
+    /// copies now, if no other node had the chunk, or if the task was no longer sent because no file contains the
+    /// chunk.
+    async fn failed_nodes(
+        &self,
+        node_map: &NodeMap,
+        open: &OpenTasks,
+    ) -> Result<BTreeSet<NodeId>, ServiceError> {
+        let takes = |node: &NodeId| node_map.node(node).is_some_and(NodeRow::accepts_replicas);
+        let suspect: Vec<&TaskKey> = open
+            .due
+            .iter()
+            .filter(|((node, _), task, action)| {
+                let is_copy = task.kind == TaskKind::Replicate && task.reason != TaskReason::Unconfirmed;
+                *action == TaskAction::Abandon && is_copy && takes(node)
+            })
+            .map(|(key, _, _)| key)
+            .collect();
+        let mut failed_nodes = BTreeSet::new();
+        for page in suspect.chunks(PAGE) {
+            let reads = ReadSet {
+                chunks: page.iter().map(|(_, chunk)| chunk.clone()).collect(),
+                ..ReadSet::default()
+            };
+            let view = self.service.engine.view(reads, local());
+            let chunks = self
+                .service
+                .read("the chunks of tasks", None, view)
+                .await?
+                .value
+                .chunks;
+            let could_bring = |(node, chunk): &&&TaskKey| {
+                chunks
+                    .get(chunk)
+                    .is_some_and(|row| row.is_referenced() && has_source(row, node, node_map))
+            };
+            failed_nodes.extend(page.iter().filter(could_bring).map(|(node, _)| node.clone()));
+        }
+        Ok(failed_nodes)
+    }
+}
+
+/// Returns true if another available node is known to store the chunk.
+fn has_source(row: &ChunkRow, node: &NodeId, node_map: &NodeMap) -> bool {
+    row.replicas.iter().any(|replica| {
+        replica.state == ReplicaState::Stored
+            && replica.node != *node
+            && !node_map.is_late(&replica.node)
+            && node_map.node(&replica.node).is_some_and(NodeRow::serves_reads)
+    })
+}
+
+fn task_name((node, chunk): &TaskKey, task: &TaskRow) -> TaskRef {
+    TaskRef {
+        node: node.clone(),
+        chunk: chunk.clone(),
+        id: task.id,
+    }
+}
+
+/// Attempts after which a node loses a copy task. Each attempt gets more time than the previous one, so with the
+/// default settings this takes ten minutes.
+const MAX_ATTEMPTS: u32 = 5;
+
+/// Action for a task.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum TaskAction {
+    Keep,
+    Renew,
+    Abandon,
+}
+
+/// Returns the action for a task. An unknown node has only just registered, so its tasks are kept.
+pub(super) fn task_action(task: &TaskRow, node: Option<&NodeRow>, now: Timestamp) -> TaskAction {
+    let Some(node) = node else { return TaskAction::Keep };
+    if let DesiredState::Removed { at, .. } = node.desired {
+        return match task.kind {
+            // The node may return later and only then delete the copy.
+            TaskKind::Delete if now.since(at) < UNREGISTERED_TASK_LIFETIME => TaskAction::Keep,
+            TaskKind::Delete | TaskKind::Replicate => TaskAction::Abandon,
+        };
+    }
+    if now < task.deadline {
+        return TaskAction::Keep;
+    }
+    match task.kind {
+        // The copy can return with its node at any time, so the deletion stays pending.
+        TaskKind::Delete => TaskAction::Renew,
+        TaskKind::Replicate if task.attempt < MAX_ATTEMPTS && node.accepts_replicas() => TaskAction::Renew,
+        TaskKind::Replicate => TaskAction::Abandon,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use zephyrfs_core::id::TaskId;
+    use zephyrfs_core::row::{DesiredState, NodeRow, ObservedState, TaskKind, TaskReason, TaskRow};
+    use zephyrfs_core::units::{ByteSize, Timestamp};
+
+    use super::{MAX_ATTEMPTS, TaskAction, UNREGISTERED_TASK_LIFETIME, task_action};
+
+    const NOW: Timestamp = Timestamp::from_millis(1_000);
+
+    const SILENT: ObservedState = ObservedState::Inactive {
+        since: NOW,
+        written_off: false,
+    };
+
+    fn task(kind: TaskKind, attempt: u32) -> TaskRow {
+        TaskRow {
+            id: TaskId::from_bytes([1; 16]),
+            kind,
+            reason: TaskReason::LastCopy,
+            created_at: Timestamp::EPOCH,
+            deadline: NOW,
+            attempt,
+            source: None,
+            size: ByteSize::ZERO,
+            is_planned: false,
+        }
+    }
+
+    fn node(desired: DesiredState, observed: ObservedState) -> NodeRow {
+        NodeRow {
+            addresses: Vec::new(),
+            capacity: ByteSize::ZERO,
+            capabilities: BTreeMap::new(),
+            registered_at: Timestamp::EPOCH,
+            desired,
+            observed,
+            contact: zephyrfs_core::row::Contact::default(),
+            disk: zephyrfs_core::row::DiskState::default(),
+        }
+    }
+
+    #[test]
+    fn task_is_renewed_at_its_deadline_and_ends_with_its_node() {
+        let active = node(DesiredState::InService, ObservedState::Active);
+        let silent = node(DesiredState::InService, SILENT);
+        let reason = String::new();
+        let gone = node(
+            DesiredState::Removed {
+                at: NOW,
+                reason,
+                drain: None,
+            },
+            SILENT,
+        );
+        let before = Timestamp::from_millis(999);
+        for kind in TaskKind::ALL {
+            assert_eq!(
+                task_action(&task(kind, 1), Some(&active), before),
+                TaskAction::Keep
+            );
+            assert_eq!(task_action(&task(kind, 1), Some(&active), NOW), TaskAction::Renew);
+            assert_eq!(task_action(&task(kind, 1), None, NOW), TaskAction::Keep);
+        }
+        assert_eq!(
+            task_action(&task(TaskKind::Replicate, 1), Some(&gone), before),
+            TaskAction::Abandon
+        );
+        assert_eq!(
+            task_action(&task(TaskKind::Delete, 1), Some(&gone), NOW),
+            TaskAction::Keep
+        );
+        let later = NOW.plus(UNREGISTERED_TASK_LIFETIME);
+        assert_eq!(
+            task_action(&task(TaskKind::Delete, 1), Some(&gone), later),
+            TaskAction::Abandon
+        );
+        let often = |kind| task(kind, MAX_ATTEMPTS);
+        assert_eq!(
+            task_action(&often(TaskKind::Replicate), Some(&active), NOW),
+            TaskAction::Abandon
+        );
+        assert_eq!(
+            task_action(&task(TaskKind::Replicate, 1), Some(&silent), NOW),
+            TaskAction::Abandon
+        );
+        assert_eq!(
+            task_action(&often(TaskKind::Delete), Some(&active), NOW),
+            TaskAction::Renew
+        );
+        assert_eq!(
+            task_action(&often(TaskKind::Delete), Some(&silent), NOW),
+            TaskAction::Renew
+        );
     }
 }

@@ -13,9 +13,9 @@ use zephyrfs_core::units::AppliedIndex;
 use zephyrfs_core::{Command, ReadSet, View};
 use zephyrfs_runtime::clock;
 
+use crate::engine::local_at;
 use crate::engine_error::inconsistent_state;
 use crate::error::ServiceError;
-use crate::freshness::local_at;
 use crate::node_map::NodeMap;
 use crate::state::Service;
 

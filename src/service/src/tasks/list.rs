@@ -7,8 +7,8 @@ use zephyrfs_core::repair::TaskClass;
 use zephyrfs_core::row::TaskRow;
 use zephyrfs_core::units::Timestamp;
 
+use crate::engine::local_at;
 use crate::error::ServiceError;
-use crate::freshness::local_at;
 use crate::page::{ListPage, decode_token_pair, encode_token_pair};
 use crate::request::{RequestContext, TaskListQuery};
 use crate::state::Service;

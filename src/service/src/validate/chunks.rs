@@ -5,8 +5,8 @@ use zephyrfs_core::id::{ChunkId, ContentHash, NodeId};
 
 use super::nodes::node_ids;
 use super::number::byte_size;
-use super::problem::{at_most, invalid};
 use super::text::{id, optional_id, plain_text, quoted};
+use super::{at_most, invalid};
 use crate::error::ServiceError;
 use crate::limits::Limits;
 use crate::request::{ChunkDescription, LocationUpdate};

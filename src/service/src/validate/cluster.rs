@@ -1,6 +1,6 @@
 //! Validation of changes to the coordinator cluster.
 
-use super::problem::invalid;
+use super::invalid;
 use crate::error::ServiceError;
 
 /// Maximum number of replicas. More would only make writes slower.

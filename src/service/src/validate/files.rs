@@ -7,8 +7,8 @@ use zephyrfs_core::id::{ChunkId, ContentHash, FileId, NodeId};
 use zephyrfs_core::units::ByteSize;
 
 use super::number::byte_size;
-use super::problem::{at_most, invalid};
 use super::text::{free_text, id, optional_id, plain_text};
+use super::{at_most, invalid};
 use crate::error::ServiceError;
 use crate::limits::Limits;
 use crate::request::{ChunkDescription, FileRegistration};

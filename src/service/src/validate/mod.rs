@@ -10,10 +10,13 @@ mod files;
 mod nodes;
 mod number;
 mod page;
-mod problem;
 mod stats;
 mod tasks;
 mod text;
+
+use std::fmt;
+
+use crate::error::{InvalidField, ServiceError};
 
 pub(crate) use chunks::{ValidLocationUpdate, held_chunks, location_update, stored_chunks};
 pub(crate) use cluster::replicas;
@@ -24,3 +27,28 @@ pub(crate) use page::page_size;
 pub(crate) use stats::stats;
 pub(crate) use tasks::{TaskState, task_state};
 pub(crate) use text::{free_text, id, optional_id, plain_text, quoted};
+
+/// Returns an error for a malformed value.
+pub(super) fn invalid<T>(field: impl fmt::Display, problem: impl Into<String>) -> Result<T, ServiceError> {
+    Err(ServiceError::Invalid(InvalidField::new(
+        field.to_string(),
+        problem,
+    )))
+}
+
+/// Returns an error if a count exceeds its limit.
+pub(super) fn at_most(
+    field: impl fmt::Display,
+    what: &str,
+    count: usize,
+    limit: usize,
+) -> Result<(), ServiceError> {
+    if count <= limit {
+        return Ok(());
+    }
+    let problem = format!("must have at most {limit} {what}, got {count}");
+    Err(ServiceError::TooLarge(InvalidField::new(
+        field.to_string(),
+        problem,
+    )))
+}

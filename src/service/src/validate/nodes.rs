@@ -10,8 +10,8 @@ use zephyrfs_core::units::{ByteSize, Millis};
 use zephyrfs_runtime::duration;
 
 use super::number::byte_size;
-use super::problem::{at_most, invalid};
 use super::text::{free_text, id, optional_id, plain_text};
+use super::{at_most, invalid};
 use crate::error::ServiceError;
 use crate::limits::Limits;
 use crate::request::{NodeRegistration, NodeStateRequest};

@@ -4,7 +4,7 @@ use std::fmt;
 
 use zephyrfs_core::units::ByteSize;
 
-use super::problem::invalid;
+use super::invalid;
 use crate::error::ServiceError;
 
 /// Validates a number that must not be negative.

@@ -1,6 +1,6 @@
 //! Validation of task filters.
 
-use super::problem::invalid;
+use super::invalid;
 use crate::error::ServiceError;
 
 /// Delivery state of a task.

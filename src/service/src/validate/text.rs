@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::problem::invalid;
+use super::invalid;
 use crate::error::ServiceError;
 use crate::limits::Limits;
 

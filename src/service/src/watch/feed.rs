@@ -11,9 +11,9 @@ use zephyrfs_core::event::EventGroup;
 use zephyrfs_core::units::AppliedIndex;
 
 use super::details::WatchItem;
-use super::events_error::refused;
 use super::filter::Filter;
 use super::watchers::{CutOff, WatcherSlot};
+use crate::engine_error::translate;
 use crate::error::ServiceError;
 
 /// Maximum number of changes per read. They are shared with the engine, not copied.
@@ -221,5 +221,13 @@ impl Feed {
             reason,
             resume_after: self.after,
         }
+    }
+}
+
+/// Converts an error that prevents a watch from starting or continuing after an index.
+pub(super) fn refused(after: AppliedIndex, error: EventsError) -> ServiceError {
+    match error {
+        EventsError::TooOld { oldest } => ServiceError::TooOld { after, oldest },
+        EventsError::Engine(error) => translate(error, false),
     }
 }

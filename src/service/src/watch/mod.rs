@@ -5,7 +5,6 @@
 //! cases the error contains the index from which it can continue.
 
 mod details;
-mod events_error;
 mod feed;
 mod filter;
 mod recent;
@@ -16,8 +15,7 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::{mpsc, oneshot};
 use zephyrfs_core::units::AppliedIndex;
-use zephyrfs_runtime::clock;
-use zephyrfs_runtime::panics;
+use zephyrfs_runtime::{clock, panics};
 
 pub use details::{ChangeDetails, ChangedReplica, WatchItem};
 pub(crate) use recent::RecentChanges;
@@ -27,8 +25,7 @@ use crate::deadline::has_passed;
 use crate::error::ServiceError;
 use crate::request::WatchQuery;
 use crate::state::Service;
-use events_error::refused;
-use feed::Feed;
+use feed::{Feed, refused};
 use filter::Filter;
 
 /// Maximum number of changes that are queued for a watcher, apart from those in the transport.

@@ -7,7 +7,7 @@ use zephyrfs_core::engine::{Events, EventsError};
 use zephyrfs_core::units::AppliedIndex;
 
 use super::details::{ChangeDetails, WatchItem};
-use super::events_error::refused;
+use super::feed::refused;
 use super::filter::Filter;
 use crate::error::ServiceError;
 use crate::state::Service;

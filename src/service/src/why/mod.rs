@@ -4,17 +4,13 @@
 //! failing nodes are only known to the leader; work that waits for them is reported as "queued for repair".
 
 mod chunk;
-mod chunk_facts;
-mod format;
 mod node;
-mod node_facts;
 mod task;
 
-use zephyrfs_core::engine::At;
-use zephyrfs_core::units::AppliedIndex;
+use std::time::{Duration, UNIX_EPOCH};
 
-pub use chunk_facts::{ChunkFacts, WhyReplica};
-pub use node_facts::{NodeFacts, TaskCount};
+use zephyrfs_core::engine::At;
+use zephyrfs_core::units::{AppliedIndex, Timestamp};
 
 use crate::error::{InvalidField, ServiceError};
 use crate::request::RequestContext;
@@ -22,6 +18,9 @@ use crate::state::Service;
 use crate::tasks::TaskDetails;
 use crate::validate::quoted;
 use crate::watch::ChangeDetails;
+
+pub use chunk::{ChunkFacts, WhyReplica};
+pub use node::{NodeFacts, TaskCount};
 
 /// Maximum number of tasks in an explanation.
 const MAX_TASKS: usize = 100;
@@ -70,4 +69,13 @@ impl Service {
             ))),
         }
     }
+}
+
+/// Last second that RFC 3339 can express, since it has no years of five digits.
+const LAST_SECOND: u64 = 253_402_300_799;
+
+/// Formats a time in RFC 3339, in UTC and whole seconds.
+pub(super) fn rfc3339(time: Timestamp) -> String {
+    let seconds = (time.as_millis() / 1_000).min(LAST_SECOND);
+    humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(seconds)).to_string()
 }

@@ -8,15 +8,15 @@ use zephyrfs_core::engine::{At, Page, TaskKey};
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::placement::{Exclusion, Purpose};
 use zephyrfs_core::repair::{NodeLookup as _, TaskClass, progress};
-use zephyrfs_core::row::{DesiredState, DiskEvidence, DiskState, ObservedState, TaskKind, TaskRow};
-use zephyrfs_core::units::{AppliedIndex, ByteSize};
+use zephyrfs_core::row::{
+    DesiredState, DiskEvidence, DiskState, NodeStatus, ObservedState, TaskKind, TaskRow, Usage,
+};
+use zephyrfs_core::units::{AppliedIndex, ByteSize, Timestamp};
 
-use super::format::rfc3339;
-use super::node_facts::{NodeFacts, TaskCount};
-use super::{MAX_TASKS, Why};
+use super::{MAX_TASKS, Why, rfc3339};
 use crate::drains::DrainStatus;
+use crate::engine::local_at;
 use crate::error::ServiceError;
-use crate::freshness::local_at;
 use crate::missing_copies::brake_summary;
 use crate::node_map::NodeMap;
 use crate::nodes::NodeDetails;
@@ -256,4 +256,48 @@ fn summary(id: &NodeId, facts: &NodeFacts, obstacles: &[String]) -> String {
         "Node {id} is {status} and stores {} copies with {}; {obstacle}.",
         usage.copies, usage.bytes
     )
+}
+
+/// State and usage of a node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NodeFacts {
+    /// Status that combines desired and observed state.
+    pub status: NodeStatus,
+    /// Desired state: `in_service`, `maintenance`, `draining` or `removed`.
+    pub wanted: &'static str,
+    /// Observed state: `active` or `inactive`.
+    pub observed: &'static str,
+    /// Time since which the node is inactive.
+    pub silent_since: Option<Timestamp>,
+    /// An operator wrote the node off, so repair does not wait for it.
+    pub written_off: bool,
+    /// Time of the last heartbeat.
+    pub last_heard: Option<Timestamp>,
+    /// Set while the node is held down for flapping: end of the hold, and number of returns.
+    pub flapping: Option<(Timestamp, u32)>,
+    /// Reason why the node gets no new chunks.
+    pub not_for_new_chunks: Option<String>,
+    /// Reason why the node gets no copies from repair.
+    pub not_for_repair: Option<String>,
+    /// Used share of the capacity, in permille.
+    pub used_permille: u64,
+    /// Stored copies on the node.
+    pub usage: Usage,
+    /// Numbers of tasks.
+    pub tasks: Vec<TaskCount>,
+    /// Progress of the drain.
+    pub drain: Option<DrainStatus>,
+    /// Repair is stopped because this node and others fell silent together.
+    pub in_brake: bool,
+}
+
+/// Number of tasks of one class and kind.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TaskCount {
+    /// Urgency.
+    pub class: TaskClass,
+    /// Type of the tasks.
+    pub kind: TaskKind,
+    /// Number of tasks.
+    pub tasks: u64,
 }

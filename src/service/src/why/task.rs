@@ -7,10 +7,9 @@ use zephyrfs_core::repair::{NodeLookup as _, judge};
 use zephyrfs_core::row::{ObservedState, TaskKind, TaskRow};
 use zephyrfs_core::units::AppliedIndex;
 
-use super::Why;
-use super::format::rfc3339;
+use super::{Why, rfc3339};
+use crate::engine::local_at;
 use crate::error::{InvalidField, ServiceError};
-use crate::freshness::local_at;
 use crate::missing_copies::brake_summary;
 use crate::node_map::NodeMap;
 use crate::request::RequestContext;

@@ -1,0 +1,255 @@
+//! Requests as received, with unchecked values. [`super::validate`] checks them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use zephyrfs_core::engine::Freshness;
+
+use crate::error::ServiceError;
+
+/// Options that a client sends along with any request.
+#[derive(Debug, Clone, Default)]
+pub struct RequestContext {
+    /// Ensures that a repeated write takes effect once. Ignored by reads and heartbeats.
+    pub idempotency_key: Option<String>,
+    /// Required freshness of a read. Ignored by writes.
+    pub freshness: Freshness,
+    /// Time at which the client stops waiting. Without it writes have the default timeout, and reads wait as long as
+    /// the engine does.
+    pub deadline: Option<Instant>,
+    /// Storage nodes that the request may act for.
+    pub scope: Scope,
+}
+
+/// Storage nodes that a request may act for.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub enum Scope {
+    /// All.
+    #[default]
+    All,
+    /// The one with this id.
+    Only(Arc<str>),
+    /// None yet: the token with this id admits a new one.
+    Join(Arc<str>),
+}
+
+impl Scope {
+    /// Checks that the request may act for a node. An empty id is no node; its validation says so.
+    ///
+    /// # Errors
+    /// [`ServiceError::ForeignNode`].
+    pub fn check(&self, node: &str) -> Result<(), ServiceError> {
+        let own = match self {
+            Self::All => return Ok(()),
+            Self::Only(own) if **own == *node => return Ok(()),
+            Self::Only(own) => own.to_string(),
+            Self::Join(_) => "that it registers first".to_owned(),
+        };
+        if node.is_empty() {
+            return Ok(());
+        }
+        Err(ServiceError::ForeignNode {
+            node: node.to_owned(),
+            own,
+        })
+    }
+}
+
+/// Requested page of a list.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct PageQuery {
+    /// Page size; 0 means 100, and the maximum is 1,000.
+    pub limit: i64,
+    /// Token from the previous page; empty for the first page.
+    pub token: String,
+}
+
+/// Registration of a new or returning node.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct NodeRegistration {
+    /// Node id. If it is empty, an id of 32 hex digits is assigned.
+    pub node_id: String,
+    /// Addresses of the node. Clients get the first one.
+    pub addresses: Vec<String>,
+    /// Capacity in bytes.
+    pub storage_capacity: i64,
+    /// Properties of the node. `region`, `zone`, `rack` and `host` are its failure domains; others are only stored.
+    pub capabilities: BTreeMap<String, String>,
+}
+
+/// Removal of a node.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct NodeRemoval {
+    /// Node id.
+    pub node_id: String,
+    /// Reason as free text.
+    pub reason: String,
+}
+
+/// Query for active nodes.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ActiveNodesQuery {
+    /// Maximum number of nodes; 0 means all.
+    pub limit: i64,
+    /// Ids of nodes to exclude.
+    pub exclude: Vec<String>,
+}
+
+/// Query for a page of nodes.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct NodeListQuery {
+    /// Id of the only node to return.
+    pub id: Option<String>,
+    /// Status to filter by; empty means all.
+    pub status: String,
+    /// Requested page.
+    pub page: PageQuery,
+}
+
+/// Change of a node's desired state.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum NodeStateRequest {
+    /// Returns the node to service.
+    Activate,
+    /// Moves all chunks to other nodes.
+    Drain {
+        /// Starts the drain even if the other nodes cannot take the chunks.
+        force: bool,
+    },
+    /// Moves all chunks to other nodes, then unregisters the node.
+    Decommission {
+        /// Starts the drain even if the other nodes cannot take the chunks.
+        force: bool,
+    },
+    /// Cancels a drain; the node keeps its remaining chunks.
+    CancelDrain,
+    /// Puts the node into maintenance, so that repair waits for it.
+    Maintain {
+        /// Duration, such as `30m`, `2h` or `90s`.
+        span: String,
+    },
+}
+
+/// A heartbeat.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct HeartbeatReport {
+    /// Node id.
+    pub node_id: String,
+    /// Statistics; without them the previous ones remain valid.
+    pub stats: Option<ReportedStats>,
+}
+
+/// Statistics reported by a node. The units are those of [`zephyrfs_core::row::NodeStats`].
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+#[allow(missing_docs)]
+pub struct ReportedStats {
+    pub storage_used: i64,
+    pub storage_available: i64,
+    pub chunks_stored: i64,
+    pub bandwidth_up: i64,
+    pub bandwidth_down: i64,
+    pub cpu_usage: f64,
+    pub memory_usage: f64,
+    pub uptime_seconds: i64,
+}
+
+/// Registration of a file.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct FileRegistration {
+    /// File id, chosen by the client.
+    pub file_id: String,
+    /// File name.
+    pub file_name: String,
+    /// Length in bytes.
+    pub file_size: i64,
+    /// Hash of the whole content.
+    pub file_hash: String,
+    /// Chunks in any order.
+    pub chunks: Vec<ChunkDescription>,
+    /// Id of the node that registers the file; may be empty.
+    pub owner_node_id: String,
+    /// Hash of the version that this one may replace; empty if there must be none. `None` replaces any version.
+    pub replaces: Option<String>,
+    /// Capability that the nodes of new copies must have; may be empty.
+    pub required_capability: String,
+}
+
+/// Requested page of the list of files.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct FileListQuery {
+    /// Start of the ids; empty for all files.
+    pub prefix: String,
+    /// Page.
+    pub page: PageQuery,
+}
+
+/// Description of a chunk by a client or node.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ChunkDescription {
+    /// Chunk id, chosen by the client.
+    pub chunk_id: String,
+    /// Hash of the content.
+    pub hash: String,
+    /// Length in bytes.
+    pub size: i64,
+    /// Index in the file.
+    pub index: i64,
+}
+
+/// Change of a chunk's locations, as reported by nodes.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct LocationUpdate {
+    /// Chunk id.
+    pub chunk_id: String,
+    /// Ids of the nodes.
+    pub node_ids: Vec<String>,
+    /// `add` or `remove`.
+    pub operation: String,
+    /// Hash of the content that the nodes stored; may be empty.
+    pub hash: String,
+}
+
+/// Query for the locations of a chunk.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct LocationsQuery {
+    /// Chunk id.
+    pub chunk_id: String,
+    /// Maximum number of nodes; 0 means all.
+    pub preferred_count: i64,
+}
+
+/// Query for a page of tasks.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct TaskListQuery {
+    /// Node id to filter by; empty means all nodes.
+    pub node_id: String,
+    /// `pending` or `issued`; empty means both.
+    pub state: String,
+    /// Requested page.
+    pub page: PageQuery,
+}
+
+/// A token to create.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct NewToken {
+    /// Name of the client.
+    pub name: String,
+    /// Role of the client.
+    pub role: String,
+    /// Storage node that the token belongs to.
+    pub node_id: Option<String>,
+    /// Time until it expires; `None` if it never does.
+    pub valid_for: Option<Duration>,
+}
+
+/// Selects the changes to watch.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct WatchQuery {
+    /// Start after this index; `None` starts with the next change.
+    pub after: Option<u64>,
+    /// Kinds of changes: `node`, `file`, `chunk`, `task`, `cluster`; empty means all.
+    pub kinds: Vec<String>,
+    /// Ids that a change must refer to; empty means all.
+    pub ids: Vec<String>,
+}
