@@ -27,6 +27,22 @@ const JSON_MESSAGES: [&str; 18] = [
     "WhyNodeTasks",
 ];
 
+/// Fields by which clients recognize a JSON message. All others can be missing, because the server may have another version.
+const KEY_FIELDS: [&str; 12] = [
+    "ChunkDetails.chunk_id",
+    "ChunkPlacement.chunk_id",
+    "ChunkRecord.chunk_id",
+    "ClusterMember.name",
+    "FileRecord.file_id",
+    "FileSummary.file_id",
+    "ForeignReplica.name",
+    "NodeStatus.node_id",
+    "RegisterFileResponse.success",
+    "RegisterNodeResponse.assigned_node_id",
+    "WatchedReplica.node_id",
+    "GetActiveNodesResponse.nodes",
+];
+
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo:rerun-if-changed=zephyrfs");
     let public = protox::compile(["zephyrfs/coordinator.proto"], ["."])?;
@@ -34,9 +50,19 @@ fn main() -> Result<(), Box<dyn Error>> {
     std::fs::write(out.join("descriptors.bin"), public.encode_to_vec())?;
     let peer = protox::compile(["zephyrfs/peer.proto"], ["."])?;
     let mut builder = tonic_prost_build::configure().emit_rerun_if_changed(false);
-    for message in JSON_MESSAGES {
-        let path = format!(".zephyrfs.coordinator.{message}");
-        builder = builder.message_attribute(path, "#[derive(serde::Serialize, utoipa::ToSchema)]");
+    let messages = public.file.iter().flat_map(|file| &file.message_type);
+    for message in messages.filter(|message| JSON_MESSAGES.contains(&message.name())) {
+        let path = format!(".zephyrfs.coordinator.{}", message.name());
+        builder = builder.message_attribute(
+            &path,
+            "#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]",
+        );
+        for field in &message.field {
+            if !KEY_FIELDS.contains(&format!("{}.{}", message.name(), field.name()).as_str()) {
+                let path = format!("{path}.{}", field.name());
+                builder = builder.field_attribute(path, "#[serde(default)] #[schema(required)]");
+            }
+        }
     }
     for descriptors in [public, peer] {
         builder.clone().compile_fds(descriptors)?;

@@ -1,6 +1,8 @@
-//! The `.proto` files of the coordinator and the code generated from them, nothing else.
+//! Wire types of the coordinator: REST bodies, the `.proto` files and the code generated from them.
 //!
 //! The code is generated at build time, so it can never disagree with the `.proto` files beside it.
+
+pub mod rest;
 
 /// The public API, package `zephyrfs.coordinator`.
 #[allow(missing_docs, unreachable_pub, clippy::all, clippy::pedantic)]

@@ -54,7 +54,13 @@ impl ApiError {
             details,
             index: _,
         } = self;
-        (status, ErrorBody { error, details })
+        (
+            status,
+            ErrorBody {
+                error: error.to_owned(),
+                details,
+            },
+        )
     }
 
     /// Converts an error of the service whose field has a different name in this API.
@@ -95,7 +101,10 @@ impl IntoResponse for ApiError {
             details,
             index,
         } = self;
-        let body = Json(ErrorBody { error, details });
+        let body = Json(ErrorBody {
+            error: error.to_owned(),
+            details,
+        });
         let mut response = (status, index_header(index), body).into_response();
         let headers = response.headers_mut();
         if status == StatusCode::SERVICE_UNAVAILABLE {

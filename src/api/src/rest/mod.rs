@@ -1,7 +1,7 @@
 //! The REST API: JSON over HTTP/1.1 under `/api/v1`, with an OpenAPI description and a page to browse it.
 //!
 //! - `routes` has the handlers. Each converts the request, calls the service, and converts the result.
-//! - `dto` has the JSON types of requests and responses.
+//! - `dto` converts the JSON bodies of requests and responses.
 //! - `request` parses requests; `response` and `api_error` build responses.
 //! - `page` has the status page.
 //! - `openapi` completes the description that is generated from routes and types.
@@ -17,8 +17,6 @@ mod dto;
 mod fallback;
 mod foreign_pages;
 mod leader;
-mod number;
-mod object;
 mod openapi;
 mod options;
 mod page;

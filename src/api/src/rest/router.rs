@@ -106,6 +106,11 @@ impl Rest {
         Ok(Self { router, server })
     }
 
+    /// Returns the routes, for callers that serve them without a socket.
+    pub fn into_router(self) -> Router {
+        self.router
+    }
+
     /// Serves the API until `shutdown` is cancelled and requests have finished.
     pub async fn serve(self, listener: TcpListener, shutdown: CancellationToken) {
         http::serve(listener, self.router, self.server, shutdown).await;

@@ -1,11 +1,11 @@
 //! Request values with limits, as components of the OpenAPI description.
 //!
-//! The service enforces the limits, which are settings. The types here only name the components. Their schemas are
+//! The service enforces the limits, which are settings. The types in `proto` name the components. Their schemas are
 //! filled in with the current limits when the description is built.
 
 use utoipa::openapi::schema::AdditionalProperties;
 use utoipa::openapi::{Components, ObjectBuilder, Ref, RefOr, Schema, Type};
-use utoipa::{Number, PartialSchema, ToSchema};
+use utoipa::{Number, ToSchema};
 use zephyrfs_core::event::ChangeKind;
 use zephyrfs_core::row::NodeStatus;
 use zephyrfs_service::{Limits, MAX_NAMED_CHUNKS};
@@ -21,71 +21,47 @@ const NO_NUL: &str = "^[^\\u0000]*$";
 /// Text that a header transports unchanged: printable ASCII without spaces at the ends.
 const HEADER_TEXT: &str = "^[!-~]([ -~]*[!-~])?$";
 
-/// Declares the components. Each gets a type that represents a reference to it.
+/// Defines the schema of each component.
 macro_rules! components {
-    ($($(#[$doc:meta])* $name:ident: $schema:expr;)*) => {
-        $(
-            $(#[$doc])*
-            pub(in crate::rest) struct $name;
-
-            impl PartialSchema for $name {
-                fn schema() -> RefOr<Schema> {
-                    reference(stringify!($name))
-                }
-            }
-
-            impl ToSchema for $name {
-                fn name() -> std::borrow::Cow<'static, str> {
-                    stringify!($name).into()
-                }
-            }
-        )*
-
+    ($($name:ident: $schema:expr;)*) => {
         /// Adds the schemas of all components to a description, with the current limits.
         pub(in crate::rest) fn fill_in(components: &mut Components, limits: &Limits) {
             $({
                 let build: fn(&Limits) -> Schema = $schema;
                 components
                     .schemas
-                    .insert(stringify!($name).to_owned(), RefOr::T(build(limits)));
+                    .insert(super::$name::name().into_owned(), RefOr::T(build(limits)));
             })*
         }
     };
 }
 
 components! {
-    /// The id of a node, file or chunk.
     Id: |limits| described(
         text(NO_CONTROL_CHARACTERS).min_length(Some(1)).max_length(Some(limits.max_id_length)),
         "The length is counted in bytes of UTF-8. Control characters are not allowed.",
     );
-    /// An id, or an empty string for none.
     OptionalId: |limits| described(
         text(NO_CONTROL_CHARACTERS).max_length(Some(limits.max_id_length)),
         "Like `Id`, but can be empty.",
     );
-    /// A hash computed by the client.
     Hash: |limits| described(
         text(NO_CONTROL_CHARACTERS).max_length(Some(limits.max_id_length)),
         "Any algorithm and encoding. The coordinator only compares hashes.",
     );
-    /// The name of a file.
     FileName: |limits| described(
         text(NO_NUL).max_length(Some(limits.max_name_length)),
         "Any text without NUL. The length is counted in bytes of UTF-8.",
     );
-    /// The reason for a request.
     Reason: |limits| described(
         text(NO_NUL).max_length(Some(limits.max_name_length)),
         "Any text without NUL. The length is counted in bytes of UTF-8.",
     );
-    /// The addresses of a node.
     Addresses: |limits| array(
         Schema::from(text(NO_CONTROL_CHARACTERS).min_length(Some(1)).max_length(Some(limits.max_address_length))),
         0,
         limits.max_addresses_per_node,
     );
-    /// The capabilities of a node.
     Capabilities: |limits| {
         let name = text(NO_CONTROL_CHARACTERS).min_length(Some(1)).max_length(Some(limits.max_capability_length));
         let value = text(NO_NUL).max_length(Some(limits.max_capability_length));
@@ -96,67 +72,45 @@ components! {
             .max_properties(Some(limits.max_capabilities_per_node))
             .into()
     };
-    /// Node ids.
     NodeIds: |limits| array(reference("Id"), 1, limits.max_node_ids_per_request);
-    /// The chunks of a file.
     ChunkList: |limits| array(reference("ChunkMetadata"), 0, limits.max_chunks_per_file);
-    /// Files to register.
     FileList: |limits| array(reference("RegisterFileRequest"), 1, limits.max_files_per_request);
-    /// A size in bytes.
     ByteCount: |_| whole_number(0, i64::MAX.unsigned_abs());
-    /// The size of a file in bytes.
     FileSize: |limits| whole_number(0, limits.max_file_size.min(i64::MAX.unsigned_abs()));
-    /// The size of a chunk in bytes.
     ChunkSize: |limits| whole_number(0, limits.max_chunk_size.min(i64::MAX.unsigned_abs()));
-    /// The position of a chunk in a file.
     ChunkIndex: |_| whole_number(0, i32::MAX.unsigned_abs().into());
-    /// A number of something.
     Count: |_| whole_number(0, i64::MAX.unsigned_abs());
-    /// A percentage.
     Percent: |_| described(
         ObjectBuilder::new().schema_type(Type::Number).minimum(Some(0)),
         "0 to 100. Higher values, such as the sum of several CPU cores, count as 100.",
     );
-    /// A duration.
     Span: |_| text(SPAN_PATTERN).into();
-    /// The position of a page in a list.
     PageToken: |limits| described(
         text(&page_token_pattern()).max_length(Some(limits.max_id_length.saturating_mul(2))),
         "`next_page_token` of the previous page. Empty for the first page.",
     );
-    /// The position of a page in the list of tasks.
     TaskPageToken: |limits| described(
         text(&pair_token_pattern()).max_length(Some(limits.max_id_length.saturating_mul(4).saturating_add(1))),
         "`next_page_token` of the previous page. Empty for the first page.",
     );
-    /// The maximum number of items on a page.
     PageLimit: |limits| whole_number(1, limits.max_page_size as u64);
-    /// The maximum number of remaining chunks of a draining node to list.
     NamedChunkCount: |_| whole_number(0, MAX_NAMED_CHUNKS.into());
-    /// The idempotency key of a request.
     IdempotencyKey: |limits| text(HEADER_TEXT)
         .min_length(Some(1))
         .max_length(Some(limits.max_id_length))
         .into();
-    /// The idempotency key of a request with several files.
     BatchIdempotencyKey: |limits| text(HEADER_TEXT)
         .min_length(Some(1))
         .max_length(Some(limits.max_batch_key_length()))
         .into();
-    /// The hash of a file in quotes.
     FileTag: |limits| text("^\"[!#-~]+\"$")
         .min_length(Some(3))
         .max_length(Some(limits.max_id_length + 2))
         .into();
-    /// Any version of a file.
     AnyVersion: |_| one_of(&["*"]);
-    /// A change of the nodes that store a chunk.
     Operation: |_| one_of(&["add", "remove"]);
-    /// The status of a node.
     NodeStatusWord: |_| one_of(&NodeStatus::ALL.map(NodeStatus::as_str));
-    /// The state of a task.
     TaskStateWord: |_| one_of(&["pending", "issued"]);
-    /// The kind of a change.
     ChangeKindWord: |_| one_of(&ChangeKind::ALL.map(ChangeKind::as_str));
 }
 

@@ -1,116 +1,32 @@
-//! Status of repair.
+//! Converts bodies for repair, tasks and deletions.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use serde::Serialize;
-use utoipa::ToSchema;
+use zephyrfs_core::Usage;
 use zephyrfs_core::repair::{Brake, ChunkCounts};
-use zephyrfs_service::{BrakeRelease, PassReport, RepairStatistics, RepairStatus, RunningPass};
+use zephyrfs_proto::rest::{
+    BrakeRecord, DeletionRecord, PassRecord, ReleaseRepairResponse, RepairRecord, ReportRecord,
+    RunningPassRecord, TaskRecord, UnknownChunksRecord, WaitingRecord,
+};
+use zephyrfs_service::{
+    BrakeRelease, DeletionStatus, PassReport, RepairStatistics, RepairStatus, RunningPass, TaskDetails,
+};
 
-use super::time::rfc3339;
+use super::common::rfc3339;
+use crate::convert::{Convert, Converted as _};
 use crate::saturate::to_i64;
 
-/// Status of repair.
-#[derive(Debug, Serialize, ToSchema)]
-pub(in crate::rest) struct RepairRecord {
-    /// Reason why repair is stopped. Null if it is not stopped.
-    brake: Option<BrakeRecord>,
-    /// Statistics of the leader since its election. Null if the replica that answers has received none recently.
-    report: Option<ReportRecord>,
-}
-
-/// Repair is stopped because many nodes fell silent together.
-#[derive(Debug, Serialize, ToSchema)]
-pub(in crate::rest) struct BrakeRecord {
-    /// Time at which the first of them fell silent.
-    #[schema(format = DateTime)]
-    since: String,
-    /// Ids of the silent nodes.
-    silent: Vec<String>,
-    /// Number of nodes that were active before.
-    of: usize,
-    /// Failure domains that are lost completely, such as `zone b`.
-    domains: Vec<String>,
-}
-
-/// Repair statistics of the leader.
-#[derive(Debug, Serialize, ToSchema)]
-pub(in crate::rest) struct ReportRecord {
-    /// Last complete pass over all chunks. Null before the first one.
-    last_pass: Option<PassRecord>,
-    /// Current pass. Null between passes.
-    running_pass: Option<RunningPassRecord>,
-    /// Repair moves replicas from full to empty nodes.
-    rebalancing: bool,
-}
-
-/// A complete pass over all chunks.
-#[derive(Debug, Serialize, ToSchema)]
-pub(in crate::rest) struct PassRecord {
-    /// Duration in seconds.
-    took_seconds: f64,
-    #[schema(format = DateTime)]
-    ended: String,
-    /// Number of chunks that belong to a file.
-    chunks: u64,
-    /// Number of chunks by their number of reliable replicas. `10` means ten or more.
-    by_copies: BTreeMap<String, u64>,
-    /// Pending and running work, by the `class` of its tasks.
-    waiting: BTreeMap<&'static str, WaitingRecord>,
-    /// Number of chunks with missing replicas that are not copied yet, because a silent node may return.
-    awaiting_nodes: u64,
-    /// Number of chunks with missing replicas that cannot be copied, because no replica is available.
-    without_source: u64,
-    /// Number of chunks without a confirmed replica. Clients may not have uploaded them yet.
-    unconfirmed: u64,
-}
-
-/// Chunks with pending or running work.
-#[derive(Debug, Serialize, ToSchema)]
-pub(in crate::rest) struct WaitingRecord {
-    /// Number of chunks.
-    chunks: u64,
-    /// Bytes to copy or delete.
-    bytes: i64,
-    /// Longest waiting time in seconds when the pass ended. Null if unknown.
-    oldest_seconds: Option<i64>,
-}
-
-/// A pass that has not finished.
-#[derive(Debug, Serialize, ToSchema)]
-pub(in crate::rest) struct RunningPassRecord {
-    /// Elapsed time in seconds.
-    seconds: f64,
-    /// Number of chunks checked so far.
-    chunks: u64,
-}
-
-/// Result of resuming repair.
-#[derive(Debug, Serialize, ToSchema)]
-pub(in crate::rest) struct ReleaseRepairResponse {
-    /// Repair is no longer stopped.
-    success: bool,
-    message: String,
-    /// Number of silent nodes that repair no longer waits for. 0 if repair was not stopped.
-    nodes: u64,
-    /// Number of nodes that are about to be considered silent. Repair still waits for them, and they may stop it again.
-    late: usize,
-    /// Reason why repair is still stopped. Null if it is not stopped.
-    brake: Option<BrakeRecord>,
-}
-
-impl From<RepairStatus> for RepairRecord {
-    fn from(RepairStatus { brake, statistics }: RepairStatus) -> Self {
+impl Convert<RepairStatus> for RepairRecord {
+    fn convert(RepairStatus { brake, statistics }: RepairStatus) -> Self {
         Self {
-            brake: brake.map(|brake| BrakeRecord::from(Arc::unwrap_or_clone(brake))),
-            report: statistics.map(ReportRecord::from),
+            brake: brake.map(|brake| BrakeRecord::convert(Arc::unwrap_or_clone(brake))),
+            report: statistics.map(ReportRecord::convert),
         }
     }
 }
 
-impl From<Brake> for BrakeRecord {
-    fn from(brake: Brake) -> Self {
+impl Convert<Brake> for BrakeRecord {
+    fn convert(brake: Brake) -> Self {
         let Brake {
             since,
             silent,
@@ -126,15 +42,15 @@ impl From<Brake> for BrakeRecord {
     }
 }
 
-impl From<RepairStatistics> for ReportRecord {
-    fn from(statistics: RepairStatistics) -> Self {
+impl Convert<RepairStatistics> for ReportRecord {
+    fn convert(statistics: RepairStatistics) -> Self {
         let RepairStatistics {
             last_pass,
             running_pass,
             rebalances,
         } = statistics;
         Self {
-            last_pass: last_pass.map(PassRecord::from),
+            last_pass: last_pass.map(PassRecord::convert),
             running_pass: running_pass.map(|RunningPass { elapsed, chunks }| RunningPassRecord {
                 seconds: elapsed.as_secs_f64(),
                 chunks,
@@ -144,8 +60,8 @@ impl From<RepairStatistics> for ReportRecord {
     }
 }
 
-impl From<PassReport> for PassRecord {
-    fn from(PassReport { tally, took, ended }: PassReport) -> Self {
+impl Convert<PassReport> for PassRecord {
+    fn convert(PassReport { tally, took, ended }: PassReport) -> Self {
         let ChunkCounts {
             chunks,
             by_copies,
@@ -163,7 +79,7 @@ impl From<PassReport> for PassRecord {
                 bytes: waiting.bytes.to_wire(),
                 oldest_seconds: oldest,
             };
-            (class.as_str(), record)
+            (class.as_str().to_owned(), record)
         });
         Self {
             took_seconds: took.as_secs_f64(),
@@ -181,8 +97,8 @@ impl From<PassReport> for PassRecord {
     }
 }
 
-impl ReleaseRepairResponse {
-    pub(in crate::rest) fn new(released: BrakeRelease) -> Self {
+impl Convert<BrakeRelease> for ReleaseRepairResponse {
+    fn convert(released: BrakeRelease) -> Self {
         let message = released.to_string();
         let BrakeRelease { nodes, late, brake } = released;
         Self {
@@ -190,7 +106,62 @@ impl ReleaseRepairResponse {
             message,
             nodes,
             late,
-            brake: brake.map(BrakeRecord::from),
+            brake: brake.map(BrakeRecord::convert),
+        }
+    }
+}
+
+impl Convert<TaskDetails> for TaskRecord {
+    fn convert(task: TaskDetails) -> Self {
+        let TaskDetails {
+            id,
+            kind,
+            chunk,
+            node,
+            state,
+            reason,
+            class,
+            source,
+            attempt,
+            created_at,
+            deadline,
+        } = task;
+        Self {
+            id: id.to_string(),
+            kind: kind.to_owned(),
+            chunk_id: chunk.into(),
+            node_id: node.into(),
+            state: state.to_owned(),
+            reason,
+            class: class.as_str().to_owned(),
+            source_node_id: source.map(String::from),
+            attempt,
+            created_at: created_at.as_unix_seconds(),
+            deadline: deadline.as_unix_seconds(),
+        }
+    }
+}
+
+impl Convert<Usage> for UnknownChunksRecord {
+    fn convert(usage: Usage) -> Self {
+        Self {
+            chunks: to_i64(usage.copies),
+            bytes: usage.bytes.to_wire(),
+        }
+    }
+}
+
+impl Convert<DeletionStatus> for DeletionRecord {
+    fn convert(status: DeletionStatus) -> Self {
+        let DeletionStatus {
+            waiting,
+            kept,
+            unconfirmed,
+        } = status;
+        Self {
+            waiting: waiting.converted(),
+            kept: kept.converted(),
+            unconfirmed_nodes: unconfirmed.iter().map(ToString::to_string).collect(),
         }
     }
 }

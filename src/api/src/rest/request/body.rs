@@ -17,7 +17,7 @@ use super::deadline::Deadline;
 use super::json;
 use crate::rest::api_error::ApiError;
 use crate::rest::body_limits::BodyLimits;
-use crate::rest::object::Object;
+use crate::rest::dto::Object;
 use crate::rest::state::RestState;
 
 /// Number of bytes of each body that do not count towards the shared memory limit. So small requests such as heartbeats

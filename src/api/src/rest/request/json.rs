@@ -44,7 +44,7 @@ mod tests {
     use serde::Deserialize;
 
     use super::read;
-    use crate::rest::object::Object;
+    use crate::rest::dto::Object;
 
     #[derive(Debug, PartialEq, Deserialize)]
     struct Outer {

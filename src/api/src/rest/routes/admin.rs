@@ -2,6 +2,7 @@
 
 use axum::extract::State;
 
+use crate::convert::Convert;
 use crate::rest::dto::{BackupResponse, CleanupResponse, DatabaseStatsResponse};
 use crate::rest::request::{ClientDeadline, Deadline};
 use crate::rest::response::{ApiResult, respond};
@@ -18,7 +19,7 @@ pub(in crate::rest) async fn stats(
 ) -> ApiResult<DatabaseStatsResponse> {
     respond(
         state.service.database_stats(deadline.into()).await,
-        DatabaseStatsResponse::from,
+        DatabaseStatsResponse::convert,
     )
 }
 
@@ -35,7 +36,10 @@ pub(in crate::rest) async fn backup(
     ClientDeadline(chosen): ClientDeadline,
 ) -> ApiResult<BackupResponse> {
     let deadline = Deadline(chosen.unwrap_or(default));
-    respond(state.service.backup(deadline.into()).await, BackupResponse::from)
+    respond(
+        state.service.backup(deadline.into()).await,
+        BackupResponse::convert,
+    )
 }
 
 /// Remove expired data now
@@ -49,6 +53,6 @@ pub(in crate::rest) async fn cleanup(
 ) -> ApiResult<CleanupResponse> {
     respond(
         state.service.cleanup(deadline.into()).await,
-        CleanupResponse::from,
+        CleanupResponse::convert,
     )
 }

@@ -9,7 +9,7 @@ use crate::convert::Convert;
 use crate::response_message::ResponseMessage;
 use crate::rest::api_error::ApiError;
 use crate::rest::dto::{
-    ChunkDetails, ChunkExplanation, ErrorBody, FindChunkLocationsResponse, Id, Success, SuccessOrError,
+    self, ChunkDetails, ChunkExplanation, ErrorBody, FindChunkLocationsResponse, Id, Success, SuccessOrError,
     UpdateChunkLocationsRequest,
 };
 use crate::rest::request::{
@@ -104,7 +104,7 @@ pub(in crate::rest) async fn update_locations(
 ) -> ApiResult<Success> {
     let done = state
         .service
-        .update_chunk_locations(body.with_id(chunk), context)
+        .update_chunk_locations(dto::location_update(body, chunk), context)
         .await;
     respond_or_reject(StatusCode::OK, done, |()| Success::new("Chunk locations updated"))
 }
@@ -125,6 +125,6 @@ pub(in crate::rest) async fn explain(
 ) -> ApiResult<ChunkExplanation> {
     respond(
         state.service.explain_chunk(chunk, context).await,
-        ChunkExplanation::from,
+        ChunkExplanation::convert,
     )
 }

@@ -3,7 +3,7 @@
 use axum::extract::State;
 
 use crate::rest::api_error::ApiError;
-use crate::rest::dto::{ClusterStatus, ErrorBody, Id, ResizeRequest, Success, TransferLeaderRequest};
+use crate::rest::dto::{self, ClusterStatus, ErrorBody, Id, ResizeRequest, Success, TransferLeaderRequest};
 use crate::rest::request::{Deadline, JsonBody, OptionalJsonBody, PathId};
 use crate::rest::response::{ApiResult, respond};
 use crate::rest::state::RestState;
@@ -16,7 +16,7 @@ use crate::rest::state::RestState;
 pub(in crate::rest) async fn status(State(state): State<RestState>) -> ApiResult<ClusterStatus> {
     let status = Ok::<_, ApiError>(state.service.cluster_status().await);
     respond(status, |status| {
-        ClusterStatus::new(status, state.open_addresses.to_vec())
+        dto::cluster_status(status, state.open_addresses.to_vec())
     })
 }
 

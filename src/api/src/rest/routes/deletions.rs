@@ -3,6 +3,7 @@
 use axum::extract::State;
 use zephyrfs_service::DeletionDecision;
 
+use crate::convert::Convert;
 use crate::rest::dto::{DeletionRecord, Success};
 use crate::rest::request::{FreshnessParams, ReadContext, WriteContext};
 use crate::rest::response::{ApiResult, respond};
@@ -17,7 +18,10 @@ pub(in crate::rest) async fn status(
     State(state): State<RestState>,
     ReadContext(context): ReadContext,
 ) -> ApiResult<DeletionRecord> {
-    respond(state.service.deletion_status(context).await, DeletionRecord::from)
+    respond(
+        state.service.deletion_status(context).await,
+        DeletionRecord::convert,
+    )
 }
 
 /// Delete the unknown chunks, and trust the restored state

@@ -8,11 +8,13 @@ use zephyrfs_service::{
 };
 
 use super::lists::{PageParams, SoughtId, if_found};
+use crate::convert::Convert;
 use crate::response_message::ResponseMessage;
 use crate::rest::api_error::ApiError;
 use crate::rest::dto::{
-    ErrorBody, FileItem, GetFileInfoResponse, Id, List, OptionalId, RegisterFileBody, RegisterFileRequest,
-    RegisterFileResponse, RegisterFileResult, RegisterFilesRequest, RegisterFilesResponse, Success,
+    self, ErrorBody, FileItem, GetFileInfoResponse, Id, List, OptionalId, RegisterFileBody,
+    RegisterFileRequest, RegisterFileResponse, RegisterFileResult, RegisterFilesRequest,
+    RegisterFilesResponse, Success,
 };
 use crate::rest::request::{
     BatchIdempotencyParams, Condition, ConditionParams, FreshnessParams, FromQuery, IdempotencyParams,
@@ -38,7 +40,7 @@ pub(in crate::rest) async fn register(
     condition: Condition,
     JsonBody(body): JsonBody<RegisterFileRequest>,
 ) -> ApiResult<RegisterFileResponse> {
-    let registration = condition.add_to(FileRegistration::from(body))?;
+    let registration = condition.add_to(FileRegistration::convert(body))?;
     respond_to_registration(state.service.register_file(registration, context).await)
 }
 
@@ -70,7 +72,7 @@ pub(in crate::rest) async fn register_many(
     condition: Condition,
     JsonBody(body): JsonBody<RegisterFilesRequest>,
 ) -> ApiResult<RegisterFilesResponse> {
-    let files = Vec::from(body)
+    let files = Vec::<FileRegistration>::convert(body)
         .into_iter()
         .map(|file| condition.add_to(file).map(Ok));
     let files = files.collect::<Result<_, _>>()?;
@@ -176,7 +178,7 @@ pub(in crate::rest) async fn list(
 ) -> ApiResult<List<FileItem>> {
     if let Some(id) = id {
         let found = if_found(state.service.file(id, context).await);
-        return respond(found, |file| List::of(file.map(FileItem::from)));
+        return respond(found, |file| dto::list_of(file.map(FileItem::convert)));
     }
-    respond(state.service.list_files(query, context).await, List::from_page)
+    respond(state.service.list_files(query, context).await, dto::list_page)
 }

@@ -2,6 +2,7 @@
 
 use axum::extract::State;
 
+use crate::convert::Convert;
 use crate::rest::dto::{GetNetworkStatusResponse, NetworkStatsResponse};
 use crate::rest::request::{FreshnessParams, ReadContext};
 use crate::rest::response::{ApiResult, respond};
@@ -18,7 +19,7 @@ pub(in crate::rest) async fn status(
 ) -> ApiResult<GetNetworkStatusResponse> {
     respond(
         state.service.network_status(context).await,
-        GetNetworkStatusResponse::from,
+        GetNetworkStatusResponse::convert,
     )
 }
 
@@ -33,6 +34,6 @@ pub(in crate::rest) async fn stats(
 ) -> ApiResult<NetworkStatsResponse> {
     respond(
         state.service.network_stats(context).await,
-        NetworkStatsResponse::from,
+        NetworkStatsResponse::convert,
     )
 }

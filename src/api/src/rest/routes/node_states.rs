@@ -5,10 +5,11 @@ use axum::http::StatusCode;
 use utoipa::IntoParams;
 use zephyrfs_service::{Limits, MAX_NAMED_CHUNKS, NodeStateRequest, RequestContext};
 
+use crate::convert::Convert;
 use crate::response_message::ResponseMessage;
 use crate::rest::api_error::ApiError;
 use crate::rest::dto::{
-    DrainRecord, DrainRequest, ErrorBody, Id, MaintenanceRequest, NamedChunkCount, NodeStateResponse,
+    self, DrainRecord, DrainRequest, ErrorBody, Id, MaintenanceRequest, NamedChunkCount, NodeStateResponse,
 };
 use crate::rest::request::{
     FreshnessParams, FromQuery, IdempotencyParams, JsonBody, OptionalJsonBody, PathId, Query, QueryPairs,
@@ -126,7 +127,7 @@ pub(in crate::rest) async fn drain_status(
 ) -> ApiResult<DrainRecord> {
     respond(
         state.service.drain_status(node, max_chunks, context).await,
-        DrainRecord::from,
+        DrainRecord::convert,
     )
 }
 
@@ -163,7 +164,7 @@ pub(in crate::rest) async fn maintenance(
     WriteContext(context): WriteContext,
     JsonBody(body): JsonBody<MaintenanceRequest>,
 ) -> ApiResult<NodeStateResponse> {
-    set(&state, node, body.try_into()?, context).await
+    set(&state, node, dto::maintenance(body)?, context).await
 }
 
 async fn set(

@@ -6,10 +6,11 @@ use utoipa::IntoParams;
 use zephyrfs_service::{ActiveNodesQuery, Limits, NodeListQuery, PageQuery};
 
 use super::lists::PageParams;
+use crate::convert::Convert;
 use crate::response_message::ResponseMessage;
 use crate::rest::api_error::ApiError;
 use crate::rest::dto::{
-    ErrorBody, GetActiveNodesResponse, Id, List, NodeHeartbeatRequest, NodeHeartbeatResponse, NodeIds,
+    self, ErrorBody, GetActiveNodesResponse, Id, List, NodeHeartbeatRequest, NodeHeartbeatResponse, NodeIds,
     NodeRecord, NodeStatusWord, RegisterNodeRequest, RegisterNodeResponse, Success, UnregisterNodeRequest,
 };
 use crate::rest::request::{
@@ -33,7 +34,7 @@ pub(in crate::rest) async fn register(
     WriteContext(context): WriteContext,
     JsonBody(body): JsonBody<RegisterNodeRequest>,
 ) -> ApiResult<RegisterNodeResponse> {
-    let registered = state.service.register_node(body.into(), context).await;
+    let registered = state.service.register_node(Convert::convert(body), context).await;
     respond(registered, |node| {
         let message = if node.known {
             "Node registered again"
@@ -62,9 +63,12 @@ pub(in crate::rest) async fn heartbeat(
     ReadContext(context): ReadContext,
     JsonBody(body): JsonBody<NodeHeartbeatRequest>,
 ) -> ApiResult<NodeHeartbeatResponse> {
-    let tasks = state.service.heartbeat(body.with_id(node), context).await;
+    let tasks = state
+        .service
+        .heartbeat(dto::heartbeat_report(&body, node), context)
+        .await;
     respond_or_reject(StatusCode::OK, tasks, |tasks| {
-        NodeHeartbeatResponse::received(tasks, state.service.heartbeat_interval_ms())
+        dto::heartbeat_received(tasks, state.service.heartbeat_interval_ms())
     })
 }
 
@@ -84,7 +88,10 @@ pub(in crate::rest) async fn unregister(
     WriteContext(context): WriteContext,
     OptionalJsonBody(body): OptionalJsonBody<UnregisterNodeRequest>,
 ) -> ApiResult<Success> {
-    let done = state.service.unregister_node(body.with_id(node), context).await;
+    let done = state
+        .service
+        .unregister_node(dto::node_removal(body, node), context)
+        .await;
     respond_or_reject(StatusCode::OK, done, |()| Success::new("Node unregistered"))
 }
 
@@ -140,7 +147,7 @@ pub(in crate::rest) async fn one(
     PathId(node): PathId,
     ReadContext(context): ReadContext,
 ) -> ApiResult<NodeRecord> {
-    respond(state.service.node(node, context).await, NodeRecord::from)
+    respond(state.service.node(node, context).await, NodeRecord::convert)
 }
 
 /// Query parameters of the list of nodes.
@@ -176,5 +183,5 @@ pub(in crate::rest) async fn list(
     Query(query): Query<NodeListQuery>,
     ReadContext(context): ReadContext,
 ) -> ApiResult<List<NodeRecord>> {
-    respond(state.service.list_nodes(query, context).await, List::from_page)
+    respond(state.service.list_nodes(query, context).await, dto::list_page)
 }

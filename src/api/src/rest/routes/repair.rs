@@ -2,6 +2,7 @@
 
 use axum::extract::State;
 
+use crate::convert::Convert;
 use crate::rest::dto::{ReleaseRepairResponse, RepairRecord};
 use crate::rest::request::{FreshnessParams, ReadContext, WriteContext};
 use crate::rest::response::{ApiResult, respond};
@@ -16,7 +17,7 @@ pub(in crate::rest) async fn status(
     State(state): State<RestState>,
     ReadContext(context): ReadContext,
 ) -> ApiResult<RepairRecord> {
-    respond(state.service.repair_status(context).await, RepairRecord::from)
+    respond(state.service.repair_status(context).await, RepairRecord::convert)
 }
 
 /// Resume repair after a mass failure, without waiting for the silent nodes
@@ -33,6 +34,6 @@ pub(in crate::rest) async fn release(
 ) -> ApiResult<ReleaseRepairResponse> {
     respond(
         state.service.release_brake(context).await,
-        ReleaseRepairResponse::new,
+        ReleaseRepairResponse::convert,
     )
 }

@@ -6,7 +6,7 @@ use zephyrfs_service::{Limits, PageQuery, TaskListQuery};
 
 use super::lists::TaskPageParams;
 use crate::rest::api_error::ApiError;
-use crate::rest::dto::{Id, List, TaskRecord, TaskStateWord};
+use crate::rest::dto::{self, Id, List, TaskRecord, TaskStateWord};
 use crate::rest::request::{FreshnessParams, FromQuery, Query, QueryPairs, ReadContext};
 use crate::rest::response::{ApiResult, respond};
 use crate::rest::state::RestState;
@@ -46,5 +46,5 @@ pub(in crate::rest) async fn list(
 ) -> ApiResult<List<TaskRecord>> {
     let tasks = state.service.list_tasks(query, context).await;
     let tasks = tasks.map_err(|error| ApiError::with_renamed_field(error, "node_id", "node"));
-    respond(tasks, List::from_page)
+    respond(tasks, dto::list_page)
 }

@@ -5,7 +5,8 @@ use axum::http::StatusCode;
 use zephyrfs_service::PageQuery;
 
 use super::lists::PageParams;
-use crate::rest::dto::{CreateTokenRequest, CreatedToken, ErrorBody, Id, List, Success, TokenRecord};
+use crate::convert::Convert;
+use crate::rest::dto::{self, CreateTokenRequest, CreatedToken, ErrorBody, Id, List, Success, TokenRecord};
 use crate::rest::request::{
     Deadline, FreshnessParams, IdempotencyParams, JsonBody, PathId, Query, ReadContext, WriteContext,
 };
@@ -28,9 +29,9 @@ pub(in crate::rest) async fn create(
     deadline: Deadline,
     JsonBody(body): JsonBody<CreateTokenRequest>,
 ) -> ApiResult<CreatedToken> {
-    let new = body.into_request()?;
+    let new = dto::new_token(body)?;
     let created = state.service.create_token(new, deadline.into()).await;
-    let response = respond(created, CreatedToken::from);
+    let response = respond(created, CreatedToken::convert);
     response.map(|response| response.with_status(StatusCode::CREATED))
 }
 
@@ -44,7 +45,7 @@ pub(in crate::rest) async fn list(
     Query(page): Query<PageQuery>,
     ReadContext(context): ReadContext,
 ) -> ApiResult<List<TokenRecord>> {
-    respond(state.service.list_tokens(page, context).await, List::from_page)
+    respond(state.service.list_tokens(page, context).await, dto::list_page)
 }
 
 /// Revoke a token

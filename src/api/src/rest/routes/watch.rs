@@ -13,6 +13,7 @@ use futures::stream::{self, unfold};
 use utoipa::IntoParams;
 use zephyrfs_service::{ServiceError, Watch, WatchItem, WatchQuery};
 
+use crate::convert::Convert;
 use crate::error::error_status;
 use crate::rest::api_error::ApiError;
 use crate::rest::applied_index::index_header;
@@ -158,7 +159,7 @@ fn respond(watch: Watch, first: Event) -> Response {
 fn reset(error: &ServiceError) -> Event {
     with_data(
         Event::default().event("reset"),
-        &WatchData::Error(WatchError::from(error)),
+        &WatchData::Error(WatchError::convert(error)),
     )
 }
 
@@ -172,11 +173,11 @@ fn event(item: Result<WatchItem, ServiceError>) -> Event {
             let Some(details) = details else {
                 return event.comment("so far");
             };
-            let data = WatchEvent::from(*details);
-            (event.event(data.kind), WatchData::Change(Box::new(data)))
+            let data = WatchEvent::convert(*details);
+            (event.event(&data.kind), WatchData::Change(Box::new(data)))
         }
         Err(error) => {
-            let data = WatchData::Error(WatchError::from(&error));
+            let data = WatchData::Error(WatchError::convert(&error));
             (Event::default().event("error"), data)
         }
     };

@@ -6,7 +6,7 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 
 use crate::health::Report;
-use crate::rest::dto::Welcome;
+use crate::rest::dto::{self, Welcome};
 use crate::rest::page;
 use crate::rest::state::RestState;
 
@@ -16,7 +16,7 @@ use crate::rest::state::RestState;
 #[utoipa::path(
     get, path = "/", operation_id = "welcome", tag = "service",
     responses(
-        (status = 200, content((Welcome = "application/json"), (String = "text/html"))),
+        (status = 200, description = "The overview, or the status page.", content((Welcome = "application/json"), (String = "text/html"))),
         (status = 304, description = "The status page has not changed."),
     ),
 )]
@@ -24,7 +24,7 @@ pub(in crate::rest) async fn welcome(headers: HeaderMap) -> Response {
     let response = if page::prefers_page(&headers) {
         page::start(&headers)
     } else {
-        Json(Welcome::new()).into_response()
+        Json(dto::welcome()).into_response()
     };
     ([(header::VARY, "accept")], response).into_response()
 }

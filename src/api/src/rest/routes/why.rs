@@ -3,6 +3,7 @@
 use axum::extract::State;
 use zephyrfs_service::RequestContext;
 
+use crate::convert::Convert;
 use crate::rest::dto::{ErrorBody, Id, WhyAnswer};
 use crate::rest::request::{FreshnessParams, PathId, ReadContext};
 use crate::rest::response::{ApiResult, respond};
@@ -60,5 +61,5 @@ pub(in crate::rest) async fn task(
 }
 
 async fn why(state: &RestState, kind: &str, id: String, context: RequestContext) -> ApiResult<WhyAnswer> {
-    respond(state.service.why(kind, id, context).await, WhyAnswer::from)
+    respond(state.service.why(kind, id, context).await, WhyAnswer::convert)
 }

@@ -1,13 +1,16 @@
-//! Integers in JSON.
+//! Integers, objects and lists in requests.
 
 use std::fmt;
+use std::marker::PhantomData;
 
-use serde::de::{Deserialize, Deserializer, Error, Unexpected, Visitor};
+use serde::Serialize;
+use serde::de::value::MapAccessDeserializer;
+use serde::de::{Deserialize, Deserializer, Error, MapAccess, Unexpected, Visitor};
 
 /// A 64-bit integer in any JSON notation. `5`, `5.0` and `5e0` are the same JSON number, and some clients can only
 /// write the second form.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct WholeNumber(pub(super) i64);
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
+pub struct WholeNumber(pub i64);
 
 /// 2^63, the first number above the range.
 const LIMIT: f64 = 9_223_372_036_854_775_808.0;
@@ -41,6 +44,37 @@ impl Visitor<'_> for WholeNumberVisitor {
         } else {
             Err(E::invalid_value(Unexpected::Float(number), &self))
         }
+    }
+}
+
+/// A JSON object. Without this wrapper, serde also accepts an array with the fields of a struct in order.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize)]
+pub struct Object<T>(pub T);
+
+impl<'de, T: Deserialize<'de>> Deserialize<'de> for Object<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_map(ObjectVisitor(PhantomData)).map(Self)
+    }
+}
+
+/// Reads null like an empty list. Programs in Go send it for a list without items.
+pub(super) fn null_or_list<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+    deserializer: D,
+) -> Result<Vec<T>, D::Error> {
+    Ok(Option::deserialize(deserializer)?.unwrap_or_default())
+}
+
+struct ObjectVisitor<T>(PhantomData<T>);
+
+impl<'de, T: Deserialize<'de>> Visitor<'de> for ObjectVisitor<T> {
+    type Value = T;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<T, A::Error> {
+        T::deserialize(MapAccessDeserializer::new(map))
     }
 }
 

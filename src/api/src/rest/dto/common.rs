@@ -1,8 +1,43 @@
-//! Timestamps as text.
+//! Converts bodies for lists, results and errors.
 
 use std::time::{Duration, UNIX_EPOCH};
 
 use zephyrfs_core::units::Timestamp;
+use zephyrfs_proto::rest::{List, Success};
+use zephyrfs_service::ListPage;
+
+use crate::convert::Convert;
+use crate::response_message::RejectionMessage;
+
+/// List of the items with the id that the request names: one or none.
+pub(in crate::rest) fn list_of<T>(item: Option<T>) -> List<T> {
+    List {
+        items: item.into_iter().collect(),
+        next_page_token: None,
+    }
+}
+
+/// Converts a page and its items.
+pub(in crate::rest) fn list_page<S, T>(page: ListPage<S>) -> List<T>
+where
+    T: Convert<S>,
+{
+    let ListPage {
+        items,
+        next_page_token,
+    } = page;
+    List {
+        items: items.into_iter().map(T::convert).collect(),
+        next_page_token,
+    }
+}
+
+impl RejectionMessage for Success {
+    fn rejection(message: String) -> Self {
+        let success = false;
+        Self { success, message }
+    }
+}
 
 /// Latest time that RFC 3339 can represent: the year has four digits.
 const LAST_MILLIS: u64 = 253_402_300_799_999;

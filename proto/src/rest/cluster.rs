@@ -1,0 +1,227 @@
+//! Bodies for the cluster and its administration.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::WholeNumber;
+use super::bounded::{Id, Span};
+use crate::coordinator::{ClusterMember, ForeignReplica};
+
+/// The replicas of the coordinator, as seen by the replica that answers.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct ClusterStatus {
+    /// Id that all replicas of this cluster share.
+    #[serde(default)]
+    #[schema(required)]
+    pub cluster_id: String,
+    /// Storage engine: `raft` or `postgres`.
+    #[serde(default)]
+    #[schema(required)]
+    pub engine: String,
+    /// Name of the leader. Null while there is none.
+    #[schema(required)]
+    pub leader: Option<String>,
+    /// Address of the leader's gRPC API. Null while it is unknown.
+    #[schema(required)]
+    pub leader_address: Option<String>,
+    /// Reason why the replica that answers is not ready for requests. Null if it is ready.
+    #[schema(required)]
+    pub not_ready: Option<String>,
+    /// Raft term.
+    #[serde(default)]
+    #[schema(required)]
+    pub term: u64,
+    /// Last committed index.
+    #[serde(default)]
+    #[schema(required)]
+    pub commit_index: u64,
+    /// Last index that the replica that answers has applied.
+    #[serde(default)]
+    #[schema(required)]
+    pub applied_index: u64,
+    /// Number of voters that can fail without an outage.
+    #[serde(default)]
+    #[schema(required)]
+    pub failure_tolerance: u32,
+    /// Time in milliseconds for which the leader has been unable to commit. 0 while it commits.
+    #[serde(default)]
+    #[schema(required)]
+    pub stalled_ms: u64,
+    /// Version of the data that the replicas write. It rises after an upgrade of all replicas.
+    #[serde(default)]
+    #[schema(required)]
+    pub data_version: u32,
+    /// Why the data version has not risen to the newest one that the replica that answers supports. Null if it has.
+    #[schema(required)]
+    pub upgrade: Option<String>,
+    /// Settings of the cluster that decide about data. Empty before the first leader.
+    #[serde(default)]
+    #[schema(required)]
+    pub settings: String,
+    /// Addresses of the replica that answers at which everybody may change data. Empty if `auth.mode` is `enforce`.
+    #[serde(default)]
+    #[schema(required)]
+    pub open_addresses: Vec<String>,
+    #[serde(default)]
+    #[schema(required)]
+    pub members: Vec<ClusterMember>,
+    /// Replicas of other clusters that answer at the addresses of this one. Clients that know all addresses reach both clusters.
+    #[serde(default)]
+    #[schema(required)]
+    pub foreign_replicas: Vec<ForeignReplica>,
+}
+
+/// The next leader.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[schema(examples(json!({"to": null})))]
+pub struct TransferLeaderRequest {
+    /// Name of the replica. Null or omitted: the most up-to-date replica.
+    #[schema(value_type = Option<Id>)]
+    pub to: Option<String>,
+}
+
+/// The desired size of the cluster.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[schema(examples(json!({"replicas": 3})))]
+pub struct ResizeRequest {
+    /// Number of voting replicas.
+    #[schema(value_type = u32, minimum = 1, maximum = 99)]
+    pub replicas: WholeNumber,
+}
+
+/// Database statistics of this replica.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct DatabaseStatsResponse {
+    /// Total size on disk in bytes.
+    pub size_bytes: u64,
+    /// Size on disk in bytes, by purpose.
+    pub bytes_on_disk: BTreeMap<String, u64>,
+    /// Number of rows by table.
+    pub rows: BTreeMap<String, u64>,
+    /// Number of nodes by status.
+    pub nodes: BTreeMap<String, u64>,
+    /// Number of files.
+    pub files: u64,
+    /// Number of chunks that belong to a file.
+    pub chunks: u64,
+    /// Number of chunks that belong to no file and are kept for a grace period.
+    pub unreferenced_chunks: u64,
+}
+
+/// A completed backup.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct BackupResponse {
+    #[serde(default)]
+    #[schema(required)]
+    pub success: bool,
+    #[serde(default)]
+    #[schema(required)]
+    pub message: String,
+    /// Path of the backup on this replica, or its URL.
+    pub path: String,
+    /// Size of the backup in bytes.
+    #[serde(default)]
+    #[schema(required)]
+    pub size_bytes: u64,
+    /// Number of rows in the backup.
+    #[serde(default)]
+    #[schema(required)]
+    pub rows: u64,
+    /// Checksum of the rows, in hex.
+    #[serde(default)]
+    #[schema(required)]
+    pub digest: String,
+}
+
+/// Numbers of removed rows.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct CleanupResponse {
+    pub success: bool,
+    pub message: String,
+    /// Expired responses of requests with an idempotency key.
+    pub requests: u64,
+    /// Chunks that no longer belonged to a file and were stored on no node.
+    pub chunks: u64,
+    /// Deleted or replaced files whose last chunks were released.
+    pub releases: u64,
+}
+
+/// A token to create.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[schema(examples(json!({"name": "backup job", "role": "viewer", "valid_for": "90d"})))]
+pub struct CreateTokenRequest {
+    /// Name of the client, for the audit log.
+    #[schema(value_type = Id)]
+    pub name: String,
+    /// What the client may do: `viewer`, `client`, `node` or `operator`.
+    #[schema(value_type = RoleWord)]
+    pub role: String,
+    /// Id of the storage node that the token belongs to. If it is omitted, a token with the role `node` admits one new
+    /// node, and then belongs to it.
+    #[schema(value_type = Option<Id>)]
+    pub node_id: Option<String>,
+    /// Time until it expires, such as `90d`. Null or omitted: never.
+    #[schema(value_type = Option<Span>)]
+    pub valid_for: Option<String>,
+}
+
+/// Name of a role.
+#[derive(Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+#[schema(as = Role)]
+pub enum RoleWord {
+    /// Reads everything.
+    Viewer,
+    /// Also registers and deletes files.
+    Client,
+    /// Reads everything, registers files, and acts for one storage node.
+    Node,
+    /// Does everything.
+    Operator,
+}
+
+/// A new token.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct CreatedToken {
+    #[serde(default)]
+    #[schema(required)]
+    pub success: bool,
+    /// Id for its revocation. It is not secret.
+    #[serde(default)]
+    #[schema(required)]
+    pub id: String,
+    /// The token. It is not stored and cannot be shown again.
+    pub token: String,
+}
+
+/// A token, without its secret part.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct TokenRecord {
+    /// Id of the token.
+    pub id: String,
+    /// Name of the client.
+    pub name: String,
+    /// Role of the client.
+    pub role: String,
+    /// Storage node that the token belongs to.
+    #[schema(required)]
+    pub node_id: Option<String>,
+    /// Time of the creation.
+    #[serde(default)]
+    #[schema(required)]
+    pub created_at: String,
+    /// End of its validity. Null if it has none.
+    #[schema(required)]
+    pub expires_at: Option<String>,
+}
+
+/// Overview of the API.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct Welcome {
+    pub service: String,
+    pub version: String,
+    /// Main paths by topic.
+    pub endpoints: BTreeMap<String, String>,
+}

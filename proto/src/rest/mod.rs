@@ -1,0 +1,32 @@
+//! JSON bodies of the REST API. Names and comments of types and fields become the OpenAPI description.
+//!
+//! Responses with the same fields in both APIs are messages of `coordinator.proto`, listed in `build.rs`. Optional fields
+//! of a request can be omitted or null. In responses, `#[serde(default)]` lets clients read servers of other versions,
+//! and `#[schema(required)]` documents that this version always sends the field.
+
+#![allow(
+    missing_docs,
+    reason = "fields whose names say everything have no description"
+)]
+
+pub mod bounded;
+mod changes;
+mod cluster;
+mod common;
+mod files;
+mod nodes;
+mod repair;
+mod values;
+
+pub use changes::*;
+pub use cluster::*;
+pub use common::*;
+pub use files::*;
+pub use nodes::*;
+pub use repair::*;
+pub use values::{Object, WholeNumber};
+
+pub use crate::coordinator::{
+    ChunkDetails, FindChunkLocationsResponse, GetActiveNodesResponse, GetFileInfoResponse, NodeStateResponse,
+    RegisterFileResponse, RegisterNodeResponse,
+};
