@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use serde::Deserialize;
 use serde_json::json;
 use zephyrfs_client::RetrySafety;
+use zephyrfs_proto::rest::BackupResponse;
 
 use crate::display;
 use crate::exit::CliError;
@@ -13,17 +13,6 @@ use crate::table;
 
 /// Time for a backup, unless the user sets another one.
 const TIMEOUT: Duration = Duration::from_hours(1);
-
-#[derive(Deserialize)]
-struct Created {
-    path: String,
-    #[serde(default)]
-    size_bytes: i64,
-    #[serde(default)]
-    rows: u64,
-    #[serde(default)]
-    digest: String,
-}
 
 /// Makes a coordinator write a backup.
 ///
@@ -34,10 +23,13 @@ pub async fn create(session: &mut Session<'_>) -> Result<(), CliError> {
     let path = ["admin", "database", "backup"];
     // Another backup does no harm.
     let retry_safety = RetrySafety::Idempotent;
-    let render = |created: Created| {
+    let render = |created: BackupResponse| {
         table::fields([
             ("Backup", display::text(&created.path)),
-            ("Size", display::size(created.size_bytes)),
+            (
+                "Size",
+                display::size(created.size_bytes.try_into().unwrap_or(i64::MAX)),
+            ),
             ("Rows", created.rows.to_string()),
             ("Digest", display::text(&created.digest)),
         ])

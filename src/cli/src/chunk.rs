@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use clap::{Args, Subcommand};
-use serde::Deserialize;
+use zephyrfs_proto::rest::{CandidateDetails, ChunkDetails, ChunkExplanation, ReplicaDetails};
 
 use crate::arguments::ClientArgs;
 use crate::display::{self, Time};
@@ -37,48 +37,6 @@ pub(crate) enum ChunkAction {
     },
 }
 
-#[derive(Deserialize)]
-struct Chunk {
-    chunk_id: String,
-    #[serde(default)]
-    hash: String,
-    #[serde(default)]
-    size: i64,
-    #[serde(default)]
-    index: i64,
-    file_id: Option<String>,
-    #[serde(default)]
-    stored_at_nodes: Vec<String>,
-    created_at: Option<Time>,
-}
-
-#[derive(Deserialize)]
-struct PlacementExplanation {
-    chunk_id: String,
-    #[serde(default)]
-    wanted_replicas: i64,
-    #[serde(default)]
-    replicas: Vec<Replica>,
-    #[serde(default)]
-    candidates: Vec<Candidate>,
-}
-
-#[derive(Deserialize)]
-struct Replica {
-    node_id: String,
-    #[serde(default)]
-    state: String,
-    node_status: Option<String>,
-}
-
-#[derive(Deserialize)]
-struct Candidate {
-    node_id: String,
-    #[serde(default)]
-    eligible: bool,
-    reason: Option<String>,
-}
-
 impl ChunkAction {
     /// Runs the subcommand.
     ///
@@ -96,22 +54,19 @@ impl ChunkAction {
     }
 }
 
-fn render_chunk(chunk: &Chunk) -> String {
+fn render_chunk(chunk: &ChunkDetails) -> String {
     table::fields([
         ("Chunk", display::text(&chunk.chunk_id)),
         ("Hash", display::text(&chunk.hash)),
         ("Size", display::size(chunk.size)),
         ("Index", chunk.index.to_string()),
-        (
-            "File",
-            display::text(chunk.file_id.as_deref().unwrap_or_default()),
-        ),
-        ("Created", display::time(chunk.created_at.as_ref())),
+        ("File", display::text(&chunk.file_id)),
+        ("Created", display::time(Some(&Time::Seconds(chunk.created_at)))),
         ("Nodes", display::text(&chunk.stored_at_nodes.join(", "))),
     ])
 }
 
-fn render_explanation(explanation: PlacementExplanation) -> String {
+fn render_explanation(explanation: ChunkExplanation) -> String {
     let in_state = |state: &str| {
         let replicas = explanation.replicas.iter();
         replicas.filter(|replica| replica.state == state).count()
@@ -139,7 +94,7 @@ fn render_explanation(explanation: PlacementExplanation) -> String {
             ("COPY", Align::Left),
             ("NODE STATUS", Align::Left),
         ];
-        let row = |replica: Replica| {
+        let row = |replica: ReplicaDetails| {
             vec![
                 display::text(&replica.node_id),
                 display::text(&replica.state),
@@ -150,18 +105,18 @@ fn render_explanation(explanation: PlacementExplanation) -> String {
         text.push_str(&table::rows(&header, explanation.replicas.into_iter().map(row)));
     }
     // The first table already contains the holders.
-    let is_other = |candidate: &Candidate| !holders.contains(&candidate.node_id);
+    let is_other = |candidate: &CandidateDetails| !holders.contains(&candidate.node_id);
     if explanation.candidates.iter().any(is_other) {
         let header = [
             ("OTHER NODE", Align::Left),
             ("ELIGIBLE", Align::Left),
             ("REASON", Align::Left),
         ];
-        let row = |candidate: Candidate| {
+        let row = |candidate: CandidateDetails| {
             vec![
                 display::text(&candidate.node_id),
                 if candidate.eligible { "yes" } else { "no" }.to_owned(),
-                display::text(candidate.reason.as_deref().unwrap_or_default()),
+                display::optional(candidate.reason.as_deref()),
             ]
         };
         text.push('\n');

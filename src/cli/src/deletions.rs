@@ -1,9 +1,9 @@
 //! `coordinator deletions`: shows deletions that wait for an operator, and decides about them.
 
 use clap::{Args, Subcommand};
-use serde::Deserialize;
 use serde_json::json;
 use zephyrfs_client::RetrySafety;
+use zephyrfs_proto::rest::{DeletionRecord, Success, UnknownChunksRecord};
 
 use crate::arguments::ClientArgs;
 use crate::display;
@@ -30,27 +30,6 @@ pub(crate) enum DeletionsAction {
     Keep,
 }
 
-#[derive(Deserialize)]
-struct DeletionStatus {
-    waiting: UnknownChunks,
-    kept: UnknownChunks,
-    #[serde(default)]
-    unconfirmed_nodes: Vec<String>,
-}
-
-#[derive(Deserialize)]
-struct UnknownChunks {
-    #[serde(default)]
-    chunks: i64,
-    #[serde(default)]
-    bytes: i64,
-}
-
-#[derive(Deserialize)]
-struct DecisionResponse {
-    message: Option<String>,
-}
-
 impl DeletionsAction {
     /// Runs the subcommand.
     ///
@@ -62,7 +41,7 @@ impl DeletionsAction {
             Self::Approve => ("approve", "the unknown chunks will be deleted"),
             Self::Keep => ("keep", "the unknown chunks are kept"),
         };
-        let render = |response: DecisionResponse| display::outcome(response.message, || default.to_owned());
+        let render = |response: Success| display::outcome(response.message, || default.to_owned());
         // The second of two equal decisions has no effect.
         let retry_safety = RetrySafety::Idempotent;
         session
@@ -71,8 +50,8 @@ impl DeletionsAction {
     }
 }
 
-fn render(status: &DeletionStatus) -> String {
-    let unknown = |found: &UnknownChunks| match found.chunks {
+fn render(status: &DeletionRecord) -> String {
+    let unknown = |found: &UnknownChunksRecord| match found.chunks {
         0 => "none".to_owned(),
         chunks => format!("{chunks}, {}", display::size(found.bytes)),
     };

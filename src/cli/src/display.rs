@@ -73,9 +73,14 @@ pub fn duration(seconds: i64) -> String {
 }
 
 /// Formats the message of a write response as a line, or `default` if there is none.
-pub fn outcome(message: Option<String>, default: impl FnOnce() -> String) -> String {
-    let message = message.filter(|message| !message.is_empty());
+pub fn outcome(message: impl Into<Option<String>>, default: impl FnOnce() -> String) -> String {
+    let message = message.into().filter(|message| !message.is_empty());
     escaped(&message.unwrap_or_else(default)) + "\n"
+}
+
+/// Like [`text`], for a value that can be missing.
+pub fn optional(value: Option<&str>) -> String {
+    text(value.unwrap_or_default())
 }
 
 /// Escapes `text`. Returns the placeholder if it is empty.

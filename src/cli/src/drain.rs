@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
-use serde::Deserialize;
 use tokio::time::sleep;
 use zephyrfs_client::Request;
+use zephyrfs_proto::rest::DrainRecord;
 
-use crate::display::{self, EMPTY, Time};
+use crate::display::{self, EMPTY};
 use crate::exit::CliError;
 use crate::output::Format;
 use crate::session::Session;
@@ -42,59 +42,22 @@ pub(crate) struct DrainArgs {
     pub(crate) interval: Duration,
 }
 
-/// Drain progress in an API response.
-#[derive(Debug, Deserialize)]
-pub(crate) struct DrainStatus {
-    #[serde(default)]
-    node_id: String,
-    #[serde(default)]
-    status: String,
-    #[serde(default)]
-    progress_percent: f64,
-    #[serde(default)]
-    copies_left: i64,
-    #[serde(default)]
-    bytes_left: i64,
-    #[serde(default)]
-    copies_at_start: i64,
-    #[serde(default)]
-    bytes_at_start: i64,
-    since: Option<Time>,
-    eta_seconds: Option<i64>,
-    #[serde(default)]
-    then: String,
-    #[serde(default)]
-    drained: bool,
-    drained_at: Option<Time>,
-    #[serde(default)]
-    chunks: Vec<RemainingChunk>,
+/// Returns true if the node can be switched off and, for a decommission, is unregistered.
+fn is_complete(drain: &DrainRecord) -> bool {
+    // A node that was already drained when it was decommissioned stays registered for a moment.
+    drain.drained && (drain.then != REMOVE || drain.status != "draining")
 }
 
-#[derive(Debug, Deserialize)]
-struct RemainingChunk {
-    chunk_id: String,
-    #[serde(default)]
-    reason: String,
-}
-
-impl DrainStatus {
-    /// Returns true if the node can be switched off and, for a decommission, is unregistered.
-    fn is_complete(&self) -> bool {
-        // A node that was already drained when it was decommissioned stays registered for a moment.
-        self.drained && (self.then != REMOVE || self.status != "draining")
-    }
-
-    /// Formats the progress as one line.
-    fn line(&self) -> String {
-        let remaining_time = self.eta_seconds.map_or("unknown".to_owned(), display::duration);
-        format!(
-            "{:.1} % done, {} of {} copies left ({}), remaining time: {remaining_time}",
-            self.progress_percent,
-            self.copies_left,
-            self.copies_at_start,
-            display::size(self.bytes_left)
-        )
-    }
+/// Formats the progress as one line.
+fn progress_line(drain: &DrainRecord) -> String {
+    let remaining_time = drain.eta_seconds.map_or("unknown".to_owned(), display::duration);
+    format!(
+        "{:.1} % done, {} of {} copies left ({}), remaining time: {remaining_time}",
+        drain.progress_percent,
+        drain.copies_left,
+        drain.copies_at_start,
+        display::size(drain.bytes_left)
+    )
 }
 
 /// Prints the progress of a drain.
@@ -174,11 +137,11 @@ async fn poll(
         }
         match session.send_quietly(&request).await {
             Ok(response) => {
-                let status: DrainStatus = response.read()?;
-                if status.is_complete() {
+                let status: DrainRecord = response.read()?;
+                if is_complete(&status) {
                     return Ok(());
                 }
-                let line = status.line();
+                let line = progress_line(&status);
                 if previous.as_ref() == Some(&status.copies_left) {
                     unchanged += 1;
                 } else {
@@ -239,11 +202,11 @@ fn bar(is_visible: bool) -> ProgressBar {
     bar
 }
 
-fn render(status: &DrainStatus) -> String {
+fn render(status: &DrainRecord) -> String {
     let done = if status.drained {
         format!(
             "yes, since {}; it can be switched off",
-            display::time(status.drained_at.as_ref())
+            display::optional(status.drained_at.as_deref())
         )
     } else {
         "no".to_owned()
@@ -268,7 +231,7 @@ fn render(status: &DrainStatus) -> String {
                 display::size(status.bytes_at_start)
             ),
         ),
-        ("Started", display::time(status.since.as_ref())),
+        ("Started", display::text(&status.since)),
         (
             "Remaining time",
             status.eta_seconds.map_or(EMPTY.to_owned(), display::duration),

@@ -1,9 +1,9 @@
 //! Lists: reads as many pages as needed and prints them as one list.
 
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use zephyrfs_client::{ApiResponse, Request};
+use zephyrfs_proto::rest::List;
 
 use crate::arguments::ListArgs;
 use crate::display::escaped;
@@ -12,14 +12,6 @@ use crate::session::Session;
 
 /// Maximum number of items that the API returns per page.
 const MAX_PAGE_SIZE: usize = 1000;
-
-/// Page in an API response.
-#[derive(Debug, Deserialize)]
-struct Page<T> {
-    items: Vec<T>,
-    #[serde(default)]
-    next_page_token: Option<String>,
-}
 
 /// Prints up to `args.limit` items of the list at `path`, and a message if there are more.
 ///
@@ -35,7 +27,7 @@ pub(crate) async fn print<T: DeserializeOwned>(
     let (response, next) = fetch_pages(session, path, filter, args).await?;
     session
         .output
-        .response(&response, |page: Page<T>| render(page.items))?;
+        .response(&response, |page: List<T>| render(page.items))?;
     if let Some(token) = next {
         session.output.note(&format!(
             "more items available: increase --limit, or continue with --page-token {}",
@@ -65,7 +57,7 @@ async fn fetch_pages(
             request = request.query("page_token", token.as_str());
         }
         let response = session.send(&request).await?;
-        let page: Page<Value> = response.read()?;
+        let page: List<Value> = response.read()?;
         let previous = token;
         token = page.next_page_token.filter(|token| !token.is_empty());
         items.extend(page.items);

@@ -1,14 +1,14 @@
 //! `coordinator node`: lists and shows storage nodes, and changes their state.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueEnum};
-use serde::Deserialize;
 use serde_json::json;
+use zephyrfs_proto::coordinator::NodeStats;
+use zephyrfs_proto::rest::{NodeRecord, NodeStateResponse};
 
 use crate::arguments::{ClientArgs, ListArgs, WriteArgs};
-use crate::display::{self, EMPTY, Time};
+use crate::display::{self, EMPTY};
 use crate::drain::{self, DrainArgs};
 use crate::exit::CliError;
 use crate::list;
@@ -112,46 +112,6 @@ pub(crate) enum NodeStatus {
     Draining,
 }
 
-#[derive(Deserialize)]
-struct Node {
-    node_id: String,
-    #[serde(default)]
-    addresses: Vec<String>,
-    #[serde(default)]
-    storage_capacity: i64,
-    #[serde(default)]
-    capabilities: BTreeMap<String, String>,
-    #[serde(default)]
-    status: String,
-    #[serde(default)]
-    removed: bool,
-    registered_at: Option<Time>,
-    last_heartbeat: Option<Time>,
-    stats: Option<Stats>,
-    drained: Option<bool>,
-    held_until: Option<Time>,
-    returns: Option<u32>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Stats {
-    storage_used: i64,
-    storage_available: i64,
-    chunks_stored: i64,
-    bandwidth_up: i64,
-    bandwidth_down: i64,
-    cpu_usage: f64,
-    memory_usage: f64,
-    uptime_seconds: i64,
-}
-
-#[derive(Deserialize)]
-struct StateChange {
-    message: Option<String>,
-    status: Option<String>,
-}
-
 impl NodeStatus {
     fn as_str(self) -> &'static str {
         match self {
@@ -223,9 +183,13 @@ async fn change(
     body: &serde_json::Value,
     write: WriteArgs,
 ) -> Result<(), CliError> {
-    let render = |change: StateChange| {
+    let render = |change: NodeStateResponse| {
         display::outcome(change.message, || {
-            let status = change.status.as_deref().unwrap_or("changed");
+            let status = if change.status.is_empty() {
+                "changed"
+            } else {
+                &change.status
+            };
             format!("{id} is {status}")
         })
     };
@@ -234,18 +198,16 @@ async fn change(
         .await
 }
 
-impl Node {
-    /// Status in words. The API calls unregistered nodes inactive.
-    fn state(&self) -> String {
-        if self.removed {
-            "unregistered".to_owned()
-        } else {
-            display::text(&self.status)
-        }
+/// Status in words. The API calls unregistered nodes inactive.
+fn state(node: &NodeRecord) -> String {
+    if node.removed {
+        "unregistered".to_owned()
+    } else {
+        display::text(&node.status)
     }
 }
 
-fn render_list(nodes: Vec<Node>) -> String {
+fn render_list(nodes: Vec<NodeRecord>) -> String {
     let header = [
         ("NODE", Align::Left),
         ("STATUS", Align::Left),
@@ -256,8 +218,8 @@ fn render_list(nodes: Vec<Node>) -> String {
         ("CAPACITY", Align::Right),
         ("LAST HEARTBEAT", Align::Left),
     ];
-    let row = |node: Node| {
-        let number = |number: fn(&Stats) -> String| node.stats.as_ref().map_or(EMPTY.to_owned(), number);
+    let row = |node: NodeRecord| {
+        let number = |number: fn(&NodeStats) -> String| node.stats.as_ref().map_or(EMPTY.to_owned(), number);
         let zone = node.capabilities.get("zone").map_or("", String::as_str);
         let address = match node.addresses.as_slice() {
             [] => EMPTY.to_owned(),
@@ -266,19 +228,19 @@ fn render_list(nodes: Vec<Node>) -> String {
         };
         vec![
             display::text(&node.node_id),
-            node.state(),
+            state(&node),
             display::text(zone),
             address,
             number(|stats| stats.chunks_stored.to_string()),
             number(|stats| display::size(stats.storage_used)),
             display::size(node.storage_capacity),
-            display::time(node.last_heartbeat.as_ref()),
+            display::optional(node.last_heartbeat.as_deref()),
         ]
     };
     table::rows(&header, nodes.into_iter().map(row))
 }
 
-fn render_node(node: &Node) -> String {
+fn render_node(node: &NodeRecord) -> String {
     let capabilities: Vec<_> = node
         .capabilities
         .iter()
@@ -286,12 +248,15 @@ fn render_node(node: &Node) -> String {
         .collect();
     let mut fields = vec![
         ("Node", display::text(&node.node_id)),
-        ("Status", node.state()),
+        ("Status", state(node)),
         ("Addresses", display::text(&node.addresses.join(", "))),
         ("Capabilities", display::text(&capabilities.join(", "))),
         ("Capacity", display::size(node.storage_capacity)),
-        ("Registered", display::time(node.registered_at.as_ref())),
-        ("Last heartbeat", display::time(node.last_heartbeat.as_ref())),
+        ("Registered", display::text(&node.registered_at)),
+        (
+            "Last heartbeat",
+            display::optional(node.last_heartbeat.as_deref()),
+        ),
     ];
     if let Some(drained) = node.drained {
         let word = if drained {
@@ -302,7 +267,7 @@ fn render_node(node: &Node) -> String {
         fields.push(("Drained", word.to_owned()));
     }
     if let Some(returns) = node.returns {
-        let until = display::time(node.held_until.as_ref());
+        let until = display::optional(node.held_until.as_deref());
         fields.push((
             "Flapping",
             format!("returned {returns} times in a row without staying; avoided until {until}"),

@@ -1,14 +1,12 @@
 //! `coordinator repair`: shows the state of repair, and resumes it after a mass failure.
 
-use std::collections::BTreeMap;
-
 use clap::{Args, Subcommand};
-use serde::Deserialize;
 use serde_json::json;
 use zephyrfs_client::RetrySafety;
+use zephyrfs_proto::rest::{ReleaseRepairResponse, RepairRecord, RunningPassRecord};
 
 use crate::arguments::ClientArgs;
-use crate::display::{self, EMPTY, Time};
+use crate::display::{self, EMPTY};
 use crate::exit::CliError;
 use crate::session::Session;
 use crate::table::{self, Align};
@@ -30,74 +28,6 @@ pub(crate) enum RepairAction {
     Release,
 }
 
-#[derive(Deserialize)]
-struct RepairStatus {
-    brake: Option<Brake>,
-    report: Option<Report>,
-}
-
-#[derive(Deserialize)]
-struct Brake {
-    since: Option<Time>,
-    #[serde(default)]
-    silent: Vec<String>,
-    #[serde(default)]
-    of: u64,
-    #[serde(default)]
-    domains: Vec<String>,
-}
-
-#[derive(Deserialize)]
-struct Report {
-    last_pass: Option<Pass>,
-    running_pass: Option<RunningPass>,
-    #[serde(default)]
-    rebalancing: bool,
-}
-
-#[derive(Deserialize)]
-struct Pass {
-    #[serde(default)]
-    took_seconds: f64,
-    ended: Option<Time>,
-    #[serde(default)]
-    chunks: u64,
-    #[serde(default)]
-    by_copies: BTreeMap<String, u64>,
-    #[serde(default)]
-    waiting: BTreeMap<String, WaitingChunks>,
-    #[serde(default)]
-    awaiting_nodes: u64,
-    #[serde(default)]
-    without_source: u64,
-    #[serde(default)]
-    unconfirmed: u64,
-}
-
-#[derive(Deserialize)]
-struct WaitingChunks {
-    #[serde(default)]
-    chunks: u64,
-    #[serde(default)]
-    bytes: i64,
-    oldest_seconds: Option<i64>,
-}
-
-#[derive(Deserialize)]
-struct RunningPass {
-    #[serde(default)]
-    seconds: f64,
-    #[serde(default)]
-    chunks: u64,
-}
-
-#[derive(Deserialize)]
-struct ReleaseResponse {
-    message: Option<String>,
-    #[serde(default)]
-    nodes: u64,
-}
-
 impl RepairAction {
     /// Runs the subcommand.
     ///
@@ -107,7 +37,7 @@ impl RepairAction {
         match self {
             Self::Status => session.show(&["repair"], |status| render(&status)).await,
             Self::Release => {
-                let render = |ReleaseResponse { message, nodes }| {
+                let render = |ReleaseRepairResponse { message, nodes, .. }| {
                     display::outcome(message, || format!("repair no longer waits for {nodes} nodes"))
                 };
                 let empty_body = json!({});
@@ -132,14 +62,11 @@ fn add_status_command(error: CliError) -> CliError {
     }
 }
 
-fn render(status: &RepairStatus) -> String {
+fn render(status: &RepairRecord) -> String {
     let mut fields = match &status.brake {
         None => vec![("Stopped", "no".to_owned())],
         Some(brake) => vec![
-            (
-                "Stopped",
-                format!("since {}", display::time(brake.since.as_ref())),
-            ),
+            ("Stopped", format!("since {}", display::text(&brake.since))),
             (
                 "Silent nodes",
                 format!(
@@ -163,7 +90,7 @@ fn render(status: &RepairStatus) -> String {
         ));
         return table::fields(fields);
     };
-    if let Some(RunningPass { seconds, chunks }) = &report.running_pass {
+    if let Some(RunningPassRecord { seconds, chunks }) = &report.running_pass {
         fields.push(("Running pass", format!("{chunks} chunks in {seconds:.1} s")));
     }
     let rebalancing = if report.rebalancing { "yes" } else { "no" };
@@ -184,7 +111,7 @@ fn render(status: &RepairStatus) -> String {
                 "{} chunks in {:.1} s, ended {}{}",
                 pass.chunks,
                 pass.took_seconds,
-                display::time(pass.ended.as_ref()),
+                display::text(&pass.ended),
                 // The statistics are not updated while repair is stopped.
                 status
                     .brake

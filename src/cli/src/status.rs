@@ -1,9 +1,10 @@
 //! `coordinator status`: summary of the coordinator's replicas and the storage network.
 
 use clap::Args;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use serde_json::Value;
 use zephyrfs_client::Request;
+use zephyrfs_proto::coordinator::NetworkStats;
 
 use crate::arguments::ClientArgs;
 use crate::cluster;
@@ -24,21 +25,6 @@ pub(crate) struct StatusCommand {
 struct StatusReport {
     cluster: Value,
     network: Option<Value>,
-}
-
-#[derive(Deserialize)]
-#[serde(default)]
-#[derive(Default)]
-struct NetworkStats {
-    total_nodes: i64,
-    active_nodes: i64,
-    removed_nodes: i64,
-    total_storage_capacity: i64,
-    total_storage_used: i64,
-    total_files: i64,
-    total_chunks: i64,
-    average_node_uptime: f64,
-    network_uptime_seconds: i64,
 }
 
 /// Prints the summary. The cluster status is available even without a quorum. If only the network statistics fail, this

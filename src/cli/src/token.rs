@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use serde::Deserialize;
 use serde_json::json;
 use zephyrfs_client::RetrySafety;
+use zephyrfs_proto::rest::{CreatedToken, Success, TokenRecord};
 use zephyrfs_tls::Role;
 
 use crate::arguments::{ClientArgs, ListArgs, WriteArgs};
@@ -54,25 +54,6 @@ pub(crate) enum TokenAction {
     },
 }
 
-#[derive(Deserialize)]
-struct Created {
-    token: String,
-}
-
-#[derive(Deserialize)]
-struct Token {
-    id: String,
-    name: String,
-    role: String,
-    node_id: Option<String>,
-    expires_at: Option<String>,
-}
-
-#[derive(Deserialize)]
-struct Revoked {
-    message: Option<String>,
-}
-
 impl TokenAction {
     /// Runs the subcommand.
     ///
@@ -91,12 +72,12 @@ impl TokenAction {
                     json!({"name": name, "role": role.as_str(), "node_id": node, "valid_for": valid_for});
                 // A second attempt would create another token.
                 let safety = RetrySafety::Unsafe;
-                let render = |created: Created| display::text(&created.token) + "\n";
+                let render = |created: CreatedToken| display::text(&created.token) + "\n";
                 session.post(&["tokens"], &body, safety, render).await
             }
             Self::List(args) => list::print(session, &["tokens"], None, args, |tokens| render(&tokens)).await,
             Self::Revoke { id, write } => {
-                let render = |revoked: Revoked| display::outcome(revoked.message, || "revoked".to_owned());
+                let render = |revoked: Success| display::outcome(revoked.message, || "revoked".to_owned());
                 session
                     .delete(&["tokens", &id], write.retry_safety(), render)
                     .await
@@ -105,7 +86,7 @@ impl TokenAction {
     }
 }
 
-fn render(tokens: &[Token]) -> String {
+fn render(tokens: &[TokenRecord]) -> String {
     let header = [
         ("ID", Align::Left),
         ("NAME", Align::Left),
@@ -113,14 +94,13 @@ fn render(tokens: &[Token]) -> String {
         ("NODE", Align::Left),
         ("EXPIRES", Align::Left),
     ];
-    let row = |token: &Token| {
-        let optional = |text: &Option<String>| display::text(text.as_deref().unwrap_or("-"));
+    let row = |token: &TokenRecord| {
         vec![
             display::text(&token.id),
             display::text(&token.name),
             display::text(&token.role),
-            optional(&token.node_id),
-            optional(&token.expires_at),
+            display::optional(token.node_id.as_deref()),
+            display::optional(token.expires_at.as_deref()),
         ]
     };
     table::rows(&header, tokens.iter().map(row))

@@ -3,6 +3,7 @@
 use clap::{Args, Subcommand};
 use serde::Deserialize;
 use serde_json::Value;
+use zephyrfs_proto::rest::{TaskRecord, WhyAnswer, WhyChunk, WhyNode, WhyReplicaRecord};
 
 use crate::arguments::ClientArgs;
 use crate::display::{self, Time};
@@ -45,72 +46,11 @@ pub(crate) enum Subject {
 
 #[derive(Deserialize)]
 struct Explanation {
-    #[serde(default)]
-    summary: String,
-    #[serde(default)]
-    obstacles: Vec<String>,
-    chunk: Option<ChunkDetails>,
-    node: Option<NodeDetails>,
-    #[serde(default)]
-    tasks: Vec<Task>,
+    /// Untyped, so that fields of newer servers are printed too.
     #[serde(default)]
     events: Vec<Value>,
-    #[serde(default)]
-    events_after: u64,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct ChunkDetails {
-    copies_wanted: i64,
-    copies_sure: i64,
-    copies_missing: i64,
-    class: Option<String>,
-    lacking_since: Option<Time>,
-    waits_until: Option<Time>,
-    replicas: Vec<ReplicaDetails>,
-}
-
-#[derive(Deserialize)]
-struct ReplicaDetails {
-    node_id: String,
-    #[serde(default)]
-    state: String,
-    node_status: Option<String>,
-    #[serde(default)]
-    counts: String,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct NodeDetails {
-    status: String,
-    wanted: String,
-    observed: String,
-    last_heard: Option<Time>,
-    used_percent: f64,
-    copies: i64,
-    bytes: i64,
-}
-
-#[derive(Deserialize)]
-struct Task {
-    id: String,
-    #[serde(rename = "type", default)]
-    kind: String,
-    #[serde(default)]
-    chunk_id: String,
-    #[serde(default)]
-    node_id: String,
-    #[serde(default)]
-    state: String,
-    #[serde(default)]
-    class: String,
-    #[serde(default)]
-    reason: String,
-    #[serde(default)]
-    attempt: i64,
-    deadline: Option<Time>,
+    #[serde(flatten)]
+    answer: WhyAnswer,
 }
 
 impl Subject {
@@ -128,42 +68,42 @@ impl Subject {
     }
 }
 
-fn render(explanation: Explanation) -> String {
-    let mut text = display::escaped(&explanation.summary) + "\n";
-    if explanation.obstacles.len() > 1 {
+fn render(Explanation { events, answer }: Explanation) -> String {
+    let mut text = display::escaped(&answer.summary) + "\n";
+    if answer.obstacles.len() > 1 {
         text.push('\n');
-        for obstacle in &explanation.obstacles {
+        for obstacle in &answer.obstacles {
             text.push_str(&format!("- {}\n", display::escaped(obstacle)));
         }
     }
-    if let Some(node) = &explanation.node {
+    if let Some(node) = &answer.node {
         text.push('\n');
         text.push_str(&render_node(node));
     }
-    if let Some(chunk) = explanation.chunk {
+    if let Some(chunk) = answer.chunk {
         text.push('\n');
         text.push_str(&render_chunk(chunk));
     }
-    if !explanation.tasks.is_empty() {
+    if !answer.tasks.is_empty() {
         text.push('\n');
-        text.push_str(&render_tasks(explanation.tasks));
+        text.push_str(&render_tasks(answer.tasks));
     }
-    text.push_str(&format!("\nEvents after index {}:\n", explanation.events_after));
-    if explanation.events.is_empty() {
+    text.push_str(&format!("\nEvents after index {}:\n", answer.events_after));
+    if events.is_empty() {
         text.push_str("none\n");
     }
-    for event in &explanation.events {
+    for event in &events {
         text.push_str(&format_change(event));
     }
     text
 }
 
-fn render_node(node: &NodeDetails) -> String {
+fn render_node(node: &WhyNode) -> String {
     table::fields([
         ("Status", display::text(&node.status)),
         ("Desired", display::text(&node.wanted)),
         ("Observed", display::text(&node.observed)),
-        ("Last heartbeat", display::time(node.last_heard.as_ref())),
+        ("Last heartbeat", display::optional(node.last_heard.as_deref())),
         ("Space used", format!("{:.1} %", node.used_percent)),
         (
             "Stores",
@@ -172,7 +112,7 @@ fn render_node(node: &NodeDetails) -> String {
     ])
 }
 
-fn render_chunk(chunk: ChunkDetails) -> String {
+fn render_chunk(chunk: WhyChunk) -> String {
     let mut text = table::fields([
         (
             "Copies",
@@ -181,9 +121,9 @@ fn render_chunk(chunk: ChunkDetails) -> String {
                 chunk.copies_sure, chunk.copies_wanted, chunk.copies_missing
             ),
         ),
-        ("Class", display::text(chunk.class.as_deref().unwrap_or_default())),
-        ("Missing since", display::time(chunk.lacking_since.as_ref())),
-        ("Delayed until", display::time(chunk.waits_until.as_ref())),
+        ("Class", display::optional(chunk.class.as_deref())),
+        ("Missing since", display::optional(chunk.lacking_since.as_deref())),
+        ("Delayed until", display::optional(chunk.waits_until.as_deref())),
     ]);
     if !chunk.replicas.is_empty() {
         let header = [
@@ -192,7 +132,7 @@ fn render_chunk(chunk: ChunkDetails) -> String {
             ("NODE STATUS", Align::Left),
             ("COUNTS AS", Align::Left),
         ];
-        let row = |replica: ReplicaDetails| {
+        let row = |replica: WhyReplicaRecord| {
             vec![
                 display::text(&replica.node_id),
                 display::text(&replica.state),
@@ -206,7 +146,7 @@ fn render_chunk(chunk: ChunkDetails) -> String {
     text
 }
 
-fn render_tasks(tasks: Vec<Task>) -> String {
+fn render_tasks(tasks: Vec<TaskRecord>) -> String {
     let header = [
         ("TASK", Align::Left),
         ("TYPE", Align::Left),
@@ -218,7 +158,7 @@ fn render_tasks(tasks: Vec<Task>) -> String {
         ("DEADLINE", Align::Left),
         ("REASON", Align::Left),
     ];
-    let row = |task: Task| {
+    let row = |task: TaskRecord| {
         vec![
             display::text(&task.id),
             display::text(&task.kind),
@@ -227,7 +167,7 @@ fn render_tasks(tasks: Vec<Task>) -> String {
             display::text(&task.state),
             display::text(&task.class),
             task.attempt.to_string(),
-            display::time(task.deadline.as_ref()),
+            display::time(Some(&Time::Seconds(task.deadline))),
             display::text(&task.reason),
         ]
     };

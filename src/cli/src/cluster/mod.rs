@@ -6,9 +6,9 @@ mod watch;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use serde::Deserialize;
 use serde_json::json;
 use zephyrfs_client::RetrySafety;
+use zephyrfs_proto::rest::Success;
 
 use crate::arguments::ClientArgs;
 use crate::display;
@@ -60,11 +60,6 @@ pub(crate) enum ClusterAction {
     },
 }
 
-#[derive(Deserialize)]
-struct ChangeResponse {
-    message: Option<String>,
-}
-
 impl ClusterCommand {
     /// Returns the client options. `--watch` shortens the timeout, so that an outage is visible soon.
     pub(crate) fn client(&self) -> ClientArgs {
@@ -101,21 +96,21 @@ impl ClusterAction {
                     Some(name) => format!("leadership transfer to {name} requested"),
                     None => "leadership transfer requested".to_owned(),
                 };
-                let render = |response: ChangeResponse| display::outcome(response.message, default);
+                let render = |response: Success| display::outcome(response.message, default);
                 session
                     .post(&["cluster", "transfer-leader"], &body, retry_safety, render)
                     .await
             }
             Self::Remove { name } => {
                 let default = || format!("{name} was removed");
-                let render = |response: ChangeResponse| display::outcome(response.message, default);
+                let render = |response: Success| display::outcome(response.message, default);
                 session
                     .delete(&["cluster", "members", &name], retry_safety, render)
                     .await
             }
             Self::ApplySettings => {
                 let default = || "the settings were applied".to_owned();
-                let render = |response: ChangeResponse| display::outcome(response.message, default);
+                let render = |response: Success| display::outcome(response.message, default);
                 session
                     .post(
                         &["cluster", "apply-settings"],
@@ -128,7 +123,7 @@ impl ClusterAction {
             Self::Resize { replicas } => {
                 let body = json!({ "replicas": replicas });
                 let default = || format!("the cluster will have {replicas} voting replicas");
-                let render = |response: ChangeResponse| display::outcome(response.message, default);
+                let render = |response: Success| display::outcome(response.message, default);
                 session
                     .post(&["cluster", "resize"], &body, retry_safety, render)
                     .await

@@ -2,69 +2,11 @@
 
 use std::time::Duration;
 
-use serde::Deserialize;
+use zephyrfs_proto::coordinator::ClusterMember;
+use zephyrfs_proto::rest::ClusterStatus;
 
 use crate::display;
 use crate::table::{self, Align};
-
-/// Cluster status in an API response.
-#[derive(Debug, Deserialize)]
-pub(crate) struct ClusterStatus {
-    #[serde(default)]
-    cluster_id: String,
-    #[serde(default)]
-    engine: String,
-    leader: Option<String>,
-    leader_address: Option<String>,
-    not_ready: Option<String>,
-    #[serde(default)]
-    term: u64,
-    #[serde(default)]
-    commit_index: u64,
-    #[serde(default)]
-    applied_index: u64,
-    #[serde(default)]
-    failure_tolerance: i64,
-    #[serde(default)]
-    stalled_ms: u64,
-    #[serde(default)]
-    data_version: u32,
-    upgrade: Option<String>,
-    #[serde(default)]
-    settings: String,
-    #[serde(default)]
-    open_addresses: Vec<String>,
-    #[serde(default)]
-    members: Vec<Member>,
-    #[serde(default)]
-    foreign_replicas: Vec<ForeignReplica>,
-}
-
-#[derive(Debug, Deserialize)]
-struct ForeignReplica {
-    name: String,
-    #[serde(default)]
-    address: String,
-    #[serde(default)]
-    cluster_id: String,
-}
-
-#[derive(Debug, Deserialize)]
-struct Member {
-    name: String,
-    #[serde(default)]
-    role: String,
-    #[serde(default)]
-    address: String,
-    #[serde(default)]
-    healthy: bool,
-    #[serde(default)]
-    lag: u64,
-    #[serde(default)]
-    program_version: String,
-    #[serde(default)]
-    settings: String,
-}
 
 /// Formats the cluster status for people.
 pub(crate) fn render(status: &ClusterStatus) -> String {
@@ -153,7 +95,7 @@ pub(crate) fn render(status: &ClusterStatus) -> String {
             ("LAG", Align::Right),
             ("VERSION", Align::Left),
         ];
-        let row = |member: &Member| {
+        let row = |member: &ClusterMember| {
             let is_leader = leader == Some(member.name.as_str());
             vec![
                 display::text(&member.name),
@@ -175,7 +117,7 @@ pub(crate) fn render(status: &ClusterStatus) -> String {
         };
         text.push('\n');
         // The API returns members in no useful order.
-        let mut members: Vec<&Member> = status.members.iter().collect();
+        let mut members: Vec<&ClusterMember> = status.members.iter().collect();
         members.sort_by(|a, b| a.name.cmp(&b.name));
         text.push_str(&table::rows(&header, members.into_iter().map(row)));
     }
@@ -192,7 +134,7 @@ fn leader_line(leader: Option<&str>, address: Option<&str>) -> String {
     }
 }
 
-fn replicas(count: i64) -> String {
+fn replicas(count: u32) -> String {
     match count {
         0 => "none".to_owned(),
         1 => "1 replica".to_owned(),

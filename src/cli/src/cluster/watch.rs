@@ -6,8 +6,9 @@ use std::time::{Duration, SystemTime};
 
 use tokio::time::{Instant, sleep_until};
 use zephyrfs_client::{ApiResponse, Request};
+use zephyrfs_proto::rest::ClusterStatus;
 
-use super::status::{ClusterStatus, render};
+use super::status::render;
 use crate::display;
 use crate::exit::CliError;
 use crate::output::Format;

@@ -11,6 +11,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use tokio::time::sleep;
 use zephyrfs_client::Request;
+use zephyrfs_proto::rest::ErrorBody;
 
 use crate::arguments::ClientArgs;
 use crate::display::escaped;
@@ -36,13 +37,6 @@ pub(crate) struct WatchCommand {
     /// Print changes after this index [default: from now on]
     #[arg(long, value_name = "INDEX", value_parser = clap::value_parser!(u64).range(..=i64::MAX as u64))]
     after: Option<u64>,
-}
-
-/// Event that ends a stream.
-#[derive(Debug, Deserialize)]
-struct ErrorEvent {
-    error: String,
-    details: String,
 }
 
 /// Reason why one connection ended.
@@ -190,7 +184,7 @@ fn show(
 
 /// Interprets the event that ends a stream. The watch can resume at any replica unless the position is too old.
 fn parse_error_event(value: Value) -> Result<StreamEnd, String> {
-    let ErrorEvent { error, details } = ErrorEvent::deserialize(value).map_err(|error| error.to_string())?;
+    let ErrorBody { error, details } = ErrorBody::deserialize(value).map_err(|error| error.to_string())?;
     let text = escaped(&format!("{error}: {details}"));
     Ok(if error == "too old" {
         StreamEnd::TooOld(text)
