@@ -24,7 +24,7 @@ let connection;
 let position = "";
 /** Number of events so far, to identify them. */
 let received = 0;
-/** @type {{change: import("./types.d.ts").Change, id: number}[]} oldest first */
+/** @type {{change: import("./types.d.ts").WatchEvent, id: number}[]} oldest first */
 let batch = [];
 
 /** Follows the changes until `stop`, and continues where it was interrupted. */
@@ -115,7 +115,7 @@ function receive({ id, name, data }) {
   return true;
 }
 
-/** @param {import("./types.d.ts").Change} change */
+/** @param {import("./types.d.ts").WatchEvent} change */
 function add(change) {
   received += 1;
   batch.push({ change, id: received });

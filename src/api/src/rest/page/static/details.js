@@ -10,20 +10,20 @@ const INTERVAL = 3_000;
 const MAX_MATCHES = 20;
 
 /**
- * @typedef {import("./types.d.ts").Subject} Subject
+ * @typedef {{kind: string, id: string}} Subject
  * @typedef {{kind: string, id: string, note: string}} Match
  */
 
 export const details = {
   /** @type {Subject | undefined} */
   subject: undefined,
-  /** @type {import("./types.d.ts").Why | undefined} */
+  /** @type {import("./types.d.ts").WhyAnswer | undefined} */
   why: undefined,
   /** @type {import("./types.d.ts").NodeRecord | undefined} */
   node: undefined,
-  /** @type {import("./types.d.ts").Drain | undefined} */
+  /** @type {import("./types.d.ts").DrainRecord | undefined} */
   drain: undefined,
-  /** @type {import("./types.d.ts").FileInfo | undefined} */
+  /** @type {import("./types.d.ts").FileRecord | undefined} */
   file: undefined,
   /** @type {Match[] | undefined} */
   matches: undefined,

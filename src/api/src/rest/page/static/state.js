@@ -1,7 +1,7 @@
 // Everything that the page shows, and when it is drawn.
 
 /**
- * @typedef {import("./types.d.ts").Cluster} Cluster
+ * @typedef {import("./types.d.ts").ClusterStatus} Cluster
  * @typedef {import("./types.d.ts").NodeRecord} NodeRecord
  */
 
@@ -12,17 +12,17 @@ export const state = {
   version: "",
   /** @type {Cluster | undefined} */
   cluster: undefined,
-  /** @type {import("./types.d.ts").Stats | undefined} */
+  /** @type {import("./types.d.ts").NetworkStatsResponse | undefined} */
   stats: undefined,
   /** @type {NodeRecord[] | undefined} */
   nodes: undefined,
   /** There are more nodes than the page loads: only those that are not active are listed. */
   isPartial: false,
-  /** @type {import("./types.d.ts").Repair | undefined} */
+  /** @type {import("./types.d.ts").RepairRecord | undefined} */
   repair: undefined,
-  /** @type {import("./types.d.ts").Deletions | undefined} */
+  /** @type {import("./types.d.ts").DeletionRecord | undefined} */
   deletions: undefined,
-  /** @type {Map<string, import("./types.d.ts").Drain>} */
+  /** @type {Map<string, import("./types.d.ts").DrainRecord>} */
   drains: new Map(),
   /** Parts that could not be read, with the reason. @type {Map<string, string>} */
   failures: new Map(),
@@ -35,7 +35,7 @@ export const state = {
   /** Why the API refuses changes to this client. */
   forbidden: "",
 
-  /** @type {{change: import("./types.d.ts").Change, id: number}[]} newest first */
+  /** @type {{change: import("./types.d.ts").WatchEvent, id: number}[]} newest first */
   events: [],
   eventsState: "connecting",
   isPaused: false,

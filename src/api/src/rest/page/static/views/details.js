@@ -44,7 +44,7 @@ function results(matches) {
   )}</ul>`;
 }
 
-/** @param {import("../types.d.ts").FileInfo} file */
+/** @param {import("../types.d.ts").FileRecord} file */
 function fileDetails(file) {
   const chunks = file.chunks.slice(0, MAX_CHUNKS);
   return html`
@@ -66,7 +66,7 @@ function fileDetails(file) {
     ${file.chunks.length > MAX_CHUNKS ? html`<p class="note">Only the first ${MAX_CHUNKS} are listed.</p>` : nothing}`;
 }
 
-/** @param {import("../types.d.ts").Why} why */
+/** @param {import("../types.d.ts").WhyAnswer} why */
 function explanation(why) {
   return html`
     <p class="summary">${escaped(why.summary)}</p>
@@ -82,7 +82,7 @@ function explanation(why) {
     )}</ol>`;
 }
 
-/** @param {string} id @param {NonNullable<import("../types.d.ts").Why["node"]>} state */
+/** @param {string} id @param {NonNullable<import("../types.d.ts").WhyAnswer["node"]>} state */
 function nodeDetails(id, state) {
   const { node } = details;
   const isDraining = state.wanted === "draining";
@@ -129,7 +129,7 @@ function nodeDetails(id, state) {
     ])}`;
 }
 
-/** @param {NonNullable<import("../types.d.ts").Why["chunk"]>} chunk */
+/** @param {NonNullable<import("../types.d.ts").WhyAnswer["chunk"]>} chunk */
 function chunkDetails(chunk) {
   return html`
     ${facts([
@@ -154,7 +154,7 @@ function chunkDetails(chunk) {
     </table>`;
 }
 
-/** @param {import("../types.d.ts").Task[]} all */
+/** @param {import("../types.d.ts").TaskRecord[]} all */
 function tasks(all) {
   return html`<h3>${counted(all.length, "task")}</h3>
     <table>

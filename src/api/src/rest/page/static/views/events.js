@@ -5,7 +5,7 @@ import { html, nothing } from "../lit-html-3.3.3/lit-html.js";
 import { state, update } from "../state.js";
 import { badge, detailsLink } from "./parts.js";
 
-/** @typedef {import("../types.d.ts").Change} Change */
+/** @typedef {import("../types.d.ts").WatchEvent} Change */
 
 /** Events that were visible when the list was paused. */
 let frozen = state.events;

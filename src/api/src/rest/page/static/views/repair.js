@@ -30,7 +30,7 @@ export function repair() {
   </section>`;
 }
 
-/** @param {NonNullable<import("../types.d.ts").Repair["brake"]>} brake */
+/** @param {NonNullable<import("../types.d.ts").RepairRecord["brake"]>} brake */
 function stopped(brake) {
   return html`<div class="callout">
     <p>${badge("critical", "Stopped")} since ${moment(brake.since)}: ${brake.silent.length} of the ${brake.of} nodes that were
@@ -41,7 +41,7 @@ function stopped(brake) {
   </div>`;
 }
 
-/** @param {NonNullable<import("../types.d.ts").Repair["report"]>} status */
+/** @param {NonNullable<import("../types.d.ts").RepairRecord["report"]>} status */
 function report({ last_pass: pass, running_pass: running, rebalancing }) {
   if (!pass)
     return html`<p class="empty">The first pass over all chunks has not finished yet${running ? `: ${counted(running.chunks, "chunk")} so far` : ""}.</p>`;
@@ -72,7 +72,7 @@ function report({ last_pass: pass, running_pass: running, rebalancing }) {
     }</p>`;
 }
 
-/** @param {import("../types.d.ts").Pass} pass */
+/** @param {import("../types.d.ts").PassRecord} pass */
 function byCopies({ by_copies: byNumber, chunks, unconfirmed }) {
   // Chunks that are not uploaded yet have no copies either.
   const uploaded = { ...byNumber, 0: (byNumber[0] ?? 0) - unconfirmed };
@@ -96,7 +96,7 @@ export function drains() {
   </section>`;
 }
 
-/** @param {import("../types.d.ts").Drain} drain */
+/** @param {import("../types.d.ts").DrainRecord} drain */
 export function drainProgress(drain) {
   if (drain.drained) {
     return html`<p>${badge("good", "Drained")} since ${moment(drain.drained_at)}; it can be switched off.</p>`;

@@ -7,7 +7,7 @@ import { tolerance } from "../problems.js";
 import { readOnlyReason, state } from "../state.js";
 import { actionButton, badge, failure } from "./parts.js";
 
-/** @typedef {import("../types.d.ts").Member} Member */
+/** @typedef {import("../types.d.ts").ClusterMember} Member */
 
 export function replicas() {
   const { cluster, failures } = state;
@@ -18,7 +18,7 @@ export function replicas() {
   </section>`;
 }
 
-/** @param {import("../types.d.ts").Cluster} cluster */
+/** @param {import("../types.d.ts").ClusterStatus} cluster */
 function content(cluster) {
   // With PostgreSQL, replicas join by starting, and only the database decides who leads.
   const isRaft = cluster.engine === "raft";
@@ -53,7 +53,7 @@ function content(cluster) {
     </details>`;
 }
 
-/** @param {Member} member @param {import("../types.d.ts").Cluster} cluster */
+/** @param {Member} member @param {import("../types.d.ts").ClusterStatus} cluster */
 function row(member, cluster) {
   const isLeader = member.name === cluster.leader;
   const hasActions = cluster.engine === "raft" && !isLeader;
