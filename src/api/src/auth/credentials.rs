@@ -1,10 +1,9 @@
 //! What a client may do, by its certificate or its token.
 
 use zephyrfs_service::{Scope, TokenHolder};
-use zephyrfs_tls::{Extent, Role};
-use zephyrfs_tls::{REPLICA, Subject};
+use zephyrfs_tls::{Extent, REPLICA, Role, Subject};
 
-use super::denied::Denied;
+use super::gate::Denied;
 use super::operations::Operation;
 
 /// Credentials of a request.

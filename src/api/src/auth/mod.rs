@@ -5,7 +5,6 @@
 
 mod audit;
 mod credentials;
-mod denied;
 mod forwarded;
 mod gate;
 mod operations;
@@ -15,9 +14,8 @@ mod tests;
 mod tokens;
 
 pub use audit::AuditDetail;
-pub use denied::Denied;
 pub use forwarded::TrustedProxies;
-pub use gate::{Admitted, AuthMode, CheckedToken, Gate, RequestToken, UncheckedToken};
+pub use gate::{Admitted, AuthMode, CheckedToken, Denied, Gate, RequestToken, UncheckedToken};
 pub use operations::{Operation, RESOURCES, rpc_name};
 pub use provider::{Provider, ProviderError, ProviderOptions};
 pub use zephyrfs_tls::{Permission, Role};

@@ -20,11 +20,10 @@ use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::panics;
 use zephyrfs_service::{HeartbeatReport, Scope, Service};
 
-use super::convert::acknowledgement;
 use super::middleware::{Deadline, MessageMemory, StreamMemory, decoding_error, wait_until};
 use super::status::{status, stream_with_index};
 use super::stream_age::{end_of_stream, too_old};
-use crate::convert::Convert;
+use crate::convert::{Convert, acknowledgement};
 use crate::metrics::HeartbeatStreamCounter;
 
 /// Maximum number of windows of one stream that are processed at a time.

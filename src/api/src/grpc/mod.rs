@@ -3,11 +3,10 @@
 //! - `server` starts and stops the gRPC server.
 //! - `dispatcher` passes every request through `middleware` and on to its service.
 //! - `handlers` has one short function for each RPC. The longer ones are in `heartbeat_streams` and `inventories`.
-//! - `context` reads the metadata of a request, `convert` converts messages, `status` converts results and errors,
+//! - `context` reads the metadata of a request, `status` converts results and errors,
 //!   `watch_stream` converts watches.
 
 mod context;
-mod convert;
 mod dispatcher;
 mod followed;
 mod handlers;

@@ -4,7 +4,7 @@ use prometheus::core::Collector;
 use prometheus::{Gauge, IntCounter, IntGauge, IntGaugeVec, Opts};
 use zephyrfs_core::engine::EngineStatus;
 
-use super::gauge_value::gauge_value;
+use super::registry::gauge_value;
 
 /// Roles of members, with their right to vote.
 const ROLES: [(&str, bool); 2] = [("voter", true), ("learner", false)];

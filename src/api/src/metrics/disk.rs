@@ -2,7 +2,7 @@
 
 use prometheus::{IntGauge, IntGaugeVec, Opts, Registry};
 
-use super::gauge_value::gauge_value;
+use super::registry::gauge_value;
 
 /// Free and used space for the data. Clones share the metrics.
 #[derive(Debug, Clone)]

@@ -9,8 +9,8 @@ use zephyrfs_core::Engine;
 use zephyrfs_core::row::{NodeStatus, TaskKind};
 
 use super::cluster_gauges::ClusterGauges;
-use super::gauge_value::gauge_value;
 use super::leader_changes::LeaderChanges;
+use super::registry::gauge_value;
 use super::removed_nodes::RemovedNodes;
 
 /// Label of unregistered nodes.

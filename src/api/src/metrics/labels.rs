@@ -6,7 +6,7 @@ use axum::http::Method;
 use prost::Message as _;
 use prost_types::FileDescriptorSet;
 
-use super::error::MetricsError;
+use super::registry::MetricsError;
 
 /// Label of requests without a matching route or RPC.
 pub(super) const UNMATCHED: &str = "unmatched";

@@ -3,6 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::extract::{MatchedPath, Request, State};
+use axum::middleware::Next;
+use axum::response::Response;
 #[cfg(target_os = "linux")]
 use prometheus::process_collector::ProcessCollector;
 use prometheus::{
@@ -11,21 +14,21 @@ use prometheus::{
 use tokio_util::sync::CancellationToken;
 use zephyrfs_core::Engine;
 use zephyrfs_core::engine::EngineStatus;
+use zephyrfs_runtime::clock;
+use zephyrfs_service::backups::BackupMetrics;
+use zephyrfs_service::{Service, Watchers};
 
 use super::access::AccessMetrics;
 use super::certificates::CertificateMetrics;
 use super::database::DatabaseMetrics;
 use super::disk::DiskMetrics;
 use super::engine_gauges::EngineGauges;
-use super::error::MetricsError;
 use super::labels::{self, Api};
 use super::leader_changes::LeaderChanges;
 use super::removed_nodes::RemovedNodes;
 use super::repair_gauges::RepairGauges;
 use super::watcher_metrics::WatcherMetrics;
 use super::write_stages::WriteStages;
-use zephyrfs_service::backups::BackupMetrics;
-use zephyrfs_service::{Service, Watchers};
 
 /// Histogram buckets in seconds, from a read in memory to the default request timeout.
 const DURATION_BUCKETS: [f64; 13] = [
@@ -235,4 +238,34 @@ impl Metrics {
     pub fn commands(&self) -> IntCounterVec {
         self.commands.clone()
     }
+}
+
+/// Metrics could not be created or rendered.
+#[derive(Debug, thiserror::Error)]
+pub enum MetricsError {
+    /// Invalid or duplicate metric name, which is a bug.
+    #[error("cannot create metrics: {0}")]
+    Setup(#[source] prometheus::Error),
+    /// A collector returned invalid metrics.
+    #[error("cannot render metrics: {0}")]
+    Render(#[source] prometheus::Error),
+    /// The embedded protobuf descriptors are invalid.
+    #[error("cannot read the protobuf descriptors of the gRPC API: {0}")]
+    Descriptors(#[source] prost::DecodeError),
+}
+
+/// Converts a number to the value of a gauge. Numbers above `i64::MAX` are clamped.
+pub(super) fn gauge_value(number: u64) -> i64 {
+    i64::try_from(number).unwrap_or(i64::MAX)
+}
+
+/// Counts a request by its route and measures its duration. For `axum::middleware::from_fn_with_state`.
+pub async fn count_rest_request(State(metrics): State<Metrics>, request: Request, next: Next) -> Response {
+    let route = request.extensions().get::<MatchedPath>().map(MatchedPath::as_str);
+    let method = labels::rest_method(request.method(), route);
+    let start = clock::now();
+    let response = next.run(request).await;
+    let took = Some(clock::since(start));
+    metrics.request(Api::Rest, &method, response.status().as_str(), took);
+    response
 }

@@ -10,7 +10,7 @@ use prometheus::{Gauge, IntCounterVec, IntGauge, IntGaugeVec, Opts};
 use zephyrfs_core::repair::TaskClass;
 use zephyrfs_service::{PassReport, RepairReport, Service};
 
-use super::gauge_value::gauge_value;
+use super::registry::gauge_value;
 
 /// Maximum number of draining nodes with metrics, to limit the number of time series.
 const MAX_DRAINS: usize = 100;

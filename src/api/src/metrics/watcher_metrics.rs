@@ -7,7 +7,7 @@ use prometheus::proto::MetricFamily;
 use prometheus::{IntCounter, IntCounterVec, IntGauge, Opts};
 use zephyrfs_service::{CutOff, Watchers};
 
-use super::gauge_value::gauge_value;
+use super::registry::gauge_value;
 
 /// Metrics of the watchers of this process.
 pub(super) struct WatcherMetrics {

@@ -6,8 +6,8 @@ use axum::response::{IntoResponse, Response};
 use zephyrfs_core::units::AppliedIndex;
 use zephyrfs_service::{InvalidField, ServiceError};
 
-use super::applied_index::index_header;
 use super::dto::ErrorBody;
+use super::response::index_header;
 use crate::error::error_status;
 
 /// Maximum length of the details in characters. They can quote long values from the request.

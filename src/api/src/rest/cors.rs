@@ -5,8 +5,7 @@ use std::time::Duration;
 use axum::http::{HeaderName, HeaderValue, Method};
 use tower_http::cors::{AllowHeaders, AllowOrigin, CorsLayer};
 
-use super::applied_index::APPLIED_INDEX;
-use super::leader::LEADER;
+use super::response::{APPLIED_INDEX, LEADER};
 use crate::request_trace::REQUEST_ID;
 
 /// Time for which a browser may cache the permissions.

@@ -10,15 +10,11 @@
 
 mod access;
 mod api_error;
-mod applied_index;
-mod body_limits;
 mod cors;
 mod dto;
 mod fallback;
 mod foreign_pages;
-mod leader;
 mod openapi;
-mod options;
 mod page;
 mod request;
 mod response;
@@ -28,5 +24,4 @@ mod slow;
 mod span;
 mod state;
 
-pub use options::RestOptions;
-pub use router::{Rest, RestError};
+pub use router::{Rest, RestError, RestOptions};

@@ -1,15 +1,18 @@
 //! Responses: a status, the applied index in a header, and a JSON body.
 
 use axum::Json;
-use axum::http::StatusCode;
-use axum::response::{IntoResponse, Response};
+use axum::extract::{Request, State};
+use axum::http::{HeaderName, StatusCode};
+use axum::middleware::Next;
+use axum::response::{AppendHeaders, IntoResponse, Response};
 use serde::Serialize;
 use zephyrfs_core::units::AppliedIndex;
 use zephyrfs_service::{At, ServiceError};
 
 use super::api_error::ApiError;
-use super::applied_index::index_header;
+use super::state::RestState;
 use crate::error::error_status;
+use crate::leader::add_leader;
 use crate::response_message::RejectionMessage;
 
 /// A JSON response with its applied index.
@@ -76,4 +79,25 @@ impl<B: Serialize> IntoResponse for JsonResponse<B> {
         let Self { status, index, body } = self;
         (status, index_header(index), Json(body)).into_response()
     }
+}
+
+/// Header with the address of the leader's gRPC API.
+pub(super) const LEADER: HeaderName = HeaderName::from_static("x-leader");
+
+/// Middleware that adds the leader's address to every response. The address is looked up after the request, which may
+/// have waited for a new leader.
+pub(super) async fn add_leader_header(
+    State(state): State<RestState>,
+    request: Request,
+    next: Next,
+) -> Response {
+    add_leader(next.run(request).await, LEADER, &state.service)
+}
+
+/// Header with the index at which a write took effect or a read was answered.
+pub(super) const APPLIED_INDEX: HeaderName = HeaderName::from_static("x-applied-index");
+
+/// Returns the header for an index, if it is known.
+pub(super) fn index_header(index: Option<AppliedIndex>) -> AppendHeaders<Option<(HeaderName, String)>> {
+    AppendHeaders(index.map(|index| (APPLIED_INDEX, index.to_string())))
 }

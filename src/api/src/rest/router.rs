@@ -1,6 +1,7 @@
 //! Combines all routes and middleware, and serves them.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Router;
 use axum::extract::Request;
@@ -16,21 +17,19 @@ use zephyrfs_server::http::{self, ServerOptions};
 use zephyrfs_service::Service;
 
 use super::access::{RouteAccess, check_access};
-use super::body_limits::BodyLimits;
 use super::cors::{self, OriginError};
 use super::fallback::{reject_long_targets, unknown_method, unknown_route};
 use super::foreign_pages::{Writers, refuse_foreign_pages};
-use super::leader::add_leader_header;
-use super::openapi;
-use super::options::RestOptions;
-use super::page;
 use super::request::{refuse_unsupported_conditions, set_deadline};
+use super::response::add_leader_header;
 use super::routes::{
     admin, chunks, cluster, deletions, files, network, node_states, nodes, repair, tasks, tokens, watch,
     welcome, why,
 };
 use super::slow::follow_request;
-use super::state::RestState;
+use super::state::{BodyLimits, RestState};
+use super::{openapi, page};
+use crate::auth::Gate;
 use crate::health::HealthChecks;
 use crate::metrics::{Metrics, count_rest_request};
 
@@ -182,4 +181,34 @@ fn described_routes() -> (Router<RestState>, OpenApi) {
         .routes(routes!(admin::backup))
         .routes(routes!(admin::cleanup))
         .split_for_parts()
+}
+
+/// Options of the REST API. The defaults are those of the configuration.
+#[derive(Clone)]
+pub struct RestOptions {
+    /// Limits and timeouts of connections.
+    pub server: ServerOptions,
+    /// Decides who may do what.
+    pub gate: Gate,
+    /// Addresses of this replica at which everybody may change data, for the status.
+    pub open_addresses: Vec<String>,
+    /// Maximum size of a request body in bytes.
+    pub max_body_size: usize,
+    /// Maximum time from the head of a request to its response.
+    pub request_timeout: Duration,
+    /// Origins whose pages may call the API. `["*"]` allows all origins, an empty list none.
+    pub cors_origins: Vec<String>,
+}
+
+impl Default for RestOptions {
+    fn default() -> Self {
+        Self {
+            server: ServerOptions::named("rest"),
+            gate: Gate::open(),
+            open_addresses: Vec::new(),
+            max_body_size: 4 << 20,
+            request_timeout: Duration::from_secs(30),
+            cors_origins: vec!["*".to_owned()],
+        }
+    }
 }

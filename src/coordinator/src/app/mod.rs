@@ -2,7 +2,6 @@
 //!
 //! Only this module and the command line depend on a specific engine.
 
-mod clock;
 mod descriptors;
 mod disk_space;
 mod error;

@@ -1,17 +1,18 @@
 //! The configured engine, with the operations for startup and shutdown that are not part of the `Engine` trait.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use zephyrfs_api::metrics::{DatabaseMetrics, Metrics, WriteStages};
 use zephyrfs_core::Engine;
+use zephyrfs_core::units::{Millis, Timestamp};
 use zephyrfs_postgres::{Observer, PostgresEngine, StartError};
-use zephyrfs_raft::DurableEngine;
+use zephyrfs_raft::{Clock, DurableEngine};
 use zephyrfs_runtime::panics;
 
 use super::error::AppError;
+use super::settings;
 use super::tls::Tls;
-use super::{clock, settings};
 use crate::config::{Config, DatabaseEngine};
 
 /// Passes the measurements of an engine to metrics.
@@ -131,7 +132,7 @@ async fn open_raft(
     tracing::info!(data = %config.database_path().display(), "Opening the database");
     let opening = DurableEngine::start(settings::raft_options(
         config,
-        clock::monotonic(),
+        monotonic_clock(),
         ports,
         metrics,
         tls,
@@ -142,4 +143,16 @@ async fn open_raft(
             path: config.database_path(),
         }),
     }
+}
+
+/// Creates a clock that starts at the system time and ignores later corrections of it. Otherwise a jump of the system
+/// time could make nodes appear silent.
+fn monotonic_clock() -> Clock {
+    let began = Instant::now();
+    let began_at = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .map_or(Timestamp::EPOCH, |since| {
+            Timestamp::EPOCH.plus(Millis::from(since))
+        });
+    Clock::new(move || began_at.plus(began.elapsed().into()))
 }

@@ -1,8 +1,12 @@
 //! String that is masked whenever it is printed, so that logs, errors and the printed configuration cannot leak it.
 
-use std::fmt;
+use std::path::PathBuf;
+use std::{fmt, io};
 
 use serde::Deserialize;
+
+use super::process::read_file;
+use super::sections::Database;
 
 /// Output of a secret.
 pub(crate) const MASK: &str = "***";
@@ -33,6 +37,33 @@ impl fmt::Debug for Secret {
 impl fmt::Display for Secret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(MASK)
+    }
+}
+
+/// `database.password_file` cannot be read.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot read database.password_file {}: {source}", path.display())]
+pub(crate) struct PasswordFileError {
+    path: PathBuf,
+    source: io::Error,
+}
+
+impl Database {
+    /// Returns the PostgreSQL password that is configured outside of the URL. Line breaks at the end of a file are
+    /// removed.
+    ///
+    /// # Errors
+    /// [`PasswordFileError`].
+    pub(crate) fn read_password(&self) -> Result<Option<String>, PasswordFileError> {
+        let Some(path) = &self.password_file else {
+            let password = self.password.as_ref();
+            return Ok(password.map(|password| password.expose().to_owned()));
+        };
+        let text = read_file(path).map_err(|source| PasswordFileError {
+            path: path.clone(),
+            source,
+        })?;
+        Ok(Some(text.trim_end_matches(['\r', '\n']).to_owned()))
     }
 }
 

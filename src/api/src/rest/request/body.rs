@@ -16,9 +16,8 @@ use zephyrfs_trace::{Stage, StageTimer};
 use super::deadline::Deadline;
 use super::json;
 use crate::rest::api_error::ApiError;
-use crate::rest::body_limits::BodyLimits;
 use crate::rest::dto::Object;
-use crate::rest::state::RestState;
+use crate::rest::state::{BodyLimits, RestState};
 
 /// Number of bytes of each body that do not count towards the shared memory limit. So small requests such as heartbeats
 /// succeed regardless of other requests.

@@ -5,7 +5,6 @@ mod condition;
 mod context;
 mod deadline;
 mod json;
-mod path;
 mod query;
 
 pub(super) use body::{JsonBody, OptionalJsonBody};
@@ -14,5 +13,4 @@ pub(super) use context::{
     BatchIdempotencyParams, FreshnessParams, IdempotencyParams, ReadContext, WriteContext,
 };
 pub(super) use deadline::{ClientDeadline, Deadline, set_deadline};
-pub(super) use path::PathId;
-pub(super) use query::{FromQuery, Query, QueryPairs};
+pub(super) use query::{FromQuery, PathId, Query, QueryPairs};

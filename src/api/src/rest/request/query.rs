@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use axum::extract::FromRequestParts;
+use axum::extract::{FromRequestParts, Path};
 use axum::http::request::Parts;
 use percent_encoding::percent_decode_str;
 use zephyrfs_service::Limits;
@@ -104,6 +104,21 @@ fn decode(part: &str) -> Option<String> {
         .decode_utf8()
         .ok()
         .map(|text| text.into_owned())
+}
+
+/// The decoded id in a path. The service validates it.
+pub(in crate::rest) struct PathId(pub(in crate::rest) String);
+
+impl FromRequestParts<RestState> for PathId {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, state: &RestState) -> Result<Self, ApiError> {
+        match Path::<String>::from_request_parts(parts, state).await {
+            Ok(Path(id)) => Ok(Self(id)),
+            // The routes that use this have exactly one parameter, so only its encoding can be invalid.
+            Err(_) => Err(ApiError::invalid("the id in the path is not UTF-8")),
+        }
+    }
 }
 
 #[cfg(test)]

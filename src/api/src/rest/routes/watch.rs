@@ -16,9 +16,9 @@ use zephyrfs_service::{ServiceError, Watch, WatchItem, WatchQuery};
 use crate::convert::Convert;
 use crate::error::error_status;
 use crate::rest::api_error::ApiError;
-use crate::rest::applied_index::index_header;
 use crate::rest::dto::{ChangeKindWord, ErrorBody, EventForm, Id, WatchData, WatchError, WatchEvent};
 use crate::rest::request::{ClientDeadline, QueryPairs};
+use crate::rest::response::index_header;
 use crate::rest::state::RestState;
 
 /// Header from which browsers resume after a broken connection.

@@ -6,10 +6,9 @@ use zephyrfs_cli::display::{self, EMPTY};
 use zephyrfs_cli::exit::CliError;
 use zephyrfs_cli::output::{Format, Output};
 use zephyrfs_cli::table::{self, Align};
-use zephyrfs_service::backups::StoredBackup;
+use zephyrfs_service::backups::{BackupError, BackupStore, StoredBackup};
 
-use super::stored::stored;
-use crate::config::ConfigArgs;
+use crate::config::{Config, ConfigArgs};
 use crate::tools::settings;
 
 /// List the backups in the configured `backup.location`, the newest one first. Needs no running coordinator
@@ -90,4 +89,15 @@ fn render(backups: &[ListedBackup]) -> String {
         ]
     };
     table::rows(&header, backups.iter().map(row))
+}
+
+/// Returns the backups, the newest one first.
+///
+/// # Errors
+/// `Local` if the location cannot be read.
+pub(super) async fn stored(config: &Config) -> Result<(BackupStore, Vec<StoredBackup>), CliError> {
+    let failed = |error: BackupError| CliError::Local(error.to_string());
+    let store = BackupStore::open(&config.backup_location()).map_err(failed)?;
+    let backups = store.list().await.map_err(failed)?;
+    Ok((store, backups))
 }

@@ -3,7 +3,6 @@
 mod difference;
 mod list;
 mod restore;
-mod stored;
 
 use clap::{Args, Subcommand};
 use zephyrfs_cli::arguments::ClientArgs;

@@ -10,7 +10,7 @@ use zephyrfs_service::backups::{BackupStore, StoredBackup};
 use zephyrfs_service::dump_file::{DumpEntry, DumpReadError, DumpReader};
 
 use super::difference::Difference;
-use super::stored::stored;
+use super::list::stored;
 use crate::config::ConfigArgs;
 use crate::tools::exchange::{CurrentData, Source, import_rows};
 use crate::tools::settings;

@@ -1,6 +1,7 @@
 //! Converts messages about tasks.
 
 use zephyrfs_proto::coordinator as wire;
+use zephyrfs_proto::rest::TaskRecord;
 use zephyrfs_service::{ListPage, PageQuery, TaskDetails, TaskListQuery};
 
 use crate::convert::Convert;
@@ -61,5 +62,36 @@ pub(super) fn task_record(task: TaskDetails) -> wire::TaskRecord {
         deadline: deadline.as_unix_seconds(),
         class: class.as_str().to_owned(),
         source_node_id: source.map(String::from).unwrap_or_default(),
+    }
+}
+
+impl Convert<TaskDetails> for TaskRecord {
+    fn convert(task: TaskDetails) -> Self {
+        let TaskDetails {
+            id,
+            kind,
+            chunk,
+            node,
+            state,
+            reason,
+            class,
+            source,
+            attempt,
+            created_at,
+            deadline,
+        } = task;
+        Self {
+            id: id.to_string(),
+            kind: kind.to_owned(),
+            chunk_id: chunk.into(),
+            node_id: node.into(),
+            state: state.to_owned(),
+            reason,
+            class: class.as_str().to_owned(),
+            source_node_id: source.map(String::from),
+            attempt,
+            created_at: created_at.as_unix_seconds(),
+            deadline: deadline.as_unix_seconds(),
+        }
     }
 }

@@ -2,14 +2,16 @@
 
 use zephyrfs_core::row::HeartbeatRow;
 use zephyrfs_proto::coordinator as wire;
+use zephyrfs_proto::rest::{NodeHeartbeatResponse, NodeRecord, RegisterNodeRequest, ReportedNodeStats};
 use zephyrfs_service::{
     ActiveNodesQuery, HeartbeatReport, ListPage, NodeDetails, NodeListQuery, NodeRegistration, NodeRemoval,
     NodeStateSet, PageQuery, RegisteredNode, ReportedStats,
 };
 
+use super::rfc3339;
 use crate::convert::Convert;
 use crate::records::node_stats;
-use crate::response_message::ResponseMessage;
+use crate::response_message::{RejectionMessage, ResponseMessage};
 use crate::saturate::to_i32;
 
 impl Convert<wire::RegisterNodeRequest> for NodeRegistration {
@@ -204,6 +206,86 @@ fn node_record(details: NodeDetails) -> wire::NodeRecord {
 /// Returns Unix seconds, or 0 if the node never sent a heartbeat.
 fn last_heartbeat(beat: Option<HeartbeatRow>) -> i64 {
     beat.map_or(0, |beat| beat.at.as_unix_seconds())
+}
+
+impl Convert<NodeDetails> for NodeRecord {
+    fn convert(details: NodeDetails) -> Self {
+        let status = details.status().as_str();
+        let drained = details.drained();
+        let NodeDetails {
+            id,
+            node,
+            beat,
+            flapping,
+        } = details;
+        Self {
+            node_id: id.into(),
+            addresses: node.addresses.clone(),
+            storage_capacity: node.capacity.to_wire(),
+            capabilities: node.capabilities.clone(),
+            status: status.to_owned(),
+            registered_at: rfc3339(node.registered_at),
+            last_heartbeat: beat.map(|beat| rfc3339(beat.at)),
+            stats: beat.map(|beat| node_stats(beat.stats)),
+            drained,
+            held_until: flapping.map(|(until, _)| rfc3339(until)),
+            returns: flapping.map(|(_, returns)| returns),
+            removed: node.is_removed(),
+        }
+    }
+}
+
+impl Convert<RegisterNodeRequest> for NodeRegistration {
+    fn convert(request: RegisterNodeRequest) -> Self {
+        let RegisterNodeRequest {
+            node_id,
+            addresses,
+            storage_capacity,
+            capabilities,
+        } = request;
+        Self {
+            node_id: node_id.unwrap_or_default(),
+            addresses,
+            storage_capacity: storage_capacity.0,
+            capabilities: capabilities.unwrap_or_default(),
+        }
+    }
+}
+
+impl Convert<ReportedNodeStats> for ReportedStats {
+    fn convert(stats: ReportedNodeStats) -> Self {
+        let ReportedNodeStats {
+            storage_used,
+            storage_available,
+            chunks_stored,
+            bandwidth_up,
+            bandwidth_down,
+            cpu_usage,
+            memory_usage,
+            uptime_seconds,
+        } = stats;
+        Self {
+            storage_used: storage_used.unwrap_or_default().0,
+            storage_available: storage_available.unwrap_or_default().0,
+            chunks_stored: chunks_stored.unwrap_or_default().0,
+            bandwidth_up: bandwidth_up.unwrap_or_default().0,
+            bandwidth_down: bandwidth_down.unwrap_or_default().0,
+            cpu_usage: cpu_usage.unwrap_or_default(),
+            memory_usage: memory_usage.unwrap_or_default(),
+            uptime_seconds: uptime_seconds.unwrap_or_default().0,
+        }
+    }
+}
+
+impl RejectionMessage for NodeHeartbeatResponse {
+    fn rejection(message: String) -> Self {
+        Self {
+            success: false,
+            message,
+            tasks: Vec::new(),
+            heartbeat_interval_ms: 0,
+        }
+    }
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use tonic::Code;
 use zephyrfs_core::Placement;
 use zephyrfs_core::row::FileRow;
 use zephyrfs_proto::coordinator as wire;
+use zephyrfs_proto::rest::{ChunkMetadata, FileItem, Object, RegisterFileRequest, RegisterFilesRequest};
 use zephyrfs_service::{
     At, ChunkDescription, FileChunkDetails, FileDetails, FileListQuery, FileRegistration, FileSummary,
     ListPage, PageQuery, RegisteredFile, RegisteredFiles, ServiceError,
@@ -202,6 +203,93 @@ impl Convert<FileSummary> for wire::FileSummary {
             chunk_count: to_i64(chunks.len()),
             owner_node_id: owner.map_or_else(String::new, String::from),
             created_at: created_at.as_unix_seconds(),
+        }
+    }
+}
+
+impl Convert<FileSummary> for FileItem {
+    fn convert(file: FileSummary) -> Self {
+        Self {
+            summary: file.converted(),
+            chunks: None,
+        }
+    }
+}
+
+impl Convert<FileDetails> for FileItem {
+    fn convert(file: FileDetails) -> Self {
+        let wire::FileRecord {
+            file_id,
+            file_name,
+            file_size,
+            file_hash,
+            chunks,
+            owner_node_id,
+            created_at,
+            last_accessed: _,
+        } = file.converted();
+        Self {
+            summary: wire::FileSummary {
+                file_id,
+                file_name,
+                file_size,
+                file_hash,
+                chunk_count: to_i64(chunks.len()),
+                owner_node_id,
+                created_at,
+            },
+            chunks: Some(chunks),
+        }
+    }
+}
+
+impl Convert<RegisterFilesRequest> for Vec<FileRegistration> {
+    fn convert(RegisterFilesRequest { files }: RegisterFilesRequest) -> Self {
+        files.into_iter().map(|Object(file)| file.converted()).collect()
+    }
+}
+
+impl Convert<RegisterFileRequest> for FileRegistration {
+    fn convert(request: RegisterFileRequest) -> Self {
+        let RegisterFileRequest {
+            file_id,
+            file_name,
+            file_size,
+            file_hash,
+            chunks,
+            owner_node_id,
+            replaces,
+            required_capability,
+        } = request;
+        Self {
+            file_id,
+            file_name,
+            file_size: file_size.0,
+            file_hash,
+            chunks: chunks
+                .into_iter()
+                .map(|Object(chunk)| chunk.converted())
+                .collect(),
+            owner_node_id: owner_node_id.unwrap_or_default(),
+            replaces,
+            required_capability: required_capability.unwrap_or_default(),
+        }
+    }
+}
+
+impl Convert<ChunkMetadata> for ChunkDescription {
+    fn convert(chunk: ChunkMetadata) -> Self {
+        let ChunkMetadata {
+            chunk_id,
+            hash,
+            size,
+            index,
+        } = chunk;
+        Self {
+            chunk_id,
+            hash,
+            size: size.0,
+            index: index.unwrap_or_default().0,
         }
     }
 }

@@ -8,7 +8,7 @@ use crate::error::error_status;
 use crate::saturate::to_u32;
 
 /// Builds the acknowledgement of a window.
-pub(in crate::grpc) fn acknowledgement(
+pub(crate) fn acknowledgement(
     sequence: u64,
     At { index, value }: At<Vec<HeartbeatOutcome>>,
 ) -> wire::HeartbeatWindowAck {

@@ -1,7 +1,8 @@
 //! Converts network statistics.
 
 use zephyrfs_proto::coordinator as wire;
-use zephyrfs_service::{NetworkStats, NetworkStatus};
+use zephyrfs_proto::rest::{GetNetworkStatusResponse, NetworkStatsResponse};
+use zephyrfs_service::{self as service, NetworkStats, NetworkStatus};
 
 use crate::convert::{Convert, Converted as _};
 use crate::response_message::ResponseMessage;
@@ -44,6 +45,30 @@ impl Convert<NetworkStats> for wire::NetworkStats {
             total_chunks: to_i64(total_chunks),
             average_node_uptime,
             network_uptime_seconds: to_i64(network_uptime_seconds),
+        }
+    }
+}
+
+impl Convert<service::NetworkSummary> for NetworkStatsResponse {
+    fn convert(summary: service::NetworkSummary) -> Self {
+        let service::NetworkSummary { stats, taken_at } = summary;
+        Self {
+            stats: stats.converted(),
+            timestamp: taken_at.as_unix_seconds(),
+        }
+    }
+}
+
+impl Convert<NetworkStatus> for GetNetworkStatusResponse {
+    fn convert(status: NetworkStatus) -> Self {
+        let NetworkStatus {
+            summary: service::NetworkSummary { stats, taken_at },
+            active_nodes,
+        } = status;
+        Self {
+            network_stats: stats.converted(),
+            active_nodes: active_nodes.into_iter().map(wire::NodeStatus::convert).collect(),
+            timestamp: taken_at.as_unix_seconds(),
         }
     }
 }

@@ -2,9 +2,12 @@
 
 use zephyrfs_core::units::{ByteSize, Timestamp};
 use zephyrfs_proto::coordinator as wire;
-use zephyrfs_service::{ChangeDetails, ChangedReplica, WatchItem, WatchQuery};
+use zephyrfs_proto::rest::{WatchError, WatchEvent};
+use zephyrfs_service::{ChangeDetails, ChangedReplica, ServiceError, WatchItem, WatchQuery};
 
+use super::rfc3339;
 use crate::convert::Convert;
+use crate::error::error_status;
 use crate::saturate::{to_i32, to_i64};
 
 copy_fields!(WatchRequest => WatchQuery { after, kinds, ids });
@@ -82,6 +85,72 @@ impl Convert<ChangedReplica> for wire::WatchedReplica {
         Self {
             node_id: node.into(),
             state: state.to_owned(),
+        }
+    }
+}
+
+impl Convert<ChangeDetails> for WatchEvent {
+    fn convert(details: ChangeDetails) -> Self {
+        let ChangeDetails {
+            index,
+            at,
+            kind,
+            change,
+            node,
+            file,
+            chunk,
+            task,
+            status,
+            previous_status,
+            reason,
+            name,
+            size,
+            chunk_count,
+            replicas,
+            task_type,
+            attempt,
+            deadline,
+            term,
+            voters,
+            learners,
+        } = details;
+        Self {
+            index: index.get(),
+            at: rfc3339(at),
+            kind: kind.to_owned(),
+            change: change.to_owned(),
+            node_id: node.map(String::from),
+            file_id: file.map(String::from),
+            chunk_id: chunk.map(String::from),
+            task_id: task.map(|id| id.to_string()),
+            status: status.map(str::to_owned),
+            previous_status: previous_status.map(str::to_owned),
+            reason,
+            name,
+            size: size.map(|size| size.to_wire()),
+            chunk_count,
+            replicas: replicas
+                .map(|replicas| replicas.into_iter().map(wire::WatchedReplica::convert).collect()),
+            task_type: task_type.map(str::to_owned),
+            attempt,
+            deadline: deadline.map(|deadline| deadline.as_unix_seconds()),
+            term,
+            voters,
+            learners,
+        }
+    }
+}
+
+impl Convert<&ServiceError> for WatchError {
+    fn convert(error: &ServiceError) -> Self {
+        let oldest_index = match error {
+            ServiceError::TooOld { oldest, .. } => Some(oldest.get()),
+            _ => None,
+        };
+        Self {
+            error: error_status(error).text.to_owned(),
+            details: error.to_string(),
+            oldest_index,
         }
     }
 }

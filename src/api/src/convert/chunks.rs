@@ -1,7 +1,8 @@
 //! Converts messages about chunks.
 
 use zephyrfs_core::row::{ChunkRow, NodeStatus};
-use zephyrfs_proto::coordinator as wire;
+use zephyrfs_proto::rest::{CandidateDetails, ReplicaDetails};
+use zephyrfs_proto::{coordinator as wire, rest};
 use zephyrfs_service::{
     ChunkDetails, ChunkExplanation, ChunkLocation, ExplainedCandidate, ExplainedReplica, LocationUpdate,
     LocationsQuery, RejectedCopies,
@@ -130,6 +131,49 @@ fn candidate_details(candidate: ExplainedCandidate) -> wire::CandidateDetails {
         node_id: node.into(),
         eligible: exclusion.is_none(),
         reason: exclusion.unwrap_or_default(),
+    }
+}
+
+impl Convert<ChunkExplanation> for rest::ChunkExplanation {
+    fn convert(explanation: ChunkExplanation) -> Self {
+        let ChunkExplanation {
+            chunk,
+            wanted,
+            replicas,
+            candidates,
+        } = explanation;
+        Self {
+            chunk_id: chunk.into(),
+            wanted_replicas: to_i32(wanted),
+            replicas: replicas.into_iter().map(ReplicaDetails::convert).collect(),
+            candidates: candidates.into_iter().map(CandidateDetails::convert).collect(),
+        }
+    }
+}
+
+impl Convert<ExplainedReplica> for ReplicaDetails {
+    fn convert(replica: ExplainedReplica) -> Self {
+        let ExplainedReplica {
+            node,
+            state,
+            node_status,
+        } = replica;
+        Self {
+            node_id: node.into(),
+            state: state.as_str().to_owned(),
+            node_status: node_status.map(|status| status.as_str().to_owned()),
+        }
+    }
+}
+
+impl Convert<ExplainedCandidate> for CandidateDetails {
+    fn convert(candidate: ExplainedCandidate) -> Self {
+        let ExplainedCandidate { node, exclusion } = candidate;
+        Self {
+            node_id: node.into(),
+            eligible: exclusion.is_none(),
+            reason: exclusion,
+        }
     }
 }
 

@@ -1,0 +1,78 @@
+//! Converts gRPC messages and REST bodies to inputs of the service, and its results back. Each file serves both APIs.
+//!
+//! Incoming messages are destructured completely, so that a new field does not compile until it is handled.
+
+use std::time::{Duration, UNIX_EPOCH};
+
+use zephyrfs_core::units::Timestamp;
+
+/// Converts a message to a type of the service with the same fields.
+macro_rules! copy_fields {
+    ($message:ident => $request:ident { $($field:ident),* }) => {
+        impl Convert<wire::$message> for $request {
+            fn convert(message: wire::$message) -> Self {
+                let wire::$message { $($field),* } = message;
+                Self { $($field: $field.into()),* }
+            }
+        }
+    };
+}
+
+mod chunks;
+mod cluster;
+mod drains;
+mod files;
+mod inventory;
+mod network;
+mod nodes;
+mod repair;
+mod tasks;
+mod watch;
+mod why;
+mod windows;
+
+pub(crate) use cluster::cluster_status;
+pub(crate) use windows::acknowledgement;
+
+/// Like `From`, which this crate cannot implement for two types of other crates.
+pub(crate) trait Convert<T> {
+    fn convert(value: T) -> Self;
+}
+
+/// Like `Into`.
+pub(crate) trait Converted: Sized {
+    fn converted<T: Convert<Self>>(self) -> T {
+        T::convert(self)
+    }
+}
+
+impl<T> Converted for T {}
+
+/// Latest time that RFC 3339 can represent: the year has four digits.
+const LAST_MILLIS: u64 = 253_402_300_799_999;
+
+/// Formats a time as RFC 3339 in UTC, with milliseconds.
+fn rfc3339(time: Timestamp) -> String {
+    let time = UNIX_EPOCH + Duration::from_millis(time.as_millis().min(LAST_MILLIS));
+    humantime::format_rfc3339_millis(time).to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use zephyrfs_core::units::Timestamp;
+
+    use super::rfc3339;
+
+    #[test]
+    fn times_are_formatted_in_utc() {
+        assert_eq!(
+            rfc3339(Timestamp::from_millis(1_769_861_101_250)),
+            "2026-01-31T12:05:01.250Z"
+        );
+        assert_eq!(rfc3339(Timestamp::EPOCH), "1970-01-01T00:00:00.000Z");
+        assert_eq!(
+            rfc3339(Timestamp::from_millis(u64::MAX)),
+            "9999-12-31T23:59:59.999Z"
+        );
+    }
+}
