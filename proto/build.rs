@@ -5,27 +5,11 @@ use std::path::PathBuf;
 
 use prost::Message as _;
 
-/// Messages that the REST API sends as JSON, with the same fields. Their comments are its documentation.
-const JSON_MESSAGES: [&str; 18] = [
-    "ChunkDetails",
-    "ChunkPlacement",
-    "ChunkRecord",
-    "ClusterMember",
-    "FileRecord",
-    "FileSummary",
-    "FindChunkLocationsResponse",
-    "ForeignReplica",
-    "GetActiveNodesResponse",
-    "GetFileInfoResponse",
-    "NetworkStats",
-    "NodeStateResponse",
-    "NodeStats",
-    "NodeStatus",
-    "RegisterFileResponse",
-    "RegisterNodeResponse",
-    "WatchedReplica",
-    "WhyNodeTasks",
-];
+/// Trailing comment of the messages that the REST API sends as JSON, with the same fields.
+const JSON_MARKER: &str = "JSON";
+
+/// Field number of the messages in a file descriptor.
+const MESSAGE_TYPE: i32 = 4;
 
 /// Fields by which clients recognize a JSON message. All others can be missing, because the server may have another version.
 const KEY_FIELDS: [&str; 12] = [
@@ -45,13 +29,28 @@ const KEY_FIELDS: [&str; 12] = [
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo:rerun-if-changed=zephyrfs");
-    let public = protox::compile(["zephyrfs/coordinator.proto"], ["."])?;
+    let mut public = protox::compile(["zephyrfs/coordinator.proto"], ["."])?;
     let out = PathBuf::from(std::env::var("OUT_DIR")?);
     std::fs::write(out.join("descriptors.bin"), public.encode_to_vec())?;
     let peer = protox::compile(["zephyrfs/peer.proto"], ["."])?;
     let mut builder = tonic_prost_build::configure().emit_rerun_if_changed(false);
-    let messages = public.file.iter().flat_map(|file| &file.message_type);
-    for message in messages.filter(|message| JSON_MESSAGES.contains(&message.name())) {
+    let file = public
+        .file
+        .last_mut()
+        .ok_or("coordinator.proto was not compiled")?;
+    for location in file
+        .source_code_info
+        .iter_mut()
+        .flat_map(|info| &mut info.location)
+    {
+        // Removed, because comments become documentation.
+        let marker = location
+            .trailing_comments
+            .take_if(|text| text.trim() == JSON_MARKER);
+        let (Some(_), &[MESSAGE_TYPE, index]) = (marker, location.path.as_slice()) else {
+            continue;
+        };
+        let message = &file.message_type[usize::try_from(index)?];
         let path = format!(".zephyrfs.coordinator.{}", message.name());
         builder = builder.message_attribute(
             &path,

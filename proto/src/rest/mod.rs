@@ -1,6 +1,6 @@
 //! JSON bodies of the REST API. Names and comments of types and fields become the OpenAPI description.
 //!
-//! Responses with the same fields in both APIs are messages of `coordinator.proto`, listed in `build.rs`. Optional fields
+//! Responses with the same fields in both APIs are messages of `coordinator.proto`, marked `// JSON`. Optional fields
 //! of a request can be omitted or null. In responses, `#[serde(default)]` lets clients read servers of other versions,
 //! and `#[schema(required)]` documents that this version always sends the field.
 

@@ -1,12 +1,20 @@
 //! Routes for database administration.
 
 use axum::extract::State;
+use utoipa_axum::{router::OpenApiRouter, routes};
 
 use crate::convert::Convert;
 use crate::rest::dto::{BackupResponse, CleanupResponse, DatabaseStatsResponse};
 use crate::rest::request::{ClientDeadline, Deadline};
 use crate::rest::response::{ApiResult, respond};
 use crate::rest::state::RestState;
+
+pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
+    OpenApiRouter::default()
+        .routes(routes!(stats))
+        .routes(routes!(backup))
+        .routes(routes!(cleanup))
+}
 
 /// Get database statistics of this replica
 #[utoipa::path(

@@ -3,6 +3,7 @@
 use axum::extract::State;
 use axum::http::StatusCode;
 use utoipa::IntoParams;
+use utoipa_axum::{router::OpenApiRouter, routes};
 use zephyrfs_service::{Limits, LocationsQuery};
 
 use crate::convert::Convert;
@@ -18,6 +19,13 @@ use crate::rest::request::{
 };
 use crate::rest::response::{ApiResult, respond, respond_or_reject};
 use crate::rest::state::RestState;
+
+pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
+    OpenApiRouter::default()
+        .routes(routes!(one))
+        .routes(routes!(locations, update_locations))
+        .routes(routes!(explain))
+}
 
 /// Get a chunk
 #[utoipa::path(

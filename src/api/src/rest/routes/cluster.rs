@@ -1,12 +1,22 @@
 //! Routes for the replicas of the coordinator.
 
 use axum::extract::State;
+use utoipa_axum::{router::OpenApiRouter, routes};
 
 use crate::rest::api_error::ApiError;
 use crate::rest::dto::{self, ClusterStatus, ErrorBody, Id, ResizeRequest, Success, TransferLeaderRequest};
 use crate::rest::request::{Deadline, JsonBody, OptionalJsonBody, PathId};
 use crate::rest::response::{ApiResult, respond};
 use crate::rest::state::RestState;
+
+pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
+    OpenApiRouter::default()
+        .routes(routes!(status))
+        .routes(routes!(transfer_leader))
+        .routes(routes!(remove_member))
+        .routes(routes!(resize))
+        .routes(routes!(apply_settings))
+}
 
 /// Get the coordinator's replicas, as seen by this replica
 #[utoipa::path(

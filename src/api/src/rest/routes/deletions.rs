@@ -1,6 +1,7 @@
 //! Routes for deletions that wait for an operator.
 
 use axum::extract::State;
+use utoipa_axum::{router::OpenApiRouter, routes};
 use zephyrfs_service::DeletionDecision;
 
 use crate::convert::Convert;
@@ -8,6 +9,13 @@ use crate::rest::dto::{DeletionRecord, Success};
 use crate::rest::request::{FreshnessParams, ReadContext, WriteContext};
 use crate::rest::response::{ApiResult, respond};
 use crate::rest::state::RestState;
+
+pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
+    OpenApiRouter::default()
+        .routes(routes!(status))
+        .routes(routes!(approve))
+        .routes(routes!(keep))
+}
 
 /// Get the deletions that wait for an operator
 #[utoipa::path(

@@ -3,6 +3,7 @@
 use axum::extract::State;
 use axum::http::StatusCode;
 use utoipa::IntoParams;
+use utoipa_axum::{router::OpenApiRouter, routes};
 use zephyrfs_service::{
     At, FileListQuery, FileRegistration, Limits, PageQuery, RegisteredFile, ServiceError,
 };
@@ -22,6 +23,13 @@ use crate::rest::request::{
 };
 use crate::rest::response::{ApiResult, JsonResponse, respond, respond_or_reject};
 use crate::rest::state::RestState;
+
+pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
+    OpenApiRouter::default()
+        .routes(routes!(register))
+        .routes(routes!(list, register_many))
+        .routes(routes!(one, delete))
+}
 
 /// Register a file and select storage nodes for its chunks
 #[utoipa::path(

@@ -1,12 +1,19 @@
 //! Routes for network statistics.
 
 use axum::extract::State;
+use utoipa_axum::{router::OpenApiRouter, routes};
 
 use crate::convert::Convert;
 use crate::rest::dto::{GetNetworkStatusResponse, NetworkStatsResponse};
 use crate::rest::request::{FreshnessParams, ReadContext};
 use crate::rest::response::{ApiResult, respond};
 use crate::rest::state::RestState;
+
+pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
+    OpenApiRouter::default()
+        .routes(routes!(status))
+        .routes(routes!(stats))
+}
 
 /// Get network statistics and all active nodes
 #[utoipa::path(

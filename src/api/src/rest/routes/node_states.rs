@@ -3,6 +3,7 @@
 use axum::extract::State;
 use axum::http::StatusCode;
 use utoipa::IntoParams;
+use utoipa_axum::{router::OpenApiRouter, routes};
 use zephyrfs_service::{Limits, MAX_NAMED_CHUNKS, NodeStateRequest, RequestContext};
 
 use crate::convert::Convert;
@@ -17,6 +18,15 @@ use crate::rest::request::{
 };
 use crate::rest::response::{ApiResult, respond, respond_or_reject};
 use crate::rest::state::RestState;
+
+pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
+    OpenApiRouter::default()
+        .routes(routes!(drain, drain_status))
+        .routes(routes!(decommission))
+        .routes(routes!(cancel_drain))
+        .routes(routes!(activate))
+        .routes(routes!(maintenance))
+}
 
 /// Drain a node: place no new chunks on it and move its chunks to other nodes
 ///

@@ -3,6 +3,7 @@
 use axum::extract::State;
 use axum::http::StatusCode;
 use utoipa::IntoParams;
+use utoipa_axum::{router::OpenApiRouter, routes};
 use zephyrfs_service::{ActiveNodesQuery, Limits, NodeListQuery, PageQuery};
 
 use super::lists::PageParams;
@@ -19,6 +20,16 @@ use crate::rest::request::{
 };
 use crate::rest::response::{ApiResult, respond, respond_or_reject};
 use crate::rest::state::RestState;
+
+pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
+    OpenApiRouter::default()
+        .routes(routes!(register))
+        .routes(routes!(active))
+        .routes(routes!(list))
+        .routes(routes!(one))
+        .routes(routes!(heartbeat))
+        .routes(routes!(unregister))
+}
 
 /// Default for the maximum number of active nodes in a response.
 const DEFAULT_ACTIVE_NODES: i64 = 50;

@@ -1,12 +1,19 @@
 //! Routes for the status of repair, and to resume it.
 
 use axum::extract::State;
+use utoipa_axum::{router::OpenApiRouter, routes};
 
 use crate::convert::Convert;
 use crate::rest::dto::{ReleaseRepairResponse, RepairRecord};
 use crate::rest::request::{FreshnessParams, ReadContext, WriteContext};
 use crate::rest::response::{ApiResult, respond};
 use crate::rest::state::RestState;
+
+pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
+    OpenApiRouter::default()
+        .routes(routes!(status))
+        .routes(routes!(release))
+}
 
 /// Get the status of repair
 #[utoipa::path(

@@ -2,6 +2,7 @@
 
 use axum::extract::State;
 use utoipa::IntoParams;
+use utoipa_axum::{router::OpenApiRouter, routes};
 use zephyrfs_service::{Limits, PageQuery, TaskListQuery};
 
 use super::lists::TaskPageParams;
@@ -10,6 +11,10 @@ use crate::rest::dto::{self, Id, List, TaskRecord, TaskStateWord};
 use crate::rest::request::{FreshnessParams, FromQuery, Query, QueryPairs, ReadContext};
 use crate::rest::response::{ApiResult, respond};
 use crate::rest::state::RestState;
+
+pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
+    OpenApiRouter::default().routes(routes!(list))
+}
 
 /// Query parameters of the list of tasks.
 #[derive(IntoParams)]

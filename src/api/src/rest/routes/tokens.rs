@@ -2,6 +2,7 @@
 
 use axum::extract::State;
 use axum::http::StatusCode;
+use utoipa_axum::{router::OpenApiRouter, routes};
 use zephyrfs_service::PageQuery;
 
 use super::lists::PageParams;
@@ -12,6 +13,12 @@ use crate::rest::request::{
 };
 use crate::rest::response::{ApiResult, respond};
 use crate::rest::state::RestState;
+
+pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
+    OpenApiRouter::default()
+        .routes(routes!(list, create))
+        .routes(routes!(revoke))
+}
 
 /// Create a token
 ///

@@ -11,6 +11,7 @@ use axum::response::{IntoResponse, Response};
 use futures::StreamExt as _;
 use futures::stream::{self, unfold};
 use utoipa::IntoParams;
+use utoipa_axum::{router::OpenApiRouter, routes};
 use zephyrfs_service::{ServiceError, Watch, WatchItem, WatchQuery};
 
 use crate::convert::Convert;
@@ -20,6 +21,10 @@ use crate::rest::dto::{ChangeKindWord, ErrorBody, EventForm, Id, WatchData, Watc
 use crate::rest::request::{ClientDeadline, QueryPairs};
 use crate::rest::response::index_header;
 use crate::rest::state::RestState;
+
+pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
+    OpenApiRouter::default().routes(routes!(watch))
+}
 
 /// Header from which browsers resume after a broken connection.
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");

@@ -4,11 +4,18 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use utoipa_axum::{router::OpenApiRouter, routes};
 
 use crate::health::Report;
 use crate::rest::dto::{self, Welcome};
 use crate::rest::page;
 use crate::rest::state::RestState;
+
+pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
+    OpenApiRouter::default()
+        .routes(routes!(welcome))
+        .routes(routes!(health))
+}
 
 /// Get the version and the main paths of the API
 ///

@@ -1,6 +1,7 @@
 //! Routes that explain the state of a chunk, a node or a task.
 
 use axum::extract::State;
+use utoipa_axum::{router::OpenApiRouter, routes};
 use zephyrfs_service::RequestContext;
 
 use crate::convert::Convert;
@@ -8,6 +9,13 @@ use crate::rest::dto::{ErrorBody, Id, WhyAnswer};
 use crate::rest::request::{FreshnessParams, PathId, ReadContext};
 use crate::rest::response::{ApiResult, respond};
 use crate::rest::state::RestState;
+
+pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
+    OpenApiRouter::default()
+        .routes(routes!(chunk))
+        .routes(routes!(node))
+        .routes(routes!(task))
+}
 
 /// Explain the state of a chunk and its replicas
 #[utoipa::path(
