@@ -1,5 +1,6 @@
 //! Ids of chunks: the BLAKE3 hash of their content, so that every copy can be checked at any time.
 
+use std::cmp::Ordering;
 use std::fmt;
 use std::str::FromStr;
 
@@ -29,6 +30,18 @@ impl ChunkId {
     /// Returns true if content with this hash belongs to the id.
     pub(crate) fn is_hash(&self, hash: &Hash) -> bool {
         self.0 == *hash
+    }
+}
+
+impl Ord for ChunkId {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.0.as_bytes().cmp(other.0.as_bytes())
+    }
+}
+
+impl PartialOrd for ChunkId {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
     }
 }
 

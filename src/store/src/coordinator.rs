@@ -1,12 +1,18 @@
 //! Calls to the coordinators. Any of them serves any request, so a failed one is repeated at the next.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use axum::http;
+use tokio::time::{Instant, sleep, timeout};
+use tonic::body::Body;
 use tonic::metadata::AsciiMetadataValue;
-use tonic::transport::{Channel, Endpoint, Uri};
+use tonic::transport::{Endpoint, Uri};
 use tonic::{Code, Request, Response, Status};
+use tower::util::BoxCloneSyncService;
+use tower::{BoxError, ServiceExt as _, service_fn};
+use zephyrfs_client::Transport;
 use zephyrfs_proto::coordinator::coordinator_service_client::CoordinatorServiceClient;
 use zephyrfs_tls::{Connector, Credentials, TlsError};
 
@@ -20,7 +26,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// gRPC client of a coordinator.
-pub(crate) type Client = CoordinatorServiceClient<Channel>;
+pub(crate) type Client =
+    CoordinatorServiceClient<BoxCloneSyncService<http::Request<Body>, http::Response<Body>, Status>>;
 
 /// Connections to all coordinators.
 #[derive(Debug)]
@@ -46,10 +53,13 @@ impl Coordinators {
                 .connect_timeout(CONNECT_TIMEOUT)
                 .http2_keep_alive_interval(ATTEMPT_TIMEOUT)
                 .keep_alive_while_idle(true);
-            CoordinatorServiceClient::new(match connector.clone().filter(|_| is_encrypted(uri)) {
+            let channel = match connector.clone().filter(|_| is_encrypted(uri)) {
                 Some(connector) => endpoint.connect_with_connector_lazy(connector),
                 None => endpoint.connect_lazy(),
-            })
+            };
+            Client::new(BoxCloneSyncService::new(
+                channel.map_err(|error| Status::from_error(BoxError::from(error))),
+            ))
         });
         let token = credentials.token.as_ref();
         let token = token.and_then(|token| AsciiMetadataValue::try_from(token.header().as_bytes()).ok());
@@ -61,6 +71,25 @@ impl Coordinators {
             }),
             preferred: AtomicUsize::new(0),
         })
+    }
+
+    /// Sends all requests through `transport` instead of the network.
+    pub(crate) fn over(uris: &[Uri], transport: &Arc<dyn Transport>) -> Self {
+        let transport = Arc::clone(transport);
+        // Streams have no timeout. On the network, keep-alive ends them if the coordinator is gone.
+        let service = service_fn(move |request| timeout(Duration::from_secs(25), transport.send(request)));
+        let service =
+            service.map_result(|sent| sent.unwrap_or(Err(zephyrfs_client::TransportError::TimedOut)));
+        let service =
+            BoxCloneSyncService::new(service.map_err(|error| Status::unavailable(error.to_string())));
+        Self {
+            clients: uris
+                .iter()
+                .map(|uri| Client::with_origin(service.clone(), uri.clone()))
+                .collect(),
+            token: None,
+            preferred: AtomicUsize::new(0),
+        }
     }
 
     /// Sends a message, which must have the same effect if it is repeated.
@@ -78,7 +107,8 @@ impl Coordinators {
             let (position, client) = self.client();
             let mut request = self.request(message.clone());
             request.set_timeout(ATTEMPT_TIMEOUT);
-            let error = match send(client, request).await {
+            let sent = timeout(ATTEMPT_TIMEOUT, send(client, request)).await;
+            let error = match sent.unwrap_or_else(|_| Err(Status::cancelled("Timeout expired"))) {
                 Ok(response) => return Ok(response.into_inner()),
                 Err(error) => error,
             };

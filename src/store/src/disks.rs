@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
+use zephyrfs_runtime::Random;
 
 use crate::chunk_id::ChunkId;
 use crate::disk::{ChunkReader, Directory, DiskError, FileSystem, Finding, Incoming, Mounts, StoredChunk};
@@ -20,6 +22,7 @@ pub(crate) struct Disks {
     max_size: Option<u64>,
     /// Bytes of chunks that are being written.
     reserved: AtomicU64,
+    pub(crate) random: Random,
 }
 
 /// A new chunk, and the disk that it is written to.
@@ -58,6 +61,7 @@ impl Disks {
         roots: &[PathBuf],
         id: Option<&str>,
         max_size: Option<u64>,
+        random: Random,
     ) -> Result<Arc<Self>, DiskError> {
         let disks = Self {
             directories: roots
@@ -67,6 +71,7 @@ impl Disks {
             node_id: id.map_or_else(OnceLock::new, |id| id.to_owned().into()),
             max_size,
             reserved: AtomicU64::new(0),
+            random,
         };
         disks.check_at_start()?;
         Ok(Arc::new(disks))
@@ -100,7 +105,7 @@ impl Disks {
     pub(crate) fn check(&self, directory: &Directory) -> Result<(), DiskError> {
         if self.node_id().is_none() && !self.directories.iter().any(|any| any.volume.may_have_identity()) {
             self.node_id
-                .get_or_init(|| format!("{:032x}", rand::random::<u128>()));
+                .get_or_init(|| format!("{:032x}", self.random.draw(|rng| rng.random::<u128>())));
         }
         directory.check(&self.node_id)
     }
@@ -163,8 +168,8 @@ impl Disks {
         loop {
             let holder = candidates.iter().find(|(.., replaced)| replaced.is_some());
             let by_space = || {
-                candidates
-                    .choose_weighted(&mut rand::rng(), |(_, available, _)| u128::from(*available))
+                self.random
+                    .draw(|rng| candidates.choose_weighted(rng, |(_, available, _)| u128::from(*available)))
                     .ok()
             };
             let Some(&(directory, _, replaced)) = holder.or_else(by_space) else {

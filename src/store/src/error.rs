@@ -8,6 +8,11 @@ use zephyrfs_tls::TlsError;
 use crate::disk::DiskError;
 use crate::node::{LinksError, NodeError};
 
+/// Reason why a node cannot start or continue.
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+pub struct Error(#[from] StartError);
+
 /// Error at start.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum StartError {
@@ -27,4 +32,6 @@ pub(crate) enum StartError {
     Runtime(io::Error),
     #[error("--access clients needs --cert-file, --key-file and --ca-file")]
     NoCertificate,
+    #[error("no coordinator is configured")]
+    NoCoordinator,
 }

@@ -16,13 +16,18 @@ mod node;
 mod tests;
 
 use std::collections::{BTreeMap, HashMap};
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::Router;
+use axum::http::Uri;
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
+use zephyrfs_client::{NodeClient, Transport};
+use zephyrfs_runtime::Random;
 use zephyrfs_runtime::panics::supervise;
 use zephyrfs_server::http::{self, ServerOptions};
 use zephyrfs_server::logging::{self, Log};
@@ -30,8 +35,10 @@ use zephyrfs_tls::{Acceptor, Certificates, Credentials, NewFiles, Port, TlsFiles
 
 use api::Gate;
 use args::{Access, Args, Request};
-use disk::{FileSystem, LocalFileSystem};
+use disk::LocalFileSystem;
+pub use disk::{FileSystem, Lock, OpenFile, Space};
 use disks::Disks;
+pub use error::Error;
 use error::StartError;
 use metrics::Metrics;
 use node::{Links, Node, Registration, SharedLinks, keep_up, take_part};
@@ -47,6 +54,101 @@ const MAX_CONNECTIONS: usize = 1_024;
 
 /// Size of the buffers of a connection in bytes. Larger ones save time with large chunks.
 const BUFFER_SIZE: usize = 128 << 10;
+
+/// Settings of a node. They correspond to the flags of `store`.
+#[derive(Debug, Clone)]
+pub struct Settings {
+    /// Id of the node. The default is a random one, which its disks keep.
+    pub id: Option<String>,
+    /// Data directories, one for each disk.
+    pub data: Vec<PathBuf>,
+    /// Limit for the size of all chunks, in bytes.
+    pub max_size: Option<u64>,
+    /// URL for clients and other nodes.
+    pub address: String,
+    /// Capabilities, with the failure domains.
+    pub capabilities: HashMap<String, String>,
+    /// Maximum interval between heartbeats.
+    pub heartbeat: Option<Duration>,
+    /// Period in which all chunks are read once.
+    pub scrub: Duration,
+}
+
+/// Creates a node that runs within this process, open to everybody, and reports no CPU or memory usage.
+///
+/// Returns its HTTP API, and its background work, which ends only if the node cannot continue. Dropping both kills the node.
+///
+/// # Errors
+/// If there is no coordinator, or the data directories cannot be used.
+#[expect(clippy::needless_pass_by_value, reason = "the node keeps its file system")]
+pub fn embed(
+    settings: Settings,
+    coordinators: &[Uri],
+    files: Arc<dyn FileSystem>,
+    transport: Arc<dyn Transport>,
+    random: Random,
+) -> Result<(Router, impl Future<Output = Error> + Send + 'static + use<>), Error> {
+    if coordinators.is_empty() {
+        return Err(StartError::NoCoordinator.into());
+    }
+    let links = SharedLinks::new(Links {
+        coordinators: coordinator::Coordinators::over(coordinators, &transport),
+        nodes: NodeClient::over(transport).map_err(|error| StartError::Links(error.into()))?,
+    });
+    let (app, working, confirming) = assemble(settings, &files, links, random, Access::Everybody, false)?;
+    Ok((app, Box::pin(beside(async { working.await.into() }, confirming))))
+}
+
+/// Runs `background` until `work` ends.
+async fn beside<T>(work: impl Future<Output = T>, background: impl Future<Output = ()>) -> T {
+    tokio::select! {
+        biased;
+        ended = work => ended,
+        never = async { background.await; std::future::pending().await } => never,
+    }
+}
+
+/// Returns the HTTP API of a node, its background work, and the job that confirms chunks.
+fn assemble(
+    settings: Settings,
+    files: &Arc<dyn FileSystem>,
+    links: SharedLinks,
+    random: Random,
+    access: Access,
+    reports_load: bool,
+) -> Result<
+    (
+        Router,
+        impl Future<Output = StartError> + use<>,
+        impl Future<Output = ()> + use<>,
+    ),
+    StartError,
+> {
+    let disks = Disks::open(
+        files,
+        &settings.data,
+        settings.id.as_deref(),
+        settings.max_size,
+        random,
+    )?;
+    let (node, confirming) = Node::new(disks, links, Metrics::new()?);
+    let registration = Registration {
+        address: settings.address,
+        capabilities: settings.capabilities,
+        heartbeat: settings.heartbeat,
+        reports_load,
+    };
+    let app = api::router(Arc::clone(&node), Gate::new(access, Arc::clone(&node)));
+    let working = async move {
+        let Err(error) = beside(
+            Box::pin(take_part(Arc::clone(&node), registration)),
+            keep_up(&node, settings.scrub),
+        )
+        .await;
+        error.into()
+    };
+    Ok((app, Box::pin(working), confirming))
+}
 
 /// Runs the storage node until a signal stops it.
 #[allow(clippy::print_stderr, reason = "logging is not initialized yet")]
@@ -120,12 +222,13 @@ async fn run(args: Args) -> Result<(), StartError> {
         tracing::warn!(address = %listening, "Everybody who reaches this address can read and store chunks; use --cert-file, --key-file and --ca-file to change that");
     }
     let files: Arc<dyn FileSystem> = Arc::new(LocalFileSystem);
-    // An empty variable means no id.
-    let id = args.id.as_deref().filter(|id| !id.is_empty());
-    let disks = Disks::open(&files, &args.data, id, args.max_size)?;
     let links = SharedLinks::new(Links::new(&args.coordinator, &credentials)?);
-    let node = Arc::new(Node::new(disks, links.clone(), Metrics::new()?));
-    let registration = Registration {
+    let settings = Settings {
+        // An empty variable means no id.
+        id: args.id.clone().filter(|id| !id.is_empty()),
+        data: args.data.clone(),
+        max_size: args.max_size,
+        scrub: args.scrub,
         address: own_url(&args, listening, certificates.is_some()),
         capabilities: capabilities(&args),
         heartbeat: args.heartbeat,
@@ -141,7 +244,10 @@ async fn run(args: Args) -> Result<(), StartError> {
         ..ServerOptions::named("chunks")
     };
     let stop = CancellationToken::new();
-    let app = api::router(Arc::clone(&node), Gate::new(access, Arc::clone(&node)));
+    let (app, working, confirming) =
+        assemble(settings, &files, links.clone(), Random::default(), access, true)?;
+    // Uploads need confirmations while the node stops.
+    tokio::spawn(confirming);
     let serving = http::serve(listener, app, options, stop.clone());
     tracing::info!(address = %listening, "Storage node ready");
     zephyrfs_server::report_started();
@@ -158,10 +264,10 @@ async fn run(args: Args) -> Result<(), StartError> {
     };
     let stopping = async {
         let ended = tokio::select! {
+            biased;
             _ = terminate.recv() => Ok(()),
             _ = interrupt.recv() => Ok(()),
-            Err(error) = take_part(Arc::clone(&node), registration) => Err(error.into()),
-            _ = futures::future::join(keep_up(&node, args.scrub), renewal) => Ok(()),
+            error = beside(working, renewal) => Err(error),
         };
         tracing::info!("Storage node stopping");
         stop.cancel();

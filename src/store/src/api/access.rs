@@ -4,11 +4,12 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use axum::http::HeaderMap;
 use axum::http::header::AUTHORIZATION;
 use parking_lot::Mutex;
+use tokio::time::Instant;
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_tls::{ClientInfo, Failures, REPLICA};
 

@@ -10,7 +10,8 @@ use std::path::{Path, PathBuf};
 use super::mount;
 
 /// The mounted file systems. Content and names are durable only after their sync.
-pub(crate) trait FileSystem: Debug + Send + Sync {
+#[expect(missing_docs, reason = "the other methods work like those of `std::fs`")]
+pub trait FileSystem: Debug + Send + Sync {
     /// Opens a file for writing, and creates it if it is missing.
     fn create(&self, path: &Path) -> io::Result<Box<dyn OpenFile>>;
     fn open(&self, path: &Path) -> io::Result<Box<dyn OpenFile>>;
@@ -25,12 +26,13 @@ pub(crate) trait FileSystem: Debug + Send + Sync {
     fn list(&self, directory: &Path) -> io::Result<Vec<OsString>>;
     fn sync_directory(&self, path: &Path) -> io::Result<()>;
     fn space(&self, path: &Path) -> io::Result<Space>;
-    /// See [`mount::level`].
+    /// Returns the number of directories between the path and its mount point.
     fn mount_level(&self, path: &Path) -> io::Result<usize>;
 }
 
 /// An open file.
-pub(crate) trait OpenFile: Debug + Send {
+#[expect(missing_docs, reason = "the other methods work like those of `std::fs`")]
+pub trait OpenFile: Debug + Send {
     fn size(&self) -> io::Result<u64>;
     fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()>;
     fn write_all_at(&self, content: &[u8], offset: u64) -> io::Result<()>;
@@ -38,18 +40,20 @@ pub(crate) trait OpenFile: Debug + Send {
 }
 
 /// Keeps other processes away until it is dropped.
-pub(crate) trait Lock: Debug + Send + Sync {
+pub trait Lock: Debug + Send + Sync {
     /// Returns true if the path still leads to the locked file.
     fn is_in_place(&self) -> bool;
 }
 
 /// Space of a file system, in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Space {
+pub struct Space {
     /// Identifies the file system. Several directories may share one.
-    pub(crate) file_system: u64,
-    pub(crate) total: u64,
-    pub(crate) available: u64,
+    pub file_system: u64,
+    /// Size.
+    pub total: u64,
+    /// Free space that this process may use.
+    pub available: u64,
 }
 
 /// Turns the error for a missing file into `None`.

@@ -15,9 +15,8 @@ mod volume;
 
 pub(crate) use directory::{Directory, Finding, StoredChunk};
 pub(crate) use error::DiskError;
-pub(crate) use file_system::{FileSystem, LocalFileSystem};
-#[cfg(test)]
-pub(crate) use file_system::{Lock, OpenFile, Space};
+pub(crate) use file_system::LocalFileSystem;
+pub use file_system::{FileSystem, Lock, OpenFile, Space};
 pub(crate) use incoming::Incoming;
 pub(crate) use mount::Mounts;
 pub(crate) use reader::{ChunkReader, PART, RangeReader};

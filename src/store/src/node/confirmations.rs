@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use tokio::sync::{Semaphore, mpsc, oneshot};
+use futures::StreamExt as _;
+use tokio::sync::{mpsc, oneshot};
+use tokio_stream::wrappers::ReceiverStream;
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::panics;
 
@@ -35,10 +37,9 @@ pub(super) enum Unconfirmed {
 }
 
 impl Confirmations {
-    pub(super) fn start(disks: Arc<Disks>, links: SharedLinks) -> Self {
+    pub(super) fn new(disks: Arc<Disks>, links: SharedLinks) -> (Self, impl Future<Output = ()>) {
         let (sender, receiver) = mpsc::channel(MAX_CHUNKS);
-        tokio::spawn(confirm_all(disks, links, receiver));
-        Self(sender)
+        (Self(sender), confirm_all(disks, links, receiver))
     }
 
     /// Waits until the coordinator has recorded a chunk.
@@ -56,22 +57,14 @@ impl Confirmations {
     }
 }
 
-async fn confirm_all(disks: Arc<Disks>, links: SharedLinks, mut stored: mpsc::Receiver<Stored>) {
-    let requests = Arc::new(Semaphore::new(MAX_REQUESTS));
-    loop {
-        let Ok(request) = Arc::clone(&requests).acquire_owned().await else {
-            return;
-        };
-        let mut batch = Vec::new();
-        if stored.recv_many(&mut batch, MAX_CHUNKS).await == 0 {
-            return;
-        }
-        let (node_id, links) = (disks.node_id().unwrap_or_default().to_owned(), links.clone());
-        tokio::spawn(panics::isolate(async move {
-            confirm_batch(node_id, &links, batch).await;
-            drop(request);
-        }));
-    }
+async fn confirm_all(disks: Arc<Disks>, links: SharedLinks, stored: mpsc::Receiver<Stored>) {
+    let batches = ReceiverStream::new(stored).ready_chunks(MAX_CHUNKS);
+    batches
+        .for_each_concurrent(MAX_REQUESTS, |batch| async {
+            let node_id = disks.node_id().unwrap_or_default().to_owned();
+            let _logged = panics::isolate(confirm_batch(node_id, &links, batch)).await;
+        })
+        .await;
 }
 
 async fn confirm_batch(node_id: String, links: &SharedLinks, batch: Vec<Stored>) {

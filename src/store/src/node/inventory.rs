@@ -3,9 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use rand::RngExt as _;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::task::AbortOnDropHandle;
 use tonic::{Code, Status};
 use zephyrfs_proto::coordinator as wire;
 
@@ -41,7 +43,7 @@ pub(super) async fn send_inventories(node: Arc<Node>) {
             // Coordinators take few inventories at a time.
             Err(error) if error.code() == Code::Unavailable => {
                 tracing::debug!(error = error.message(), "The inventory has to wait");
-                sleep(RETRY_DELAY.mul_f64(rand::random_range(0.1..1.0))).await;
+                sleep(RETRY_DELAY.mul_f64(node.disks.random.draw(|rng| rng.random_range(0.1..1.0)))).await;
             }
             Err(error) => {
                 tracing::warn!(error = error.message(), "Cannot send the inventory; trying again");
@@ -55,7 +57,7 @@ async fn send_inventory(node: &Arc<Node>) -> Result<wire::ReportInventoryRespons
     let (pages, to_send) = mpsc::channel(2);
     // The first page comes before the scan: chunks that are stored from now on are not missing.
     let scanned = Arc::clone(node);
-    let scanning = tokio::spawn(async move { scan(&scanned, &pages).await });
+    let scanning = AbortOnDropHandle::new(tokio::spawn(async move { scan(&scanned, &pages).await }));
     let links = node.links();
     let (position, mut client) = links.coordinators.client();
     let sent = client

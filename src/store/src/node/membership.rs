@@ -42,6 +42,8 @@ pub(crate) struct Registration {
     pub(crate) capabilities: HashMap<String, String>,
     /// Maximum interval between heartbeats.
     pub(crate) heartbeat: Option<Duration>,
+    /// Heartbeats include the load of this machine.
+    pub(crate) reports_load: bool,
 }
 
 /// The part of a registration that depends on the disks.
@@ -57,6 +59,7 @@ struct Member {
     node: Arc<Node>,
     registration: Registration,
     tasks: Arc<Tasks>,
+    running: parking_lot::Mutex<tokio::task::JoinSet<()>>,
     started: Instant,
 }
 
@@ -67,12 +70,15 @@ pub(crate) async fn take_part(node: Arc<Node>, registration: Registration) -> Re
         node,
         registration,
         tasks,
+        running: Default::default(),
         started: Instant::now(),
     };
-    let Offer { capacity, mounts } = until_accepted(async || match member.former_offer().await {
-        // A join token allows nothing but the first registration.
-        Err(error) if error.code() == Code::PermissionDenied => Ok(Offer::default()),
-        offer => offer,
+    let Offer { capacity, mounts } = until_accepted(|| async {
+        match member.former_offer().await {
+            // A join token allows nothing but the first registration.
+            Err(error) if error.code() == Code::PermissionDenied => Ok(Offer::default()),
+            offer => offer,
+        }
     })
     .await;
     member.node.on_disks(move |disks| disks.recall(&mounts)).await??;
@@ -82,12 +88,12 @@ pub(crate) async fn take_part(node: Arc<Node>, registration: Registration) -> Re
 }
 
 /// Repeats a step of the registration until it succeeds.
-async fn until_accepted<T>(attempt: impl AsyncFn() -> Result<T, Status>) -> T {
+async fn until_accepted<T, F: Future<Output = Result<T, Status>>>(attempt: impl Fn() -> F) -> T {
     let log_throttle = Throttle::new(LOG_INTERVAL);
     loop {
         match attempt().await {
             Ok(result) => return result,
-            Err(error) if log_throttle.allows(std::time::Instant::now()) => {
+            Err(error) if log_throttle.allows(zephyrfs_runtime::clock::now()) => {
                 tracing::warn!(problem = error.message(), "Cannot register; trying again");
             }
             Err(_) => {}
@@ -168,10 +174,11 @@ impl Member {
                 capacity,
                 mounts: node.disks.mounts(),
             };
-            cluster_id = until_accepted(async || self.register(&offer, &cluster_id).await).await;
+            cluster_id = until_accepted(|| self.register(&offer, &cluster_id)).await;
             // The first inventory covers them.
             node.disks.take_news();
             tokio::select! {
+                biased;
                 () = supervise("inventories", || send_inventories(Arc::clone(node))) => {}
                 () = self.send_heartbeats(&offer) => {}
             }
@@ -250,15 +257,23 @@ impl Member {
                 chunks_stored: signed(usage.chunks),
                 bandwidth_up: 0,
                 bandwidth_down: 0,
-                cpu_usage: cpu_usage(),
-                memory_usage: memory_usage(),
+                cpu_usage: if self.registration.reports_load {
+                    cpu_usage()
+                } else {
+                    0.0
+                },
+                memory_usage: if self.registration.reports_load {
+                    memory_usage()
+                } else {
+                    0.0
+                },
                 uptime_seconds: signed(started.elapsed().as_secs()),
             });
             match send_heartbeat(node, stats).await {
                 Ok(response) if response.success => {
                     node.metrics.heartbeats.inc();
                     self.set_interval(response.heartbeat_interval_ms);
-                    tasks.start(&response.tasks);
+                    tasks.start(&response.tasks, &mut self.running.lock());
                 }
                 Ok(response) => {
                     tracing::warn!(
@@ -267,7 +282,7 @@ impl Member {
                     );
                     return;
                 }
-                Err(error) if log_throttle.allows(std::time::Instant::now()) => {
+                Err(error) if log_throttle.allows(zephyrfs_runtime::clock::now()) => {
                     tracing::warn!(
                         error = error.message(),
                         "No coordinator accepts heartbeats; trying again"
@@ -277,6 +292,7 @@ impl Member {
             }
             let rest = node.heartbeat.borrow().saturating_sub(began.elapsed());
             tokio::select! {
+                biased;
                 () = sleep(rest) => {}
                 () = async { tasks.finished.notified().await; sleep(MIN_INTERVAL).await } => {}
             }

@@ -9,7 +9,7 @@ mod system;
 mod tasks;
 mod upkeep;
 
-use std::collections::HashSet;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -48,7 +48,7 @@ pub(crate) struct Node {
     locks: ChunkLocks,
     metrics: Metrics,
     /// Chunks that could not be read, and were not examined yet.
-    suspects: watch::Sender<HashSet<ChunkId>>,
+    suspects: watch::Sender<BTreeSet<ChunkId>>,
     needs_inventory: Notify,
     /// Interval between heartbeats, and between checks of the disks.
     heartbeat: watch::Sender<Duration>,
@@ -89,10 +89,15 @@ pub(crate) enum NodeError {
 }
 
 impl Node {
-    /// Creates the node. Must be called within a tokio runtime.
-    pub(crate) fn new(disks: Arc<Disks>, links: SharedLinks, metrics: Metrics) -> Self {
-        Self {
-            confirmations: Confirmations::start(Arc::clone(&disks), links.clone()),
+    /// Creates the node, and the job that sends its confirmations.
+    pub(crate) fn new(
+        disks: Arc<Disks>,
+        links: SharedLinks,
+        metrics: Metrics,
+    ) -> (Arc<Self>, impl Future<Output = ()>) {
+        let (confirmations, confirming) = Confirmations::new(Arc::clone(&disks), links.clone());
+        let node = Self {
+            confirmations,
             locks: ChunkLocks::default(),
             suspects: watch::Sender::default(),
             needs_inventory: Notify::new(),
@@ -100,7 +105,8 @@ impl Node {
             disks,
             links,
             metrics,
-        }
+        };
+        (Arc::new(node), confirming)
     }
 
     /// Returns the id. It is empty only while the node has no disk, and so nothing to report.

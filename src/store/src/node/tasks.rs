@@ -86,7 +86,8 @@ impl Tasks {
     }
 
     /// Starts those tasks that are new.
-    pub(super) fn start(self: &Arc<Self>, tasks: &[String]) {
+    pub(super) fn start(self: &Arc<Self>, tasks: &[String], running: &mut tokio::task::JoinSet<()>) {
+        while running.try_join_next().is_some() {}
         let received = Instant::now();
         for text in tasks {
             let task: Task = match serde_json::from_str(text) {
@@ -97,7 +98,7 @@ impl Tasks {
                 }
             };
             if self.open().insert(task.id.clone()) {
-                tokio::spawn(Arc::clone(self).run(task, received));
+                running.spawn(Arc::clone(self).run(task, received));
             }
         }
     }

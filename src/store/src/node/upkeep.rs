@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use futures::{StreamExt as _, stream};
+use rand::RngExt as _;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::panics::{blocking, supervise};
@@ -21,7 +22,7 @@ const EXAMINATIONS: usize = 4;
 
 /// Runs until the future is dropped. Each disk has its own jobs, so that a slow one delays neither others nor heartbeats.
 pub(crate) async fn keep_up(node: &Node, scrub_period: Duration) {
-    let of_disks = node.disks.directories().iter().map(async |directory| {
+    let of_disks = node.disks.directories().iter().map(|directory| async move {
         tokio::join!(
             supervise("disk check", || watch(node, directory)),
             supervise("scrub", || scrub(node, directory, scrub_period)),
@@ -69,7 +70,7 @@ async fn scrub_while_usable(
     // A random start reaches all chunks in the end, even if the position can never be saved.
     let mut position = blocking(move || disk.scrub_position())
         .await?
-        .unwrap_or_else(rand::random)
+        .unwrap_or_else(|| node.disks.random.draw(|rng| rng.random()))
         / width
         * width;
     let (mut listed, mut ids) = (None, Vec::new());

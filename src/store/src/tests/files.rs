@@ -13,7 +13,7 @@ use crate::disks::Disks;
 
 fn open(paths: &[PathBuf], id: Option<&str>) -> Result<Arc<Disks>, DiskError> {
     let files: Arc<dyn FileSystem> = Arc::new(LocalFileSystem);
-    let disks = Disks::open(&files, paths, id, None)?;
+    let disks = Disks::open(&files, paths, id, None, zephyrfs_runtime::Random::default())?;
     disks.recall(&Mounts::default())?;
     Ok(disks)
 }

@@ -60,7 +60,7 @@ impl Machine {
         let count = self.0.lock().unwrap().points.len();
         let roots: Vec<_> = (0..count).map(|number| format!("/{number}").into()).collect();
         let files: Arc<dyn FileSystem> = Arc::new(self.clone());
-        Disks::open(&files, &roots, id, max_size).unwrap()
+        Disks::open(&files, &roots, id, max_size, zephyrfs_runtime::Random::default()).unwrap()
     }
 
     /// Starts a node that registered these mounts before.
