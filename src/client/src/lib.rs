@@ -20,6 +20,7 @@ mod attempt;
 mod client;
 mod endpoint;
 mod error;
+mod files;
 mod nodes;
 mod request;
 mod response;
@@ -34,6 +35,9 @@ pub use access::Access;
 pub use client::{Client, get_once};
 pub use endpoint::{Endpoints, InvalidEndpoint};
 pub use error::ClientError;
+pub use files::{
+    Files, GetOptions, LocalFiles, MAX_CHUNK, PutOptions, ReadFiles, StoredFiles, TransferError, chunking,
+};
 pub use nodes::{Download, NodeClient, NodeError};
 pub use request::{IdempotencyKey, InvalidKey, Request, RetrySafety};
 pub use reqwest::{StatusCode, Url};

@@ -3,8 +3,10 @@
 use std::fmt;
 use std::str::FromStr;
 
+use rand::RngExt as _;
 use reqwest::Method;
 use serde::Serialize;
+use zephyrfs_runtime::Random;
 
 /// The default limit of the coordinator (`limits.max_id_length`).
 const MAX_KEY_BYTES: usize = 256;
@@ -91,7 +93,11 @@ pub struct InvalidKey;
 impl IdempotencyKey {
     /// Creates a new unique key.
     pub fn random() -> Self {
-        Self(format!("{:032x}", rand::random::<u128>()))
+        Self::draw(&Random::default())
+    }
+
+    pub(crate) fn draw(random: &Random) -> Self {
+        Self(format!("{:032x}", random.draw(|rng| rng.random::<u128>())))
     }
 
     pub(crate) fn as_str(&self) -> &str {

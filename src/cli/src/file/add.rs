@@ -7,10 +7,10 @@ use bytesize::ByteSize;
 use clap::Args;
 use serde::{Deserialize, Serialize};
 use zephyrfs_client::Request;
+use zephyrfs_client::chunking::{self, Chunk, ChunkedFile};
 
-use super::chunk_table::{ChunkRow, chunk_table};
-use super::chunking::{self, Chunk, ChunkedFile};
-use super::progress::transfer_bar;
+use super::transfer::{show_on, transfer_bar};
+use super::{ChunkRow, chunk_table};
 use crate::arguments::WriteArgs;
 use crate::display;
 use crate::exit::CliError;
@@ -142,12 +142,9 @@ fn local_name(path: &Path) -> Result<String, CliError> {
 /// Reads the file and shows a progress bar if stderr is a terminal.
 fn read_with_progress(path: &Path, chunk_size: ByteSize) -> Result<ChunkedFile, CliError> {
     let bar = transfer_bar();
-    let content = chunking::read(path, chunk_size, |read, total| {
-        bar.set_length(total);
-        bar.set_position(read);
-    });
+    let content = chunking::read(path, chunk_size.as_u64(), show_on(bar.clone()));
     bar.finish_and_clear();
-    content.map_err(|error| CliError::Local(error.to_string()))
+    Ok(content?)
 }
 
 fn describe_file(content: ChunkedFile, id: Option<String>, name: String) -> AddedFile {

@@ -1,12 +1,7 @@
 //! `coordinator file`: stores, reads, registers, shows, lists and deletes files.
 
 mod add;
-mod chunk_table;
-mod chunking;
-mod get;
-mod network;
-mod progress;
-mod put;
+mod transfer;
 
 use clap::{Args, Subcommand};
 use serde::Deserialize;
@@ -18,7 +13,6 @@ use crate::list;
 use crate::session::Session;
 use crate::table::{self, Align};
 use crate::values;
-use chunk_table::{ChunkRow, chunk_table};
 
 /// Store, read, show, list and delete files
 #[derive(Debug, Args)]
@@ -32,9 +26,9 @@ pub(crate) struct FileCommand {
 #[derive(Debug, Subcommand)]
 pub(crate) enum FileAction {
     /// Store a local file or folder on storage nodes
-    Put(put::PutArgs),
+    Put(transfer::PutArgs),
     /// Read a file or folder back from storage nodes
-    Get(get::GetArgs),
+    Get(transfer::GetArgs),
     /// Register a local file without storing it, and print the nodes for each chunk
     ///
     /// This is for clients that send the chunks themselves. `file put` stores the file.
@@ -117,8 +111,8 @@ impl FileAction {
     /// Any [`CliError`].
     pub(crate) async fn run(self, session: &mut Session<'_>) -> Result<(), CliError> {
         match self {
-            Self::Put(args) => put::run(args, session).await,
-            Self::Get(args) => get::run(args, session).await,
+            Self::Put(args) => transfer::put(args, session).await,
+            Self::Get(args) => transfer::get(args, session).await,
             Self::Add(args) => add::run(args, session).await,
             Self::Show { id } => session.show(&["files", &id], render_file).await,
             Self::List(args) => list::print(session, &["files"], None, args, render_list).await,
@@ -178,4 +172,36 @@ fn render_list(files: Vec<FileSummary>) -> String {
         ]
     };
     table::rows(&header, files.into_iter().map(row))
+}
+
+/// Row of the table of a file's chunks.
+struct ChunkRow<'c> {
+    /// Position in the file.
+    index: i64,
+    id: &'c str,
+    /// Bytes.
+    size: i64,
+    /// Nodes that store the chunk or are assigned to it.
+    nodes: &'c [String],
+}
+
+fn chunk_table<'c>(chunks: impl IntoIterator<Item = ChunkRow<'c>>) -> String {
+    let header = [
+        ("INDEX", Align::Right),
+        ("CHUNK", Align::Left),
+        ("SIZE", Align::Right),
+        ("COPIES", Align::Right),
+        ("NODES", Align::Left),
+    ];
+    let row = |chunk: ChunkRow<'_>| {
+        let nodes: Vec<_> = chunk.nodes.iter().map(|node| display::escaped(node)).collect();
+        vec![
+            chunk.index.to_string(),
+            display::text(chunk.id),
+            display::size(chunk.size),
+            chunk.nodes.len().to_string(),
+            display::text(&nodes.join(", ")),
+        ]
+    };
+    table::rows(&header, chunks.into_iter().map(row))
 }

@@ -1,26 +1,23 @@
 //! Reads the chunks of a file from any node that has them. Only verified chunks are written.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Write as _;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
-use std::pin::pin;
 use std::sync::Arc;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use parking_lot::MutexGuard;
 use rand::seq::SliceRandom as _;
-use tokio::task::spawn_blocking;
-use zephyrfs_client::{NodeError, Request};
+use zephyrfs_runtime::panics::blocking;
 
-use super::super::network::{MAX_CHUNK, Node, Nodes};
 use super::Downloads;
 use super::content::{Chunk, ChunkInfo, Content, FileInfo};
 use super::destination::{Destination, Target};
 use super::partial::cannot_write;
-use crate::display::escaped;
-use crate::exit::CliError;
+use crate::TransferError;
+use crate::files::transfer::{Node, Nodes};
+use crate::{MAX_CHUNK, NodeError, Request};
 
 /// Chunks of one file that are read at the same time. Memory is limited separately.
 const CHUNKS: usize = 16;
@@ -33,21 +30,26 @@ const MAX_UNLISTED: usize = 64;
 
 impl Downloads {
     /// Writes a file.
-    pub(super) async fn read(&self, file: FileInfo, mut destination: Destination) -> Result<(), CliError> {
-        destination.may_replace |= self.overwrite;
+    pub(super) async fn read(
+        &self,
+        file: FileInfo,
+        mut destination: Destination,
+    ) -> Result<(), TransferError> {
+        destination.may_replace |= self.options.overwrite;
         let (path, may_replace) = (destination.path(), destination.may_replace);
-        let content = Arc::new(Content::of(file, self.opaque_id)?);
+        let content = Arc::new(Content::of(file, self.options.opaque_id)?);
         let shared = Arc::clone(&content);
         match blocking(move || destination.open(&shared)).await?? {
             Target::Unchanged(file) => {
-                self.bar.inc(content.size);
+                self.transfer.advance(content.size);
                 blocking(move || content.check_id(&file)).await?
             }
+            Target::Occupied => Err(TransferError::Exists(path)),
             Target::Stream(file) => self.write_in_order(&content, file, &path).await,
             Target::Partial(partial) => {
                 if let Err(error) = self.fill(&content, &partial.file, &path).await {
                     // After a local error, the disk may be full.
-                    if !matches!(error, CliError::Local(_)) {
+                    if !matches!(error, TransferError::Io { .. } | TransferError::Aborted) {
                         partial.keep();
                     }
                     return Err(error);
@@ -56,7 +58,7 @@ impl Downloads {
                     content.check_id(&partial.file)?;
                     partial
                         .finish(may_replace)
-                        .map_err(|error| cannot_write(&path, &error))
+                        .map_err(|error| cannot_write(&path, error))
                 })
                 .await?
             }
@@ -64,54 +66,66 @@ impl Downloads {
     }
 
     /// Writes the chunks that a file does not have yet, in any order.
-    async fn fill(&self, content: &Arc<Content>, file: &File, path: &Path) -> Result<(), CliError> {
-        let failed = |error| cannot_write(path, &error);
-        let file = Arc::new(file.try_clone().map_err(failed)?);
+    async fn fill(&self, content: &Arc<Content>, file: &File, path: &Path) -> Result<(), TransferError> {
+        let failed = |error| cannot_write(path, error);
+        let file = &Arc::new(file.try_clone().map_err(failed)?);
         let resumed = file.metadata().map_err(failed)?.len();
-        let chunks = stream::iter(content.chunks.iter().enumerate()).map(Ok);
+        let chunks = stream::iter(0..content.chunks.len()).map(Ok);
         chunks
-            .try_for_each_concurrent(CHUNKS, async |(at, chunk)| {
-                let (content, existing, offset) = (Arc::clone(content), Arc::clone(&file), chunk.offset);
+            .try_for_each_concurrent(CHUNKS, |at| async move {
+                let chunk = &content.chunks[at];
+                let (content, existing, offset) = (Arc::clone(content), Arc::clone(file), chunk.offset);
                 if offset >= resumed || !blocking(move || content.chunks[at].is_in(&existing)).await? {
-                    let _memory = self.network.reserve(chunk.info.size).await?;
-                    let (bytes, file) = (self.fetch(chunk).await?, Arc::clone(&file));
+                    let _memory = self.transfer.reserve(chunk.info.size).await?;
+                    let (bytes, file) = (self.fetch(chunk).await?, Arc::clone(file));
                     blocking(move || file.write_all_at(&bytes, offset))
                         .await?
                         .map_err(failed)?;
                 }
-                self.bar.inc(chunk.info.size);
+                self.transfer.advance(chunk.info.size);
                 Ok(())
             })
             .await
     }
 
-    /// Writes to a pipe or device. The last chunk is held back unless the whole content is right.
-    async fn write_in_order(&self, content: &Content, file: File, path: &Path) -> Result<(), CliError> {
+    /// Passes the chunks to `write` in order. The last one is held back unless the whole content is right.
+    pub(super) async fn read_in_order<W: Future<Output = Result<(), TransferError>>>(
+        &self,
+        content: &Content,
+        mut write: impl FnMut(Vec<u8>) -> W,
+    ) -> Result<(), TransferError> {
         let largest = content
             .chunks
             .iter()
             .map(|chunk| chunk.info.size)
             .fold(1, u64::max);
         let ahead = ((MAX_CHUNK / 2 / largest) as usize).clamp(1, CHUNKS);
-        let mut chunks = pin!(
-            stream::iter(&content.chunks)
-                .map(|chunk| self.fetch(chunk))
-                .buffered(ahead)
-        );
-        let (file, mut check, mut left) = (Arc::new(file), content.id_check(), content.size);
+        let mut chunks = stream::iter(&content.chunks)
+            .map(|chunk| self.fetch(chunk))
+            .buffered(ahead)
+            .boxed();
+        let (mut check, mut left) = (content.id_check(), content.size);
         while let Some(bytes) = chunks.try_next().await? {
             check.update(&bytes);
             left -= bytes.len() as u64;
             if left == 0 {
                 check.finish()?;
             }
-            self.bar.inc(bytes.len() as u64);
-            let file = Arc::clone(&file);
-            blocking(move || (&*file).write_all(&bytes))
-                .await?
-                .map_err(|error| cannot_write(path, &error))?;
+            self.transfer.advance(bytes.len() as u64);
+            write(bytes).await?;
         }
-        check.finish()?;
+        check.finish()
+    }
+
+    /// Writes to a pipe or device.
+    async fn write_in_order(&self, content: &Content, file: File, path: &Path) -> Result<(), TransferError> {
+        let file = Arc::new(file);
+        let write = |bytes: Vec<u8>| {
+            let file = Arc::clone(&file);
+            let written = blocking(move || (&*file).write_all(&bytes));
+            async move { written.await?.map_err(|error| cannot_write(path, error)) }
+        };
+        self.read_in_order(content, write).await?;
         // A block device reports write errors only now. Pipes and most other devices cannot be synced.
         let is_disk = file
             .metadata()
@@ -119,20 +133,21 @@ impl Downloads {
         if is_disk {
             blocking(move || file.sync_all())
                 .await?
-                .map_err(|error| cannot_write(path, &error))?;
+                .map_err(|error| cannot_write(path, error))?;
         }
         Ok(())
     }
 
     /// Returns the verified content of a chunk.
-    async fn fetch(&self, chunk: &Chunk) -> Result<Vec<u8>, CliError> {
+    async fn fetch(&self, chunk: &Chunk) -> Result<Vec<u8>, TransferError> {
         let mut failures = BTreeMap::new();
-        let (mut nodes, mut holders) = (self.network.nodes().await?, chunk.info.stored_at_nodes.clone());
+        let (mut nodes, mut holders) = (self.transfer.nodes().await?, chunk.info.stored_at_nodes.clone());
         for attempt in 1..=ATTEMPTS {
             if attempt > 1 {
-                nodes = self.network.current_nodes().await?;
+                nodes = self.transfer.current_nodes().await?;
                 // The chunk is unknown if its file was just deleted or replaced. Nodes still have it.
                 let current = self
+                    .transfer
                     .look_up::<ChunkInfo>(&Request::get(["chunks", &chunk.info.chunk_id]))
                     .await?;
                 holders = current.map_or(holders, |current| current.stored_at_nodes);
@@ -147,25 +162,17 @@ impl Downloads {
                 }
             }
         }
-        let reasons = if failures.is_empty() {
-            format!(
-                "no storage node has it; see `coordinator why chunk {}`",
-                chunk.info.chunk_id
-            )
-        } else {
-            Vec::from_iter(failures.into_values()).join("; ")
-        };
-        Err(CliError::Rejected(format!(
-            "cannot read chunk {}: {}",
-            chunk.info.index,
-            escaped(&reasons)
-        )))
+        Err(TransferError::ChunkUnavailable {
+            chunk_id: chunk.info.chunk_id.clone(),
+            index: chunk.info.index,
+            failures: failures.into_values().collect(),
+        })
     }
 
     /// Returns the nodes to ask, the most promising first. Unlisted nodes may have copies that do not count, for example on
     /// a read-only disk or after a drain.
     fn sources<'n>(&self, nodes: &'n Nodes, holders: &[String], with_unlisted: bool) -> Vec<&'n Node> {
-        let unreachable = self.unreachable();
+        let unreachable = self.unreachable.lock();
         let mut sources: Vec<&Node> = holders.iter().filter_map(|id| nodes.find(id)).collect();
         if with_unlisted {
             sources.extend(
@@ -174,7 +181,7 @@ impl Downloads {
                     .filter(|node| !holders.contains(&node.id) && !unreachable.contains(&node.id)),
             );
         }
-        sources.shuffle(&mut rand::rng());
+        self.transfer.files.random.draw(|rng| sources.shuffle(rng));
         sources.sort_by_key(|node| {
             (
                 !holders.contains(&node.id),
@@ -187,19 +194,25 @@ impl Downloads {
     }
 
     /// Reads a chunk from one node. The inner error says why another one is needed.
-    async fn fetch_from(&self, node: &Node, chunk: &Chunk) -> Result<Result<Vec<u8>, String>, CliError> {
+    async fn fetch_from(&self, node: &Node, chunk: &Chunk) -> Result<Result<Vec<u8>, String>, TransferError> {
         let (size, hash) = (chunk.info.size as usize, chunk.hash);
         let damaged = format!("{}: the content is damaged", node.address);
-        let mut download = match self.network.nodes.get(&node.address, &chunk.info.chunk_id).await {
+        let mut download = match self
+            .transfer
+            .files
+            .nodes
+            .get(&node.address, &chunk.info.chunk_id)
+            .await
+        {
             Ok(download) => download,
             Err(error) => {
                 if matches!(error, NodeError::Unreachable { .. }) {
-                    self.unreachable().insert(node.id.clone());
+                    self.unreachable.lock().insert(node.id.clone());
                 }
                 return Ok(Err(error.to_string()));
             }
         };
-        self.unreachable().remove(&node.id);
+        self.unreachable.lock().remove(&node.id);
         let mut bytes = Vec::with_capacity(size);
         loop {
             match download.next().await {
@@ -209,16 +222,6 @@ impl Downloads {
                 Err(error) => return Ok(Err(error.to_string())),
             }
         }
-        blocking(move || (blake3::hash(&bytes) == hash).then_some(bytes).ok_or(damaged)).await
+        Ok(blocking(move || (blake3::hash(&bytes) == hash).then_some(bytes).ok_or(damaged)).await?)
     }
-
-    fn unreachable(&self) -> MutexGuard<'_, HashSet<String>> {
-        self.unreachable.lock()
-    }
-}
-
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, CliError> {
-    spawn_blocking(work)
-        .await
-        .map_err(|error| CliError::Local(error.to_string()))
 }

@@ -7,14 +7,15 @@
 use std::collections::HashMap;
 use std::fs::{self, File, Metadata};
 use std::io::{self, Read};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::SystemTime;
 
 use blake3::{Hash, Hasher};
-use bytesize::ByteSize;
+
+use super::TransferError;
 
 /// The highest limit that a coordinator can be configured with (`limits.max_chunks_per_file`).
-const MAX_CHUNKS: u64 = 1 << 20;
+pub(super) const MAX_CHUNKS: u64 = 1 << 20;
 const BUFFER_BYTES: usize = 1 << 20;
 /// Key derivation context. It prevents collisions between ids of repeated chunks and hashes of other content.
 const REPEATED_CHUNK_CONTEXT: &str =
@@ -22,94 +23,80 @@ const REPEATED_CHUNK_CONTEXT: &str =
 
 /// Description of a file's content.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct ChunkedFile {
+pub struct ChunkedFile {
     /// Bytes.
-    pub(super) size: u64,
+    pub size: u64,
     /// Hash of the complete content.
-    pub(super) hash: Hash,
+    pub hash: Hash,
     /// Chunks in file order. Empty for an empty file.
-    pub(super) chunks: Vec<Chunk>,
+    pub chunks: Vec<Chunk>,
 }
 
 /// Description of a chunk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Chunk {
+pub struct Chunk {
     /// Unique within the file.
-    pub(super) id: Hash,
+    pub id: Hash,
     /// Hash of its content.
-    pub(super) hash: Hash,
+    pub hash: Hash,
     /// Bytes. Only the last chunk may be smaller than the chunk size.
-    pub(super) size: u64,
-}
-
-/// Error that prevents the registration of a local file.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum ChunkingError {
-    /// The file cannot be opened or read.
-    #[error("cannot read {}: {source}", path.display())]
-    Unreadable { path: PathBuf, source: io::Error },
-    /// The path is a directory, a device, a pipe or a socket.
-    #[error("{} is {kind}; only regular files can be added", path.display())]
-    NotARegularFile { path: PathBuf, kind: &'static str },
-    /// Another process modified the file while it was read.
-    #[error("{} changed while it was read ({change}); retry when no process writes to it", path.display())]
-    Changed { path: PathBuf, change: String },
-    /// The chunk size is too small for the file.
-    #[error(
-        "{} would have more than {MAX_CHUNKS} chunks; use a --chunk-size of at least {}",
-        path.display(),
-        ByteSize::b(*min_chunk_size).display().iec()
-    )]
-    TooManyChunks {
-        path: PathBuf,
-        /// Bytes.
-        min_chunk_size: u64,
-    },
+    pub size: u64,
 }
 
 /// Reads the file at `path`. Calls `progress` with the number of bytes read and the file size.
 ///
 /// # Errors
-/// [`ChunkingError`].
-pub(super) fn read(
+/// `Io`, `NotARegularFile`, `TooManyChunks` or `Changed`.
+pub fn read(
     path: &Path,
-    chunk_size: ByteSize,
+    chunk_size: u64,
     mut progress: impl FnMut(u64, u64),
-) -> Result<ChunkedFile, ChunkingError> {
-    let unreadable = |source| ChunkingError::Unreadable {
-        path: path.to_owned(),
-        source,
-    };
+) -> Result<ChunkedFile, TransferError> {
+    let unreadable = |source| cannot_read(path, source);
     // Check the type before opening: opening a pipe would block until there is a writer.
     require_regular(path, &fs::metadata(path).map_err(unreadable)?)?;
     let mut file = File::open(path).map_err(unreadable)?;
     let before = file.metadata().map_err(unreadable)?;
     require_regular(path, &before)?;
-    let chunk_size = chunk_size.as_u64().max(1);
-    if before.len().div_ceil(chunk_size) > MAX_CHUNKS {
-        return Err(ChunkingError::TooManyChunks {
-            path: path.to_owned(),
-            min_chunk_size: before.len().div_ceil(MAX_CHUNKS),
-        });
-    }
+    let chunk_size = checked_chunk_size(path, before.len(), chunk_size)?;
     // One additional byte is enough to detect that the file grew.
     let limited = (&mut file).take(before.len().saturating_add(1));
     let content = split(limited, chunk_size, |read| progress(read, before.len())).map_err(unreadable)?;
     let after = file.metadata().map_err(unreadable)?;
     match difference(&before, &after, content.size) {
-        Some(change) => Err(ChunkingError::Changed {
+        Some(change) => Err(TransferError::Changed {
             path: path.to_owned(),
+            step: "read",
             change,
         }),
         None => Ok(content),
     }
 }
 
-fn require_regular(path: &Path, metadata: &Metadata) -> Result<(), ChunkingError> {
+/// Splits content in memory. `name` stands for it in errors.
+pub(super) fn of_bytes(name: &Path, content: &[u8], chunk_size: u64) -> Result<ChunkedFile, TransferError> {
+    let chunk_size = checked_chunk_size(name, content.len() as u64, chunk_size)?;
+    split(content, chunk_size, |_| {}).map_err(|error| cannot_read(name, error))
+}
+
+pub(super) fn cannot_read(path: &Path, error: io::Error) -> TransferError {
+    TransferError::io(format!("read {}", path.display()), error)
+}
+
+fn checked_chunk_size(path: &Path, size: u64, chunk_size: u64) -> Result<u64, TransferError> {
+    let (chunk_size, min_chunk_size) = (chunk_size.max(1), size.div_ceil(MAX_CHUNKS));
+    if chunk_size < min_chunk_size {
+        let path = path.to_owned();
+        return Err(TransferError::TooManyChunks { path, min_chunk_size });
+    }
+    Ok(chunk_size)
+}
+
+fn require_regular(path: &Path, metadata: &Metadata) -> Result<(), TransferError> {
     if metadata.is_file() {
         return Ok(());
     }
-    Err(ChunkingError::NotARegularFile {
+    Err(TransferError::NotARegularFile {
         path: path.to_owned(),
         kind: if metadata.is_dir() {
             "a directory"
@@ -198,9 +185,7 @@ mod tests {
     use std::io::{self, Read, Write};
     use std::time::{Duration, SystemTime};
 
-    use bytesize::ByteSize;
-
-    use super::{ChunkedFile, ChunkingError, read, split};
+    use super::{ChunkedFile, TransferError, read, split};
 
     fn sizes(content: &ChunkedFile) -> Vec<u64> {
         content.chunks.iter().map(|chunk| chunk.size).collect()
@@ -228,7 +213,7 @@ mod tests {
         ] {
             let bytes = bytes(length);
             std::fs::write(&path, &bytes).unwrap();
-            let content = read(&path, ByteSize::b(1000), |_, _| {}).unwrap();
+            let content = read(&path, 1000, |_, _| {}).unwrap();
             assert_eq!(sizes(&content), expected, "{length}");
             assert_eq!(content.size, length as u64);
             assert_eq!(content.hash, blake3::hash(&bytes));
@@ -246,10 +231,7 @@ mod tests {
         let bytes = bytes((5 << 20) + 3);
         std::fs::write(&path, &bytes).unwrap();
         let mut last = (0, 0);
-        let content = read(&path, ByteSize::b((2 << 20) + 1), |read, total| {
-            last = (read, total)
-        })
-        .unwrap();
+        let content = read(&path, (2 << 20) + 1, |read, total| last = (read, total)).unwrap();
         assert_eq!(sizes(&content), [(2 << 20) + 1, (2 << 20) + 1, (1 << 20) + 1]);
         assert_eq!(
             content.chunks[1].hash,
@@ -311,7 +293,7 @@ mod tests {
         for (change, expected) in changes {
             write(b"0123456789");
             let mut changed = false;
-            let error = read(&path, ByteSize::b(4), |_, _| {
+            let error = read(&path, 4, |_, _| {
                 if !changed {
                     changed = true;
                     change();
@@ -319,7 +301,7 @@ mod tests {
             })
             .unwrap_err();
             assert!(
-                matches!(&error, ChunkingError::Changed { change, .. } if change == expected),
+                matches!(&error, TransferError::Changed { change, .. } if change == expected),
                 "{error}"
             );
         }
@@ -328,12 +310,12 @@ mod tests {
     #[test]
     fn only_regular_files_are_accepted() {
         let directory = tempfile::tempdir().unwrap();
-        let error = read(directory.path(), ByteSize::b(4), |_, _| {}).unwrap_err();
+        let error = read(directory.path(), 4, |_, _| {}).unwrap_err();
         assert!(error.to_string().contains("is a directory"), "{error}");
-        let error = read("/dev/zero".as_ref(), ByteSize::b(4), |_, _| {}).unwrap_err();
-        assert!(matches!(error, ChunkingError::NotARegularFile { .. }), "{error}");
-        let error = read(&directory.path().join("none"), ByteSize::b(4), |_, _| {}).unwrap_err();
-        assert!(matches!(error, ChunkingError::Unreadable { .. }), "{error}");
+        let error = read("/dev/zero".as_ref(), 4, |_, _| {}).unwrap_err();
+        assert!(matches!(error, TransferError::NotARegularFile { .. }), "{error}");
+        let error = read(&directory.path().join("none"), 4, |_, _| {}).unwrap_err();
+        assert!(matches!(error, TransferError::Io { .. }), "{error}");
     }
 
     #[test]
@@ -343,19 +325,15 @@ mod tests {
         let file = std::fs::File::create(&path).unwrap();
         file.set_len((4 << 20) + 1).unwrap();
         let never = |_, _| panic!("the file was read");
-        let error = read(&path, ByteSize::b(4), never).unwrap_err();
+        let error = read(&path, 4, never).unwrap_err();
         assert!(
             matches!(
                 error,
-                ChunkingError::TooManyChunks {
+                TransferError::TooManyChunks {
                     min_chunk_size: 5,
                     ..
                 }
             ),
-            "{error}"
-        );
-        assert!(
-            error.to_string().contains("--chunk-size of at least 5 B"),
             "{error}"
         );
     }

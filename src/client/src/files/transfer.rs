@@ -1,17 +1,19 @@
 //! Access to the coordinator and to storage nodes while files are transferred.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use rand::seq::SliceRandom as _;
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use tokio::sync::{Mutex, Semaphore, SemaphorePermit};
 use tokio::time::Instant;
-use zephyrfs_client::{ApiResponse, Client, ClientError, NodeClient, Request};
+use zephyrfs_runtime::Random;
 
-use crate::exit::CliError;
+use super::{Files, TransferError};
+use crate::{ApiResponse, ClientError, IdempotencyKey, Request, RetrySafety, StatusCode};
 
 /// Capability of nodes that serve chunks over HTTP.
 pub(super) const CHUNKS_HTTP: &str = "chunks-http";
@@ -25,19 +27,17 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 /// Memory for chunks in transit, in units.
 const UNITS: u32 = 48;
 
-/// Size of a unit in bytes. A chunk needs at least one.
+/// Size of a unit in bytes. A chunk needs at least one, and at most all.
 const UNIT: u64 = 512 << 10;
-
-/// Largest chunk that can be transferred, in bytes. It may need all units.
-pub(super) const MAX_CHUNK: u64 = 32 << 20;
 
 /// Levels of failure domains, widest first.
 const DOMAINS: [&str; 4] = ["region", "zone", "rack", "host"];
 
-/// The coordinator and the storage nodes.
-pub(super) struct Network {
-    client: Arc<Client>,
-    pub(super) nodes: NodeClient,
+/// State of one call of [`Files`].
+pub(super) struct Transfer {
+    pub(super) files: Files,
+    done_bytes: AtomicU64,
+    total_bytes: AtomicU64,
     known: Mutex<(Option<Instant>, Arc<Nodes>)>,
     /// Set once no coordinator could be reached for long. Thousands of files would wait for each of them otherwise.
     has_given_up: AtomicBool,
@@ -46,7 +46,7 @@ pub(super) struct Network {
 
 /// Storage nodes that serve chunks over HTTP, by id.
 #[derive(Debug, Default)]
-pub(super) struct Nodes(HashMap<String, Node>);
+pub(super) struct Nodes(BTreeMap<String, Node>);
 
 /// A storage node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -74,11 +74,12 @@ struct NodeItem {
     capabilities: BTreeMap<String, String>,
 }
 
-impl Network {
-    pub(super) fn new((client, nodes): (Arc<Client>, NodeClient)) -> Self {
+impl Transfer {
+    pub(super) fn new(files: &Files) -> Self {
         Self {
-            client,
-            nodes,
+            files: files.clone(),
+            done_bytes: AtomicU64::new(0),
+            total_bytes: AtomicU64::new(0),
             known: Mutex::default(),
             has_given_up: AtomicBool::new(false),
             memory: Semaphore::new(UNITS as usize),
@@ -91,20 +92,45 @@ impl Network {
             let attempts = "the coordinators were unavailable before".to_owned();
             return Err(ClientError::Unavailable { attempts });
         }
-        let response = self.client.send(request, TIMEOUT).await;
+        let response = self.files.client.send(request, TIMEOUT).await;
         if let Err(ClientError::Unavailable { .. } | ClientError::UnknownOutcome { .. }) = &response {
             self.has_given_up.store(true, Ordering::Relaxed);
         }
         response
     }
 
+    /// Returns `None` if the coordinator does not know the item.
+    pub(super) async fn look_up<T: DeserializeOwned>(
+        &self,
+        request: &Request<'_>,
+    ) -> Result<Option<T>, ClientError> {
+        match self.ask(request).await {
+            Err(ClientError::Rejected { status, .. }) if status == StatusCode::NOT_FOUND => Ok(None),
+            response => response?.read().map(Some),
+        }
+    }
+
+    pub(super) fn new_key(&self) -> RetrySafety {
+        RetrySafety::Keyed(IdempotencyKey::draw(&self.files.random))
+    }
+
+    pub(super) fn start(&self, total_bytes: u64) {
+        self.total_bytes.store(total_bytes, Ordering::Relaxed);
+        self.advance(0);
+    }
+
+    pub(super) fn advance(&self, bytes: u64) {
+        let done = self.done_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
+        (self.files.progress)(done, self.total_bytes.load(Ordering::Relaxed));
+    }
+
     /// Reserves memory for a chunk.
-    pub(super) async fn reserve(&self, size: u64) -> Result<SemaphorePermit<'_>, CliError> {
+    pub(super) async fn reserve(&self, size: u64) -> Result<SemaphorePermit<'_>, TransferError> {
         let units = u32::try_from(size.div_ceil(UNIT))
             .unwrap_or(UNITS)
             .clamp(1, UNITS);
         let reserved = self.memory.acquire_many(units).await;
-        reserved.map_err(|error| CliError::Local(error.to_string()))
+        reserved.map_err(|_closed| TransferError::Aborted)
     }
 
     /// Returns the storage nodes.
@@ -126,7 +152,7 @@ impl Network {
     }
 
     async fn read_nodes(&self) -> Result<Nodes, ClientError> {
-        let mut nodes = HashMap::new();
+        let mut nodes = BTreeMap::new();
         let mut token = None;
         loop {
             let mut request = Request::get(["nodes"]).query("limit", "1000");
@@ -182,12 +208,12 @@ impl Nodes {
     }
 
     /// Returns an active node that was not tried yet, in other failure domains than those that have the chunk, if possible.
-    pub(super) fn substitute(&self, tried: &[String], holders: &[Node]) -> Option<&Node> {
+    pub(super) fn substitute(&self, tried: &[String], holders: &[Node], random: &Random) -> Option<&Node> {
         let mut left: Vec<&Node> = self
             .all()
             .filter(|node| node.is_active && !tried.contains(&node.id))
             .collect();
-        left.shuffle(&mut rand::rng());
+        random.draw(|rng| left.shuffle(rng));
         left.into_iter().min_by_key(|node| {
             let shared = holders.iter().map(|holder| node.levels_shared_with(holder));
             shared.max().unwrap_or_default()
@@ -197,7 +223,7 @@ impl Nodes {
 
 #[cfg(test)]
 mod tests {
-    use super::{CHUNKS_HTTP, Node, NodeItem, Nodes};
+    use super::{CHUNKS_HTTP, Node, NodeItem, Nodes, Random};
 
     fn item(id: &str, zone: &str) -> NodeItem {
         NodeItem {
@@ -222,7 +248,7 @@ mod tests {
         let substitute = |tried: &[&str]| {
             let tried: Vec<String> = tried.iter().map(|id| (*id).to_owned()).collect();
             nodes
-                .substitute(&tried, std::slice::from_ref(&holder))
+                .substitute(&tried, std::slice::from_ref(&holder), &Random::default())
                 .map(|node| node.id.as_str())
         };
         assert_eq!(substitute(&["a1", "b1"]), Some("b2"));

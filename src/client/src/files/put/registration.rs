@@ -6,13 +6,11 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
-use zephyrfs_client::{ClientError, IdempotencyKey, Request, RetrySafety, StatusCode};
 
-use super::super::add::ChunkRegistration;
-use super::super::network::{CHUNKS_HTTP, Network};
 use super::local_files::HashedFile;
-use crate::display::escaped;
-use crate::exit::CliError;
+use crate::TransferError;
+use crate::files::transfer::{CHUNKS_HTTP, Transfer};
+use crate::{ClientError, Request, RetrySafety, StatusCode};
 
 /// Maximum number of chunks in one request, so that it is not too large. A single file may have more.
 const MAX_CHUNKS: usize = 5_000;
@@ -30,6 +28,14 @@ pub(super) enum Registered {
     Placed(Placements),
     /// The file exists with other content. Nothing was changed.
     HasOtherContent,
+}
+
+#[derive(Serialize)]
+struct ChunkRegistration<'a> {
+    chunk_id: &'a str,
+    hash: &'a str,
+    size: u64,
+    index: usize,
 }
 
 #[derive(Serialize)]
@@ -117,9 +123,9 @@ fn nodes_by_chunk(placements: Vec<Placement>) -> Placements {
 
 /// Registers files that are new, or that have this content already.
 pub(super) async fn register(
-    network: &Network,
+    transfer: &Transfer,
     files: Vec<HashedFile>,
-) -> Vec<(HashedFile, Result<Registered, CliError>)> {
+) -> Vec<(HashedFile, Result<Registered, TransferError>)> {
     let until = Instant::now() + RETRY_TIME;
     let mut left: VecDeque<HashedFile> = files.into();
     let mut done = Vec::new();
@@ -131,7 +137,7 @@ pub(super) async fn register(
         };
         let count = left.iter().take_while(fits).count().max(1);
         let batch: Vec<HashedFile> = left.drain(..count).collect();
-        match register_batch(network, &batch).await {
+        match register_batch(transfer, &batch).await {
             Ok(results) => {
                 let mut is_delayed = false;
                 for (file, result) in batch.into_iter().zip(results) {
@@ -155,7 +161,7 @@ pub(super) async fn register(
                 done.extend(batch.into_iter().map(|file| {
                     let error = first
                         .take()
-                        .map_or_else(|| CliError::Rejected(text.clone()), CliError::from);
+                        .map_or_else(|| TransferError::Rejected(text.clone()), TransferError::from);
                     (file, Err(error))
                 }));
             }
@@ -164,37 +170,40 @@ pub(super) async fn register(
     done
 }
 
-fn no_leader() -> CliError {
-    CliError::Unavailable {
-        attempts: "the coordinators have no leader".to_owned(),
-    }
+fn no_leader() -> TransferError {
+    let attempts = "the coordinators have no leader".to_owned();
+    ClientError::Unavailable { attempts }.into()
 }
 
 /// Registers a batch. `None` stands for files that can be registered again.
 async fn register_batch(
-    network: &Network,
+    transfer: &Transfer,
     batch: &[HashedFile],
-) -> Result<Vec<Option<Result<Registered, CliError>>>, ClientError> {
+) -> Result<Vec<Option<Result<Registered, TransferError>>>, ClientError> {
     let files: Vec<_> = batch
         .iter()
         .map(|file| FileRegistration::new(file, Some("")))
         .collect();
-    let request = post(&["files"], &json!({ "files": files }))?;
-    let Results { results } = network.ask(&request).await?.read()?;
+    let request = post(transfer, &["files"], &json!({ "files": files }))?;
+    let Results { results } = transfer.ask(&request).await?.read()?;
     let result = |FileResult { status, response }: FileResult| {
         let reason = response.message.or(response.details).unwrap_or_default();
         match status {
             200..=299 => Some(Ok(response.chunk_placements.into())),
             412 => Some(Ok(Registered::HasOtherContent)),
             503 | 504 => None,
-            _ => Some(Err(CliError::Rejected(escaped(&reason)))),
+            _ => Some(Err(TransferError::Rejected(reason))),
         }
     };
     Ok(results.into_iter().map(result).collect())
 }
 
-fn post<'r>(path: &[&'r str], body: &impl Serialize) -> Result<Request<'r>, ClientError> {
-    let retry_safety = RetrySafety::Keyed(IdempotencyKey::random());
+fn post<'r>(
+    transfer: &Transfer,
+    path: &[&'r str],
+    body: &impl Serialize,
+) -> Result<Request<'r>, ClientError> {
+    let retry_safety = transfer.new_key();
     Request::post(path, body, retry_safety).map_err(|error| ClientError::InvalidResponse {
         url: "this request".to_owned(),
         problem: error.to_string(),
@@ -203,18 +212,22 @@ fn post<'r>(path: &[&'r str], body: &impl Serialize) -> Result<Request<'r>, Clie
 
 /// Registers a file. `replaces` is the hash of the version that it may replace; `None` for any.
 pub(super) async fn register_alone(
-    network: &Network,
+    transfer: &Transfer,
     file: &HashedFile,
     replaces: Option<&str>,
-) -> Result<Placements, CliError> {
-    let request = post(&["files", "register"], &FileRegistration::new(file, replaces))?;
-    let response: Response = network.ask(&request).await?.read()?;
+) -> Result<Placements, TransferError> {
+    let request = post(
+        transfer,
+        &["files", "register"],
+        &FileRegistration::new(file, replaces),
+    )?;
+    let response: Response = transfer.ask(&request).await?.read()?;
     Ok(nodes_by_chunk(response.chunk_placements))
 }
 
 /// Returns the hash of a file that exists; empty if it was deleted.
-pub(super) async fn current_hash(network: &Network, id: &str) -> Result<String, CliError> {
-    match network.ask(&Request::get(["files", id])).await {
+pub(super) async fn current_hash(transfer: &Transfer, id: &str) -> Result<String, TransferError> {
+    match transfer.ask(&Request::get(["files", id])).await {
         Ok(response) => Ok(response.read::<FileResponse>()?.file_info.file_hash),
         Err(ClientError::Rejected {
             status: StatusCode::NOT_FOUND,
@@ -225,9 +238,9 @@ pub(super) async fn current_hash(network: &Network, id: &str) -> Result<String, 
 }
 
 /// Deletes a temporary file.
-pub(super) async fn delete(network: &Network, id: &str) -> Result<(), CliError> {
+pub(super) async fn delete(transfer: &Transfer, id: &str) -> Result<(), TransferError> {
     let request = Request::delete(["files", id], RetrySafety::Idempotent);
-    match network.ask(&request).await {
+    match transfer.ask(&request).await {
         Ok(_)
         | Err(ClientError::Rejected {
             status: StatusCode::NOT_FOUND,

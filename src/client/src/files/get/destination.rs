@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use super::content::Content;
 use super::partial::{Partial, cannot_write, is_same_file, open_without_following};
-use crate::exit::CliError;
+use crate::TransferError;
 
 /// The local place of a file.
 #[derive(Debug, Clone)]
@@ -24,6 +24,8 @@ pub(super) struct Destination {
 pub(super) enum Target {
     /// A file that has all chunks already.
     Unchanged(File),
+    /// A file with other content that may not be replaced.
+    Occupied,
     Partial(Partial),
     /// A pipe, a device, or a descriptor of the caller.
     Stream(File),
@@ -31,7 +33,7 @@ pub(super) enum Target {
 
 impl Destination {
     /// Returns the place of a single file. In a folder, it keeps its name.
-    pub(super) fn of_file(to: &Path, name: &str, id: &str) -> Result<Self, CliError> {
+    pub(super) fn of_file(to: &Path, name: &str, id: &str) -> Result<Self, TransferError> {
         if !to.is_dir() && !to.as_os_str().as_encoded_bytes().ends_with(b"/") {
             return Ok(Self {
                 base: to.to_owned(),
@@ -42,12 +44,7 @@ impl Destination {
         }
         let name = if name.is_empty() { id } else { name };
         let found = Self::below(to, name).filter(|found| found.below.len() == 1);
-        let found = found.ok_or_else(|| {
-            CliError::Local(format!(
-                "{} is a folder, and the file has no usable name; add one to --to",
-                to.display()
-            ))
-        })?;
+        let found = found.ok_or_else(|| TransferError::UnnamedFile(to.to_owned()))?;
         // Then the user has typed the name.
         Ok(Self {
             may_replace: id.rsplit('/').next() == Some(name),
@@ -56,12 +53,12 @@ impl Destination {
     }
 
     /// Returns the place of a file of a folder.
-    pub(super) fn in_folder(to: &Path, folder: &str, id: &str) -> Result<Self, CliError> {
+    pub(super) fn in_folder(to: &Path, folder: &str, id: &str) -> Result<Self, TransferError> {
         let name = id
             .strip_prefix(folder.trim_end_matches('/'))
             .and_then(|rest| rest.strip_prefix('/'));
         name.and_then(|name| Self::below(to, name))
-            .ok_or_else(|| CliError::Local("its id is no valid path".to_owned()))
+            .ok_or_else(|| TransferError::Invalid("its id is no valid path".to_owned()))
     }
 
     /// Returns `None` if a name leaves its folder, or is another spelling of a path.
@@ -89,14 +86,14 @@ impl Destination {
         is_same_file(&stdout.metadata().ok()?, &self.base.metadata().ok()?).then_some(stdout)
     }
 
-    pub(super) fn open(&self, content: &Content) -> Result<Target, CliError> {
+    pub(super) fn open(&self, content: &Content) -> Result<Target, TransferError> {
         let opened = match self.below.split_last() {
             None => self.open_base(content),
             Some((_, folders)) => self
                 .create_folders(folders)
                 .and_then(|()| self.open_file(&self.path(), content)),
         };
-        opened.map_err(|error| cannot_write(&self.path(), &error))
+        opened.map_err(|error| cannot_write(&self.path(), error))
     }
 
     fn open_base(&self, content: &Content) -> io::Result<Target> {
@@ -155,9 +152,7 @@ impl Destination {
                 return Ok(Target::Unchanged(file));
             }
             if !self.may_replace {
-                return Err(io::Error::other(
-                    "it exists with other content; add --overwrite to replace it",
-                ));
+                return Ok(Target::Occupied);
             }
         }
         Partial::open(path, content.size, found, self.may_resume).map(Target::Partial)

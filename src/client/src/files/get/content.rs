@@ -8,8 +8,8 @@ use blake3::{Hash, Hasher};
 use ring::digest::{Context, SHA256};
 use serde::Deserialize;
 
-use super::super::network::MAX_CHUNK;
-use crate::exit::CliError;
+use crate::MAX_CHUNK;
+use crate::TransferError;
 
 /// Local files are read in parts of this size, in bytes.
 const PART: u64 = 256 << 10;
@@ -61,16 +61,16 @@ pub(super) struct IdCheck {
 }
 
 impl Content {
-    pub(super) fn of(mut file: FileInfo, is_id_opaque: bool) -> Result<Self, CliError> {
-        let rejected = |reason: &str| CliError::Rejected(reason.to_owned());
+    pub(super) fn of(mut file: FileInfo, is_id_opaque: bool) -> Result<Self, TransferError> {
+        let unsupported = |reason: &str| TransferError::Unsupported(reason.to_owned());
         file.chunks.sort_by_key(|chunk| chunk.index);
         let (mut size, mut chunks) = (0, Vec::new());
         for info in file.chunks {
             let hash = Hash::from_hex(&info.hash).map_err(|_| {
-                rejected("the file was not stored with `file put`, so its content cannot be checked")
+                unsupported("the file was not stored with `file put`, so its content cannot be checked")
             })?;
             if info.size > MAX_CHUNK {
-                return Err(rejected(
+                return Err(unsupported(
                     "the file has chunks of more than 32 MiB; read them one by one",
                 ));
             }
@@ -79,7 +79,7 @@ impl Content {
             chunks.push(Chunk { info, hash, offset });
         }
         if size != file.file_size {
-            return Err(CliError::Rejected(format!(
+            return Err(TransferError::Unsupported(format!(
                 "the chunks of the file have {size} bytes instead of {}; was it stored with `file put`?",
                 file.file_size
             )));
@@ -107,10 +107,10 @@ impl Content {
     }
 
     /// Checks a complete local file against the id.
-    pub(super) fn check_id(&self, file: &File) -> Result<(), CliError> {
+    pub(super) fn check_id(&self, file: &File) -> Result<(), TransferError> {
         let run = |mut check: IdCheck| {
             let read = read_parts(file, 0, self.size, |part| check.update(part));
-            read.map_err(|error| CliError::Local(format!("cannot verify the file: {error}")))?;
+            read.map_err(|error| TransferError::io("verify the file", error))?;
             check.finish()
         };
         if self.id_hash.is_none() {
@@ -144,7 +144,7 @@ impl IdCheck {
         }
     }
 
-    pub(super) fn finish(&self) -> Result<(), CliError> {
+    pub(super) fn finish(&self) -> Result<(), TransferError> {
         let found = self.blake3.finalize();
         let is_sha256 = |id: Hash| {
             self.sha256
@@ -154,10 +154,7 @@ impl IdCheck {
         if self.expected.is_none_or(|id| id == found || is_sha256(id)) {
             return Ok(());
         }
-        Err(CliError::Rejected(format!(
-            "the content has the hash {found}, which differs from the id: the file may have been replaced. Store it again, \
-             or add --opaque-id if the id is not a BLAKE3 or SHA-256 hash"
-        )))
+        Err(TransferError::IdMismatch(found))
     }
 }
 

@@ -1,21 +1,20 @@
 //! Sends chunks to storage nodes, and replaces nodes that fail.
 
 use std::collections::HashSet;
-use std::path::Path;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::time::{Instant, timeout};
-use zephyrfs_client::{NodeError, StatusCode};
 
-use super::super::network::Node;
 use super::Uploads;
 use super::local_files::{self, HashedFile, LocalChunk};
 use super::registration::Placements;
-use crate::display::escaped;
-use crate::exit::CliError;
+use crate::TransferError;
+use crate::files::transfer::Node;
+use crate::{NodeError, StatusCode};
 
 /// Chunks of one file that are sent at the same time. Memory is limited separately.
 const CHUNKS: usize = 16;
@@ -35,18 +34,20 @@ impl Uploads {
         &self,
         file: &HashedFile,
         placements: Placements,
-    ) -> Result<(), CliError> {
+    ) -> Result<(), TransferError> {
         let mut seen = HashSet::new();
         let (repeated, chunks): (Vec<_>, Vec<_>) =
             file.chunks.iter().partition(|chunk| !seen.insert(&chunk.hash));
-        self.bar.inc(repeated.iter().map(|chunk| chunk.size).sum());
-        let placements = &placements;
-        stream::iter(chunks)
+        self.transfer
+            .advance(repeated.iter().map(|chunk| chunk.size).sum());
+        let (placements, chunks) = (&placements, &chunks);
+        stream::iter(0..chunks.len())
             .map(Ok)
-            .try_for_each_concurrent(CHUNKS, async |chunk: &LocalChunk| {
+            .try_for_each_concurrent(CHUNKS, |at| async move {
+                let chunk = chunks[at];
                 let targets = placements.get(&chunk.hash).map_or(&[][..], Vec::as_slice);
                 self.upload_chunk(file, chunk, targets).await?;
-                self.bar.inc(chunk.size);
+                self.transfer.advance(chunk.size);
                 Ok(())
             })
             .await
@@ -57,10 +58,10 @@ impl Uploads {
         file: &HashedFile,
         chunk: &LocalChunk,
         targets: &[String],
-    ) -> Result<(), CliError> {
-        let _memory = self.network.reserve(chunk.size).await?;
-        let content = local_files::read(&file.path, chunk).await?;
-        let known = self.network.nodes().await?;
+    ) -> Result<(), TransferError> {
+        let _memory = self.transfer.reserve(chunk.size).await?;
+        let content = local_files::read(file, chunk).await?;
+        let known = self.transfer.nodes().await?;
         let mut tried: Vec<String> = targets.to_vec();
         let mut next: Vec<Node> = targets
             .iter()
@@ -80,7 +81,13 @@ impl Uploads {
                         status: StatusCode::BAD_REQUEST,
                         reason,
                         ..
-                    }) => return Err(changed(&file.path, &reason)),
+                    }) => {
+                        return Err(TransferError::Changed {
+                            path: file.path.clone(),
+                            step: "stored",
+                            change: reason,
+                        });
+                    }
                     Err(error) => failures.push(error.to_string()),
                 }
                 if holders.len() >= self.durability {
@@ -91,11 +98,15 @@ impl Uploads {
                 }
             }
             drop(sending);
-            let nodes = self.network.current_nodes().await?;
+            let nodes = self.transfer.current_nodes().await?;
             while holders.len() + next.len() < self.durability {
-                let substitute = nodes.substitute(&tried, &holders);
+                let substitute = nodes.substitute(&tried, &holders, &self.transfer.files.random);
                 let Some(node) = substitute.filter(|_| failures.len() < MAX_FAILURES) else {
-                    return Err(self.too_few_copies(holders.len(), &failures));
+                    return Err(TransferError::TooFewCopies {
+                        copies: holders.len(),
+                        durability: self.durability,
+                        failures,
+                    });
                 };
                 tried.push(node.id.clone());
                 next.push(node.clone());
@@ -104,7 +115,7 @@ impl Uploads {
     }
 
     async fn send(&self, node: Node, chunk: &LocalChunk, content: Bytes) -> (Node, Result<(), NodeError>) {
-        let nodes = &self.network.nodes;
+        let nodes = &self.transfer.files.nodes;
         // If the answer is an error, the node may still take the chunk.
         let has_chunk = chunk.size >= LARGE
             && nodes
@@ -116,28 +127,8 @@ impl Uploads {
         }
         let sent = nodes.put(&node.address, &chunk.hash, content).await;
         if sent.is_ok() {
-            self.count_sent(chunk.size);
+            self.sent.fetch_add(chunk.size, Ordering::Relaxed);
         }
         (node, sent)
     }
-
-    fn too_few_copies(&self, copies: usize, failures: &[String]) -> CliError {
-        let reasons = if failures.is_empty() {
-            "start more storage nodes, or use a lower --durability".to_owned()
-        } else {
-            escaped(&failures.join("; "))
-        };
-        CliError::Rejected(format!(
-            "only {copies} of {} nodes could store a chunk: {reasons}",
-            self.durability
-        ))
-    }
-}
-
-fn changed(path: &Path, reason: &str) -> CliError {
-    CliError::Local(format!(
-        "{} changed while it was stored ({}); retry when no process writes to it",
-        path.display(),
-        escaped(reason)
-    ))
 }

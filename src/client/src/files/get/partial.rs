@@ -8,8 +8,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::OFlags;
 use tempfile::TempPath;
 
-use crate::display::escaped;
-use crate::exit::CliError;
+use crate::TransferError;
 
 /// Start of the names of incomplete files.
 pub(super) const PREFIX: &str = ".zephyrfs-get-";
@@ -173,8 +172,8 @@ pub(super) fn is_same_file(one: &Metadata, other: &Metadata) -> bool {
     (one.dev(), one.ino()) == (other.dev(), other.ino())
 }
 
-pub(super) fn cannot_write(path: &Path, error: &io::Error) -> CliError {
-    CliError::Local(escaped(&format!("cannot write {}: {error}", path.display())))
+pub(super) fn cannot_write(path: &Path, error: io::Error) -> TransferError {
+    TransferError::io(format!("write {}", path.display()), error)
 }
 
 #[cfg(test)]

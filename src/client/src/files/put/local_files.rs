@@ -6,13 +6,12 @@ use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use bytesize::ByteSize;
-use tokio::task::spawn_blocking;
 use walkdir::WalkDir;
+use zephyrfs_runtime::panics::blocking;
 
-use super::super::chunking;
-use super::super::network::MAX_CHUNK;
-use crate::exit::CliError;
+use crate::MAX_CHUNK;
+use crate::TransferError;
+use crate::files::chunking;
 
 /// Size of chunks, unless the file would have more than [`MANY_CHUNKS`].
 const CHUNK_SIZE: u64 = 4 << 20;
@@ -22,25 +21,29 @@ const MANY_CHUNKS: u64 = 8_192;
 #[derive(Debug, Clone)]
 pub(super) struct LocalFile {
     pub(super) path: PathBuf,
+    /// Content in memory. With it, `path` is only a name.
+    bytes: Option<Bytes>,
     /// `None` for the hash of the content.
     id: Option<String>,
     pub(super) size: u64,
 }
 
-/// Files that were found.
+/// A local file, or the files of a folder.
 #[derive(Debug)]
-pub(super) struct FoundFiles {
+pub struct LocalFiles {
     /// Start of the ids, if it is a folder.
     pub(super) folder: Option<String>,
     pub(super) files: Vec<LocalFile>,
     /// Links, devices and others that cannot be stored.
-    pub(super) skipped: Vec<PathBuf>,
+    pub skipped: Vec<PathBuf>,
 }
 
 /// A file whose content is known.
 #[derive(Debug, Clone)]
 pub(super) struct HashedFile {
     pub(super) path: PathBuf,
+    /// Content in memory. With it, `path` is only a name.
+    bytes: Option<Bytes>,
     pub(super) id: String,
     pub(super) name: String,
     pub(super) size: u64,
@@ -69,83 +72,98 @@ impl HashedFile {
     }
 }
 
-/// Finds the files at `path`. `id` is the id of a single file, or the start of the ids in a folder.
-pub(super) fn find(path: &Path, id: Option<&str>) -> Result<FoundFiles, CliError> {
-    let local = |error: &dyn ToString| {
-        CliError::Local(format!("cannot read {}: {}", path.display(), error.to_string()))
-    };
-    let metadata = fs::metadata(path).map_err(|error| local(&error))?;
-    if !metadata.is_dir() {
-        return Ok(FoundFiles {
+impl LocalFiles {
+    pub(super) fn in_memory(id: &str, content: Bytes) -> Self {
+        Self::single(id.as_ref(), Some(id), content.len() as u64, Some(content))
+    }
+
+    fn single(path: &Path, id: Option<&str>, size: u64, bytes: Option<Bytes>) -> Self {
+        let (path, id) = (path.to_owned(), id.map(str::to_owned));
+        Self {
             folder: None,
             files: vec![LocalFile {
-                path: path.to_owned(),
-                id: id.map(str::to_owned),
-                size: metadata.len(),
+                path,
+                bytes,
+                id,
+                size,
             }],
             skipped: Vec::new(),
-        });
+        }
     }
-    let folder = match id {
-        Some(id) => id.trim_end_matches('/').to_owned(),
-        None => {
-            let whole = fs::canonicalize(path).map_err(|error| local(&error))?;
-            let name = whole
-                .file_name()
-                .and_then(|name| name.to_str())
-                .map(str::to_owned);
-            name.ok_or_else(|| {
-                CliError::Local(format!("{} has no name; choose one with --id", path.display()))
-            })?
+
+    /// Finds the files at `path`, and blocks while it does so. `id` is the id of a single file (by default its BLAKE3 hash),
+    /// or the start of the ids in a folder (by default its name).
+    ///
+    /// # Errors
+    /// `Io`, `UnnamedFolder`, or `Invalid` for a name that is not UTF-8.
+    pub fn find(path: &Path, id: Option<&str>) -> Result<Self, TransferError> {
+        let unreadable = |error| chunking::cannot_read(path, error);
+        let metadata = fs::metadata(path).map_err(unreadable)?;
+        if !metadata.is_dir() {
+            return Ok(Self::single(path, id, metadata.len(), None));
         }
-    };
-    let (mut files, mut skipped) = (Vec::new(), Vec::new());
-    for entry in WalkDir::new(path).sort_by_file_name() {
-        let entry = entry.map_err(|error| local(&error))?;
-        if entry.file_type().is_dir() {
-            continue;
+        let folder = match id {
+            Some(id) => id.trim_end_matches('/').to_owned(),
+            None => {
+                let whole = fs::canonicalize(path).map_err(unreadable)?;
+                let name = whole
+                    .file_name()
+                    .and_then(|name| name.to_str())
+                    .map(str::to_owned);
+                name.ok_or_else(|| TransferError::UnnamedFolder(path.to_owned()))?
+            }
+        };
+        let (mut files, mut skipped) = (Vec::new(), Vec::new());
+        for entry in WalkDir::new(path).sort_by_file_name() {
+            let entry = entry.map_err(|error| unreadable(error.into()))?;
+            if entry.file_type().is_dir() {
+                continue;
+            }
+            if !entry.file_type().is_file() {
+                skipped.push(entry.into_path());
+                continue;
+            }
+            let size = entry.metadata().map_err(|error| unreadable(error.into()))?.len();
+            let below = relative(path, entry.path())?;
+            files.push(LocalFile {
+                id: Some(format!("{folder}/{below}")),
+                path: entry.into_path(),
+                bytes: None,
+                size,
+            });
         }
-        if !entry.file_type().is_file() {
-            skipped.push(entry.into_path());
-            continue;
-        }
-        let size = entry.metadata().map_err(|error| local(&error))?.len();
-        let below = relative(path, entry.path())?;
-        files.push(LocalFile {
-            id: Some(format!("{folder}/{below}")),
-            path: entry.into_path(),
-            size,
-        });
+        Ok(Self {
+            folder: Some(folder),
+            files,
+            skipped,
+        })
     }
-    Ok(FoundFiles {
-        folder: Some(folder),
-        files,
-        skipped,
-    })
 }
 
 /// Returns the path below a folder, with slashes.
-fn relative(folder: &Path, path: &Path) -> Result<String, CliError> {
+fn relative(folder: &Path, path: &Path) -> Result<String, TransferError> {
     let below = path.strip_prefix(folder).unwrap_or(path);
     let names = below.components().map(|component| match component {
         Component::Normal(name) => name.to_str(),
         _ => None,
     });
     let names: Option<Vec<&str>> = names.collect();
-    names
-        .map(|names| names.join("/"))
-        .ok_or_else(|| CliError::Local(format!("{} has no valid UTF-8 name; rename it", path.display())))
+    names.map(|names| names.join("/")).ok_or_else(|| {
+        TransferError::Invalid(format!("{} has no valid UTF-8 name; rename it", path.display()))
+    })
 }
 
 /// Reads a file and hashes its chunks.
-pub(super) async fn hash(file: LocalFile, chunk_size: Option<ByteSize>) -> Result<HashedFile, CliError> {
-    let hashed = spawn_blocking(move || {
-        let chunk_size = chunk_size.unwrap_or_else(|| ByteSize::b(chunk_size_for(file.size)));
-        let content = chunking::read(&file.path, chunk_size, |_, _| {});
-        let content = content.map_err(|error| CliError::Local(error.to_string()))?;
+pub(super) async fn hash(file: LocalFile, chunk_size: Option<u64>) -> Result<HashedFile, TransferError> {
+    let hashed = blocking(move || {
+        let chunk_size = chunk_size.unwrap_or_else(|| chunk_size_for(file.size));
+        let content = match &file.bytes {
+            Some(bytes) => chunking::of_bytes(&file.path, bytes, chunk_size)?,
+            None => chunking::read(&file.path, chunk_size, |_, _| {})?,
+        };
         let chunks = content.chunks.iter().zip(0..).map(|(chunk, index)| LocalChunk {
             hash: chunk.hash.to_string(),
-            offset: index * chunk_size.as_u64(),
+            offset: index * chunk_size,
             size: chunk.size,
         });
         let name = file
@@ -159,10 +177,11 @@ pub(super) async fn hash(file: LocalFile, chunk_size: Option<ByteSize>) -> Resul
             size: content.size,
             chunks: chunks.collect(),
             path: file.path,
+            bytes: file.bytes,
             hash,
         })
     });
-    hashed.await.map_err(|error| CliError::Local(error.to_string()))?
+    hashed.await?
 }
 
 /// Returns the usual size, or a larger one that keeps the number of chunks low.
@@ -175,24 +194,25 @@ fn chunk_size_for(size: u64) -> u64 {
 }
 
 /// Reads a chunk again.
-pub(super) async fn read(path: &Path, chunk: &LocalChunk) -> Result<Bytes, CliError> {
-    let (path, offset, size) = (path.to_owned(), chunk.offset, chunk.size);
-    let content = spawn_blocking(move || {
+pub(super) async fn read(file: &HashedFile, chunk: &LocalChunk) -> Result<Bytes, TransferError> {
+    let (path, offset, size) = (file.path.clone(), chunk.offset, chunk.size);
+    if let Some(bytes) = &file.bytes {
+        return Ok(bytes.slice(offset as usize..(offset + size) as usize));
+    }
+    let content = blocking(move || {
         let mut content = vec![0; usize::try_from(size).unwrap_or_default()];
         let read = fs::File::open(&path).and_then(|file| file.read_exact_at(&mut content, offset));
-        let problem = |error| CliError::Local(format!("cannot read {} again: {error}", path.display()));
+        let problem = |error| TransferError::io(format!("read {} again", path.display()), error);
         read.map(|()| Bytes::from(content)).map_err(problem)
     });
-    content
-        .await
-        .map_err(|error| CliError::Local(error.to_string()))?
+    content.await?
 }
 
 #[cfg(test)]
 mod tests {
     use std::fs;
 
-    use super::{CHUNK_SIZE, chunk_size_for, find};
+    use super::{CHUNK_SIZE, LocalFiles, chunk_size_for};
 
     #[test]
     fn files_of_a_folder_are_named_by_their_path() {
@@ -202,13 +222,16 @@ mod tests {
             fs::write(folder.path().join(name), name).unwrap();
         }
         std::os::unix::fs::symlink("top", folder.path().join("link")).unwrap();
-        let found = find(folder.path(), Some("photos/")).unwrap();
+        let found = LocalFiles::find(folder.path(), Some("photos/")).unwrap();
         let ids: Vec<_> = found.files.iter().filter_map(|file| file.id.as_deref()).collect();
         assert_eq!(ids, ["photos/a/b/ü", "photos/a/one", "photos/top"]);
         assert_eq!(found.skipped, [folder.path().join("link")]);
         let name = folder.path().file_name().unwrap().to_str();
-        assert_eq!(find(folder.path(), None).unwrap().folder.as_deref(), name);
-        assert!(find(&folder.path().join("missing"), None).is_err());
+        assert_eq!(
+            LocalFiles::find(folder.path(), None).unwrap().folder.as_deref(),
+            name
+        );
+        assert!(LocalFiles::find(&folder.path().join("missing"), None).is_err());
     }
 
     #[test]

@@ -1,0 +1,105 @@
+//! Errors of transfers.
+
+use std::io;
+use std::path::PathBuf;
+
+use zephyrfs_runtime::panics::Panicked;
+
+use super::chunking::MAX_CHUNKS;
+use crate::ClientError;
+
+/// Error of a transfer. Texts from servers are unchanged and may contain control characters.
+#[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages explain the fields")]
+pub enum TransferError {
+    /// A request to the coordinator failed.
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    /// The coordinator does not know the file.
+    #[error("{0}")]
+    NotFound(String),
+    /// The coordinator did not register the file.
+    #[error("{0}")]
+    Rejected(String),
+    /// The file is registered in a way that cannot be read and verified.
+    #[error("{0}")]
+    Unsupported(String),
+    /// The durability was not reached. Without `failures`, there are too few nodes.
+    #[error(
+        "only {copies} of {durability} nodes could store a chunk: {}",
+        reasons(failures, "start more storage nodes")
+    )]
+    TooFewCopies {
+        copies: usize,
+        durability: usize,
+        failures: Vec<String>,
+    },
+    /// No node delivered a good copy.
+    #[error("cannot read chunk {index}: {}", reasons(failures, "no storage node has it"))]
+    ChunkUnavailable {
+        chunk_id: String,
+        index: u64,
+        failures: Vec<String>,
+    },
+    /// The id looks like a hash, but is not the content's hash.
+    #[error("the content has the hash {0}, which differs from the id: the file may have been replaced")]
+    IdMismatch(blake3::Hash),
+    /// Some files of a folder failed. Each failure has the local path (put) or the id (get).
+    #[error("{} of {total} files were not transferred", failures.len())]
+    Incomplete {
+        total: usize,
+        failures: Vec<(String, TransferError)>,
+    },
+    /// An option or a name cannot be used.
+    #[error("{0}")]
+    Invalid(String),
+    /// A local file cannot be read or written.
+    #[error("cannot {action}: {source}")]
+    Io { action: String, source: io::Error },
+    /// The path is a directory, a device, a pipe or a socket.
+    #[error("{} is {kind}; only regular files can be added", path.display())]
+    NotARegularFile { path: PathBuf, kind: &'static str },
+    /// Another process modified the local file.
+    #[error("{} changed while it was {step} ({change}); retry when no process writes to it", path.display())]
+    Changed {
+        path: PathBuf,
+        step: &'static str,
+        change: String,
+    },
+    /// The chunk size must be at least `min_chunk_size` bytes.
+    #[error("{} would have more than {MAX_CHUNKS} chunks", path.display())]
+    TooManyChunks { path: PathBuf, min_chunk_size: u64 },
+    /// A local file may not be replaced.
+    #[error("cannot write {}: it exists with other content", .0.display())]
+    Exists(PathBuf),
+    /// The folder to store needs an id.
+    #[error("{} has no name", .0.display())]
+    UnnamedFolder(PathBuf),
+    /// The destination needs a file name.
+    #[error("{} is a folder, and the file has no usable name", .0.display())]
+    UnnamedFile(PathBuf),
+    /// A task panicked, or the runtime shut down.
+    #[error("the transfer was aborted by an internal error")]
+    Aborted,
+}
+
+impl From<Panicked> for TransferError {
+    fn from(_: Panicked) -> Self {
+        Self::Aborted
+    }
+}
+
+impl TransferError {
+    pub(super) fn io(action: impl Into<String>, source: io::Error) -> Self {
+        let action = action.into();
+        Self::Io { action, source }
+    }
+}
+
+fn reasons(failures: &[String], default: &str) -> String {
+    if failures.is_empty() {
+        default.to_owned()
+    } else {
+        failures.join("; ")
+    }
+}

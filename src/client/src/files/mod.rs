@@ -1,0 +1,104 @@
+//! Stores files on storage nodes and reads them back.
+
+pub mod chunking;
+mod error;
+mod get;
+mod put;
+mod transfer;
+
+use std::sync::Arc;
+
+use zephyrfs_runtime::Random;
+
+use crate::{Client, NodeClient, Request};
+pub use error::TransferError;
+pub use get::{GetOptions, ReadFiles};
+pub use put::{LocalFiles, PutOptions, StoredFiles};
+use transfer::Transfer;
+
+/// Largest chunk that can be transferred, in bytes.
+pub const MAX_CHUNK: u64 = 32 << 20;
+
+/// Stores, reads and deletes files. Calls are independent of each other, and clones share their connections.
+#[derive(Clone)]
+pub struct Files {
+    client: Arc<Client>,
+    nodes: Arc<NodeClient>,
+    random: Random,
+    progress: Arc<dyn Fn(u64, u64) + Send + Sync>,
+}
+
+impl Files {
+    /// Uses a coordinator and the storage nodes that it lists.
+    pub fn new(client: Arc<Client>, nodes: NodeClient) -> Self {
+        Self {
+            client,
+            nodes: Arc::new(nodes),
+            random: Random::default(),
+            progress: Arc::new(|_, _| {}),
+        }
+    }
+
+    /// Draws node choices and idempotency keys from `random`. Two clients must not use the same seed.
+    #[must_use]
+    pub fn with_random(self, random: Random) -> Self {
+        Self { random, ..self }
+    }
+
+    /// Calls `progress` with the finished and the total bytes of each transfer.
+    #[must_use]
+    pub fn with_progress(self, progress: impl Fn(u64, u64) + Send + Sync + 'static) -> Self {
+        Self {
+            progress: Arc::new(progress),
+            ..self
+        }
+    }
+
+    /// Deletes a file. Chunks that no other file uses are removed later.
+    ///
+    /// # Errors
+    /// `NotFound` or `Client`.
+    pub async fn delete(&self, id: &str) -> Result<(), TransferError> {
+        let transfer = Transfer::new(self);
+        let request = Request::delete(["files", id], transfer.new_key());
+        let deleted = transfer.look_up::<serde::de::IgnoredAny>(&request).await?;
+        deleted.map(drop).ok_or_else(|| no_file(id))
+    }
+}
+
+fn no_file(id: &str) -> TransferError {
+    TransferError::NotFound(format!("there is no file {id}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::{Files, GetOptions, LocalFiles, MAX_CHUNK, PutOptions, TransferError};
+    use crate::{Client, ClientFiles, NodeClient};
+
+    #[tokio::test]
+    async fn futures_are_send_and_invalid_options_are_rejected() {
+        let client = Client::new("http://unused.invalid".parse().unwrap(), "test");
+        let nodes = NodeClient::new("test", &ClientFiles::default(), None).unwrap();
+        let files = Files::new(Arc::new(client), nodes);
+        let _never_run: &dyn Send = &async {
+            files
+                .put(LocalFiles::find("a".as_ref(), None)?, &PutOptions::default())
+                .await?;
+            files.get("a", "a".as_ref(), &GetOptions::default()).await?;
+            files
+                .put_bytes("a", files.get_bytes("a").await?.into(), &PutOptions::default())
+                .await?;
+            files.delete("a").await
+        };
+        for (durability, chunk_size) in [(0, None), (1, Some(0)), (1, Some(MAX_CHUNK + 1))] {
+            let options = PutOptions {
+                durability,
+                chunk_size,
+            };
+            let result = files.put_bytes("a", "x".into(), &options).await;
+            assert!(matches!(result, Err(TransferError::Invalid(_))), "{result:?}");
+        }
+    }
+}
