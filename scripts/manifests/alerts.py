@@ -17,7 +17,7 @@ RULES = "k8s/overlays/monitoring/prometheusrule.yaml"
 DASHBOARD = "k8s/overlays/monitoring/dashboard.json"
 RUNBOOK = "docs/alerts.md"
 # The code that names all metrics.
-METRICS = ["src/api/src/metrics", "src/store/src/metrics.rs"]
+METRICS = ["src/api/src/metrics", "src/service/src/backups/metrics.rs", "src/store/src/metrics.rs"]
 METRIC = re.compile(r"\b(?:coordinator|store)_[a-z_]+")
 
 

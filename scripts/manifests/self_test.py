@@ -14,6 +14,7 @@ COPIED = [
     "Cargo.toml",
     "docs/alerts.md",
     "src/api/src/metrics",
+    "src/service/src/backups/metrics.rs",
     "src/store/src/metrics.rs",
     "Dockerfile",
     "config",

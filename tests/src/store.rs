@@ -99,19 +99,23 @@ impl TestStore {
 
     /// Returns the files of all chunks by id, without those that are incomplete.
     pub fn chunks(&self) -> BTreeMap<String, PathBuf> {
-        let mut found = BTreeMap::new();
-        for disk in 0.. {
-            let root = self.disk(disk).join("chunks");
-            let Ok(directories) = root.read_dir() else {
-                return found;
-            };
-            for directory in directories.flatten() {
-                let files = directory.path().read_dir().into_iter().flatten().flatten();
-                found
-                    .extend(files.map(|file| (file.file_name().to_string_lossy().into_owned(), file.path())));
-            }
-        }
-        found
+        let disks = (0..)
+            .map(|number| self.disk(number))
+            .take_while(|disk| disk.join("chunks").exists());
+        disks.flat_map(|disk| chunks_in(&disk)).collect()
+    }
+
+    /// Returns true if the current process has registered.
+    pub(crate) fn is_registered(&self) -> bool {
+        !self.process.log.events("Registered").is_empty()
+    }
+
+    pub(crate) async fn freeze(&self) {
+        self.process.freeze().await;
+    }
+
+    pub(crate) async fn thaw(&self) {
+        self.process.signal("CONT").await;
     }
 
     /// Kills the process with SIGKILL.
@@ -145,4 +149,13 @@ fn spawn(arguments: &[String]) -> Process {
     let mut command = command("store");
     command.args(arguments).stdout(Stdio::null());
     Process::spawn(command)
+}
+
+/// Returns the files of the chunks on one disk by id.
+pub(crate) fn chunks_in(disk: &Path) -> BTreeMap<String, PathBuf> {
+    let list = |directory: PathBuf| directory.read_dir().into_iter().flatten().flatten();
+    let files = list(disk.join("chunks")).flat_map(|directory| list(directory.path()));
+    files
+        .map(|file| (file.file_name().to_string_lossy().into_owned(), file.path()))
+        .collect()
 }

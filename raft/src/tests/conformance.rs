@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use zephyrfs_core::conformance::{StoreUnderTest, check, run, run_histories};
+use zephyrfs_core::conformance::{StoreUnderTest, check, run};
 use zephyrfs_core::encoding::Version;
 use zephyrfs_core::event::Change;
 use zephyrfs_core::row::Row;
@@ -132,5 +132,7 @@ fn redb_state_behaves_like_the_model() {
 
 #[test]
 fn redb_state_follows_histories_with_accidents() {
-    run_histories(4, |sequence| check(&mut StateInRedb::new(), sequence)).unwrap();
+    for sequence in zephyrfs_testkit::simulation::histories(4) {
+        check(&mut StateInRedb::new(), &sequence).unwrap();
+    }
 }

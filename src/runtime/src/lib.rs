@@ -2,6 +2,7 @@
 
 pub mod clock;
 pub mod duration;
+pub mod files;
 pub mod json_field;
 pub mod panics;
 mod random;

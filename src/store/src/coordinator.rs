@@ -76,10 +76,7 @@ impl Coordinators {
     /// Sends all requests through `transport` instead of the network.
     pub(crate) fn over(uris: &[Uri], transport: &Arc<dyn Transport>) -> Self {
         let transport = Arc::clone(transport);
-        // Streams have no timeout. On the network, keep-alive ends them if the coordinator is gone.
-        let service = service_fn(move |request| timeout(Duration::from_secs(25), transport.send(request)));
-        let service =
-            service.map_result(|sent| sent.unwrap_or(Err(zephyrfs_client::TransportError::TimedOut)));
+        let service = service_fn(move |request| transport.send(request));
         let service =
             BoxCloneSyncService::new(service.map_err(|error| Status::unavailable(error.to_string())));
         Self {

@@ -5,6 +5,7 @@ mod chaos;
 mod disks;
 mod downloads;
 mod nodes;
+mod stories;
 mod transfers;
 
 use std::fs;

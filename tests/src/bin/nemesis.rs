@@ -4,8 +4,9 @@
 
 use std::time::{Duration, Instant};
 
-use clap::Parser;
-use zephyrfs_tests::nemesis::Run;
+use clap::{Parser, ValueEnum as _};
+use zephyrfs_testkit::story::Kind;
+use zephyrfs_tests::nemesis::{Run, storage};
 
 /// Tests three replicas under client load and random faults, and checks that all responses are linearizable. Stops at
 /// the first failure
@@ -21,6 +22,12 @@ struct Arguments {
     /// Number of faults in each run
     #[arg(long, default_value_t = 22)]
     faults: usize,
+    /// Instead, test files on real storage nodes with the checker of the simulation, on this engine
+    #[arg(long, value_name = "ENGINE")]
+    storage: Option<storage::Engine>,
+    /// Also draw the kinds of events that are known to fail
+    #[arg(long, requires = "storage")]
+    all: bool,
 }
 
 #[tokio::main]
@@ -29,17 +36,32 @@ async fn main() {
         minutes,
         seed,
         faults,
+        storage,
+        all,
     } = Arguments::parse();
     let began = Instant::now();
     let mut runs = 0_usize;
     loop {
         let seed_of_run = seed.unwrap_or_else(|| rand::random::<u64>() >> 16);
         println!("seed {seed_of_run}, {faults} faults:");
-        let run = Run {
-            seed: seed_of_run,
-            faults,
-        };
-        println!("{}", run.execute().await);
+        if let Some(engine) = storage {
+            let kinds = if all {
+                Kind::value_variants().to_vec()
+            } else {
+                Kind::passing()
+            };
+            let report = storage::play(&storage::plan(seed_of_run, &kinds, faults), engine).await;
+            println!(
+                "{} files stored and {} read under {:?}",
+                report.stored, report.read, report.happened
+            );
+        } else {
+            let run = Run {
+                seed: seed_of_run,
+                faults,
+            };
+            println!("{}", run.execute().await);
+        }
         runs += 1;
         if seed.is_some() || began.elapsed() >= Duration::from_secs(60 * minutes) {
             println!("{runs} runs, and none failed");

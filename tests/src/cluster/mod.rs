@@ -89,25 +89,30 @@ impl TestCluster {
         let peer = self.network.peer_address(name);
         let peers: Vec<_> = self.network.first_peer_addresses();
         let peers: Vec<_> = peers.into_iter().map(|address| address.to_string()).collect();
+        let engine = match &self.options.database {
+            Some(url) => vec![("DATABASE_URL", url.clone())],
+            None => vec![
+                ("CLUSTER_REPLICAS", self.options.replicas.to_string()),
+                ("CLUSTER_PEERS", peers.join(",")),
+                ("PEER_PORT", peer.port().to_string()),
+                ("PEER_ADVERTISE", peer.to_string()),
+            ],
+        };
         let environment = [
             ("REPLICA_NAME", name.to_owned()),
-            ("CLUSTER_REPLICAS", self.options.replicas.to_string()),
-            ("CLUSTER_PEERS", peers.join(",")),
-            ("PEER_PORT", peer.port().to_string()),
-            ("PEER_ADVERTISE", peer.to_string()),
             ("GRPC_PORT", endpoints.grpc.to_string()),
             ("HTTP_PORT", endpoints.rest.to_string()),
             ("METRICS_PORT", endpoints.health.to_string()),
         ];
-        let environment = environment.map(|(name, value)| (name.to_owned(), value));
+        let environment = environment
+            .into_iter()
+            .chain(engine)
+            .map(|(name, value)| (name.to_owned(), value));
         let set = |setting: &String| ["--set".to_owned(), setting.clone()];
         LaunchOptions {
             wrapper: self.network.command_prefix(name),
             program: None,
-            environment: environment
-                .into_iter()
-                .chain([self.network.environment_marker()])
-                .collect(),
+            environment: environment.chain([self.network.environment_marker()]).collect(),
             arguments: self.options.settings.iter().flat_map(set).collect(),
         }
     }
@@ -279,7 +284,7 @@ impl TestCluster {
     /// # Panics
     /// If a replica does not exit with 0, panicked, or logged an error.
     pub async fn end(self) {
-        self.end_after(None).await;
+        self.end_after(&[], false).await;
     }
 
     /// Like [`Self::end`], for tests that cause an error. At least one replica must have logged `expected`, and no
@@ -288,10 +293,15 @@ impl TestCluster {
     /// # Panics
     /// Like [`Self::end`], and if no replica logged the expected error.
     pub async fn end_expecting_error(self, expected: &str) {
-        self.end_after(Some(expected)).await;
+        self.end_after(&[expected], true).await;
     }
 
-    async fn end_after(mut self, expected: Option<&str>) {
+    /// Like [`Self::end`], for runs that may cause these errors.
+    pub(crate) async fn end_allowing_errors(self, allowed: &[&str]) {
+        self.end_after(allowed, false).await;
+    }
+
+    async fn end_after(mut self, expected: &[&str], is_required: bool) {
         let mut running: Vec<_> = self
             .replicas
             .iter_mut()
@@ -305,7 +315,7 @@ impl TestCluster {
             codes.iter().all(|code| *code == Some(0)),
             "replicas exited with {codes:?}"
         );
-        let is_expected = |line: &String| expected.is_some_and(|expected| line.contains(expected));
+        let is_expected = |line: &String| expected.iter().any(|expected| line.contains(expected));
         let mut was_logged = false;
         for replica in &self.replicas {
             let (found, others): (Vec<_>, Vec<_>) = replica.errors().into_iter().partition(is_expected);
@@ -318,7 +328,7 @@ impl TestCluster {
             );
         }
         assert!(
-            was_logged || expected.is_none(),
+            was_logged || !is_required,
             "no replica logged the expected error: {expected:?}"
         );
         self.has_ended = true;

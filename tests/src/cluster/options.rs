@@ -5,6 +5,7 @@
 pub struct ClusterOptions {
     pub(super) replicas: usize,
     pub(super) has_links: bool,
+    pub(super) database: Option<String>,
     pub(super) settings: Vec<String>,
 }
 
@@ -15,6 +16,7 @@ impl ClusterOptions {
         Self {
             replicas,
             has_links: false,
+            database: None,
             settings: vec!["coordinator.node_inactive_after=1d".to_owned()],
         }
     }
@@ -24,6 +26,11 @@ impl ClusterOptions {
     pub const fn with_links(mut self) -> Self {
         self.has_links = true;
         self
+    }
+
+    /// Uses the PostgreSQL database with this URL, if any, instead of Raft.
+    pub(crate) fn with_database(self, database: Option<String>) -> Self {
+        Self { database, ..self }
     }
 
     /// Overrides a setting by its key.

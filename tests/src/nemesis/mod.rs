@@ -11,6 +11,7 @@ mod fault;
 mod final_check;
 mod registers;
 mod shared;
+pub mod storage;
 mod traffic;
 
 use std::fmt;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use super::registers::Registers;
 use crate::history::Recorder;
@@ -38,16 +38,12 @@ impl Shared {
     }
 
     pub(super) fn count(&self, replica: &str, change: impl FnOnce(&mut Counts)) {
-        let mut counts = lock(&self.counts);
+        let mut counts = self.counts.lock();
         change(counts.entry(replica.to_owned()).or_default());
     }
 
     /// Records a response that no client should ever get.
     pub(super) fn add_unexpected(&self, response: String) {
-        lock(&self.unexpected).push(response);
+        self.unexpected.lock().push(response);
     }
-}
-
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock()
 }

@@ -8,7 +8,7 @@ use tokio::task::JoinHandle;
 
 use super::client::Client;
 use super::registers::Registers;
-use super::shared::{Counts, Shared, lock};
+use super::shared::{Counts, Shared};
 use crate::history::Recorder;
 use crate::rest::Rest;
 
@@ -39,7 +39,9 @@ impl Traffic {
 
     /// Returns the operation counts of a replica so far.
     pub(super) fn counts(&self, replica: &str) -> Counts {
-        lock(&self.shared.counts)
+        self.shared
+            .counts
+            .lock()
             .get(replica)
             .copied()
             .unwrap_or_default()
@@ -47,7 +49,7 @@ impl Traffic {
 
     /// Returns the unexpected responses so far.
     pub(super) fn unexpected(&self) -> Vec<String> {
-        lock(&self.shared.unexpected).clone()
+        self.shared.unexpected.lock().clone()
     }
 
     /// Records an unexpected response.

@@ -10,7 +10,6 @@ mod kept_copies;
 
 mod actions;
 mod changes;
-pub(crate) mod fleet;
 mod runner;
 mod sample_ids;
 mod sequence;
@@ -19,7 +18,6 @@ mod subject;
 mod tests;
 
 pub use changes::in_order_of_ids;
-pub use fleet::run_histories;
 pub use runner::{Failure, check, run};
 pub use sequence::{Sequence, sequences};
 pub use subject::StoreUnderTest;

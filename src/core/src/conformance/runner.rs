@@ -27,12 +27,6 @@ const SHRINK_TRIES: u32 = 20_000;
 /// Difference or violated invariant, with the commands that led to it.
 pub struct Failure(String);
 
-impl Failure {
-    pub(super) const fn new(what: String) -> Self {
-        Self(what)
-    }
-}
-
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)

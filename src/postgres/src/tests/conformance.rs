@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use sqlx::postgres::PgConnection;
 use sqlx::{Connection as _, Executor as _, query_scalar};
 use tokio::runtime::Runtime;
-use zephyrfs_core::conformance::{StoreUnderTest, check, run, run_histories};
+use zephyrfs_core::conformance::{StoreUnderTest, check, run};
 use zephyrfs_core::encoding::Version;
 use zephyrfs_core::event::Change;
 use zephyrfs_core::row::Row;
@@ -155,5 +155,7 @@ fn tables_behave_like_the_model() {
 #[ignore = "scripts/test postgres"]
 fn tables_follow_histories_with_accidents() {
     let database = Database::new("histories");
-    run_histories(1, |sequence| check(&mut Tables::new(&database), sequence)).unwrap();
+    for sequence in zephyrfs_testkit::simulation::histories(1) {
+        check(&mut Tables::new(&database), &sequence).unwrap();
+    }
 }

@@ -1,21 +1,21 @@
 //! Disks that are full, read-only or damaged.
 
 use rustix::io::Errno;
+use zephyrfs_testkit::disks::{Machine, SIZE};
 
-use super::simulation::{Machine, SIZE};
-use super::{check, content, id_of, scan, store, try_store};
+use super::{check, content, id_of, open, scan, start, store, try_store};
 use crate::disk::{DiskError, Finding, Mounts};
 
 #[test]
 fn bad_disk_affects_no_other_and_still_serves_its_chunks() {
     for (is_full, is_restarted) in [(false, false), (false, true), (true, false), (true, true)] {
         let machine = Machine::new(2);
-        let mut disks = machine.start();
+        let mut disks = start(&machine);
         let old: Vec<_> = (0..30).map(|number| store(&disks, &[number])).collect();
         machine.disk(0).state().is_full = is_full;
         machine.disk(0).state().is_read_only = !is_full;
         if is_restarted {
-            disks = machine.start();
+            disks = start(&machine);
         }
         for number in 30..60 {
             assert!(disks.delete(store(&disks, &[number])).unwrap());
@@ -36,7 +36,7 @@ fn bad_disk_affects_no_other_and_still_serves_its_chunks() {
 fn new_disk_that_is_full_is_used_once_it_has_space() {
     let machine = Machine::new(2);
     machine.disk(0).state().is_full = true;
-    let disks = machine.start();
+    let disks = start(&machine);
     assert_eq!(check(&disks), [false, true]);
     machine.disk(0).state().is_full = false;
     assert_eq!(check(&disks), [true, true]);
@@ -45,21 +45,21 @@ fn new_disk_that_is_full_is_used_once_it_has_space() {
 #[test]
 fn capacity_includes_chunks_and_leaves_a_reserve() {
     let machine = Machine::new(1);
-    let disks = machine.start();
+    let disks = start(&machine);
     let empty = disks.usage().unwrap();
     store(&disks, &vec![1; SIZE as usize / 2]);
     assert!(matches!(
         try_store(&disks, &vec![2; SIZE as usize * 47 / 100]),
         Err(DiskError::Full)
     ));
-    let restarted = machine.start().usage().unwrap();
+    let restarted = start(&machine).usage().unwrap();
     assert_eq!((restarted.capacity, restarted.used), (empty.capacity, SIZE / 2));
 }
 
 #[test]
 fn max_size_holds_for_concurrent_chunks_and_unknown_sizes() {
     let machine = Machine::new(2);
-    let disks = machine.open(None, Some(1_000));
+    let disks = open(&machine, None, Some(1_000));
     disks.recall(&Mounts::default()).unwrap();
     assert!(
         matches!(try_store(&disks, b"x"), Err(DiskError::NotReady)),
@@ -75,7 +75,7 @@ fn max_size_holds_for_concurrent_chunks_and_unknown_sizes() {
     // Storing a chunk again takes no further space.
     assert_eq!(store(&disks, &[1; 1_000]), store(&disks, &[1; 1_000]));
 
-    let lowered = machine.open(None, Some(500));
+    let lowered = open(&machine, None, Some(500));
     check(&lowered);
     let usage = lowered.usage().unwrap();
     assert_eq!((usage.used, usage.available, usage.capacity), (1_000, 0, 500));
@@ -93,7 +93,7 @@ fn damage_on_a_read_only_disk_does_not_hide_a_good_copy() {
 
 fn damage_first_of_two_copies(is_read_only: bool, expected: &[Finding]) {
     let machine = Machine::new(2);
-    let disks = machine.start();
+    let disks = start(&machine);
     for away in [0, 1] {
         let disk = machine.mount(away, None);
         store(&disks, b"twice");
@@ -101,7 +101,7 @@ fn damage_first_of_two_copies(is_read_only: bool, expected: &[Finding]) {
     }
     assert_eq!(scan(&disks), 1);
     let id = id_of(b"twice");
-    machine.damage(0, id);
+    machine.disk(0).set_chunk(&id.to_string(), Some(b"wrong".into()));
     for disk in [0, 1] {
         machine.disk(disk).state().is_read_only = is_read_only;
     }
@@ -113,9 +113,9 @@ fn damage_first_of_two_copies(is_read_only: bool, expected: &[Finding]) {
 #[test]
 fn damaged_chunk_that_cannot_be_moved_does_not_count_until_it_is_replaced() {
     let machine = Machine::new(1);
-    let disks = machine.start();
+    let disks = start(&machine);
     let id = store(&disks, b"hello");
-    machine.damage(0, id);
+    machine.disk(0).set_chunk(&id.to_string(), Some(b"wrong".into()));
     machine.disk(0).state().is_full = true;
     assert_eq!(disks.verify(id).unwrap(), [Finding::Damaged]);
     assert_eq!((disks.usage().unwrap().chunks, scan(&disks)), (0, 0));
@@ -127,7 +127,7 @@ fn damaged_chunk_that_cannot_be_moved_does_not_count_until_it_is_replaced() {
 #[test]
 fn chunk_counts_again_after_a_temporary_read_error() {
     let machine = Machine::new(1);
-    let disks = machine.start();
+    let disks = start(&machine);
     let id = store(&disks, b"hello");
     machine.disk(0).state().read_error = Some(Errno::IO);
     assert_eq!(
@@ -144,7 +144,7 @@ fn chunk_counts_again_after_a_temporary_read_error() {
 #[test]
 fn lack_of_descriptors_condemns_neither_chunk_nor_disk() {
     let machine = Machine::new(1);
-    let disks = machine.start();
+    let disks = start(&machine);
     let id = store(&disks, b"hello");
     machine.disk(0).state().read_error = Some(Errno::MFILE);
     disks.verify(id).unwrap_err();
@@ -155,17 +155,17 @@ fn lack_of_descriptors_condemns_neither_chunk_nor_disk() {
 #[test]
 fn scrub_position_survives_a_restart_on_a_full_disk() {
     let machine = Machine::new(1);
-    let disks = machine.start();
+    let disks = start(&machine);
     disks.directories()[0].save_scrub_position(1).unwrap();
     machine.disk(0).state().is_full = true;
     disks.directories()[0].save_scrub_position(0xabcd).unwrap();
-    assert_eq!(machine.start().directories()[0].scrub_position(), Some(0xabcd));
+    assert_eq!(start(&machine,).directories()[0].scrub_position(), Some(0xabcd));
 }
 
 #[test]
 fn chunk_counts_again_at_the_next_check_after_its_permissions_are_corrected() {
     let machine = Machine::new(1);
-    let disks = machine.start();
+    let disks = start(&machine);
     let id = store(&disks, b"hello");
     machine.disk(0).state().read_error = Some(Errno::ACCESS);
     assert_eq!(disks.verify(id).unwrap(), [Finding::Damaged]);

@@ -4,12 +4,14 @@ mod faults;
 mod files;
 mod mounts;
 mod sequences;
-mod simulation;
 
 use std::sync::Arc;
 
+use zephyrfs_runtime::Random;
+use zephyrfs_testkit::disks::Machine;
+
 use crate::chunk_id::ChunkId;
-use crate::disk::DiskError;
+use crate::disk::{DiskError, FileSystem, Mounts};
 use crate::disks::Disks;
 
 fn id_of(content: &[u8]) -> ChunkId {
@@ -56,4 +58,21 @@ fn check(disks: &Disks) -> Vec<bool> {
     directories
         .map(|directory| disks.check(directory).and_then(|()| directory.count()).is_ok())
         .collect()
+}
+
+fn open(machine: &Machine, id: Option<&str>, max_size: Option<u64>) -> Arc<Disks> {
+    let files: Arc<dyn FileSystem> = Arc::new(machine.clone());
+    Disks::open(&files, &machine.roots(), id, max_size, Random::default()).unwrap()
+}
+
+/// Starts a node that registered these mounts before.
+fn start_after(machine: &Machine, former: &Mounts) -> Arc<Disks> {
+    let disks = open(machine, Some("n"), None);
+    disks.recall(former).unwrap();
+    check(&disks);
+    disks
+}
+
+fn start(machine: &Machine) -> Arc<Disks> {
+    start_after(machine, &Mounts::default())
 }

@@ -2,18 +2,19 @@
 
 use std::path::Path;
 
-use super::simulation::{Disk, Machine};
-use super::{check, content, scan, store, try_store};
+use zephyrfs_testkit::disks::{Disk, Machine};
+
+use super::{check, content, open, scan, start, start_after, store, try_store};
 use crate::disk::{FileSystem as _, Mounts};
 
 #[test]
 fn node_waits_for_its_only_disk_with_and_without_an_id() {
     for id in [None, Some("n")] {
         let machine = Machine::new(1);
-        let first = machine.start();
+        let first = start(&machine);
         store(&first, b"hello");
         let disk = machine.mount(0, None);
-        let disks = machine.open(id, None);
+        let disks = open(&machine, id, None);
         disks.recall(&first.mounts()).unwrap();
         assert_eq!((check(&disks), disks.mounts()), (vec![false], first.mounts()));
         try_store(&disks, b"other").unwrap_err();
@@ -29,38 +30,38 @@ fn node_waits_for_its_only_disk_with_and_without_an_id() {
 #[test]
 fn replacement_is_used_when_it_is_mounted() {
     let machine = Machine::new(2);
-    let former = machine.start().mounts();
-    machine.mount(0, Some(Disk::new()));
+    let former = start(&machine).mounts();
+    machine.mount(0, Some(Disk::default()));
     machine.mount(1, None);
-    let disks = machine.start_after(&former);
+    let disks = start_after(&machine, &former);
     assert_eq!(check(&disks), [true, false]);
-    machine.mount(1, Some(Disk::new()));
+    machine.mount(1, Some(Disk::default()));
     assert_eq!(check(&disks), [true, true]);
 }
 
 #[test]
 fn operator_accepts_a_former_mount_point_once() {
     let machine = Machine::new(1);
-    let disks = machine.start();
+    let disks = start(&machine);
     machine.mount(0, None);
     assert_eq!(check(&disks), [false]);
     machine.create(Path::new("/0/new-disk")).unwrap();
     assert_eq!(check(&disks), [true]);
     machine.size(Path::new("/0/new-disk")).unwrap_err();
-    assert_eq!(check(&machine.start_after(&disks.mounts())), [true]);
+    assert_eq!(check(&start_after(&machine, &disks.mounts())), [true]);
 }
 
 #[test]
 fn old_data_below_the_mount_point_is_not_taken_for_the_disk() {
     let machine = Machine::new(1);
     let disk = machine.mount(0, None);
-    machine.start();
+    start(&machine);
     machine.mount(0, disk);
-    let disks = machine.start();
+    let disks = start(&machine);
     machine.mount(0, None);
     try_store(&disks, b"hello").unwrap_err();
     assert_eq!(check(&disks), [false]);
-    assert_eq!(check(&machine.start_after(&disks.mounts())), [false]);
+    assert_eq!(check(&start_after(&machine, &disks.mounts())), [false]);
 }
 
 #[test]
@@ -69,7 +70,7 @@ fn disk_of_another_node_is_never_changed_or_counted() {
     let owner = other.open(Some("other"), None);
     owner.recall(&Mounts::default()).unwrap();
     let id = store(&owner, b"hello");
-    let disks = machine.start();
+    let disks = start(&machine);
     let changes = other.disk(0).state().changes;
     machine.mount(0, Some(other.disk(0)));
     // Before and after the node notices it.

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
+use zephyrfs_testkit::disks::Machine;
 
-use super::simulation::Machine;
-use super::{check, content, id_of, scan, store, try_store};
+use super::{check, content, id_of, open, scan, start, start_after, store, try_store};
 use crate::disk::Mounts;
 use crate::disks::Disks;
 
@@ -32,7 +32,7 @@ fn fail_at_each_change(length: usize) {
         let machine = Machine::new(1);
         let disk = machine.disk(0);
         disk.state().failing = first..first + length;
-        let disks = machine.open(None, None);
+        let disks = open(&machine, None, None);
         let mut acknowledged = BTreeSet::new();
         if disks.recall(&Mounts::default()).is_ok() {
             disks.set_cluster("cluster");
@@ -47,7 +47,7 @@ fn fail_at_each_change(length: usize) {
             break;
         }
         disk.cut_power(&mut StdRng::seed_from_u64(first as u64));
-        let restarted = machine.open(None, None);
+        let restarted = open(&machine, None, None);
         assert!(acknowledged.is_empty() || restarted.node_id() == disks.node_id());
         restarted.recall(&Mounts::default()).unwrap();
         assert_intact(&restarted, &acknowledged);
@@ -73,7 +73,7 @@ fn overlapping_faults_lose_nothing_and_write_nothing_below_mount_points() {
         let mut random = StdRng::seed_from_u64(seed);
         let machine = Machine::new(2);
         let all = [machine.disk(0), machine.disk(1)];
-        let (mut disks, mut acknowledged) = (machine.start(), BTreeSet::new());
+        let (mut disks, mut acknowledged) = (start(&machine), BTreeSet::new());
         for _ in 0..150 {
             let (at, number) = (random.random_range(0..2), random.random_range(0..CHUNKS));
             let is_bad = random.random_bool(0.3);
@@ -89,7 +89,7 @@ fn overlapping_faults_lose_nothing_and_write_nothing_below_mount_points() {
                     all.iter()
                         .filter(|_| is_bad)
                         .for_each(|disk| disk.cut_power(&mut random));
-                    disks = machine.start_after(&disks.mounts());
+                    disks = start_after(&machine, &disks.mounts());
                 }
                 5 | 6 => drop(check(&disks)),
                 7 => {

@@ -1,24 +1,22 @@
 //! A machine in memory with the data directories `/0`, `/1` and so on. A power cut keeps a random part of what was not synced.
 
 use std::collections::BTreeMap;
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
-use rand::RngExt as _;
-use rand::rngs::StdRng;
+use parking_lot::{Mutex, MutexGuard};
+use rand::{Rng, RngExt as _};
 use rustix::io::Errno;
-
-use crate::chunk_id::ChunkId;
-use crate::disk::{FileSystem, Lock, Mounts, OpenFile, Space};
-use crate::disks::Disks;
+use zephyrfs_runtime::files::{FileSystem, Lock, OpenFile, Space};
 
 /// Size of each disk in bytes.
-pub(super) const SIZE: u64 = 100_000;
+pub const SIZE: u64 = 100_000;
 
+/// The mount points of a machine. Clones share them.
 #[derive(Debug, Clone)]
-pub(super) struct Machine(Arc<Mutex<State>>);
+pub struct Machine(Arc<Mutex<State>>);
 
 #[derive(Debug)]
 struct State {
@@ -26,23 +24,28 @@ struct State {
     points: Vec<(Option<Disk>, Disk)>,
 }
 
+/// A file system. Clones share it.
 #[derive(Debug, Clone)]
-pub(super) struct Disk(Arc<Mutex<DiskState>>);
+pub struct Disk(Arc<Mutex<DiskState>>);
 
+/// Content and faults of a disk.
 #[derive(Debug, Default)]
-pub(super) struct DiskState {
+pub struct DiskState {
     /// The first one is the root directory.
     inodes: Vec<Inode>,
-    pub(super) is_full: bool,
-    pub(super) is_read_only: bool,
-    pub(super) read_error: Option<Errno>,
+    /// Changes that need space fail.
+    pub is_full: bool,
+    /// All changes fail.
+    pub is_read_only: bool,
+    /// Reading content fails with this error.
+    pub read_error: Option<Errno>,
     /// Number of changes and syncs so far.
-    pub(super) changes: usize,
+    pub changes: usize,
     /// The changes with these numbers fail.
-    pub(super) failing: std::ops::Range<usize>,
+    pub failing: std::ops::Range<usize>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 struct Inode {
     content: Vec<u8>,
     synced_content: Vec<u8>,
@@ -51,46 +54,30 @@ struct Inode {
 }
 
 impl Machine {
-    pub(super) fn new(disks: usize) -> Self {
-        let points = (0..disks).map(|_| (Some(Disk::new()), Disk::new())).collect();
+    /// Creates a machine with empty disks.
+    pub fn new(disks: usize) -> Self {
+        let points = (0..disks)
+            .map(|_| (Some(Disk::default()), Disk::default()))
+            .collect();
         Self(Arc::new(Mutex::new(State { points })))
     }
 
-    pub(super) fn open(&self, id: Option<&str>, max_size: Option<u64>) -> Arc<Disks> {
-        let count = self.0.lock().unwrap().points.len();
-        let roots: Vec<_> = (0..count).map(|number| format!("/{number}").into()).collect();
-        let files: Arc<dyn FileSystem> = Arc::new(self.clone());
-        Disks::open(&files, &roots, id, max_size, zephyrfs_runtime::Random::default()).unwrap()
-    }
-
-    /// Starts a node that registered these mounts before.
-    pub(super) fn start_after(&self, former: &Mounts) -> Arc<Disks> {
-        let disks = self.open(Some("n"), None);
-        disks.recall(former).unwrap();
-        super::check(&disks);
-        disks
-    }
-
-    pub(super) fn start(&self) -> Arc<Disks> {
-        self.start_after(&Mounts::default())
+    /// Returns the data directories.
+    pub fn roots(&self) -> Vec<PathBuf> {
+        (0..self.0.lock().points.len())
+            .map(|number| format!("/{number}").into())
+            .collect()
     }
 
     /// Returns what is visible at a mount point.
-    pub(super) fn disk(&self, number: usize) -> Disk {
-        let (mounted, below) = self.0.lock().unwrap().points[number].clone();
+    pub fn disk(&self, number: usize) -> Disk {
+        let (mounted, below) = self.0.lock().points[number].clone();
         mounted.unwrap_or(below)
     }
 
     /// Replaces what is mounted, and returns it.
-    pub(super) fn mount(&self, number: usize, disk: Option<Disk>) -> Option<Disk> {
-        std::mem::replace(&mut self.0.lock().unwrap().points[number].0, disk)
-    }
-
-    pub(super) fn damage(&self, disk: usize, id: ChunkId) {
-        let file = self
-            .find(Path::new(&format!("/{disk}/chunks/{:02x}/{id}", id.prefix())))
-            .unwrap();
-        file.disk.state().inodes[file.inode].content[0] ^= 1;
+    pub fn mount(&self, number: usize, disk: Option<Disk>) -> Option<Disk> {
+        std::mem::replace(&mut self.0.lock().points[number].0, disk)
     }
 
     fn find(&self, path: &Path) -> io::Result<Handle> {
@@ -124,19 +111,62 @@ fn number_of(path: &Path) -> usize {
     path.iter().nth(1).unwrap().to_str().unwrap().parse().unwrap()
 }
 
-impl Disk {
-    pub(super) fn new() -> Self {
+impl Default for Disk {
+    fn default() -> Self {
         Self(Arc::new(Mutex::new(DiskState {
             inodes: vec![Inode::default()],
             ..DiskState::default()
         })))
     }
+}
 
-    pub(super) fn state(&self) -> MutexGuard<'_, DiskState> {
-        self.0.lock().unwrap()
+impl Disk {
+    /// Returns another disk with the same content.
+    pub fn copy(&self) -> Self {
+        let copy = Self::default();
+        copy.state().inodes.clone_from(&self.state().inodes);
+        copy
     }
 
-    pub(super) fn cut_power(&self, random: &mut StdRng) {
+    /// Returns the content of the files `chunks/XX/ID` by id.
+    pub fn chunks(&self) -> BTreeMap<String, Vec<u8>> {
+        let inodes = &self.state().inodes;
+        let directories = inodes[0]
+            .names
+            .get(OsStr::new("chunks"))
+            .into_iter()
+            .flat_map(|chunks| inodes[*chunks].names.values());
+        let files = directories.flat_map(|directory| &inodes[*directory].names);
+        files
+            .map(|(name, file)| (name.to_str().unwrap().to_owned(), inodes[*file].content.clone()))
+            .collect()
+    }
+
+    /// Writes or deletes such a file durably, whatever faults the disk has.
+    pub fn set_chunk(&self, id: &str, content: Option<Vec<u8>>) {
+        let (inodes, mut parent, mut file) = (&mut self.state().inodes, 0, 0);
+        for name in ["chunks", &id[..2], id] {
+            let next = inodes.len();
+            (parent, file) = (file, *inodes[file].names.entry(name.into()).or_insert(next));
+            inodes[parent].synced_names.insert(name.into(), file);
+            inodes.resize_with(next.max(file + 1), Inode::default);
+        }
+        if let Some(content) = content {
+            inodes[file].synced_content.clone_from(&content);
+            inodes[file].content = content;
+        } else {
+            inodes[parent].names.remove(OsStr::new(id));
+            inodes[parent].synced_names.remove(OsStr::new(id));
+        }
+    }
+
+    /// Returns the state, to inject faults.
+    pub fn state(&self) -> MutexGuard<'_, DiskState> {
+        self.0.lock()
+    }
+
+    /// Loses a random part of what was not synced.
+    pub fn cut_power(&self, random: &mut impl Rng) {
         let mut disk = self.state();
         disk.failing = 0..0;
         for inode in &mut disk.inodes {
@@ -236,7 +266,11 @@ impl FileSystem for Machine {
     fn space(&self, path: &Path) -> io::Result<Space> {
         let disk = self.disk(number_of(path));
         let disk = disk.state();
-        let available = if disk.is_full { 0 } else { SIZE - disk.used(0) };
+        let available = if disk.is_full {
+            0
+        } else {
+            SIZE.saturating_sub(disk.used(0))
+        };
         Ok(Space {
             file_system: number_of(path) as u64,
             total: SIZE,
@@ -245,7 +279,7 @@ impl FileSystem for Machine {
     }
 
     fn mount_level(&self, path: &Path) -> io::Result<usize> {
-        Ok(self.0.lock().unwrap().points[number_of(path)].0.is_some().into())
+        Ok(self.0.lock().points[number_of(path)].0.is_some().into())
     }
 }
 
@@ -263,7 +297,13 @@ impl OpenFile for Handle {
     fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
         let disk = self.disk.state();
         disk.read_error.map_or(Ok(()), Err)?;
-        io::Read::read_exact(&mut &disk.inodes[self.inode].content[offset as usize..], buffer)
+        io::Read::read_exact(
+            &mut disk.inodes[self.inode]
+                .content
+                .get(offset as usize..)
+                .unwrap_or_default(),
+            buffer,
+        )
     }
 
     fn write_all_at(&self, content: &[u8], offset: u64) -> io::Result<()> {

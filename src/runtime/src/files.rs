@@ -1,0 +1,73 @@
+//! Operations on files. Tests replace them with a simulation that loses power, fills up and fails.
+
+use std::ffi::OsString;
+use std::fmt::Debug;
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+
+/// The mounted file systems. Content and names are durable only after their sync.
+#[expect(missing_docs, reason = "the other methods work like those of `std::fs`")]
+pub trait FileSystem: Debug + Send + Sync {
+    /// Opens a file for writing, and creates it if it is missing.
+    fn create(&self, path: &Path) -> io::Result<Box<dyn OpenFile>>;
+    fn open(&self, path: &Path) -> io::Result<Box<dyn OpenFile>>;
+    /// Locks a file, and creates it if it is missing. Fails with `WouldBlock` if it is locked.
+    fn lock(&self, path: &Path) -> io::Result<Box<dyn Lock>>;
+    /// Returns the size of a regular file. Anything else is `NotFound`.
+    fn size(&self, path: &Path) -> io::Result<u64>;
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
+    fn remove(&self, path: &Path) -> io::Result<()>;
+    /// Creates a directory unless it exists. Its parent must exist.
+    fn create_directory(&self, path: &Path) -> io::Result<()>;
+    fn list(&self, directory: &Path) -> io::Result<Vec<OsString>>;
+    fn sync_directory(&self, path: &Path) -> io::Result<()>;
+    fn space(&self, path: &Path) -> io::Result<Space>;
+    /// Returns the number of directories between the path and its mount point.
+    fn mount_level(&self, path: &Path) -> io::Result<usize>;
+}
+
+/// An open file.
+#[expect(missing_docs, reason = "the other methods work like those of `std::fs`")]
+pub trait OpenFile: Debug + Send {
+    fn size(&self) -> io::Result<u64>;
+    fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()>;
+    fn write_all_at(&self, content: &[u8], offset: u64) -> io::Result<()>;
+    fn sync(&self) -> io::Result<()>;
+}
+
+/// Keeps other processes away until it is dropped.
+pub trait Lock: Debug + Send + Sync {
+    /// Returns true if the path still leads to the locked file.
+    fn is_in_place(&self) -> bool;
+}
+
+/// Space of a file system, in bytes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Space {
+    /// Identifies the file system. Several directories may share one.
+    pub file_system: u64,
+    /// Size.
+    pub total: u64,
+    /// Free space that this process may use.
+    pub available: u64,
+}
+
+impl OpenFile for File {
+    fn size(&self) -> io::Result<u64> {
+        Ok(self.metadata()?.len())
+    }
+
+    fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
+        FileExt::read_exact_at(self, buffer, offset)
+    }
+
+    fn write_all_at(&self, content: &[u8], offset: u64) -> io::Result<()> {
+        FileExt::write_all_at(self, content, offset)
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        self.sync_data()
+    }
+}

@@ -1,0 +1,89 @@
+//! Plays random stories in the simulation; see `scripts/simulate`.
+
+#![allow(clippy::print_stdout, reason = "stdout is the output of this program")]
+
+use std::process::ExitCode;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::thread;
+
+use clap::{Parser, ValueEnum as _};
+use tracing_subscriber::EnvFilter;
+use zephyrfs_testkit::simulation::{EVENTS, shrink, simulate};
+use zephyrfs_testkit::story::{Kind, Plan};
+
+/// Plays random stories in a simulated storage network, and prints those that fail. RUST_LOG shows the logs of all programs
+#[derive(Parser)]
+#[command(name = "scripts/simulate")]
+struct Arguments {
+    /// First seed
+    #[arg(long, default_value_t = 0)]
+    seed: u64,
+    /// Number of seeds; with 1, the story is printed
+    #[arg(long, default_value_t = 1)]
+    count: u64,
+    /// Also draw the kinds of events that are known to fail
+    #[arg(long, conflicts_with = "only")]
+    all: bool,
+    /// Draw only these kinds, besides put and get
+    #[arg(long, value_delimiter = ',')]
+    only: Vec<Kind>,
+    /// Leave out the events that a failure does not need, and print the story
+    #[arg(long)]
+    shrink: bool,
+}
+
+impl Arguments {
+    /// Returns false if the story fails.
+    fn play(&self, seed: u64) -> bool {
+        let kinds = match (self.all, &self.only[..]) {
+            (true, _) => Kind::value_variants().to_vec(),
+            (false, []) => Kind::passing(),
+            (false, only) => only.to_vec(),
+        };
+        let mut plan = Plan::random(seed, &kinds, EVENTS);
+        if self.shrink
+            && let Some(finding) = simulate(&plan).0.finding
+        {
+            plan = shrink(plan, &finding);
+        }
+        let log = tracing_subscriber::fmt()
+            .with_env_filter(EnvFilter::builder().from_env_lossy())
+            .without_time()
+            .finish();
+        let (report, _) = tracing::subscriber::with_default(log, || simulate(&plan));
+        let nodes = if plan.is_foreign { "foreign nodes" } else { "nodes" };
+        let title = format!(
+            "seed {seed}, {} {nodes}, factor {}, {:?}",
+            plan.nodes, plan.factor, report.happened
+        );
+        match &report.finding {
+            Some(finding) if self.count > 1 && !self.shrink => println!("{title}: {finding}"),
+            None if self.count > 1 => {}
+            _ => println!("{title}:\n{}", report.log.join("\n")),
+        }
+        report.finding.is_none()
+    }
+}
+
+fn main() -> ExitCode {
+    let arguments = Arguments::parse();
+    let (next, failed) = (AtomicU64::new(0), AtomicU64::new(0));
+    let work = || {
+        for number in std::iter::repeat_with(|| next.fetch_add(1, Relaxed))
+            .take_while(|number| *number < arguments.count)
+        {
+            let seed = arguments.seed.wrapping_add(number);
+            let played = std::panic::catch_unwind(|| arguments.play(seed))
+                .inspect_err(|_| println!("seed {seed} panicked"));
+            failed.fetch_add(u64::from(!played.unwrap_or(false)), Relaxed);
+        }
+    };
+    thread::scope(|scope| {
+        for _ in 0..thread::available_parallelism().map_or(1, usize::from) {
+            scope.spawn(work);
+        }
+    });
+    let failed = failed.into_inner();
+    println!("{failed} of {} stories failed", arguments.count);
+    u8::from(failed > 0).into()
+}

@@ -1,0 +1,15 @@
+//! Tools for tests of the whole coordinator. No program that we ship depends on this crate.
+//!
+//! A [`story`] plays random events in a world, and compares the product with the true disks. The [`simulation`] is such a
+//! world; the nemesis has another one with real processes.
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "a failure of the kit fails the test"
+)]
+
+pub mod disks;
+pub mod simulation;
+pub mod story;

@@ -1,0 +1,105 @@
+//! Replicas of the coordinator: the real APIs, service and jobs on the engine in memory.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use parking_lot::Mutex;
+use rand::RngExt as _;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+use zephyrfs_api::grpc;
+use zephyrfs_api::health::{HealthChecks, Lifecycle, Watchdog};
+use zephyrfs_api::metrics::Metrics;
+use zephyrfs_api::rest::{Rest, RestOptions};
+use zephyrfs_client::Client;
+use zephyrfs_core::Engine;
+use zephyrfs_runtime::Random;
+use zephyrfs_service::backups::Location;
+use zephyrfs_service::jobs::Jobs;
+use zephyrfs_service::{IdSource, Limits, Policy, Service};
+
+use super::engine::{MemoryEngine, REPLICAS, Shared};
+use super::network::{Network, Process};
+
+pub(super) struct Cluster {
+    name: &'static str,
+    pub(super) policy: Policy,
+    pub(super) shared: Arc<Mutex<Shared>>,
+    pub(super) replicas: Vec<Process>,
+    network: Arc<Network>,
+    random: Random,
+    began: Instant,
+}
+
+impl Cluster {
+    /// Creates a cluster that does not run yet.
+    pub(super) fn new(name: &'static str, policy: Policy, network: &Arc<Network>, random: &Random) -> Self {
+        let mut shared = Shared::default();
+        name.clone_into(&mut shared.stored.cluster_id);
+        Self {
+            name,
+            policy,
+            shared: Arc::new(Mutex::new(shared)),
+            replicas: Vec::new(),
+            network: Arc::clone(network),
+            random: random.clone(),
+            began: Instant::now(),
+        }
+    }
+
+    /// Returns the URLs of the replicas, beginning with a random one.
+    pub(super) fn urls(&self) -> Vec<String> {
+        let first = self.random.draw(|random| random.random_range(0..REPLICAS));
+        (first..first + REPLICAS)
+            .map(|replica| format!("http://{}{}", self.name, replica % REPLICAS))
+            .collect()
+    }
+
+    pub(super) fn client(&self, from: &str) -> Client {
+        Client::new(self.urls().join(",").parse().unwrap(), "simulation").over(self.network.link(from))
+    }
+
+    /// Replaces all processes. They keep nothing but the stored state.
+    pub(super) fn start(&mut self) {
+        self.shared.lock().term += 1;
+        self.shared.lock().settings = self.policy.settings_text();
+        self.replicas = (0..REPLICAS).map(|replica| self.start_replica(replica)).collect();
+    }
+
+    fn start_replica(&self, replica: u64) -> Process {
+        let engine: Arc<dyn Engine> = Arc::new(MemoryEngine {
+            shared: Arc::clone(&self.shared),
+            replica,
+            began: self.began,
+        });
+        let (metrics, random) = (Metrics::new().unwrap(), self.random.clone());
+        let ids = IdSource::from_fn(move || random.draw(|random| random.random()));
+        let service = Arc::new(Service::new(
+            Arc::clone(&engine),
+            Limits::default(),
+            self.policy.clone(),
+            Location::Directory("unused".into()),
+            ids,
+            metrics.commands(),
+        ));
+        let checks = HealthChecks::new(Lifecycle::starting(&[]), Watchdog::begin());
+        let rest = Rest::new(Arc::clone(&service), checks, metrics, RestOptions::default()).unwrap();
+        let grpc = grpc::in_process(&service, &grpc::Options::default()).unwrap();
+        let routes = Router::new()
+            .route_service(
+                "/zephyrfs.coordinator.CoordinatorService/{method}",
+                tower::ServiceExt::map_request(grpc, |request: axum::extract::Request| {
+                    request.map(tonic::body::Body::new)
+                }),
+            )
+            .fallback_service(rest.into_router());
+        self.network
+            .run(&format!("{}{replica}", self.name), routes, async move {
+                let stop = CancellationToken::new();
+                let _killed = stop.clone().drop_guard();
+                Jobs::new(engine, stop.clone()).start_all(&service, Duration::from_mins(5));
+                service.flush_heartbeats_until(stop).await;
+            })
+    }
+}

@@ -1,0 +1,344 @@
+//! An engine in memory. Its replicas share one state, so it behaves like correct consensus without lag.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep};
+use zephyrfs_core::command::ExpireNodes;
+use zephyrfs_core::encoding::Version;
+use zephyrfs_core::engine::{
+    At, ChunkScan, ClusterChange, ClusterError, ClusterVersion, EngineError, EngineStatus, Events,
+    EventsError, Freshness, KnownNode, Member, NodeWithHeartbeat, Page, ScanCursor, StorageReport, TaskKey,
+};
+use zephyrfs_core::id::{ChunkId, FileId, NodeId, RequestId};
+use zephyrfs_core::model::Model;
+use zephyrfs_core::row::{ChunkRow, FileRow, Row, TaskRow, TokenRow};
+use zephyrfs_core::units::{AppliedIndex, Millis, Timestamp};
+use zephyrfs_core::{ClusterClock, Engine, Envelope, Proposal, ReadSet, Response, Totals, View};
+
+/// Time before a command is applied, and again before its response. Other work happens in between.
+const LATENCY: Duration = Duration::from_millis(2);
+/// The clock at the start, in Unix milliseconds.
+const START: u64 = 1_800_000_000_000;
+/// Pages of a scan are short, so that a pass has several.
+const SCAN_PAGE: usize = 25;
+
+/// What a backup contains.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Stored {
+    pub(super) cluster_id: String,
+    pub(super) model: Model,
+    /// The commands that led to the model.
+    pub(super) log: Vec<Envelope>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Shared {
+    pub(super) stored: Stored,
+    /// The replicas lead in turn.
+    pub(super) term: u64,
+    /// Milliseconds by which the leader's clock is fast.
+    pub(super) clock_error: i64,
+    /// Configured settings of all replicas.
+    pub(super) settings: String,
+    registry_version: u64,
+    report: Option<(u64, Arc<[u8]>)>,
+    clock: ClusterClock,
+}
+
+/// Number of replicas.
+pub(super) const REPLICAS: u64 = 2;
+
+pub(super) struct MemoryEngine {
+    pub(super) shared: Arc<Mutex<Shared>>,
+    pub(super) replica: u64,
+    pub(super) began: Instant,
+}
+
+impl MemoryEngine {
+    fn read<T>(&self, read: impl FnOnce(&Model) -> T) -> At<T> {
+        let stored = &self.shared.lock().stored;
+        At {
+            index: AppliedIndex::new(stored.log.len() as u64),
+            value: read(&stored.model),
+        }
+    }
+
+    fn apply(&self, proposal: Proposal) -> Result<At<Response>, EngineError> {
+        let envelope = Envelope {
+            proposed_at: self.now(),
+            proposal,
+        };
+        let Shared {
+            stored,
+            registry_version,
+            ..
+        } = &mut *self.shared.lock();
+        let (index, nodes) = (
+            AppliedIndex::new(stored.log.len() as u64 + 1),
+            stored.model.nodes().clone(),
+        );
+        let result = stored.model.apply(&envelope, index);
+        tracing::trace!(command = ?envelope.proposal.command, ?result);
+        for change in stored.model.changes() {
+            tracing::debug!(command = envelope.proposal.command.name(), ?change);
+        }
+        *registry_version += u64::from(nodes != *stored.model.nodes());
+        stored.log.push(envelope);
+        result
+            .map(|value| At { index, value })
+            .map_err(|rejection| EngineError::Rejected { rejection, index })
+    }
+}
+
+fn page<K: Clone, V>(rows: impl Iterator<Item = (K, V)>, limit: usize) -> Page<K, V> {
+    let mut rows = rows.fuse();
+    let items: Vec<_> = rows.by_ref().take(limit).collect();
+    Page {
+        next: rows.next().and(items.last()).map(|(key, _)| key.clone()),
+        items,
+    }
+}
+
+fn rows_after<K: Clone + Ord, V: Clone>(
+    rows: &BTreeMap<K, V>,
+    after: Option<K>,
+) -> impl Iterator<Item = (K, V)> {
+    rows.range((after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded))
+        .map(|(key, row)| (key.clone(), row.clone()))
+}
+
+#[async_trait]
+impl Engine for MemoryEngine {
+    async fn execute(&self, proposal: Proposal, _: Duration) -> Result<At<Response>, EngineError> {
+        let term = self.shared.lock().term;
+        sleep(LATENCY).await;
+        let result = self.apply(proposal);
+        sleep(LATENCY).await;
+        if self.shared.lock().term != term {
+            return Err(EngineError::UnknownOutcome {
+                reason: "the leader changed".to_owned(),
+            });
+        }
+        result
+    }
+
+    async fn view(&self, reads: ReadSet, _: Freshness) -> Result<At<View>, EngineError> {
+        Ok(self.read(|model| model.view(&reads)))
+    }
+
+    async fn nodes(&self, _: Freshness) -> Result<At<Vec<(NodeId, NodeWithHeartbeat)>>, EngineError> {
+        Ok(self.read(|model| {
+            model
+                .nodes()
+                .iter()
+                .map(|(id, row)| (id.clone(), (Arc::clone(row), model.beats().get(id).copied())))
+                .collect()
+        }))
+    }
+
+    async fn known_nodes(&self, nodes: &[NodeId]) -> Result<At<Vec<Option<KnownNode>>>, EngineError> {
+        let known = |model: &Model, id| {
+            Some(KnownNode {
+                row: Arc::clone(model.nodes().get(id)?),
+                beat: model.beats().get(id).copied(),
+                tasks: model.tasks().filter(|(node, ..)| *node == id).count(),
+            })
+        };
+        Ok(self.read(|model| nodes.iter().map(|id| known(model, id)).collect()))
+    }
+
+    async fn due_nodes(&self, silent_since: Timestamp, now: Timestamp) -> Result<Vec<NodeId>, EngineError> {
+        let model = &self.shared.lock().stored.model;
+        let due = model
+            .nodes()
+            .iter()
+            .filter(|(id, row)| ExpireNodes::is_due(row, model.beats().get(*id), silent_since, now));
+        Ok(due.map(|(id, _)| id.clone()).collect())
+    }
+
+    async fn files(
+        &self,
+        after: Option<FileId>,
+        limit: usize,
+        _: Freshness,
+    ) -> Result<At<Page<FileId, FileRow>>, EngineError> {
+        Ok(self.read(|model| page(rows_after(model.files(), after), limit)))
+    }
+
+    async fn unreferenced_chunks(
+        &self,
+        after: Option<ChunkId>,
+        limit: usize,
+    ) -> Result<Page<ChunkId, ChunkRow>, EngineError> {
+        let model = &self.shared.lock().stored.model;
+        Ok(page(
+            rows_after(model.chunks(), after).filter(|(_, row)| !row.is_referenced()),
+            limit,
+        ))
+    }
+
+    async fn scan_chunks(&self, cursor: Option<ScanCursor>, limit: usize) -> Result<ChunkScan, EngineError> {
+        let after = cursor.map(|cursor| ChunkId::from(str::from_utf8(cursor.as_bytes()).unwrap()));
+        let Page { items, next } = self
+            .read(|model| page(rows_after(model.chunks(), after), limit.min(SCAN_PAGE)))
+            .value;
+        sleep(LATENCY).await;
+        Ok(ChunkScan {
+            items,
+            next: next.map(|id| ScanCursor::new(id.as_str().into())),
+        })
+    }
+
+    async fn tasks(
+        &self,
+        node: Option<NodeId>,
+        after: Option<TaskKey>,
+        limit: usize,
+        _: Freshness,
+    ) -> Result<At<Page<TaskKey, TaskRow>>, EngineError> {
+        Ok(self.read(|model| {
+            let tasks = model
+                .tasks()
+                .map(|(node, chunk, task)| ((node.clone(), chunk.clone()), task.clone()));
+            page(
+                tasks.filter(|(key, _)| {
+                    Some(key) > after.as_ref() && node.as_ref().is_none_or(|node| *node == key.0)
+                }),
+                limit,
+            )
+        }))
+    }
+
+    async fn request_expiries(
+        &self,
+        after: Option<String>,
+        limit: usize,
+    ) -> Result<Page<String, Timestamp>, EngineError> {
+        let model = &self.shared.lock().stored.model;
+        Ok(page(
+            rows_after(model.requests(), after).map(|(key, row)| (key, row.expires_at)),
+            limit,
+        ))
+    }
+
+    async fn tokens(
+        &self,
+        after: Option<String>,
+        limit: usize,
+    ) -> Result<Page<String, TokenRow>, EngineError> {
+        Ok(self
+            .read(|model| page(rows_after(model.tokens(), after), limit))
+            .value)
+    }
+
+    async fn releases(&self, after: Option<RequestId>, limit: usize) -> Result<Vec<RequestId>, EngineError> {
+        let model = &self.shared.lock().stored.model;
+        Ok(model
+            .releases()
+            .copied()
+            .filter(|id| Some(*id) > after)
+            .take(limit)
+            .collect())
+    }
+
+    async fn events(&self, _: AppliedIndex, _: usize, _: Duration) -> Result<Events, EventsError> {
+        Err(not_simulated().into())
+    }
+
+    fn totals(&self) -> At<Totals> {
+        self.read(|model| *model.totals())
+    }
+
+    fn registry_version(&self) -> u64 {
+        self.shared.lock().registry_version
+    }
+
+    fn status(&self) -> EngineStatus {
+        let shared = self.shared.lock();
+        let (applied, leader) = (
+            AppliedIndex::new(shared.stored.log.len() as u64),
+            shared.term % REPLICAS,
+        );
+        let member = |number: u64| Member {
+            name: number.to_string(),
+            raft_id: number,
+            voter: true,
+            address: String::new(),
+            healthy: true,
+            lag: 0,
+            newest_version: Some(Version::NEWEST),
+            program_version: String::new(),
+            settings: shared.settings.clone(),
+        };
+        EngineStatus {
+            engine: "memory",
+            cluster_id: shared.stored.cluster_id.clone(),
+            leader: Some(leader.to_string()),
+            leader_address: None,
+            leads: leader == self.replica,
+            term: shared.term,
+            committed: applied,
+            applied,
+            failure_tolerance: 0,
+            stalled: None,
+            stalls: 0,
+            members: (0..REPLICAS).map(member).collect(),
+            foreign: Vec::new(),
+            version: ClusterVersion {
+                current: Version::NEWEST,
+                pending: None,
+            },
+            settings: String::new(),
+            not_ready: None,
+            failed: None,
+        }
+    }
+
+    fn leader_address(&self) -> Option<Arc<str>> {
+        None
+    }
+
+    fn share_report(&self, term: u64, report: Vec<u8>) {
+        self.shared.lock().report = Some((term, report.into()));
+    }
+
+    fn leader_report(&self) -> Option<Arc<[u8]>> {
+        let shared = self.shared.lock();
+        let (term, report) = shared.report.clone()?;
+        (term == shared.term).then_some(report)
+    }
+
+    async fn change_cluster(&self, _: ClusterChange, _: Duration) -> Result<String, ClusterError> {
+        Err(ClusterError::Refused {
+            reason: not_simulated().to_string(),
+        })
+    }
+
+    async fn storage(&self) -> Result<StorageReport, EngineError> {
+        Err(not_simulated())
+    }
+
+    async fn dump(&self, visit: &mut (dyn FnMut(Row) -> bool + Send)) -> Result<AppliedIndex, EngineError> {
+        let At { index, value: rows } = self.read(Model::rows);
+        sleep(LATENCY * 25).await;
+        let _is_complete = rows.into_iter().all(visit);
+        Ok(index)
+    }
+
+    fn now(&self) -> Timestamp {
+        let (shared, uptime) = (&mut *self.shared.lock(), Millis::from(self.began.elapsed()));
+        let clock = Timestamp::from_millis(START.saturating_add_signed(shared.clock_error)).plus(uptime);
+        shared.clock.read(uptime, shared.stored.model.now(), Some(clock))
+    }
+}
+
+fn not_simulated() -> EngineError {
+    EngineError::Unsupported {
+        reason: "the simulation has no watches, membership changes or storage statistics".to_owned(),
+    }
+}

@@ -1,0 +1,225 @@
+//! A network in memory that delays, repeats and loses requests.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use futures::future::BoxFuture;
+use futures::{StreamExt as _, stream};
+use http::{Request, Response};
+use http_body_util::{BodyExt as _, BodyStream, Full, StreamBody};
+use parking_lot::Mutex;
+use rand::RngExt as _;
+use tokio::time::sleep;
+use tokio_util::sync::{CancellationToken, DropGuard};
+use tonic::Status;
+use tonic::body::Body;
+use tower::ServiceExt as _;
+use zephyrfs_client::{Transport, TransportError};
+use zephyrfs_runtime::Random;
+
+use crate::story::Kind;
+
+#[derive(Debug)]
+pub(super) struct Network {
+    random: Random,
+    hosts: Mutex<BTreeMap<String, (Router, CancellationToken)>>,
+    /// Faults in progress with their hosts. The host is empty for those of all messages.
+    faults: Mutex<BTreeSet<(Kind, String)>>,
+}
+
+/// A running program. Dropping it kills the program.
+pub(super) type Process = DropGuard;
+
+/// The connection of one host.
+#[derive(Debug, Clone)]
+struct Link {
+    network: Arc<Network>,
+    from: String,
+}
+
+/// Messages of this host are never disturbed.
+pub(super) const OPERATOR: &str = "operator";
+
+impl Network {
+    pub(super) fn new(random: Random) -> Arc<Self> {
+        Arc::new(Self {
+            random,
+            hosts: Mutex::default(),
+            faults: Mutex::default(),
+        })
+    }
+
+    pub(super) fn link(self: &Arc<Self>, from: &str) -> Arc<dyn Transport> {
+        Arc::new(Link {
+            network: Arc::clone(self),
+            from: from.to_owned(),
+        })
+    }
+
+    /// Starts a program that answers at `host` until its work ends.
+    pub(super) fn run(
+        &self,
+        host: &str,
+        routes: Router,
+        work: impl Future<Output = ()> + Send + 'static,
+    ) -> Process {
+        let killed = CancellationToken::new();
+        self.hosts
+            .lock()
+            .insert(host.to_owned(), (routes, killed.clone()));
+        let process = killed.clone().drop_guard();
+        tokio::spawn(async move {
+            unless(&killed, work).await;
+            killed.cancel();
+        });
+        process
+    }
+
+    /// Frees the programs, which refer to this network in turn.
+    pub(super) fn clear(&self) {
+        self.hosts.lock().clear();
+    }
+
+    pub(super) fn set(&self, kind: Kind, host: &str, is_on: bool) {
+        let (mut faults, fault) = (self.faults.lock(), (kind, host.to_owned()));
+        if is_on {
+            faults.insert(fault);
+        } else {
+            faults.remove(&fault);
+        }
+    }
+
+    fn has(&self, kind: Kind, host: &str) -> bool {
+        self.faults
+            .lock()
+            .iter()
+            .any(|fault| fault.0 == kind && fault.1 == host)
+    }
+
+    pub(super) fn reaches(&self, host: &str) -> bool {
+        let runs = self
+            .hosts
+            .lock()
+            .get(host)
+            .is_some_and(|(_, killed)| !killed.is_cancelled());
+        runs && !self.has(Kind::Unreachable, host) && !self.has(Kind::Pause, host)
+    }
+
+    async fn sleep_up_to(&self, millis: u64) {
+        sleep(Duration::from_millis(
+            self.random.draw(|random| random.random_range(1..=millis)),
+        ))
+        .await;
+    }
+}
+
+async fn unless<T>(killed: &CancellationToken, work: impl Future<Output = T>) -> Option<T> {
+    tokio::select! {
+        biased;
+        () = killed.cancelled() => None,
+        result = work => Some(result),
+    }
+}
+
+fn reset() -> TransportError {
+    TransportError::NoResponse("connection reset".to_owned())
+}
+
+impl Link {
+    fn suffers(&self, kind: Kind) -> bool {
+        self.from != OPERATOR
+            && self.network.has(kind, "")
+            && self.network.random.draw(|random| random.random_ratio(1, 6))
+    }
+
+    /// Carries one message between this host and another one.
+    async fn travel(&self, host: &str) -> Result<(), TransportError> {
+        self.network
+            .sleep_up_to(if self.suffers(Kind::DelayedMessages) {
+                12_000
+            } else {
+                10
+            })
+            .await;
+        while self.network.has(Kind::Pause, host) || self.network.has(Kind::Pause, &self.from) {
+            self.network.sleep_up_to(4_000).await;
+        }
+        if self.suffers(Kind::LostMessages) {
+            Err(reset())
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Delivers a request after `delay` milliseconds at most, even if its sender is gone by then.
+    fn deliver(
+        &self,
+        request: Request<Body>,
+        delay: u64,
+    ) -> tokio::task::JoinHandle<Result<Response<Body>, TransportError>> {
+        let (link, host) = (self.clone(), request.uri().host().unwrap().to_owned());
+        // A connection leads to one process, not to its successor.
+        let found = self.network.hosts.lock().get(&host).cloned();
+        let found =
+            found.filter(|(_, killed)| !killed.is_cancelled() && !self.network.has(Kind::Unreachable, &host));
+        tokio::spawn(async move {
+            link.network.sleep_up_to(delay).await;
+            let (routes, killed) =
+                found.ok_or_else(|| TransportError::NotSent("connection refused".to_owned()))?;
+            link.travel(&host).await?;
+            let Ok(response) = unless(&killed, routes.oneshot(request)).await.ok_or_else(reset)?;
+            link.travel(&host).await?;
+            Ok(response.map(Body::new))
+        })
+    }
+
+    /// Passes on the pages of an inventory. The stream breaks if its sender is gone.
+    fn stream(self, body: Body, gone: CancellationToken) -> Body {
+        let frames = stream::unfold(
+            (BodyStream::new(body), self, gone),
+            async |(mut body, link, gone)| {
+                let frame = body.next().await;
+                link.network
+                    .sleep_up_to(if link.network.has(Kind::SlowInventories, "") {
+                        40_000
+                    } else {
+                        10
+                    })
+                    .await;
+                let frame = if gone.is_cancelled() {
+                    Err(Status::unavailable("connection reset"))
+                } else {
+                    frame?
+                };
+                Some((frame, (body, link, gone)))
+            },
+        );
+        Body::new(StreamBody::new(frames.fuse()))
+    }
+}
+
+impl Transport for Link {
+    fn send(&self, request: Request<Body>) -> BoxFuture<'static, Result<Response<Body>, TransportError>> {
+        let link = self.clone();
+        Box::pin(async move {
+            // A frozen program sends nothing new.
+            while link.network.has(Kind::Pause, &link.from) {
+                link.network.sleep_up_to(4_000).await;
+            }
+            let ((head, body), gone) = (request.into_parts(), CancellationToken::new());
+            let _waiting = gone.clone().drop_guard();
+            let body = if head.uri.path().ends_with("/ReportInventory") {
+                link.clone().stream(body, gone)
+            } else {
+                let body = Full::new(body.collect().await.map_err(|_| reset())?.to_bytes());
+                if link.suffers(Kind::DuplicatedMessages) {
+                    link.deliver(Request::from_parts(head.clone(), Body::new(body.clone())), 12_000);
+                }
+                Body::new(body)
+            };
+            link.deliver(Request::from_parts(head, body), 1).await.unwrap()
+        })
+    }
+}

@@ -1,0 +1,481 @@
+//! The simulated machines, and what each fault does to them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use rand::RngExt as _;
+use serde_json::json;
+use tokio::time::sleep;
+use tracing::Instrument as _;
+use zephyrfs_client::{Client, Files, NodeClient, PutOptions};
+use zephyrfs_core::Envelope;
+use zephyrfs_runtime::Random;
+use zephyrfs_service::Policy;
+use zephyrfs_store::Settings;
+
+use super::cluster::Cluster;
+use super::engine::Stored;
+use super::foreign::{Foreign, ForeignNode};
+use super::network::{Network, OPERATOR, Process};
+use crate::disks::{Disk, Machine};
+use crate::story::{CHUNK, Dice, Kind, NodeTruth, Plan, SCRUB, Work, World, damage, hash};
+
+/// Time in which the tasks of a killed process end.
+const EXIT: Duration = Duration::from_millis(1);
+
+/// A storage network in memory. It needs the runtime of [`super::in_virtual_time`].
+pub struct Simulation {
+    plan: Plan,
+    random: Random,
+    network: Arc<Network>,
+    cluster: Cluster,
+    other_cluster: Cluster,
+    operator: Client,
+    nodes: Vec<Node>,
+    backups: BTreeMap<Kind, Stored>,
+    /// The commands that led to each state that was given up.
+    logs: Vec<Vec<Envelope>>,
+}
+
+struct Node {
+    id: String,
+    /// The event that added it.
+    origin: Kind,
+    machine: Machine,
+    /// The disk that belongs at each mount point, even while it is away; `None` if it was lost. Faults hit the first one.
+    disks: Vec<Option<Disk>>,
+    process: Option<Process>,
+    fault: Option<Kind>,
+    /// An earlier copy of the first disk.
+    image: Option<Disk>,
+    /// The node that the current fault has added.
+    companion: Option<usize>,
+}
+
+impl Simulation {
+    /// Starts the coordinators and nodes of a plan.
+    pub fn start(plan: &Plan) -> Self {
+        let (random, policy) = (
+            Random::seeded(plan.seed),
+            plan.policy(Policy::default().heartbeat_interval),
+        );
+        let network = Network::new(random.clone());
+        let cluster = Cluster::new("main", policy.clone(), &network, &random);
+        let mut world = Self {
+            plan: plan.clone(),
+            other_cluster: Cluster::new("other", policy, &network, &random),
+            operator: cluster.client(OPERATOR),
+            cluster,
+            random,
+            network,
+            nodes: Vec::new(),
+            backups: BTreeMap::new(),
+            logs: Vec::new(),
+        };
+        world.cluster.start();
+        for _ in 0..plan.nodes {
+            world.add_empty(Kind::NewNode);
+        }
+        world
+    }
+
+    /// Returns the commands that led to the current state, and to each state that was given up.
+    pub fn logs(&self) -> Vec<Vec<Envelope>> {
+        let mut logs = self.logs.clone();
+        logs.push(self.cluster.shared.lock().stored.log.clone());
+        logs
+    }
+
+    fn add_empty(&mut self, origin: Kind) -> usize {
+        let number = self.nodes.len();
+        let disks = if number % 3 == 2 && !self.plan.is_foreign {
+            2
+        } else {
+            1
+        };
+        self.add(
+            origin,
+            format!("n{number}"),
+            (0..disks).map(|_| Some(Disk::default())).collect(),
+        )
+    }
+
+    fn add(&mut self, origin: Kind, id: String, disks: Vec<Option<Disk>>) -> usize {
+        let (number, machine) = (self.nodes.len(), Machine::new(disks.len()));
+        for (point, disk) in disks.iter().enumerate() {
+            machine.mount(point, disk.clone());
+        }
+        self.nodes.push(Node {
+            id,
+            origin,
+            machine,
+            disks,
+            process: None,
+            fault: None,
+            image: None,
+            companion: None,
+        });
+        self.launch(number);
+        number
+    }
+
+    fn foreign(&self, cluster: &Cluster, host: &str) -> Foreign {
+        Foreign {
+            coordinator: cluster.client(host),
+            nodes: NodeClient::over(self.network.link(host)).unwrap(),
+        }
+    }
+
+    fn files(&self) -> Files {
+        let Foreign { coordinator, nodes } = self.foreign(&self.cluster, "client");
+        Files::new(Arc::new(coordinator), nodes).with_random(self.random.clone())
+    }
+
+    fn launch(&mut self, number: usize) {
+        let (node, host, zone) = (
+            &self.nodes[number],
+            format!("n{number}"),
+            format!("z{}", number % self.plan.zones),
+        );
+        let beat = self.policy().heartbeat_interval;
+        if self.plan.is_foreign || matches!(node.origin, Kind::OldNode | Kind::FalseClaims) {
+            let node = Arc::new(ForeignNode {
+                links: self.foreign(&self.cluster, &host),
+                id: node.id.clone(),
+                zone,
+                disk: node.machine.disk(0),
+                kind: node.origin,
+            });
+            self.nodes[number].process = Some(self.network.run(&host, node.routes(), node.run(beat)));
+            return;
+        }
+        let settings = Settings {
+            id: Some(node.id.clone()),
+            data: node.machine.roots(),
+            max_size: None,
+            address: match (node.origin, node.fault) {
+                (Kind::WrongAddress, _) => format!("http://wrong{number}"),
+                (_, Some(Kind::SharedAddress)) => format!("http://n{}", usize::from(number == 0)),
+                _ => format!("http://{host}"),
+            },
+            capabilities: [("zone", &*zone), ("host", &host), ("chunks-http", "1")]
+                .map(|(key, value)| (key.to_owned(), value.to_owned()))
+                .into(),
+            heartbeat: None,
+            scrub: beat * SCRUB,
+        };
+        let cluster = if node.fault == Some(Kind::OtherCluster) {
+            &self.other_cluster
+        } else {
+            &self.cluster
+        };
+        let urls: Vec<_> = cluster.urls().iter().map(|url| url.parse().unwrap()).collect();
+        let (routes, work) = zephyrfs_store::embed(
+            settings,
+            &urls,
+            Arc::new(node.machine.clone()),
+            self.network.link(&host),
+            self.random.clone(),
+        )
+        .unwrap();
+        let work = async {
+            let error = work.await;
+            tracing::warn!(%error, "The node has exited");
+        };
+        self.nodes[number].process = Some(self.network.run(
+            &host,
+            routes,
+            work.instrument(tracing::info_span!("node", host)),
+        ));
+    }
+
+    async fn kill(&mut self, number: usize) {
+        self.nodes[number].process = None;
+        sleep(EXIT).await;
+    }
+
+    async fn restart(&mut self, number: usize) {
+        self.kill(number).await;
+        self.launch(number);
+    }
+
+    async fn destroy(&mut self, number: usize) {
+        self.kill(number).await;
+        self.nodes[number].disks.clear();
+    }
+
+    /// Restarts a node with another first disk.
+    async fn replace_disk(&mut self, number: usize, disk: Disk) {
+        self.kill(number).await;
+        self.nodes[number].machine.mount(0, Some(disk.clone()));
+        self.nodes[number].disks[0] = Some(disk);
+        self.launch(number);
+    }
+
+    /// Stops the coordinators, changes them, and starts them unless they are down anyway.
+    async fn with_stopped_cluster(&mut self, change: impl FnOnce(&mut Self)) {
+        let was_running = !std::mem::take(&mut self.cluster.replicas).is_empty();
+        sleep(EXIT).await;
+        change(self);
+        if was_running {
+            self.cluster.start();
+        }
+    }
+
+    async fn replace_state(&mut self, mut stored: Stored, keeps_id: bool) {
+        if !keeps_id {
+            stored.cluster_id = format!("restored{}", self.logs.len());
+        }
+        self.with_stopped_cluster(|world| {
+            world
+                .logs
+                .push(std::mem::replace(&mut world.cluster.shared.lock().stored, stored).log)
+        })
+        .await;
+    }
+
+    /// Starts a cluster with ten times as many chunks.
+    async fn start_other_cluster(&mut self) {
+        self.other_cluster.start();
+        let client = self.foreign(&self.other_cluster, OPERATOR);
+        let node = json!({"node_id": "large", "addresses": ["large"], "storage_capacity": 1_u64 << 40});
+        client.post(&["nodes", "register"], node).await.unwrap();
+        client.register("large", &vec![0; 600 * CHUNK]).await.unwrap();
+    }
+
+    async fn begin_at_node(&mut self, kind: Kind, number: usize, dice: &mut Dice) -> bool {
+        let node = &mut self.nodes[number];
+        if kind == Kind::Restart && node.disks.iter().any(Option::is_some) {
+            self.restart(number).await;
+            return true;
+        }
+        let Some(disk) = node
+            .disks
+            .first()
+            .cloned()
+            .flatten()
+            .filter(|_| node.origin == Kind::NewNode)
+        else {
+            return false;
+        };
+        if !kind.is_instant() {
+            node.fault = Some(kind);
+        }
+        let id = node.id.clone();
+        match kind {
+            Kind::BitRot | Kind::VanishedChunks | Kind::EmptyChunks => {
+                for (id, content) in disk.chunks() {
+                    disk.set_chunk(&id, damage(kind, content, dice));
+                }
+            }
+            Kind::FullDisk => disk.state().is_full = true,
+            Kind::ReadOnlyDisk => disk.state().is_read_only = true,
+            Kind::UnmountedDisk => drop(node.machine.mount(0, None)),
+            Kind::LateMount => {
+                node.machine.mount(0, None);
+                self.restart(number).await;
+            }
+            Kind::FailedDisk => {
+                node.machine.mount(0, None);
+                node.disks[0] = None;
+            }
+            Kind::ReplacedDisk => self.replace_disk(number, Disk::default()).await,
+            Kind::OldDisk => node.image = Some(disk.copy()),
+            Kind::MovedDisk => {
+                node.machine.mount(0, None);
+                self.nodes[number].companion = Some(self.add(kind, id, vec![Some(disk)]));
+            }
+            Kind::ClonedNode => {
+                let disks = node
+                    .disks
+                    .iter()
+                    .map(|disk| disk.as_ref().map(Disk::copy))
+                    .collect();
+                self.nodes[number].companion = Some(self.add(kind, id, disks));
+            }
+            Kind::WrongAddress | Kind::FalseClaims | Kind::OldNode => {
+                self.nodes[number].companion = Some(self.add_empty(kind))
+            }
+            Kind::Crash => {
+                self.kill(number).await;
+                for disk in self.nodes[number].disks.iter().flatten() {
+                    disk.cut_power(dice);
+                }
+            }
+            Kind::Pause | Kind::Unreachable => self.network.set(kind, &id, true),
+            Kind::SharedAddress => self.restart(number).await,
+            Kind::OtherCluster => {
+                if self.other_cluster.replicas.is_empty() {
+                    self.start_other_cluster().await;
+                }
+                self.restart(number).await;
+            }
+            _ => panic!("{kind:?} is not a fault of a node"),
+        }
+        true
+    }
+
+    async fn end_at_node(&mut self, kind: Kind, number: usize) {
+        if let Some(companion) = self.nodes[number].companion.take() {
+            self.destroy(companion).await;
+        }
+        let node = &mut self.nodes[number];
+        node.fault = None;
+        self.network.set(kind, &node.id, false);
+        let Some(disk) = node.disks.first().cloned().flatten() else {
+            return;
+        };
+        disk.state().is_full = false;
+        disk.state().is_read_only = false;
+        node.machine.mount(0, Some(disk));
+        if let Some(image) = node.image.take() {
+            self.replace_disk(number, image).await;
+        } else if matches!(
+            kind,
+            Kind::Crash | Kind::SharedAddress | Kind::OtherCluster | Kind::MovedDisk | Kind::ClonedNode
+        ) {
+            self.restart(number).await;
+        }
+    }
+}
+
+impl Drop for Simulation {
+    fn drop(&mut self) {
+        self.network.clear();
+    }
+}
+
+impl World for Simulation {
+    fn policy(&self) -> &Policy {
+        &self.cluster.policy
+    }
+
+    fn operator(&self) -> &Client {
+        &self.operator
+    }
+
+    fn truth(&self) -> Vec<NodeTruth> {
+        let look = |node: &Node| {
+            // A copy that can never be read is no good copy, and a moved disk counts at its own node.
+            let disks = node
+                .disks
+                .iter()
+                .flatten()
+                .filter(|_| !matches!(node.origin, Kind::WrongAddress | Kind::MovedDisk));
+            let is_astray = matches!(
+                node.fault,
+                Some(
+                    Kind::UnmountedDisk
+                        | Kind::LateMount
+                        | Kind::MovedDisk
+                        | Kind::SharedAddress
+                        | Kind::OtherCluster
+                )
+            );
+            NodeTruth {
+                id: node.id.clone(),
+                chunks: disks
+                    .flat_map(Disk::chunks)
+                    .map(|(_, content)| hash(&content))
+                    .collect(),
+                is_serving: node.origin == Kind::NewNode
+                    && !is_astray
+                    && node.disks.iter().any(Option::is_some)
+                    && self.network.reaches(&node.id),
+            }
+        };
+        self.nodes.iter().map(look).collect()
+    }
+
+    fn put(&self, id: String, content: Bytes, durability: usize) -> Work<()> {
+        if self.plan.is_foreign {
+            let client = self.foreign(&self.cluster, "client");
+            return Box::pin(async move {
+                client
+                    .put(&id, &content, durability)
+                    .await
+                    .map_err(|error| error.to_string())
+            });
+        }
+        let (files, options) = (
+            self.files(),
+            PutOptions {
+                durability,
+                chunk_size: Some(CHUNK as u64),
+            },
+        );
+        Box::pin(async move {
+            files
+                .put_bytes(&id, content, &options)
+                .await
+                .map(drop)
+                .map_err(|error| error.to_string())
+        })
+    }
+
+    fn get(&self, id: String) -> Work<Vec<u8>> {
+        if self.plan.is_foreign {
+            let client = self.foreign(&self.cluster, "client");
+            return Box::pin(async move { client.get(&id).await.map_err(|error| error.to_string()) });
+        }
+        let files = self.files();
+        Box::pin(async move { files.get_bytes(&id).await.map_err(|error| error.to_string()) })
+    }
+
+    async fn set_factor(&mut self, factor: u32) {
+        self.with_stopped_cluster(|world| world.cluster.policy.replication_factor = factor)
+            .await;
+    }
+
+    async fn begin(&mut self, kind: Kind, node: usize, dice: &mut Dice) -> bool {
+        let is_for_any_node = matches!(
+            kind,
+            Kind::ReplacedDisk | Kind::Crash | Kind::Restart | Kind::Pause | Kind::Unreachable
+        );
+        match kind {
+            Kind::NewNode => drop(self.add_empty(kind)),
+            Kind::DeadNode => self.destroy(node).await,
+            Kind::DelayedMessages | Kind::DuplicatedMessages | Kind::LostMessages => {
+                self.network.set(kind, "", true)
+            }
+            Kind::SlowInventories => {
+                self.network.set(kind, "", true);
+                for number in 0..self.nodes.len() {
+                    if self.nodes[number].fault.is_none() {
+                        self.begin_at_node(Kind::Restart, number, dice).await;
+                    }
+                }
+            }
+            Kind::LeaderChange => self.cluster.shared.lock().term += 1,
+            Kind::Downtime => self.cluster.replicas.clear(),
+            Kind::ClockJump => {
+                self.cluster.shared.lock().clock_error = dice.random_range(-500..500_i64).pow(3)
+            }
+            Kind::EmptyState => self.replace_state(Stored::default(), false).await,
+            Kind::Restore | Kind::Rollback => drop(
+                self.backups
+                    .insert(kind, self.cluster.shared.lock().stored.clone()),
+            ),
+            _ => {
+                return (is_for_any_node || !self.plan.is_foreign)
+                    && self.begin_at_node(kind, node, dice).await;
+            }
+        }
+        true
+    }
+
+    async fn end(&mut self, kind: Kind, node: usize) {
+        match kind {
+            Kind::Downtime => self.cluster.start(),
+            Kind::ClockJump => self.cluster.shared.lock().clock_error = 0,
+            Kind::Restore | Kind::Rollback => {
+                let stored = self.backups.remove(&kind).unwrap();
+                self.replace_state(stored, kind == Kind::Rollback).await;
+            }
+            _ if kind.occupies_node() => self.end_at_node(kind, node).await,
+            _ => self.network.set(kind, "", false),
+        }
+    }
+}

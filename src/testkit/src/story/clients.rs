@@ -1,0 +1,186 @@
+//! Users who store, read and delete files.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures::future::join_all;
+use rand::RngExt as _;
+use rand::seq::{IndexedRandom as _, IteratorRandom as _};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout};
+use zephyrfs_client::{ClientError, Request, RetrySafety, StatusCode};
+
+use super::ledger::Version;
+use super::{CHUNK, Dice, Finding, Kind, Property, Story, TIMEOUT, World};
+
+/// An upload that takes more heartbeat intervals is killed.
+const MAX_UPLOAD: u32 = 200;
+
+#[derive(Default)]
+pub(super) struct Clients {
+    uploads: JoinSet<Upload>,
+    /// Files that are left alone until a time, because requests about them may still arrive.
+    busy: BTreeMap<String, Instant>,
+    /// All content so far.
+    history: Vec<Version>,
+    /// Incomplete files that their users never delete.
+    pub(super) abandoned: BTreeSet<String>,
+}
+
+/// Concurrent attempts to store one file.
+struct Upload {
+    id: String,
+    versions: Vec<Version>,
+    durability: usize,
+    result: Result<(), String>,
+}
+
+impl Clients {
+    pub(super) fn is_busy(&self) -> bool {
+        !self.uploads.is_empty()
+    }
+}
+
+fn random_content(dice: &mut Dice) -> Vec<u8> {
+    let mut content = vec![0; dice.random_range(1..=8) * CHUNK];
+    dice.fill(&mut content[..]);
+    content
+}
+
+impl<W: World> Story<'_, W> {
+    /// Returns false if there is no file for the event.
+    pub(super) async fn begin_client(&mut self, kind: Kind, dice: &mut Dice) -> Result<bool, Finding> {
+        let (new, fresh) = (format!("f{:08x}", dice.random::<u32>()), random_content(dice));
+        let idle = self
+            .ledger
+            .files
+            .keys()
+            .filter(|id| self.clients.busy[*id] <= Instant::now())
+            .choose(dice)
+            .cloned();
+        let earlier = self
+            .clients
+            .history
+            .choose(dice)
+            .map(|version| version.content.to_vec());
+        let (id, contents) = match (kind, idle, earlier) {
+            (Kind::Get, Some(id), _) => return self.check_readable(&id).await.map(|()| true),
+            (Kind::Delete, Some(id), _) => return Ok(self.delete(&id).await.is_ok()),
+            (Kind::Replace, Some(id), _) => (id, vec![fresh]),
+            (Kind::InterruptedPut, Some(id), _) if dice.random() => (id, vec![fresh]),
+            (Kind::ConcurrentPuts, Some(id), _) => (id, vec![fresh, random_content(dice)]),
+            (Kind::Put | Kind::InterruptedPut | Kind::AbandonedPut, ..) => (new, vec![fresh]),
+            // Foreign programs name chunks after their file, so they never share them.
+            _ if self.plan.is_foreign => return Ok(false),
+            (Kind::PutAgain, idle, Some(earlier)) => {
+                (idle.filter(|_| dice.random()).unwrap_or(new), vec![earlier])
+            }
+            (Kind::SharedChunks, _, Some(earlier)) => {
+                (new, vec![[&earlier[..CHUNK], &fresh, &earlier[..CHUNK]].concat()])
+            }
+            _ => return Ok(false),
+        };
+        self.note(format!("{kind:?} {id}"));
+        if kind == Kind::AbandonedPut {
+            self.clients.abandoned.insert(id.clone());
+        }
+        let limit = match kind {
+            Kind::InterruptedPut | Kind::AbandonedPut => {
+                std::time::Duration::from_millis(dice.random_range(5..80))
+            }
+            _ => self.beat * MAX_UPLOAD,
+        };
+        let durability = dice.random_range(1..=3).min(self.factor());
+        let versions: Vec<_> = contents.into_iter().map(Version::new).collect();
+        let attempts = join_all(versions.iter().map(|version| {
+            self.ledger.begin_put(&id, version);
+            self.world.put(id.clone(), version.content.clone(), durability)
+        }));
+        self.clients.history.extend(versions.clone());
+        self.clients
+            .busy
+            .insert(id.clone(), Instant::now() + self.beat * MAX_UPLOAD);
+        self.clients.uploads.spawn(async move {
+            let results = timeout(limit, attempts).await.unwrap_or_default();
+            let result = results
+                .into_iter()
+                .reduce(Result::or)
+                .unwrap_or_else(|| Err("killed".to_owned()));
+            Upload {
+                id,
+                versions,
+                durability,
+                result,
+            }
+        });
+        Ok(true)
+    }
+
+    pub(super) fn collect_uploads(&mut self) {
+        while let Some(upload) = self.clients.uploads.try_join_next() {
+            self.record(upload.unwrap());
+        }
+    }
+
+    pub(super) async fn finish_uploads(&mut self) {
+        while let Some(upload) = self.clients.uploads.join_next().await {
+            self.record(upload.unwrap());
+        }
+    }
+
+    fn record(&mut self, upload: Upload) {
+        self.clients
+            .busy
+            .insert(upload.id.clone(), Instant::now() + self.beat * 3);
+        match upload.result {
+            Ok(()) => {
+                self.report.stored += 1;
+                self.clients.abandoned.remove(&upload.id);
+                self.ledger
+                    .acknowledge(upload.id, upload.versions, upload.durability);
+            }
+            Err(error) => self.note(format!("{} was not stored: {error:.200}", upload.id)),
+        }
+    }
+
+    pub(super) async fn delete(&mut self, id: &str) -> Result<(), ClientError> {
+        self.note(format!("Delete {id}"));
+        self.ledger.files.remove(id);
+        match self
+            .world
+            .operator()
+            .send(&Request::delete(["files", id], RetrySafety::Idempotent), TIMEOUT)
+            .await
+        {
+            Ok(_)
+            | Err(ClientError::Rejected {
+                status: StatusCode::NOT_FOUND,
+                ..
+            }) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Reads a file. No fault begins or ends in the meantime.
+    pub(super) async fn check_readable(&mut self, id: &str) -> Result<(), Finding> {
+        let (versions, nodes) = (&self.ledger.files[id], self.world.truth());
+        let is_served = |chunk| {
+            nodes
+                .iter()
+                .any(|node| node.is_serving && node.chunks.contains(chunk))
+        };
+        let is_cut_off = self
+            .faults
+            .iter()
+            .any(|(_, kind, _)| matches!(kind, Kind::Downtime | Kind::LostMessages | Kind::DelayedMessages));
+        let must_succeed = !is_cut_off && versions.iter().flat_map(|version| &version.chunks).all(is_served);
+        match self.world.get(id.to_owned()).await {
+            Ok(content) if versions.iter().any(|version| version.content == content) => self.report.read += 1,
+            Ok(_) => return Property::Readable.fails("a file has wrong content", id),
+            Err(error) if must_succeed => {
+                return Property::Readable.fails("a file cannot be read", format!("{id}: {error}"));
+            }
+            Err(error) => self.note(format!("{id} is unavailable: {error:.200}")),
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,391 @@
+//! Plays a [`Plan`] in a [`World`], and checks each [`Property`]. It knows the product only through its public API.
+
+mod clients;
+mod ledger;
+mod plan;
+mod recovery;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use rand::{RngExt as _, SeedableRng as _};
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep_until};
+use zephyrfs_client::{Client, ClientError, Request, RetrySafety};
+use zephyrfs_service::Policy;
+
+use clients::Clients;
+use ledger::{Ledger, count_copies};
+pub use plan::{Dice, Event, KNOWN_TO_FAIL, Kind, Plan};
+
+/// Size of each chunk in bytes.
+pub const CHUNK: usize = 256;
+/// Period of the scrub in heartbeat intervals.
+pub const SCRUB: u32 = 30;
+/// Timeout of an operator's requests.
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Returns the hash by which the checker knows a chunk.
+pub fn hash(content: &[u8]) -> String {
+    blake3::hash(content).to_hex().as_str().to_owned()
+}
+
+/// Work of a client. Dropping it kills the client.
+pub type Work<T> = BoxFuture<'static, Result<T, String>>;
+
+/// Coordinators, storage nodes and clients. Nodes are numbered in the order in which they were added.
+#[allow(async_fn_in_trait, reason = "a story runs on one task")]
+pub trait World {
+    /// Returns the current settings of the coordinators.
+    fn policy(&self) -> &Policy;
+    /// Returns the REST client of the operator.
+    fn operator(&self) -> &Client;
+    /// Looks at the disks of all nodes, without the product's help.
+    fn truth(&self) -> Vec<NodeTruth>;
+    /// Stores a file in chunks of [`CHUNK`] bytes.
+    fn put(&self, id: String, content: Bytes, durability: usize) -> Work<()>;
+    /// Reads a file.
+    fn get(&self, id: String) -> Work<Vec<u8>>;
+    /// Restarts the coordinators with another replication factor.
+    async fn set_factor(&mut self, factor: u32);
+    /// Begins a fault. Returns false if it is impossible now.
+    async fn begin(&mut self, kind: Kind, node: usize, dice: &mut Dice) -> bool;
+    /// Ends a fault that lasts.
+    async fn end(&mut self, kind: Kind, node: usize);
+}
+
+/// What a node really has.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct NodeTruth {
+    /// Its id: `n` and its number, unless it shares the id of another node.
+    pub id: String,
+    /// Hashes of the content of its chunk files, also on disks that are away.
+    pub chunks: BTreeSet<String>,
+    /// It runs, has all these chunks mounted, and can be reached.
+    pub is_serving: bool,
+}
+
+/// A promise of the product.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Property {
+    /// No deletion, and no "can be switched off", takes the last good copy of acknowledged data.
+    Safe,
+    /// After a scrub and an inventory, reported copies and health match the disks.
+    Honest,
+    /// If every chunk has a good copy on a reachable node, `get` returns the file.
+    Readable,
+    /// After faults stop, redundancy returns and garbage is freed in bounded time.
+    Healing,
+    /// After that, no more tasks are created.
+    Quiet,
+}
+
+/// A broken promise.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("not {property:?}: {symptom}: {details}")]
+pub struct Finding {
+    /// The promise.
+    pub property: Property,
+    /// The check that failed.
+    pub symptom: &'static str,
+    /// The chunk, file or task.
+    pub details: String,
+}
+
+impl Property {
+    fn fails<T>(self, symptom: &'static str, details: impl fmt::Display) -> Result<T, Finding> {
+        Err(Finding {
+            property: self,
+            symptom,
+            details: details.to_string(),
+        })
+    }
+}
+
+/// Result of a story.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Report {
+    /// The first broken promise. It ended the story.
+    pub finding: Option<Finding>,
+    /// What happened, with times in heartbeat intervals.
+    pub log: Vec<String>,
+    /// Kinds of the events that took place.
+    pub happened: BTreeSet<Kind>,
+    /// Number of acknowledged uploads.
+    pub stored: usize,
+    /// Number of downloads with the right content.
+    pub read: usize,
+}
+
+/// Plays the events, ends all faults, and waits until the network has recovered.
+pub async fn play(plan: &Plan, world: &mut impl World) -> Report {
+    let mut story = Story {
+        beat: world.policy().heartbeat_interval,
+        lowest_factor: plan.factor,
+        plan,
+        world,
+        began: Instant::now(),
+        ledger: Ledger::default(),
+        backups: BTreeMap::new(),
+        clients: Clients::default(),
+        faults: Vec::new(),
+        draining: BTreeSet::new(),
+        report: Report::default(),
+    };
+    let finding = story.run().await.err();
+    story.note(
+        finding
+            .as_ref()
+            .map_or_else(|| "recovered".to_owned(), Finding::to_string),
+    );
+    Report {
+        finding,
+        ..story.report
+    }
+}
+
+struct Story<'a, W> {
+    plan: &'a Plan,
+    world: &'a mut W,
+    began: Instant,
+    /// Interval of heartbeats: the unit of time.
+    beat: Duration,
+    lowest_factor: u32,
+    ledger: Ledger,
+    /// The ledger at the time of each backup.
+    backups: BTreeMap<Kind, Ledger>,
+    clients: Clients,
+    /// Faults in progress with their nodes, ordered by their end.
+    faults: Vec<(Instant, Kind, usize)>,
+    /// Nodes that the operator wants to switch off.
+    draining: BTreeSet<usize>,
+    report: Report,
+}
+
+impl<W: World> Story<'_, W> {
+    async fn run(&mut self) -> Result<(), Finding> {
+        for event in &self.plan.events {
+            self.wait_until(self.began + self.beat.mul_f64(event.at)).await?;
+            if self.begin(event).await? {
+                self.report.happened.insert(event.kind);
+            }
+        }
+        while !self.faults.is_empty() || self.clients.is_busy() {
+            self.wait(1).await?;
+        }
+        self.note("no more faults");
+        self.recover().await
+    }
+
+    fn note(&mut self, text: impl fmt::Display) {
+        let line = format!("{:6.1} {text}", self.began.elapsed().div_duration_f64(self.beat));
+        tracing::info!("{line}");
+        self.report.log.push(line);
+    }
+
+    fn factor(&self) -> usize {
+        self.world.policy().replication_factor as usize
+    }
+
+    async fn wait(&mut self, beats: u32) -> Result<(), Finding> {
+        self.wait_until(Instant::now() + self.beat * beats).await
+    }
+
+    /// Lets time pass: faults end, clients finish, the operator watches drains, and the checker watches the disks.
+    async fn wait_until(&mut self, until: Instant) -> Result<(), Finding> {
+        loop {
+            let next = self.faults.first().map_or(until, |(end, ..)| until.min(*end));
+            sleep_until(next.min(Instant::now() + self.beat)).await;
+            self.collect_uploads();
+            self.switch_off_drained().await;
+            self.check_safety()?;
+            while self
+                .faults
+                .first()
+                .is_some_and(|(end, ..)| *end <= Instant::now())
+            {
+                let (_, kind, node) = self.faults.remove(0);
+                self.end_fault(kind, node).await;
+            }
+            if Instant::now() >= until {
+                return Ok(());
+            }
+        }
+    }
+
+    fn check_safety(&mut self) -> Result<(), Finding> {
+        let unknowable = self.world.policy().node_timeout + self.beat * 2;
+        let mut check = || {
+            self.ledger.check(
+                &count_copies(&self.world.truth()),
+                self.lowest_factor as usize,
+                unknowable,
+            )
+        };
+        // Real disks change while they are listed, so one look can miss a chunk that moves.
+        check().or_else(|_| check())
+    }
+
+    /// Returns false if the event is impossible now.
+    async fn begin(&mut self, event: &Event) -> Result<bool, Finding> {
+        let (kind, dice) = (event.kind, &mut Dice::seed_from_u64(event.seed));
+        let (nodes, lasts) = (self.world.truth(), self.beat.mul_f64(event.lasts));
+        let node = dice.random_range(0..nodes.len());
+        let id = nodes[node].id.as_str();
+        Ok(match kind {
+            Kind::Drain | Kind::Decommission => {
+                self.draining.insert(node);
+                self.order(
+                    &[
+                        "nodes",
+                        id,
+                        if kind == Kind::Drain {
+                            "drain"
+                        } else {
+                            "decommission"
+                        },
+                    ],
+                    json!({}),
+                )
+                .await
+            }
+            Kind::Maintenance => {
+                self.order(
+                    &["nodes", id, "maintenance"],
+                    json!({"for": format!("{}s", lasts.as_secs() + 1)}),
+                )
+                .await
+            }
+            Kind::Keep => self.order(&["deletions", "keep"], json!({})).await,
+            Kind::Approve => self.approve().await,
+            Kind::ReleaseBrake => self.order(&["repair", "release"], json!({})).await,
+            Kind::ChangeFactor => {
+                let factor = dice.random_range(1..=3);
+                self.note(format!("replication factor {factor}"));
+                self.lowest_factor = self.lowest_factor.min(factor);
+                self.world.set_factor(factor).await;
+                true
+            }
+            _ if kind.is_action() => self.begin_client(kind, dice).await?,
+            _ => self.begin_fault(kind, node, lasts, dice).await,
+        })
+    }
+
+    async fn begin_fault(&mut self, kind: Kind, node: usize, lasts: Duration, dice: &mut Dice) -> bool {
+        let collides = |&(_, other, at): &(Instant, Kind, usize)| {
+            if kind.occupies_node() {
+                other.occupies_node() && at == node
+            } else {
+                other == kind
+            }
+        };
+        if self.faults.iter().any(collides) {
+            return false;
+        }
+        if matches!(kind, Kind::Restore | Kind::Rollback | Kind::EmptyState) {
+            self.finish_uploads().await;
+        }
+        let before = count_copies(&self.world.truth());
+        if !self.world.begin(kind, node, dice).await {
+            return false;
+        }
+        self.ledger.excuse(&before, &count_copies(&self.world.truth()));
+        self.note(describe(kind, node));
+        match kind {
+            Kind::Restore | Kind::Rollback => drop(self.backups.insert(kind, self.ledger.clone())),
+            Kind::EmptyState => self.ledger.roll_back(&Ledger::default()),
+            _ => {}
+        }
+        if !kind.is_instant() {
+            self.faults.push((Instant::now() + lasts, kind, node));
+            self.faults.sort();
+        }
+        true
+    }
+
+    async fn end_fault(&mut self, kind: Kind, node: usize) {
+        if let Some(backup) = self.backups.remove(&kind) {
+            self.finish_uploads().await;
+            self.ledger.roll_back(&backup);
+        }
+        let before = count_copies(&self.world.truth());
+        self.world.end(kind, node).await;
+        self.ledger.excuse(&before, &count_copies(&self.world.truth()));
+        self.note(format!("end of {}", describe(kind, node)));
+    }
+
+    /// Throws away the nodes that "can be switched off". Nothing excuses what is lost with them.
+    async fn switch_off_drained(&mut self) {
+        for node in self.draining.clone() {
+            let id = format!("n{node}");
+            match self.ask(&["nodes", &id, "drain"]).await {
+                Ok(drain) if drain["drained"] == true => {
+                    self.note(format!("{id} is drained and switched off"));
+                    self.world
+                        .begin(Kind::DeadNode, node, &mut Dice::seed_from_u64(0))
+                        .await;
+                }
+                Err(ClientError::Rejected { .. }) => {}
+                Ok(_) | Err(_) => continue,
+            }
+            self.draining.remove(&node);
+        }
+    }
+
+    async fn approve(&mut self) -> bool {
+        self.ledger.orphans.clear();
+        self.order(&["deletions", "approve"], json!({})).await
+    }
+
+    /// Sends a command of the operator. Returns false if it was refused or not answered.
+    async fn order(&mut self, path: &[&str], body: Value) -> bool {
+        let request = Request::post(path, &body, RetrySafety::Idempotent).unwrap();
+        let failure = self.world.operator().send(&request, TIMEOUT).await.err();
+        self.note(format!(
+            "{}{}",
+            path.join(" "),
+            failure
+                .as_ref()
+                .map_or_else(String::new, |error| format!(": {error}"))
+        ));
+        failure.is_none()
+    }
+
+    async fn ask(&self, path: &[&str]) -> Result<Value, ClientError> {
+        Ok(self
+            .world
+            .operator()
+            .send(&Request::get(path), TIMEOUT)
+            .await?
+            .body)
+    }
+}
+
+fn describe(kind: Kind, node: usize) -> String {
+    let is_new = matches!(
+        kind,
+        Kind::NewNode | Kind::WrongAddress | Kind::FalseClaims | Kind::OldNode
+    );
+    if kind <= Kind::OldNode && !is_new {
+        format!("{kind:?} at n{node}")
+    } else {
+        format!("{kind:?}")
+    }
+}
+
+/// Returns what a fault leaves of one chunk file. It spares most of them.
+pub fn damage(kind: Kind, mut content: Vec<u8>, dice: &mut Dice) -> Option<Vec<u8>> {
+    match kind {
+        _ if content.is_empty() || dice.random_ratio(3, 4) => {}
+        Kind::VanishedChunks => return None,
+        Kind::EmptyChunks => content.clear(),
+        _ => {
+            let at = dice.random_range(0..content.len());
+            content[at] = content[at].wrapping_add(1);
+        }
+    }
+    Some(content)
+}

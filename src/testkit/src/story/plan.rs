@@ -1,0 +1,253 @@
+//! What can happen in a story, and its random choice.
+
+use std::time::Duration;
+
+use clap::ValueEnum;
+use rand::rngs::Xoshiro256PlusPlus;
+use rand::seq::IndexedRandom as _;
+use rand::{RngExt as _, SeedableRng as _};
+use zephyrfs_service::Policy;
+
+/// A generator that gives the same numbers on all platforms.
+pub type Dice = Xoshiro256PlusPlus;
+
+/// Kinds of events that expose faults of the product which are not corrected yet. CI leaves out these, and nothing else.
+pub const KNOWN_TO_FAIL: &[Kind] = &[];
+
+/// Kind of an event.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+pub enum Kind {
+    /// Some chunks of a node change a byte
+    BitRot,
+    /// Some chunk files of a node are deleted
+    VanishedChunks,
+    /// Some chunk files of a node become empty
+    EmptyChunks,
+    /// Another program fills a disk for a while
+    FullDisk,
+    /// A disk is read-only for a while
+    ReadOnlyDisk,
+    /// A disk is away for a while
+    UnmountedDisk,
+    /// A node restarts before its disk is mounted
+    LateMount,
+    /// A disk is lost, and its node keeps running
+    FailedDisk,
+    /// A node restarts with an empty disk
+    ReplacedDisk,
+    /// A disk is in another machine for a while
+    MovedDisk,
+    /// A disk is copied, and later restored from that copy
+    OldDisk,
+    /// A node has no power for a while
+    Crash,
+    /// A node restarts at once
+    Restart,
+    /// A node is frozen for a while
+    Pause,
+    /// A node is lost with its disks
+    DeadNode,
+    /// A node joins
+    NewNode,
+    /// A copy of a machine runs for a while
+    ClonedNode,
+    /// A node joins that can never be reached
+    WrongAddress,
+    /// A node advertises the address of another one for a while
+    SharedAddress,
+    /// A node sends heartbeats, but cannot be reached for a while
+    Unreachable,
+    /// A node is pointed at a larger cluster for a while
+    OtherCluster,
+    /// A node joins that confirms copies without making them
+    FalseClaims,
+    /// A node joins that never confirms, ignores tasks and changes its id
+    OldNode,
+    /// Messages are late and overtake each other
+    DelayedMessages,
+    /// Requests arrive a second time
+    DuplicatedMessages,
+    /// Messages are lost, also after they took effect
+    LostMessages,
+    /// Inventories begin, and each page takes long
+    SlowInventories,
+    /// A new file is stored
+    Put,
+    /// A file is read
+    Get,
+    /// A file gets other content
+    Replace,
+    /// A file is deleted
+    Delete,
+    /// Earlier content is stored again
+    PutAgain,
+    /// A new file shares chunks with another one
+    SharedChunks,
+    /// Two clients replace one file at the same time
+    ConcurrentPuts,
+    /// A client is killed, and its user cleans up later
+    InterruptedPut,
+    /// A client is killed, and never returns
+    AbandonedPut,
+    /// A node is drained, and switched off when the coordinator allows it
+    Drain,
+    /// The same, and the node is unregistered
+    Decommission,
+    /// A node is in maintenance for a while
+    Maintenance,
+    /// The replication factor changes
+    ChangeFactor,
+    /// An operator keeps unknown chunks
+    Keep,
+    /// An operator approves the deletion of unknown chunks
+    Approve,
+    /// An operator releases the brake
+    ReleaseBrake,
+    /// Another replica becomes the leader
+    LeaderChange,
+    /// All replicas are down for a while
+    Downtime,
+    /// The leader's clock is wrong for a while
+    ClockJump,
+    /// The coordinator starts without its state
+    EmptyState,
+    /// A backup is made, and later restored with our command
+    Restore,
+    /// The same with another tool, so the cluster keeps its id
+    Rollback,
+}
+
+impl Kind {
+    /// Returns all kinds except [`KNOWN_TO_FAIL`].
+    pub fn passing() -> Vec<Self> {
+        Self::value_variants()
+            .iter()
+            .copied()
+            .filter(|kind| !KNOWN_TO_FAIL.contains(kind))
+            .collect()
+    }
+
+    /// Returns true if no other event of such a kind can affect the same node until this one ends.
+    pub(crate) fn occupies_node(self) -> bool {
+        (Self::FullDisk..=Self::OldNode).contains(&self)
+    }
+
+    /// Returns true if the event is over as soon as it has happened.
+    pub(crate) const fn is_instant(self) -> bool {
+        matches!(
+            self,
+            Self::BitRot
+                | Self::VanishedChunks
+                | Self::EmptyChunks
+                | Self::FailedDisk
+                | Self::ReplacedDisk
+                | Self::Restart
+                | Self::DeadNode
+                | Self::NewNode
+                | Self::LeaderChange
+                | Self::EmptyState
+        )
+    }
+
+    /// Returns true if clients or operators cause the event through the API, so that every world has it.
+    pub fn is_action(self) -> bool {
+        (Self::Put..=Self::ReleaseBrake).contains(&self)
+    }
+}
+
+/// An event. Times are in heartbeat intervals.
+#[derive(Debug, Clone, Copy)]
+pub struct Event {
+    /// What happens.
+    pub kind: Kind,
+    /// Its start.
+    pub at: f64,
+    /// Its duration, unless it is over at once.
+    pub lasts: f64,
+    /// Decides the details, so that leaving out other events changes little.
+    pub seed: u64,
+}
+
+/// A network and its events.
+#[derive(Debug, Clone)]
+pub struct Plan {
+    /// Decides everything that the events do not.
+    pub seed: u64,
+    /// Number of nodes at the start.
+    pub nodes: usize,
+    /// Number of zones. Nodes are assigned to them in turn.
+    pub zones: usize,
+    /// Replication factor at the start.
+    pub factor: u32,
+    /// Nodes and clients are other programs, which overwrite chunks under their ids and send no inventories.
+    pub is_foreign: bool,
+    /// Repair, trimming and garbage collection have their default delays instead of shorter ones.
+    pub has_default_delays: bool,
+    /// Events by their start.
+    pub events: Vec<Event>,
+}
+
+impl Plan {
+    /// Draws `count` events, after some files. Each plan has only a few of the kinds, so that these overlap often.
+    pub fn random(seed: u64, kinds: &[Kind], count: usize) -> Self {
+        let mut dice = Dice::seed_from_u64(seed);
+        let variety = dice.random_range(3..=10);
+        let kinds: Vec<_> = kinds
+            .sample(&mut dice, variety)
+            .copied()
+            .chain([Kind::Put, Kind::Get])
+            .collect();
+        let (files, mut at) = (dice.random_range(2..16), 2.0);
+        let events = (0..files + count).map(|number| {
+            at += dice.random_range(0.0..1.0)
+                * if number < files || dice.random() {
+                    0.5
+                } else {
+                    12.0
+                };
+            Event {
+                kind: if number < files {
+                    Kind::Put
+                } else {
+                    *kinds.choose(&mut dice).unwrap()
+                },
+                at,
+                lasts: dice.random_range(0.5..8.0_f64).powi(2),
+                seed: dice.random(),
+            }
+        });
+        Self {
+            events: events.collect(),
+            seed,
+            nodes: dice.random_range(3..=7),
+            zones: dice.random_range(1..=3),
+            factor: dice.random_range(1..=4).min(3),
+            is_foreign: dice.random_ratio(1, 6),
+            has_default_delays: dice.random_ratio(1, 50),
+        }
+    }
+
+    /// Returns the settings of the coordinator. At the default heartbeat interval, all timeouts have their defaults too.
+    pub fn policy(&self, beat: Duration) -> Policy {
+        let policy = Policy {
+            replication_factor: self.factor,
+            heartbeat_interval: beat,
+            heartbeat_flush: beat / 10,
+            node_timeout: beat * 3,
+            node_inactive_after: beat * 6,
+            repair_delay_last: beat * 6,
+            quarantine: beat * 12,
+            ..Policy::default()
+        };
+        if self.has_default_delays {
+            return policy;
+        }
+        Policy {
+            repair_delay: beat * 18,
+            repair_delay_few: beat * 9,
+            gc_grace: beat * 12,
+            trim_after: beat * 9,
+            ..policy
+        }
+    }
+}

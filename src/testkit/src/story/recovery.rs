@@ -1,0 +1,288 @@
+//! The end of a story: without further faults, the network must heal, tell the truth, and come to rest.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rand::SeedableRng as _;
+use serde_json::{Value, json};
+use tokio::time::Instant;
+use zephyrfs_client::{ClientError, Request};
+
+use super::ledger::count_copies;
+use super::{Dice, Finding, Kind, Property, SCRUB, Story, TIMEOUT, World};
+
+/// Time for each step in addition to the configured delays, in heartbeat intervals. A task that fails is repeated for 60.
+const PATIENCE: u32 = 120;
+/// Time in which no task may be created, in heartbeat intervals.
+const QUIET: u32 = 20;
+
+impl From<ClientError> for Finding {
+    fn from(error: ClientError) -> Self {
+        Self {
+            property: Property::Healing,
+            symptom: "a request fails",
+            details: error.to_string(),
+        }
+    }
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap()
+}
+
+fn items(value: &Value) -> &[Value] {
+    value.as_array().unwrap()
+}
+
+impl<W: World> Story<'_, W> {
+    pub(super) async fn recover(&mut self) -> Result<(), Finding> {
+        let dice = &mut Dice::seed_from_u64(self.plan.seed);
+        self.wait(3).await?;
+        let scrubbed = Instant::now() + self.beat * SCRUB;
+        while self.in_service().len() < self.factor() {
+            self.world.begin(Kind::NewNode, 0, dice).await;
+        }
+        for (id, versions) in self.ledger.files.clone() {
+            if versions.len() > 1 {
+                self.check_readable(&id).await?;
+            }
+        }
+        self.ledger.files.retain(|_, versions| versions.len() == 1);
+        self.delete_doubtful_files().await?;
+        self.eventually(Self::check_redundancy).await?;
+
+        self.wait_until(scrubbed).await?;
+        self.note("each node restarts and sends an inventory");
+        for node in self.in_service() {
+            self.world.begin(Kind::Restart, node, dice).await;
+        }
+        self.wait(2).await?;
+        self.eventually(Self::check_honesty).await?;
+        for id in self.ledger.files.clone().keys() {
+            self.check_readable(id).await?;
+        }
+
+        let copies = count_copies(&self.world.truth());
+        self.ledger
+            .files
+            .retain(|_, versions| versions[0].chunks.iter().all(|chunk| copies.contains_key(chunk)));
+        self.delete_doubtful_files().await?;
+        if !self.ledger.orphans.is_empty() {
+            let policy = self.world.policy();
+            self.wait_until(Instant::now() + (policy.quarantine + policy.gc_grace) * 2)
+                .await?;
+        }
+        self.approve().await;
+        // Twice, because the end of one kind of work can start another one in the next pass.
+        self.eventually(async |story| {
+            story.check_tidy().await?;
+            story.wait(4).await?;
+            story.check_tidy().await
+        })
+        .await?;
+        let disks = self.world.truth();
+        for _ in 0..QUIET {
+            self.wait(1).await?;
+            self.check_no_tasks().await?;
+        }
+        if disks != self.world.truth() {
+            return Property::Quiet.fails("chunks still move", "the disks have changed");
+        }
+        self.check_honesty().await
+    }
+
+    /// Waits until a check passes. The operator releases the brake, because the silent nodes will not return.
+    async fn eventually(
+        &mut self,
+        check: impl AsyncFn(&mut Self) -> Result<(), Finding>,
+    ) -> Result<(), Finding> {
+        let policy = self.world.policy();
+        let deadline = Instant::now()
+            + self.beat * PATIENCE
+            + policy.repair_delay
+            + policy.trim_after
+            + policy.quarantine
+            + policy.gc_grace;
+        loop {
+            match check(self).await {
+                Err(finding) if finding.property != Property::Safe && Instant::now() < deadline => {
+                    self.wait(4).await?
+                }
+                result => return result,
+            }
+            if !self.ask(&["repair"]).await?["brake"].is_null() {
+                self.order(&["repair", "release"], json!({})).await;
+            }
+        }
+    }
+
+    fn in_service(&self) -> Vec<usize> {
+        let nodes = self.world.truth();
+        (0..nodes.len())
+            .filter(|node| nodes[*node].is_serving && !self.draining.contains(node))
+            .collect()
+    }
+
+    async fn list(&self, name: &str) -> Result<Vec<Value>, ClientError> {
+        let page = self
+            .world
+            .operator()
+            .send(&Request::get([name]).query("limit", "1000"), TIMEOUT)
+            .await?;
+        Ok(items(&page.body["items"]).to_vec())
+    }
+
+    /// Users delete what failed uploads and restored states have left.
+    async fn delete_doubtful_files(&mut self) -> Result<(), Finding> {
+        for file in self.list("files").await? {
+            let id = text(&file["file_id"]);
+            if !self.ledger.files.contains_key(id) && !self.clients.abandoned.contains(id) {
+                self.delete(id).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the id of each chunk of the registered files, by its hash.
+    async fn registered_chunks(&self) -> Result<BTreeMap<String, String>, ClientError> {
+        let mut chunks = BTreeMap::new();
+        for file in self.list("files").await? {
+            let file = self.ask(&["files", text(&file["file_id"])]).await?;
+            chunks.extend(items(&file["file_info"]["chunks"]).iter().map(|chunk| {
+                (
+                    text(&chunk["hash"]).to_owned(),
+                    text(&chunk["chunk_id"]).to_owned(),
+                )
+            }));
+        }
+        Ok(chunks)
+    }
+
+    async fn check_redundancy(&mut self) -> Result<(), Finding> {
+        let copies = count_copies(&self.world.truth());
+        let lacking: Vec<_> = self
+            .ledger
+            .needed()
+            .filter(|chunk| copies.get(*chunk).is_some_and(|copies| *copies < self.factor()))
+            .collect();
+        lacking.first().map_or(Ok(()), |chunk| {
+            Property::Healing.fails(
+                "copies are not restored",
+                format!("{} chunks, such as {chunk}", lacking.len()),
+            )
+        })
+    }
+
+    async fn check_honesty(&mut self) -> Result<(), Finding> {
+        let (nodes, serving, chunks) = (
+            self.world.truth(),
+            self.in_service(),
+            self.registered_chunks().await?,
+        );
+        let holders = |chunk: &String| -> BTreeSet<&str> {
+            serving
+                .iter()
+                .map(|node| &nodes[*node])
+                .filter(|node| node.chunks.contains(chunk))
+                .map(|node| node.id.as_str())
+                .collect()
+        };
+        if let Some(chunk) = self.ledger.needed().find(|chunk| !chunks.contains_key(*chunk)) {
+            return Property::Honest.fails("an acknowledged chunk is in no file", chunk);
+        }
+        let mut by_copies = BTreeMap::<usize, u64>::new();
+        for chunk in chunks.keys() {
+            *by_copies.entry(holders(chunk).len()).or_default() += 1;
+        }
+        let pass = &self.ask(&["repair"]).await?["report"]["last_pass"];
+        if pass["by_copies"] != json!(by_copies) {
+            return Property::Honest.fails(
+                "the numbers of copies are wrong",
+                format!("{by_copies:?} on the disks, but {pass}"),
+            );
+        }
+        let copies = count_copies(&nodes);
+        let lost: BTreeSet<_> = self
+            .ledger
+            .needed()
+            .filter(|chunk| !copies.contains_key(*chunk))
+            .collect();
+        if pass["without_source"].as_u64() < Some(lost.len() as u64) {
+            return Property::Honest.fails(
+                "lost chunks raise no alert",
+                format!("{} are lost, but {pass}", lost.len()),
+            );
+        }
+        for (chunk, id) in &chunks {
+            let explained = self.ask(&["chunks", id, "explain"]).await?;
+            let counted = items(&explained["replicas"])
+                .iter()
+                .filter(|copy| copy["state"] == "stored" && copy["node_status"] == "active");
+            let reported: BTreeSet<_> = counted.map(|copy| text(&copy["node_id"])).collect();
+            if reported != holders(chunk) {
+                return Property::Honest.fails(
+                    "copies are elsewhere",
+                    format!("{id} is on {:?}, not {reported:?}", holders(chunk)),
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that the disks have what the files need, well spread, and nothing else.
+    async fn check_tidy(&mut self) -> Result<(), Finding> {
+        if self.ask(&["deletions"]).await?["waiting"]["chunks"] != 0 {
+            self.approve().await;
+        }
+        self.check_redundancy().await?;
+        self.check_no_tasks().await?;
+        if let Some(node) = self.draining.first() {
+            return Property::Healing.fails("a drain does not end", format!("n{node}"));
+        }
+        let (nodes, serving, registered) = (
+            self.world.truth(),
+            self.in_service(),
+            self.registered_chunks().await?,
+        );
+        let zones = |nodes: &[usize]| {
+            nodes
+                .iter()
+                .map(|node| node % self.plan.zones)
+                .collect::<BTreeSet<_>>()
+                .len()
+        };
+        for chunk in count_copies(&nodes).keys() {
+            let holders: Vec<_> = serving
+                .iter()
+                .copied()
+                .filter(|node| nodes[*node].chunks.contains(chunk))
+                .collect();
+            let symptom = if !registered.contains_key(chunk) {
+                "garbage is not freed"
+            } else if holders.len() > self.factor() {
+                "surplus copies stay"
+            } else if zones(&holders) < zones(&serving).min(self.factor()) {
+                "copies share a zone"
+            } else {
+                continue;
+            };
+            return Property::Healing.fails(symptom, format!("{chunk} on {holders:?}"));
+        }
+        Ok(())
+    }
+
+    async fn check_no_tasks(&self) -> Result<(), Finding> {
+        let nodes = self.world.truth();
+        // A deletion waits for its node, which could still return.
+        let is_work = |task: &&Value| {
+            task["type"] != "delete"
+                || nodes
+                    .iter()
+                    .any(|node| node.is_serving && task["node_id"] == node.id)
+        };
+        self.list("tasks")
+            .await?
+            .iter()
+            .find(is_work)
+            .map_or(Ok(()), |task| Property::Quiet.fails("tasks do not stop", task))
+    }
+}

@@ -1,0 +1,210 @@
+//! Random stories in the simulation, and a few scripted ones for states that the checker does not look at.
+
+#![cfg(test)]
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use rand::{RngExt as _, SeedableRng as _};
+use serde_json::{Value, json};
+use tokio::time::sleep;
+use zephyrfs_client::{Request, RetrySafety};
+use zephyrfs_testkit::simulation::{EVENTS, Simulation, in_virtual_time, simulate};
+use zephyrfs_testkit::story::{CHUNK, Dice, Kind, Plan, World as _};
+
+const MINUTE: Duration = Duration::from_secs(60);
+
+#[test]
+fn random_stories_keep_all_properties() {
+    let mut missing: BTreeSet<_> = Kind::passing().into_iter().collect();
+    let (mut seed, mut read) = (0, 0);
+    while seed < 24 || !missing.is_empty() {
+        assert!(seed < 100, "{missing:?} never happened");
+        let (report, _) = simulate(&Plan::random(seed, &Kind::passing(), EVENTS));
+        assert_eq!(
+            report.finding, None,
+            "see scripts/simulate --seed {seed} --shrink"
+        );
+        assert!(report.stored > 0, "seed {seed} stored nothing");
+        missing.retain(|kind| !report.happened.contains(kind));
+        (seed, read) = (seed + 1, read + report.read);
+    }
+    assert!(read > 100, "only {read} files were read");
+}
+
+#[test]
+fn seed_decides_every_command() {
+    for seed in 0..3 {
+        let plan = Plan::random(seed, clap::ValueEnum::value_variants(), EVENTS);
+        let (first, second) = (simulate(&plan), simulate(&plan));
+        let difference = first
+            .1
+            .iter()
+            .flatten()
+            .zip(second.1.iter().flatten())
+            .find(|(one, other)| one != other);
+        assert_eq!((difference, first.0), (None, second.0), "seed {seed}");
+    }
+}
+
+/// Foreign nodes in one zone.
+struct Scene {
+    world: Simulation,
+    dice: Dice,
+}
+
+impl Scene {
+    async fn start(nodes: usize, factor: u32) -> Self {
+        let world = Simulation::start(&Plan {
+            seed: 1,
+            nodes,
+            zones: 1,
+            factor,
+            is_foreign: true,
+            has_default_delays: false,
+            events: Vec::new(),
+        });
+        sleep(MINUTE).await;
+        Self {
+            world,
+            dice: Dice::seed_from_u64(1),
+        }
+    }
+
+    async fn put(&mut self, id: &str, chunks: usize) {
+        let content = (0..chunks * CHUNK).map(|_| self.dice.random()).collect();
+        self.world.put(id.to_owned(), content, 1).await.unwrap();
+    }
+
+    async fn register_without_upload(&self, id: &str, hash: &str) {
+        let chunk = json!({"chunk_id": format!("{id}-0"), "hash": hash, "size": CHUNK, "index": 0});
+        self.post(
+            &["files", "register"],
+            json!({"file_id": id, "file_name": id, "file_size": CHUNK, "file_hash": hash, "chunks": [chunk]}),
+        )
+        .await;
+    }
+
+    async fn post(&self, path: &[&str], body: Value) {
+        let request = Request::post(path, &body, RetrySafety::Idempotent).unwrap();
+        self.world.operator().send(&request, MINUTE).await.unwrap();
+    }
+
+    async fn suffer(&mut self, kind: Kind, node: usize, minutes: u32) {
+        assert!(self.world.begin(kind, node, &mut self.dice).await);
+        sleep(MINUTE * minutes).await;
+    }
+
+    fn holder(&self) -> usize {
+        self.world
+            .truth()
+            .iter()
+            .position(|node| !node.chunks.is_empty())
+            .unwrap()
+    }
+
+    fn copies(&self) -> usize {
+        self.world.truth().iter().map(|node| node.chunks.len()).sum()
+    }
+
+    async fn next_pass(&self, fields: [&str; 2]) -> Value {
+        sleep(MINUTE).await;
+        let repair = self
+            .world
+            .operator()
+            .send(&Request::get(["repair"]), MINUTE)
+            .await
+            .unwrap();
+        json!(fields.map(|field| &repair.body["report"]["last_pass"][field]))
+    }
+}
+
+#[test]
+fn chunk_with_its_only_copy_on_a_silent_node_counts_as_without_source() {
+    in_virtual_time(async {
+        let mut scene = Scene::start(4, 1).await;
+        scene.put("stored", 1).await;
+        scene.suffer(Kind::Crash, scene.holder(), 6).await;
+        assert_eq!(
+            scene.next_pass(["without_source", "unconfirmed"]).await,
+            json!([1, 0])
+        );
+        scene.register_without_upload("announced", "hash").await;
+        assert_eq!(
+            scene.next_pass(["without_source", "unconfirmed"]).await,
+            json!([1, 1])
+        );
+    });
+}
+
+#[test]
+fn chunk_with_a_copy_in_maintenance_counts_as_awaiting_a_node() {
+    in_virtual_time(async {
+        let mut scene = Scene::start(4, 3).await;
+        scene.put("f", 1).await;
+        scene
+            .post(
+                &["nodes", &format!("n{}", scene.holder()), "maintenance"],
+                json!({"for": "1h"}),
+            )
+            .await;
+        scene.suffer(Kind::Crash, scene.holder(), 6).await;
+        assert_eq!(
+            scene.next_pass(["by_copies", "awaiting_nodes"]).await,
+            json!([{"2": 1}, 1])
+        );
+    });
+}
+
+#[test]
+fn disks_replaced_one_after_another_lose_no_chunk() {
+    in_virtual_time(async {
+        let mut scene = Scene::start(6, 3).await;
+        scene.put("f", 20).await;
+        for node in 0..6 {
+            scene.suffer(Kind::Crash, node, 5).await;
+            scene.suffer(Kind::ReplacedDisk, node, 8).await;
+            assert_eq!(scene.copies(), 60, "after n{node}");
+        }
+        assert_eq!(
+            scene.next_pass(["by_copies", "waiting"]).await,
+            json!([{"3": 20}, {}])
+        );
+    });
+}
+
+#[test]
+fn surplus_copy_of_a_silent_node_is_kept_if_another_node_loses_its_copy() {
+    in_virtual_time(async {
+        let mut scene = Scene::start(4, 2).await;
+        scene.put("f", 1).await;
+        let silent = scene.holder();
+        scene.suffer(Kind::Crash, silent, 3).await;
+        assert_eq!(scene.copies(), 3);
+        for node in (0..4).filter(|node| *node != silent) {
+            scene.suffer(Kind::ReplacedDisk, node, 0).await;
+        }
+        scene.world.end(Kind::Crash, silent).await;
+        sleep(MINUTE * 20).await;
+        assert_eq!(scene.copies(), 2);
+    });
+}
+
+#[test]
+fn overwritten_file_that_a_restored_state_lacks_keeps_its_content() {
+    in_virtual_time(async {
+        let mut scene = Scene::start(4, 1).await;
+        scene.suffer(Kind::Restore, 0, 1).await;
+        for file in 0..30 {
+            scene.put(&format!("f{file}"), 1).await;
+        }
+        scene.world.end(Kind::Restore, 0).await;
+        sleep(MINUTE).await;
+        // The client uploads neither version, so the nodes have to delete copies that never existed.
+        for (file, hash) in (0..30).flat_map(|file| [(file, "second"), (file, "third")]) {
+            scene.register_without_upload(&format!("f{file}"), hash).await;
+        }
+        sleep(MINUTE * 30).await;
+        assert_eq!(scene.copies(), 30);
+    });
+}

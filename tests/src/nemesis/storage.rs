@@ -1,0 +1,360 @@
+//! Stories of the simulation on real processes: three replicas, `store` nodes, `file put` and `file get`.
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::panic,
+    reason = "a fault that cannot be injected fails the run"
+)]
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use bytes::Bytes;
+use tempfile::TempDir;
+use tokio::process::Command;
+use zephyrfs_client::Client;
+use zephyrfs_service::Policy;
+use zephyrfs_testkit::story::{self, CHUNK, Dice, Kind, NodeTruth, Plan, Report, SCRUB, Work, World};
+
+use crate::binary::command;
+use crate::store::chunks_in;
+use crate::{ClusterOptions, PostgresServer, TestCluster, TestStore};
+
+const BEAT: Duration = Duration::from_millis(400);
+/// Faults that need no privileges. Only the simulation has the others.
+const FAULTS: [Kind; 13] = [
+    Kind::BitRot,
+    Kind::VanishedChunks,
+    Kind::EmptyChunks,
+    Kind::UnmountedDisk,
+    Kind::FailedDisk,
+    Kind::ReplacedDisk,
+    Kind::Crash,
+    Kind::Restart,
+    Kind::Pause,
+    Kind::DeadNode,
+    Kind::NewNode,
+    Kind::LeaderChange,
+    Kind::Downtime,
+];
+
+/// Engine of the replicas.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum Engine {
+    /// Raft with redb
+    Raft,
+    /// A temporary PostgreSQL server
+    Postgres,
+}
+
+/// Draws a story from those of the kinds that real processes can have.
+pub fn plan(seed: u64, kinds: &[Kind], events: usize) -> Plan {
+    let kinds: Vec<_> = kinds
+        .iter()
+        .copied()
+        .filter(|kind| kind.is_action() || FAULTS.contains(kind))
+        .collect();
+    Plan {
+        is_foreign: false,
+        has_default_delays: false,
+        ..Plan::random(seed, &kinds, events)
+    }
+}
+
+/// Plays a story.
+///
+/// # Panics
+/// If the checker has a finding. The logs and the data of the replicas are kept then.
+pub async fn play(plan: &Plan, engine: Engine) -> Report {
+    let postgres = (engine == Engine::Postgres).then(|| PostgresServer::start(&[]));
+    let cluster = TestCluster::prepare(
+        ClusterOptions::new(3).with_database(postgres.as_ref().map(|server| server.url("nemesis"))),
+    )
+    .await;
+    let endpoints: Vec<_> = cluster
+        .replicas()
+        .iter()
+        .map(|replica| replica.rest().base())
+        .collect();
+    let endpoints = endpoints.join(",");
+    let mut world = Processes {
+        operator: Client::new(endpoints.parse().unwrap(), "nemesis"),
+        endpoints,
+        cluster,
+        policy: plan.policy(BEAT),
+        zones: plan.zones,
+        nodes: Vec::new(),
+        is_down: false,
+    };
+    world.start_replicas().await;
+    for _ in 0..plan.nodes {
+        world.add_node().await;
+    }
+    let report = story::play(plan, &mut world).await;
+    for node in 0..world.nodes.len() {
+        world.kill(node).await;
+    }
+    assert!(
+        report.finding.is_none(),
+        "seed {}:\n{}",
+        plan.seed,
+        report.log.join("\n")
+    );
+    assert!(report.stored > 0, "no file was stored");
+    world
+        .cluster
+        .end_allowing_errors(&["Repair stopped", "Nodes have very many chunks"])
+        .await;
+    report
+}
+
+struct Processes {
+    cluster: TestCluster,
+    endpoints: String,
+    operator: Client,
+    policy: Policy,
+    zones: usize,
+    nodes: Vec<Node>,
+    is_down: bool,
+}
+
+struct Node {
+    store: TestStore,
+    fault: Option<Kind>,
+    starts: usize,
+}
+
+impl Node {
+    /// Returns the place of the disk while it is unmounted.
+    fn away(&self) -> PathBuf {
+        self.store.disk(0).with_extension("away")
+    }
+
+    const fn is_lost(&self) -> bool {
+        matches!(self.fault, Some(Kind::DeadNode | Kind::FailedDisk))
+    }
+}
+
+impl Processes {
+    async fn start_replicas(&mut self) {
+        let policy = &self.policy;
+        let times = [
+            ("heartbeat_interval", policy.heartbeat_interval),
+            ("heartbeat_flush", policy.heartbeat_flush),
+            ("node_timeout", policy.node_timeout),
+            ("node_inactive_after", policy.node_inactive_after),
+            ("repair_delay", policy.repair_delay),
+            ("repair_delay_few", policy.repair_delay_few),
+            ("repair_delay_last", policy.repair_delay_last),
+            ("gc_grace", policy.gc_grace),
+            ("trim_after", policy.trim_after),
+            ("quarantine", policy.quarantine),
+        ];
+        let times = times.map(|(key, time)| format!("coordinator.{key}={}ms", time.as_millis()));
+        let factor = format!("coordinator.replication_factor={}", policy.replication_factor);
+        let settings: Vec<_> = times.iter().chain([&factor]).map(String::as_str).collect();
+        for name in self.cluster.names() {
+            let replica = self.cluster.replica_mut(&name);
+            replica.set_program(None, &settings);
+            replica.start();
+        }
+        self.cluster.until_leader().await;
+        self.is_down = false;
+    }
+
+    async fn kill_replicas(&mut self) {
+        self.cluster.check_alive();
+        for name in self.cluster.names() {
+            self.cluster.replica_mut(&name).kill().await;
+        }
+        self.is_down = true;
+    }
+
+    async fn add_node(&mut self) {
+        let urls: Vec<_> = self
+            .cluster
+            .replicas()
+            .iter()
+            .map(|replica| replica.endpoints().grpc_url())
+            .collect();
+        let number = self.nodes.len();
+        let arguments = format!(
+            "--id n{number} --host n{number} --zone z{} --max-size 1GB --scrub {}ms",
+            number % self.zones,
+            (BEAT * SCRUB).as_millis()
+        );
+        let store = TestStore::start(&urls, &arguments.split(' ').collect::<Vec<_>>()).await;
+        self.nodes.push(Node {
+            store,
+            fault: None,
+            starts: 0,
+        });
+    }
+
+    async fn kill(&mut self, number: usize) {
+        let node = &mut self.nodes[number];
+        node.store.kill().await;
+        node.starts += 1;
+        let log = node.store.log().join("\n");
+        assert!(!log.contains("panicked"), "{log}");
+        self.cluster
+            .write_file(&format!("n{number}.{}.log", node.starts), &log);
+    }
+
+    fn file_command(&self, arguments: &[&str], path: &Path) -> Command {
+        let mut file = command("coordinator");
+        file.env("COORDINATOR_ENDPOINT", &self.endpoints)
+            .arg("file")
+            .args(arguments)
+            .arg(path);
+        file
+    }
+}
+
+async fn run(mut command: Command) -> Result<(), String> {
+    let output = command.output().await.unwrap();
+    output
+        .status
+        .success()
+        .then_some(())
+        .ok_or_else(|| String::from_utf8_lossy(&output.stderr).into_owned())
+}
+
+impl World for Processes {
+    fn policy(&self) -> &Policy {
+        &self.policy
+    }
+
+    fn operator(&self) -> &Client {
+        &self.operator
+    }
+
+    fn truth(&self) -> Vec<NodeTruth> {
+        let look = |node: &Node| {
+            let disks = [node.store.disk(0), node.away()];
+            let files = disks
+                .iter()
+                .filter(|_| !node.is_lost())
+                .flat_map(|disk| chunks_in(disk));
+            NodeTruth {
+                id: node.store.id().to_owned(),
+                // The node may delete a file after it was listed.
+                chunks: files
+                    .filter_map(|(_, path)| fs::read(path).ok())
+                    .map(|content| story::hash(&content))
+                    .collect(),
+                is_serving: node.fault.is_none() && node.store.is_registered(),
+            }
+        };
+        self.nodes.iter().map(look).collect()
+    }
+
+    fn put(&self, id: String, content: Bytes, durability: usize) -> Work<()> {
+        let local = TempDir::new().unwrap();
+        let put = self.file_command(
+            &[
+                "put",
+                "--id",
+                &id,
+                "--chunk-size",
+                &format!("{CHUNK}B"),
+                "--durability",
+                &durability.to_string(),
+            ],
+            &local.path().join(&id),
+        );
+        Box::pin(async move {
+            fs::write(local.path().join(id), content).unwrap();
+            run(put).await
+        })
+    }
+
+    fn get(&self, id: String) -> Work<Vec<u8>> {
+        if self.is_down {
+            return Box::pin(async {
+                Err("not tried, because it would wait a minute for the replicas".to_owned())
+            });
+        }
+        let local = TempDir::new().unwrap();
+        let get = self.file_command(&["get", &id, "--to"], &local.path().join(&id));
+        Box::pin(async move { run(get).await.map(|()| fs::read(local.path().join(id)).unwrap()) })
+    }
+
+    async fn set_factor(&mut self, factor: u32) {
+        self.policy.replication_factor = factor;
+        if !self.is_down {
+            self.kill_replicas().await;
+            self.start_replicas().await;
+        }
+    }
+
+    async fn begin(&mut self, kind: Kind, number: usize, dice: &mut Dice) -> bool {
+        let node = &self.nodes[number];
+        let disk = node.store.disk(0);
+        match kind {
+            Kind::NewNode | Kind::LeaderChange if self.is_down => return false,
+            Kind::NewNode => self.add_node().await,
+            Kind::LeaderChange => {
+                let leader = self.cluster.until_leader().await;
+                self.cluster.replica_mut(&leader).kill().await;
+                self.cluster.replica_mut(&leader).start();
+            }
+            Kind::Downtime => self.kill_replicas().await,
+            Kind::DeadNode => self.kill(number).await,
+            _ if node.is_lost() || !disk.exists() => return false,
+            Kind::BitRot | Kind::VanishedChunks | Kind::EmptyChunks => {
+                // Otherwise a write could bring back a file that the node has just deleted.
+                if node.fault.is_none() {
+                    node.store.freeze().await;
+                }
+                for path in node.store.chunks().values() {
+                    let content = fs::read(path).unwrap();
+                    match story::damage(kind, content.clone(), dice) {
+                        Some(same) if same == content => {}
+                        Some(other) => fs::write(path, other).unwrap(),
+                        None => fs::remove_file(path).unwrap(),
+                    }
+                }
+                if node.fault.is_none() {
+                    node.store.thaw().await;
+                }
+            }
+            Kind::UnmountedDisk | Kind::FailedDisk => fs::rename(disk, node.away()).unwrap(),
+            Kind::Crash => self.kill(number).await,
+            Kind::Pause => node.store.freeze().await,
+            Kind::Restart | Kind::ReplacedDisk => {
+                self.kill(number).await;
+                if kind == Kind::ReplacedDisk {
+                    fs::remove_dir_all(disk).unwrap();
+                }
+                self.nodes[number].store.launch();
+                if !self.is_down {
+                    self.nodes[number].store.ready().await;
+                }
+            }
+            _ => panic!("real processes cannot have {kind:?}"),
+        }
+        if matches!(
+            kind,
+            Kind::UnmountedDisk | Kind::FailedDisk | Kind::Crash | Kind::Pause | Kind::DeadNode
+        ) {
+            self.nodes[number].fault = Some(kind);
+        }
+        true
+    }
+
+    async fn end(&mut self, kind: Kind, number: usize) {
+        if kind == Kind::Downtime {
+            return self.start_replicas().await;
+        }
+        let node = &mut self.nodes[number];
+        match node.fault.take_if(|fault| *fault == kind) {
+            Some(Kind::UnmountedDisk) => fs::rename(node.away(), node.store.disk(0)).unwrap(),
+            Some(Kind::Crash) => node.store.launch(),
+            Some(Kind::Pause) => node.store.thaw().await,
+            // The node was switched off in the meantime.
+            _ => {}
+        }
+    }
+}
