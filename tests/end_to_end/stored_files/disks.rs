@@ -267,3 +267,20 @@ async fn scrub_continues_at_its_position_after_a_restart() {
     assert!(store.disk(0).join("damaged").join(&id).exists());
     network.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn truncated_and_deleted_chunks_are_replaced_without_a_read() {
+    let mut network = StorageNetwork::start(3).await;
+    let content = network.create("f", 1_000);
+    network.put("f", &["--durability", "3"]).await;
+    let store = &mut network.stores[0];
+    let path = store.chunks().pop_first().unwrap().1;
+    let is_replaced = async || fs::read(&path).ok().filter(|found| *found == content);
+    store.kill().await;
+    fs::write(&path, &content[..10]).unwrap();
+    store.start_again().await;
+    until("the copy is replaced after the restart", &is_replaced).await;
+    fs::rename(store.disk(0).join("chunks"), store.disk(0).join("trash")).unwrap();
+    until("the deleted copy is replaced", &is_replaced).await;
+    network.end().await;
+}

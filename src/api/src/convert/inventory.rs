@@ -33,6 +33,7 @@ impl ResponseMessage<InventoryResult> for wire::ReportInventoryResponse {
             found: to_i64(taken.found),
             missing: to_i64(taken.missing),
             quarantined: to_i64(taken.quarantined),
+            wrong_size: Vec::new(),
         }
     }
 }

@@ -82,7 +82,8 @@ impl Inventories {
             taken = self.receive_pages(pages, &scope) => taken,
         };
         match taken {
-            Ok(taken) => respond_or_reject(Ok(taken)),
+            Ok((taken, wrong_size)) => Ok(respond_or_reject(Ok(taken))?
+                .map(|counts| wire::ReportInventoryResponse { wrong_size, ..counts })),
             Err(InventoryError::Service(error)) => respond_or_reject(Err::<At<InventoryResult>, _>(error)),
             Err(InventoryError::Stream(status)) => Err(status),
         }
@@ -92,7 +93,7 @@ impl Inventories {
         &self,
         mut pages: Pages,
         scope: &Scope,
-    ) -> Result<At<InventoryResult>, InventoryError> {
+    ) -> Result<(At<InventoryResult>, Vec<String>), InventoryError> {
         let Some((wire::InventoryPage { node_id, chunks }, memory)) = pages.next().await? else {
             return Err(invalid("node_id", "is missing: the stream contained no page"));
         };
@@ -110,7 +111,8 @@ impl Inventories {
                     .take(page.chunks.into_iter().map(ChunkDescription::convert).collect())
                     .await?;
             }
-            Ok(inventory.finish().await?)
+            let wrong_size = inventory.wrong_size().iter().map(ToString::to_string).collect();
+            Ok((inventory.finish().await?, wrong_size))
         };
         tokio::select! {
             biased;

@@ -40,6 +40,7 @@ pub struct Inventory {
     /// Time at which the inventory began, by the engine's clock.
     began: Timestamp,
     taken: InventoryResult,
+    wrong_size: Vec<ChunkId>,
     /// Remaining number of unknown chunks that may be recorded.
     unknown_left: usize,
     /// Index of the start or of the last recorded difference. Reads are at least as recent.
@@ -97,6 +98,7 @@ impl Service {
             expected: self.expected_chunks(&slot.node).await?,
             slot,
             taken: InventoryResult::default(),
+            wrong_size: Vec::new(),
             unknown_left: self.limits.max_unknown_per_inventory,
             index,
         })
@@ -137,6 +139,11 @@ impl Inventory {
     /// Returns the id of the node.
     pub const fn node(&self) -> &NodeId {
         &self.slot.node
+    }
+
+    /// Returns up to a page of the reported chunks that were registered with another size.
+    pub fn wrong_size(&self) -> &[ChunkId] {
+        &self.wrong_size
     }
 
     /// Waits until a newer inventory of the same node begins. This one must then be dropped.
@@ -260,6 +267,16 @@ impl Inventory {
         let command = self.command(held.to_vec(), Vec::new());
         let view = self.service.engine.view(command.reads(), local_at(self.index));
         let view: View = self.service.read("the chunks", None, view).await?.value;
+        let resized = held.iter().filter(|held| {
+            view.chunks
+                .get(&held.chunk)
+                .is_some_and(|row| row.size != held.size)
+        });
+        self.wrong_size.extend(
+            resized
+                .map(|held| held.chunk.clone())
+                .take(PAGE - self.wrong_size.len()),
+        );
         let mut changed = command.news(&view, &self.service.rules_context());
         changed.retain(|held| {
             if view.chunks.contains_key(&held.chunk) {

@@ -1,6 +1,6 @@
 //! The chunks in one directory.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::mem::{Discriminant, discriminant};
 use std::path::PathBuf;
@@ -26,6 +26,10 @@ const MAX_UNREADABLE: usize = 10_000;
 
 /// File with the position of the scrub.
 const SCRUB: &str = "scrub";
+/// File with the ids of bad copies that are still in place, so that they do not count after a restart.
+const UNREADABLE: &str = "unreadable";
+/// Average number of chunks that a patrol lists. It keeps the load on a large disk low.
+const PATROL_CHUNKS: u64 = 100;
 
 /// A directory with chunks, usually on its own disk.
 #[derive(Debug)]
@@ -37,9 +41,20 @@ pub(crate) struct Directory {
     /// Chunks have appeared or disappeared without a report to the coordinator.
     has_news: AtomicBool,
     /// Bad copies that are still in place. They do not count.
-    unreadable: Mutex<HashMap<ChunkId, Cause>>,
+    unreadable: Mutex<BTreeMap<ChunkId, Cause>>,
+    patrol: Mutex<Patrol>,
     /// Kind of the problem that was logged last. Locked during a check.
     problem: Mutex<Option<Discriminant<DiskError>>>,
+}
+
+#[derive(Debug, Default)]
+struct Patrol {
+    /// The prefix that was listed last.
+    prefix: u8,
+    /// Number of patrols before the next one lists chunks.
+    pause: u64,
+    /// Content of the file [`UNREADABLE`].
+    saved: String,
 }
 
 /// Reason why a chunk cannot be read.
@@ -47,6 +62,8 @@ pub(crate) struct Directory {
 enum Cause {
     /// Trying again is cheap, so each check does.
     Permission,
+    /// It was unreadable before a restart. The next patrol tries again.
+    Earlier,
     /// Trying again may strain a failing disk, so it waits for a client or the scrub.
     Other,
 }
@@ -78,6 +95,7 @@ impl Directory {
             is_usable: AtomicBool::new(false),
             has_news: AtomicBool::new(false),
             unreadable: Mutex::default(),
+            patrol: Mutex::default(),
             problem: Mutex::default(),
         }
     }
@@ -120,7 +138,16 @@ impl Directory {
     fn attach_and_probe(&self, node_id: &OnceLock<String>) -> Result<(), DiskError> {
         if self.volume.attach(node_id)? {
             self.set_usable(false);
-            self.unreadable().clear();
+            let saved = self.saved_unreadable().unwrap_or_else(|error| {
+                tracing::warn!(%error, "Cannot read the list of bad chunks; the scrub will find them again");
+                String::new()
+            });
+            *self.unreadable() = saved
+                .lines()
+                .filter_map(|id| Some((id.parse().ok()?, Cause::Earlier)))
+                .take(MAX_UNREADABLE - 1)
+                .collect();
+            self.patrol.lock().saved = saved;
         }
         let unreadable = self.unreadable().clone();
         for (id, _) in unreadable
@@ -140,6 +167,46 @@ impl Directory {
             Err(DiskError::Full) => Ok(()),
             probed => probed,
         }
+    }
+
+    fn saved_unreadable(&self) -> std::io::Result<String> {
+        let Some(file) = optional(self.files().open(&self.volume.root.join(UNREADABLE)))? else {
+            return Ok(String::new());
+        };
+        let mut text = vec![0; file.size()?.min(1 << 20) as usize];
+        file.read_exact_at(&mut text, 0)?;
+        Ok(String::from_utf8_lossy(&text).into_owned())
+    }
+
+    /// Looks for changes that other programs made, long before the scrub would, and saves the list of bad copies.
+    pub(crate) fn patrol(&self) -> Result<(), DiskError> {
+        self.count()?;
+        let unreadable = self.unreadable().clone();
+        for (id, _) in unreadable
+            .into_iter()
+            .filter(|(_, cause)| *cause == Cause::Earlier)
+        {
+            self.verify(id)?;
+        }
+        let patrol = &mut *self.patrol.lock();
+        let mut prefixes = (0..=u8::MAX).map(|step| patrol.prefix.wrapping_add(1).wrapping_add(step));
+        if patrol.pause > 0 {
+            patrol.pause -= 1;
+        } else if let Some(prefix) =
+            prefixes.find(|prefix| self.totals.lock(*prefix).is_some_and(|totals| totals.chunks > 0))
+        {
+            // A difference causes an inventory, which finds all others.
+            (patrol.prefix, patrol.pause) = (prefix, self.scan(prefix)?.len() as u64 / PATROL_CHUNKS);
+        }
+        let text: String = self.unreadable().keys().map(|id| format!("{id}\n")).collect();
+        if text != patrol.saved {
+            let mut file = self.volume.begin()?;
+            file.write(text.as_bytes())?;
+            file.sync()?;
+            file.rename(&self.volume.root.join(UNREADABLE))?;
+            patrol.saved = text;
+        }
+        Ok(())
     }
 
     fn set_usable(&self, is_usable: bool) {
@@ -266,7 +333,9 @@ impl Directory {
                     .inspect_err(|error| self.volume.note_failure(error))
                     .is_ok();
             let mut unreadable = self.unreadable();
-            if !is_moved && unreadable.len() < MAX_UNREADABLE {
+            if is_moved {
+                unreadable.remove(&id);
+            } else if unreadable.len() < MAX_UNREADABLE {
                 unreadable.insert(
                     id,
                     if error.is(ErrorKind::PermissionDenied) {
@@ -363,10 +432,7 @@ impl Directory {
             chunks: chunks.len() as u64,
             bytes: chunks.iter().map(|chunk| chunk.size).sum(),
         };
-        if totals
-            .replace(found)
-            .is_some_and(|expected| expected.chunks != found.chunks)
-        {
+        if totals.replace(found).is_some_and(|expected| expected != found) {
             self.has_news.store(true, Ordering::Relaxed);
         }
         Ok(chunks)
@@ -401,7 +467,7 @@ impl Directory {
         &*self.volume.files
     }
 
-    fn unreadable(&self) -> MutexGuard<'_, HashMap<ChunkId, Cause>> {
+    fn unreadable(&self) -> MutexGuard<'_, BTreeMap<ChunkId, Cause>> {
         self.unreadable.lock()
     }
 

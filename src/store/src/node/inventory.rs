@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::{StreamExt as _, stream};
 use rand::RngExt as _;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
@@ -25,6 +26,7 @@ const INTERVAL: Duration = Duration::from_hours(6);
 
 /// Sends an inventory now, then on demand and at an interval, until the future is dropped.
 pub(super) async fn send_inventories(node: Arc<Node>) {
+    let mut named = Vec::new();
     loop {
         let began = Instant::now();
         match send_inventory(&node).await {
@@ -33,8 +35,16 @@ pub(super) async fn send_inventories(node: Arc<Node>) {
                     chunks,
                     found,
                     missing,
+                    wrong_size,
                     ..
                 } = response;
+                for id in wrong_size.iter().filter_map(|id| id.parse().ok()) {
+                    node.suspect(id);
+                }
+                if wrong_size.len() >= PAGE && std::mem::replace(&mut named, wrong_size) != named {
+                    // There may be more.
+                    node.needs_inventory.notify_one();
+                }
                 tracing::info!(chunks, found, missing, "Inventory sent");
                 // A disk that keeps changing must not occupy the coordinator.
                 sleep(began.elapsed() * 2).await;
@@ -58,12 +68,23 @@ async fn send_inventory(node: &Arc<Node>) -> Result<wire::ReportInventoryRespons
     // The first page comes before the scan: chunks that are stored from now on are not missing.
     let scanned = Arc::clone(node);
     let scanning = AbortOnDropHandle::new(tokio::spawn(async move { scan(&scanned, &pages).await }));
+    // The end of the stream says that all other chunks are missing, so only a complete scan may end it.
+    let end = stream::unfold(scanning, |scanning| async {
+        match scanning.await {
+            Ok(()) => None,
+            Err(_) => std::future::pending().await,
+        }
+    });
     let links = node.links();
     let (position, mut client) = links.coordinators.client();
     let sent = client
-        .report_inventory(links.coordinators.request(ReceiverStream::new(to_send)))
+        .report_inventory(
+            links
+                .coordinators
+                .request(ReceiverStream::new(to_send).chain(end)),
+        )
         .await;
-    scanning.abort();
+
     match sent.map(tonic::Response::into_inner) {
         Ok(response) if response.success => Ok(response),
         Ok(response) => Err(Status::aborted(response.message)),

@@ -38,7 +38,7 @@ async fn watch(node: &Node, directory: &Arc<Directory>) {
     let mut heartbeat = node.heartbeat.subscribe();
     loop {
         let directory = Arc::clone(directory);
-        let checked = node.on_disks(move |disks| disks.check(&directory).and_then(|()| directory.count()));
+        let checked = node.on_disks(move |disks| disks.check(&directory).and_then(|()| directory.patrol()));
         let delay = match checked.await {
             Ok(Ok(())) => DEFAULT_HEARTBEAT.min(*heartbeat.borrow()),
             Ok(Err(_)) | Err(_) => RETRY_DELAY,

@@ -174,3 +174,18 @@ fn chunk_counts_again_at_the_next_check_after_its_permissions_are_corrected() {
     check(&disks);
     assert_eq!((disks.take_news(), scan(&disks)), (true, 1));
 }
+
+#[test]
+fn unreadable_chunk_counts_after_a_restart_only_if_it_can_be_read() {
+    let machine = Machine::new(1);
+    let disks = start(&machine);
+    let id = store(&disks, b"hello");
+    machine.disk(0).state().read_error = Some(Errno::IO);
+    disks.verify(id).unwrap();
+    machine.disk(0).state().read_error = None;
+    disks.directories()[0].patrol().unwrap();
+    let restarted = start(&machine);
+    assert_eq!(scan(&restarted), 0);
+    restarted.directories()[0].patrol().unwrap();
+    assert_eq!((scan(&restarted), scan(&start(&machine))), (1, 1));
+}

@@ -67,7 +67,7 @@ fn old_data_below_the_mount_point_is_not_taken_for_the_disk() {
 #[test]
 fn disk_of_another_node_is_never_changed_or_counted() {
     let (machine, other) = (Machine::new(1), Machine::new(1));
-    let owner = other.open(Some("other"), None);
+    let owner = open(&other, Some("other"), None);
     owner.recall(&Mounts::default()).unwrap();
     let id = store(&owner, b"hello");
     let disks = start(&machine);
