@@ -12,7 +12,8 @@ const JSON_MARKER: &str = "JSON";
 const MESSAGE_TYPE: i32 = 4;
 
 /// Fields by which clients recognize a JSON message. All others can be missing, because the server may have another version.
-const KEY_FIELDS: [&str; 12] = [
+const KEY_FIELDS: [&str; 13] = [
+    "GetFileInfoResponse.success",
     "ChunkDetails.chunk_id",
     "ChunkPlacement.chunk_id",
     "ChunkRecord.chunk_id",

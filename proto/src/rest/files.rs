@@ -48,13 +48,16 @@ pub struct RegisterFileRequest {
     pub chunks: Vec<Object<ChunkMetadata>>,
     /// Node that registers the file and already has its chunks. Omitted or empty for other clients.
     #[schema(value_type = Option<OptionalId>)]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub owner_node_id: Option<String>,
     /// Register only if the file has this hash, or if it does not exist if this is empty. Omitted: always. The headers
     /// `If-Match` (with the hash) and `If-None-Match: *` mean the same.
     #[schema(value_type = Option<OptionalId>)]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub replaces: Option<String>,
     /// Place new copies only on nodes with this capability, such as `chunks-http`. Omitted or empty: on any node.
     #[schema(value_type = Option<OptionalId>)]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub required_capability: Option<String>,
 }
 
@@ -124,6 +127,18 @@ pub struct ChunkMetadata {
     /// Position of the chunk in the file. Default: 0.
     #[schema(value_type = Option<ChunkIndex>)]
     pub index: Option<WholeNumber>,
+}
+
+impl ChunkMetadata {
+    /// Describes the chunk at `index`. The coordinator rejects sizes that do not fit.
+    pub fn at(index: usize, chunk_id: &str, hash: &str, size: u64) -> Object<Self> {
+        Object(Self {
+            chunk_id: chunk_id.to_owned(),
+            hash: hash.to_owned(),
+            size: WholeNumber(size.cast_signed()),
+            index: Some(WholeNumber(index as i64)),
+        })
+    }
 }
 
 /// A change of the nodes that store a chunk.

@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 use zephyrfs_proto::rest::{CandidateDetails, ChunkDetails, ChunkExplanation, ReplicaDetails};
 
 use crate::arguments::ClientArgs;
-use crate::display::{self, Time};
+use crate::display;
 use crate::exit::CliError;
 use crate::session::Session;
 use crate::table::{self, Align};
@@ -61,7 +61,7 @@ fn render_chunk(chunk: &ChunkDetails) -> String {
         ("Size", display::size(chunk.size)),
         ("Index", chunk.index.to_string()),
         ("File", display::text(&chunk.file_id)),
-        ("Created", display::time(Some(&Time::Seconds(chunk.created_at)))),
+        ("Created", display::time(chunk.created_at)),
         ("Nodes", display::text(&chunk.stored_at_nodes.join(", "))),
     ])
 }

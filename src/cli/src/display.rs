@@ -3,42 +3,25 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytesize::ByteSize;
-use serde::Deserialize;
 use zephyrfs_core::units::Timestamp;
 
 /// Placeholder for a missing value.
 pub const EMPTY: &str = "-";
 
-/// Time in an API response: Unix seconds in some responses, RFC 3339 in others.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-#[serde(untagged)]
-pub enum Time {
-    /// Seconds since the Unix epoch; 0 means unknown.
-    Seconds(i64),
-    /// RFC 3339 text.
-    Text(String),
-}
-
-/// Formats a time as RFC 3339. Unix seconds are converted; text is printed as received.
-pub fn time(time: Option<&Time>) -> String {
-    match time {
-        None | Some(Time::Seconds(..=0)) => EMPTY.to_owned(),
-        Some(Time::Seconds(seconds)) => {
-            let since_epoch = Duration::from_secs(seconds.unsigned_abs());
-            // The formatter supports only years with four digits.
-            match UNIX_EPOCH.checked_add(since_epoch) {
-                Some(time) if since_epoch < Duration::from_secs(253_402_300_800) => utc(time),
-                Some(_) | None => seconds.to_string(),
-            }
-        }
-        Some(Time::Text(text)) => escaped(text),
+/// Formats Unix seconds as RFC 3339. 0 means unknown.
+pub fn time(seconds: i64) -> String {
+    match seconds {
+        ..=0 => EMPTY.to_owned(),
+        // The formatter supports only years with four digits.
+        1..253_402_300_800 => utc(UNIX_EPOCH + Duration::from_secs(seconds.unsigned_abs())),
+        _ => seconds.to_string(),
     }
 }
 
 /// Formats a time of the engine as RFC 3339.
 pub fn timestamp(at: Timestamp) -> String {
     let seconds = i64::try_from(at.as_millis() / 1_000).unwrap_or(i64::MAX);
-    time(Some(&Time::Seconds(seconds)))
+    time(seconds)
 }
 
 /// Formats a time as RFC 3339 in UTC, in whole seconds.
@@ -112,21 +95,16 @@ pub fn escaped(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{Time, duration, escaped, size, text, time, usage};
+    use super::{duration, escaped, size, text, time, usage};
 
     #[test]
     fn both_time_formats_are_printed_as_rfc_3339() {
         let rfc = "2026-01-02T03:04:05Z";
-        assert_eq!(time(Some(&Time::Seconds(1_767_323_045))), rfc);
-        assert_eq!(time(Some(&Time::Text(rfc.to_owned()))), rfc);
-        assert_eq!(time(Some(&Time::Seconds(0))), "-");
-        assert_eq!(time(None), "-");
-        assert_eq!(time(Some(&Time::Seconds(i64::MAX))), i64::MAX.to_string());
-        assert_eq!(
-            time(Some(&Time::Seconds(253_402_300_799))),
-            "9999-12-31T23:59:59Z"
-        );
-        assert_eq!(time(Some(&Time::Seconds(253_402_300_800))), "253402300800");
+        assert_eq!(time(1_767_323_045), rfc);
+        assert_eq!(time(0), "-");
+        assert_eq!(time(i64::MAX), i64::MAX.to_string());
+        assert_eq!(time(253_402_300_799), "9999-12-31T23:59:59Z");
+        assert_eq!(time(253_402_300_800), "253402300800");
     }
 
     #[test]

@@ -6,7 +6,7 @@ use serde_json::Value;
 use zephyrfs_proto::rest::{TaskRecord, WhyAnswer, WhyChunk, WhyNode, WhyReplicaRecord};
 
 use crate::arguments::ClientArgs;
-use crate::display::{self, Time};
+use crate::display;
 use crate::exit::CliError;
 use crate::session::Session;
 use crate::table::{self, Align};
@@ -167,7 +167,7 @@ fn render_tasks(tasks: Vec<TaskRecord>) -> String {
             display::text(&task.state),
             display::text(&task.class),
             task.attempt.to_string(),
-            display::time(Some(&Time::Seconds(task.deadline))),
+            display::time(task.deadline),
             display::text(&task.reason),
         ]
     };

@@ -103,6 +103,14 @@ impl Client {
         timeout: Duration,
         mut notify: impl FnMut(&str),
     ) -> Result<ApiResponse, ClientError> {
+        // A URL cannot contain these, so the request would reach another route.
+        if let Some(id) = request.path.iter().find(|id| matches!(**id, "" | "." | "..")) {
+            return Err(ClientError::Rejected {
+                status: StatusCode::BAD_REQUEST,
+                reason: format!("{id:?} cannot be used as an id"),
+                url: "this client".to_owned(),
+            });
+        }
         let (http, connect_timeout) = self.http_client(timeout)?;
         let mut exchange = Exchange {
             request,

@@ -17,6 +17,7 @@
 
 mod access;
 mod attempt;
+mod calls;
 mod client;
 mod endpoint;
 mod error;
@@ -44,4 +45,5 @@ pub use reqwest::{StatusCode, Url};
 pub use response::ApiResponse;
 pub use stream::Stream;
 pub use transport::{Transport, TransportError};
+pub use zephyrfs_proto::rest;
 pub use zephyrfs_tls::{ClientFiles, CredentialArgs, Credentials, TlsError, Token};

@@ -12,7 +12,7 @@ use zephyrfs_runtime::Random;
 const MAX_KEY_BYTES: usize = 256;
 
 /// Request to the REST API.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Request<'r> {
     pub(crate) method: Method,
     /// Segments of the path below `/api/v1`.
@@ -71,6 +71,21 @@ impl<'r> Request<'r> {
             body: Some(serde_json::to_vec(body)?),
             retry_safety,
             ..Self::get(path)
+        })
+    }
+
+    /// Creates a PUT request with `body` as JSON.
+    ///
+    /// # Errors
+    /// As [`Self::post`].
+    pub fn put(
+        path: impl Into<Vec<&'r str>>,
+        body: &impl Serialize,
+        retry_safety: RetrySafety,
+    ) -> Result<Self, serde_json::Error> {
+        Ok(Self {
+            method: Method::PUT,
+            ..Self::post(path, body, retry_safety)?
         })
     }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use rand::{RngExt as _, SeedableRng as _};
 use serde_json::{Value, json};
 use tokio::time::sleep;
-use zephyrfs_client::{Request, RetrySafety};
+use zephyrfs_client::{Request, RetrySafety, rest};
 use zephyrfs_testkit::simulation::{EVENTS, Simulation, in_virtual_time, simulate};
 use zephyrfs_testkit::story::{CHUNK, Dice, Kind, Plan, World as _};
 
@@ -206,5 +206,42 @@ fn overwritten_file_that_a_restored_state_lacks_keeps_its_content() {
         }
         sleep(MINUTE * 30).await;
         assert_eq!(scene.copies(), 30);
+    });
+}
+
+#[test]
+fn typed_calls_match_the_api() {
+    in_virtual_time(async {
+        let mut scene = Scene::start(4, 3).await;
+        scene.put("f", 1).await;
+        let client = scene.world.operator();
+        let empty = rest::RegisterFileRequest {
+            file_id: "empty".to_owned(),
+            file_name: "empty".to_owned(),
+            ..Default::default()
+        };
+        assert!(client.register_file(&empty).await.unwrap().success);
+        assert_eq!(client.files("f", "").await.unwrap().items.len(), 1);
+        assert_eq!(
+            client.file("f").await.unwrap().file_info.unwrap().chunks[0].chunk_id,
+            "f-0"
+        );
+        assert_eq!(client.chunk("f-0").await.unwrap().stored_at_nodes.len(), 3);
+        assert_eq!(client.nodes("").await.unwrap().items.len(), 4);
+        client.drain("n0", &rest::DrainRequest::default()).await.unwrap();
+        assert_eq!(client.drain_status("n0").await.unwrap().status, "draining");
+        assert!(
+            client
+                .file("..")
+                .await
+                .unwrap_err()
+                .to_string()
+                .contains("cannot be used")
+        );
+        client.activate("n0").await.unwrap();
+        assert_eq!(client.node("n0").await.unwrap().status, "active");
+        assert!(client.repair_status().await.unwrap().report.is_some());
+        assert_eq!(client.deletion_status().await.unwrap().waiting.chunks, 0);
+        assert_eq!(client.cluster_status().await.unwrap().members.len(), 2);
     });
 }

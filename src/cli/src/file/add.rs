@@ -5,9 +5,10 @@ use std::path::{Path, PathBuf};
 
 use bytesize::ByteSize;
 use clap::Args;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use zephyrfs_client::Request;
 use zephyrfs_client::chunking::{self, Chunk, ChunkedFile};
+use zephyrfs_proto::rest::{ChunkMetadata, RegisterFileRequest, RegisterFileResponse, WholeNumber};
 
 use super::transfer::{show_on, transfer_bar};
 use super::{ChunkRow, chunk_table};
@@ -43,41 +44,6 @@ pub(crate) struct AddArgs {
     dry_run: bool,
     #[command(flatten)]
     write: WriteArgs,
-}
-
-/// Body of the registration request.
-#[derive(Serialize)]
-struct Registration<'a> {
-    file_id: &'a str,
-    file_name: &'a str,
-    file_size: u64,
-    file_hash: &'a str,
-    chunks: Vec<ChunkRegistration<'a>>,
-    owner_node_id: &'a str,
-}
-
-/// A chunk in the body of a registration request.
-#[derive(Serialize)]
-pub(super) struct ChunkRegistration<'a> {
-    pub(super) chunk_id: &'a str,
-    pub(super) hash: &'a str,
-    pub(super) size: u64,
-    pub(super) index: usize,
-}
-
-#[derive(Deserialize)]
-struct RegisterResponse {
-    #[serde(default)]
-    chunk_placements: Vec<Placement>,
-}
-
-#[derive(Deserialize)]
-struct Placement {
-    chunk_id: String,
-    #[serde(default)]
-    target_nodes: Vec<String>,
-    #[serde(default)]
-    replication_factor: i64,
 }
 
 /// Result of the command, printed as JSON or as a table.
@@ -121,7 +87,7 @@ pub(super) async fn run(args: AddArgs, session: &mut Session<'_>) -> Result<(), 
             .send(&request)
             .await
             .map_err(|error| add_chunk_size_hint(error, file.chunks.len()))?;
-        let response: RegisterResponse = response.read()?;
+        let response: RegisterFileResponse = response.read()?;
         if let Some(shortage) = record_placements(&mut file, response) {
             session.output.note(&shortage);
         }
@@ -165,27 +131,16 @@ fn describe_file(content: ChunkedFile, id: Option<String>, name: String) -> Adde
     }
 }
 
-fn registration<'a>(file: &'a AddedFile, owner: &'a str) -> Registration<'a> {
-    let AddedFile {
-        file_id,
-        file_name,
-        file_size,
-        file_hash,
-        chunks,
-    } = file;
-    let chunk = |chunk: &'a AddedChunk| ChunkRegistration {
-        chunk_id: &chunk.chunk_id,
-        hash: &chunk.hash,
-        size: chunk.size,
-        index: chunk.index,
-    };
-    Registration {
-        file_id,
-        file_name,
-        file_size: *file_size,
-        file_hash,
-        chunks: chunks.iter().map(chunk).collect(),
-        owner_node_id: owner,
+fn registration(file: &AddedFile, owner: &str) -> RegisterFileRequest {
+    let chunk = |chunk: &AddedChunk| ChunkMetadata::at(chunk.index, &chunk.chunk_id, &chunk.hash, chunk.size);
+    RegisterFileRequest {
+        file_id: file.file_id.clone(),
+        file_name: file.file_name.clone(),
+        file_size: WholeNumber(file.file_size.cast_signed()),
+        file_hash: file.file_hash.clone(),
+        chunks: file.chunks.iter().map(chunk).collect(),
+        owner_node_id: Some(owner.to_owned()),
+        ..RegisterFileRequest::default()
     }
 }
 
@@ -200,7 +155,7 @@ fn add_chunk_size_hint(error: CliError, chunks: usize) -> CliError {
 }
 
 /// Copies the nodes of each chunk into `file`. Returns a warning if some chunks have fewer nodes than desired.
-fn record_placements(file: &mut AddedFile, response: RegisterResponse) -> Option<String> {
+fn record_placements(file: &mut AddedFile, response: RegisterFileResponse) -> Option<String> {
     let desired = response
         .chunk_placements
         .iter()
@@ -214,7 +169,7 @@ fn record_placements(file: &mut AddedFile, response: RegisterResponse) -> Option
         chunk.nodes = nodes.remove(&chunk.chunk_id).unwrap_or_default();
     }
     let has_too_few =
-        |chunk: &&AddedChunk| i64::try_from(chunk.nodes.len()).is_ok_and(|count| count < desired);
+        |chunk: &&AddedChunk| i32::try_from(chunk.nodes.len()).is_ok_and(|count| count < desired);
     match file.chunks.iter().filter(has_too_few).count() {
         0 => None,
         count => Some(format!(

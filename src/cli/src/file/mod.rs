@@ -4,10 +4,11 @@ mod add;
 mod transfer;
 
 use clap::{Args, Subcommand};
-use serde::Deserialize;
+use zephyrfs_proto::coordinator::FileSummary;
+use zephyrfs_proto::rest::{GetFileInfoResponse, Success};
 
 use crate::arguments::{ClientArgs, ListArgs, WriteArgs};
-use crate::display::{self, Time};
+use crate::display;
 use crate::exit::CliError;
 use crate::list;
 use crate::session::Session;
@@ -51,54 +52,6 @@ pub(crate) enum FileAction {
     },
 }
 
-#[derive(Deserialize)]
-struct FileResponse {
-    file_info: File,
-}
-
-#[derive(Deserialize)]
-struct File {
-    file_id: String,
-    #[serde(default)]
-    file_name: String,
-    #[serde(default)]
-    file_size: i64,
-    #[serde(default)]
-    file_hash: String,
-    #[serde(default)]
-    chunks: Vec<FileChunk>,
-    owner_node_id: Option<String>,
-    created_at: Option<Time>,
-}
-
-#[derive(Deserialize)]
-struct FileChunk {
-    chunk_id: String,
-    #[serde(default)]
-    size: i64,
-    #[serde(default)]
-    index: i64,
-    #[serde(default)]
-    stored_at_nodes: Vec<String>,
-}
-
-#[derive(Deserialize)]
-struct FileSummary {
-    file_id: String,
-    #[serde(default)]
-    file_name: String,
-    #[serde(default)]
-    file_size: i64,
-    #[serde(default)]
-    chunk_count: i64,
-    created_at: Option<Time>,
-}
-
-#[derive(Deserialize)]
-struct DeleteResponse {
-    message: Option<String>,
-}
-
 impl FileAction {
     /// Returns true if the command transfers content.
     pub(crate) const fn is_transfer(&self) -> bool {
@@ -117,9 +70,8 @@ impl FileAction {
             Self::Show { id } => session.show(&["files", &id], render_file).await,
             Self::List(args) => list::print(session, &["files"], None, args, render_list).await,
             Self::Delete { id, write } => {
-                let render = |deleted: DeleteResponse| {
-                    display::outcome(deleted.message, || format!("{id} was deleted"))
-                };
+                let render =
+                    |deleted: Success| display::outcome(deleted.message, || format!("{id} was deleted"));
                 session
                     .delete(&["files", &id], write.retry_safety(), render)
                     .await
@@ -128,24 +80,21 @@ impl FileAction {
     }
 }
 
-fn render_file(response: FileResponse) -> String {
-    let file = response.file_info;
+fn render_file(response: GetFileInfoResponse) -> String {
+    let file = response.file_info.unwrap_or_default();
     let mut text = table::fields([
         ("File", display::text(&file.file_id)),
         ("Name", display::text(&file.file_name)),
         ("Size", display::size(file.file_size)),
         ("Hash", display::text(&file.file_hash)),
-        (
-            "Owner",
-            display::text(file.owner_node_id.as_deref().unwrap_or_default()),
-        ),
-        ("Created", display::time(file.created_at.as_ref())),
+        ("Owner", display::text(&file.owner_node_id)),
+        ("Created", display::time(file.created_at)),
         ("Chunks", file.chunks.len().to_string()),
     ]);
     if !file.chunks.is_empty() {
         text.push('\n');
         text.push_str(&chunk_table(file.chunks.iter().map(|chunk| ChunkRow {
-            index: chunk.index,
+            index: chunk.index.into(),
             id: &chunk.chunk_id,
             size: chunk.size,
             nodes: &chunk.stored_at_nodes,
@@ -167,7 +116,7 @@ fn render_list(files: Vec<FileSummary>) -> String {
             display::text(&file.file_id),
             display::size(file.file_size),
             file.chunk_count.to_string(),
-            display::time(file.created_at.as_ref()),
+            display::time(file.created_at),
             display::text(&file.file_name),
         ]
     };

@@ -6,10 +6,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use rand::seq::SliceRandom as _;
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::{Mutex, Semaphore, SemaphorePermit};
 use tokio::time::Instant;
+use zephyrfs_proto::coordinator::FileRecord;
+use zephyrfs_proto::rest::{GetFileInfoResponse, List, NodeRecord};
 use zephyrfs_runtime::Random;
 
 use super::{Files, TransferError};
@@ -56,22 +57,6 @@ pub(super) struct Node {
     /// Only active nodes get new chunks. Others may still serve theirs.
     pub(super) is_active: bool,
     domain: [String; DOMAINS.len()],
-}
-
-#[derive(Deserialize)]
-struct NodePage {
-    items: Vec<NodeItem>,
-    next_page_token: Option<String>,
-}
-
-#[derive(Deserialize)]
-struct NodeItem {
-    node_id: String,
-    status: String,
-    #[serde(default)]
-    addresses: Vec<String>,
-    #[serde(default)]
-    capabilities: BTreeMap<String, String>,
 }
 
 impl Transfer {
@@ -152,22 +137,34 @@ impl Transfer {
     }
 
     async fn read_nodes(&self) -> Result<Nodes, ClientError> {
-        let mut nodes = BTreeMap::new();
-        let mut token = None;
+        let nodes = self.list(Request::get(["nodes"]), Node::of).await?;
+        Ok(Nodes(
+            nodes.into_iter().map(|node| (node.id.clone(), node)).collect(),
+        ))
+    }
+
+    /// Returns a file; `None` if it does not exist.
+    pub(super) async fn file(&self, id: &str) -> Result<Option<FileRecord>, ClientError> {
+        let found = self
+            .look_up::<GetFileInfoResponse>(&Request::get(["files", id]))
+            .await?;
+        Ok(found.and_then(|found| found.file_info))
+    }
+
+    /// Reads all pages of a list, and returns what `keep` makes of their items.
+    pub(super) async fn list<T: DeserializeOwned, K>(
+        &self,
+        list: Request<'_>,
+        keep: impl Fn(T) -> Option<K>,
+    ) -> Result<Vec<K>, ClientError> {
+        let list = list.query("limit", "1000");
+        let (mut request, mut kept) = (list.clone(), Vec::new());
         loop {
-            let mut request = Request::get(["nodes"]).query("limit", "1000");
-            if let Some(token) = token {
-                request = request.query("page_token", token);
-            }
-            let page: NodePage = self.ask(&request).await?.read()?;
-            for item in page.items {
-                if let Some(node) = Node::of(item) {
-                    nodes.insert(node.id.clone(), node);
-                }
-            }
-            token = page.next_page_token.filter(|token| !token.is_empty());
-            if token.is_none() {
-                return Ok(Nodes(nodes));
+            let page: List<T> = self.ask(&request).await?.read()?;
+            kept.extend(page.items.into_iter().filter_map(&keep));
+            match page.next_page_token.filter(|token| !token.is_empty()) {
+                Some(token) => request = list.clone().query("page_token", token),
+                None => return Ok(kept),
             }
         }
     }
@@ -175,12 +172,13 @@ impl Transfer {
 
 impl Node {
     /// Returns `None` for a node that does not serve chunks over HTTP.
-    fn of(item: NodeItem) -> Option<Self> {
-        let NodeItem {
+    fn of(item: NodeRecord) -> Option<Self> {
+        let NodeRecord {
             node_id,
             status,
             addresses,
             mut capabilities,
+            ..
         } = item;
         capabilities.remove(CHUNKS_HTTP)?;
         Some(Self {
@@ -223,16 +221,17 @@ impl Nodes {
 
 #[cfg(test)]
 mod tests {
-    use super::{CHUNKS_HTTP, Node, NodeItem, Nodes, Random};
+    use super::{CHUNKS_HTTP, Node, NodeRecord, Nodes, Random};
 
-    fn item(id: &str, zone: &str) -> NodeItem {
-        NodeItem {
+    fn item(id: &str, zone: &str) -> NodeRecord {
+        NodeRecord {
             node_id: id.to_owned(),
             status: "active".to_owned(),
             addresses: vec![format!("http://{id}")],
             capabilities: [(CHUNKS_HTTP, "1"), ("zone", zone)]
                 .map(|(key, value)| (key.to_owned(), value.to_owned()))
                 .into(),
+            ..NodeRecord::default()
         }
     }
 

@@ -6,7 +6,7 @@ use std::os::unix::fs::FileExt as _;
 
 use blake3::{Hash, Hasher};
 use ring::digest::{Context, SHA256};
-use serde::Deserialize;
+use zephyrfs_proto::coordinator::{ChunkRecord, FileRecord};
 
 use crate::MAX_CHUNK;
 use crate::TransferError;
@@ -14,32 +14,11 @@ use crate::TransferError;
 /// Local files are read in parts of this size, in bytes.
 const PART: u64 = 256 << 10;
 
-/// A file as the coordinator describes it.
-#[derive(Debug, Deserialize)]
-pub(super) struct FileInfo {
-    pub(super) file_id: String,
-    #[serde(default)]
-    pub(super) file_name: String,
-    pub(super) file_size: u64,
-    chunks: Vec<ChunkInfo>,
-}
-
-/// A chunk as the coordinator describes it.
-#[derive(Debug, Deserialize)]
-pub(super) struct ChunkInfo {
-    pub(super) chunk_id: String,
-    hash: String,
-    pub(super) size: u64,
-    #[serde(default)]
-    pub(super) index: u64,
-    #[serde(default)]
-    pub(super) stored_at_nodes: Vec<String>,
-}
-
 /// A chunk at its place in the file.
 #[derive(Debug)]
 pub(super) struct Chunk {
-    pub(super) info: ChunkInfo,
+    pub(super) info: ChunkRecord,
+    pub(super) size: u64,
     pub(super) hash: Hash,
     pub(super) offset: u64,
 }
@@ -61,7 +40,7 @@ pub(super) struct IdCheck {
 }
 
 impl Content {
-    pub(super) fn of(mut file: FileInfo, is_id_opaque: bool) -> Result<Self, TransferError> {
+    pub(super) fn of(mut file: FileRecord, is_id_opaque: bool) -> Result<Self, TransferError> {
         let unsupported = |reason: &str| TransferError::Unsupported(reason.to_owned());
         file.chunks.sort_by_key(|chunk| chunk.index);
         let (mut size, mut chunks) = (0, Vec::new());
@@ -69,16 +48,22 @@ impl Content {
             let hash = Hash::from_hex(&info.hash).map_err(|_| {
                 unsupported("the file was not stored with `file put`, so its content cannot be checked")
             })?;
-            if info.size > MAX_CHUNK {
+            let length = info.size.cast_unsigned();
+            if length > MAX_CHUNK {
                 return Err(unsupported(
                     "the file has chunks of more than 32 MiB; read them one by one",
                 ));
             }
             let offset = size;
-            size += info.size;
-            chunks.push(Chunk { info, hash, offset });
+            size += length;
+            chunks.push(Chunk {
+                info,
+                size: length,
+                hash,
+                offset,
+            });
         }
-        if size != file.file_size {
+        if size != file.file_size.cast_unsigned() {
             return Err(TransferError::Unsupported(format!(
                 "the chunks of the file have {size} bytes instead of {}; was it stored with `file put`?",
                 file.file_size
@@ -129,7 +114,7 @@ impl Chunk {
     /// Returns true if a local file has this chunk at its place.
     pub(super) fn is_in(&self, file: &File) -> bool {
         let mut hasher = Hasher::new();
-        let read = read_parts(file, self.offset, self.info.size, |part| {
+        let read = read_parts(file, self.offset, self.size, |part| {
             hasher.update(part);
         });
         read.is_ok() && hasher.finalize() == self.hash

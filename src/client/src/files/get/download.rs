@@ -9,10 +9,11 @@ use std::sync::Arc;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use rand::seq::SliceRandom as _;
+use zephyrfs_proto::coordinator::{ChunkDetails, FileRecord};
 use zephyrfs_runtime::panics::blocking;
 
 use super::Downloads;
-use super::content::{Chunk, ChunkInfo, Content, FileInfo};
+use super::content::{Chunk, Content};
 use super::destination::{Destination, Target};
 use super::partial::cannot_write;
 use crate::TransferError;
@@ -32,7 +33,7 @@ impl Downloads {
     /// Writes a file.
     pub(super) async fn read(
         &self,
-        file: FileInfo,
+        file: FileRecord,
         mut destination: Destination,
     ) -> Result<(), TransferError> {
         destination.may_replace |= self.options.overwrite;
@@ -76,13 +77,13 @@ impl Downloads {
                 let chunk = &content.chunks[at];
                 let (content, existing, offset) = (Arc::clone(content), Arc::clone(file), chunk.offset);
                 if offset >= resumed || !blocking(move || content.chunks[at].is_in(&existing)).await? {
-                    let _memory = self.transfer.reserve(chunk.info.size).await?;
+                    let _memory = self.transfer.reserve(chunk.size).await?;
                     let (bytes, file) = (self.fetch(chunk).await?, Arc::clone(file));
                     blocking(move || file.write_all_at(&bytes, offset))
                         .await?
                         .map_err(failed)?;
                 }
-                self.transfer.advance(chunk.info.size);
+                self.transfer.advance(chunk.size);
                 Ok(())
             })
             .await
@@ -94,11 +95,7 @@ impl Downloads {
         content: &Content,
         mut write: impl FnMut(Vec<u8>) -> W,
     ) -> Result<(), TransferError> {
-        let largest = content
-            .chunks
-            .iter()
-            .map(|chunk| chunk.info.size)
-            .fold(1, u64::max);
+        let largest = content.chunks.iter().map(|chunk| chunk.size).fold(1, u64::max);
         let ahead = ((MAX_CHUNK / 2 / largest) as usize).clamp(1, CHUNKS);
         let mut chunks = stream::iter(&content.chunks)
             .map(|chunk| self.fetch(chunk))
@@ -148,7 +145,7 @@ impl Downloads {
                 // The chunk is unknown if its file was just deleted or replaced. Nodes still have it.
                 let current = self
                     .transfer
-                    .look_up::<ChunkInfo>(&Request::get(["chunks", &chunk.info.chunk_id]))
+                    .look_up::<ChunkDetails>(&Request::get(["chunks", &chunk.info.chunk_id]))
                     .await?;
                 holders = current.map_or(holders, |current| current.stored_at_nodes);
             }
@@ -164,7 +161,7 @@ impl Downloads {
         }
         Err(TransferError::ChunkUnavailable {
             chunk_id: chunk.info.chunk_id.clone(),
-            index: chunk.info.index,
+            index: chunk.info.index.unsigned_abs().into(),
             failures: failures.into_values().collect(),
         })
     }
@@ -195,7 +192,7 @@ impl Downloads {
 
     /// Reads a chunk from one node. The inner error says why another one is needed.
     async fn fetch_from(&self, node: &Node, chunk: &Chunk) -> Result<Result<Vec<u8>, String>, TransferError> {
-        let (size, hash) = (chunk.info.size as usize, chunk.hash);
+        let (size, hash) = (chunk.size as usize, chunk.hash);
         let damaged = format!("{}: the content is damaged", node.address);
         let mut download = match self
             .transfer

@@ -10,11 +10,11 @@ use std::path::{Path, PathBuf};
 
 use futures::{StreamExt as _, future, stream};
 use parking_lot::Mutex;
-use serde::Deserialize;
+use zephyrfs_proto::coordinator::FileSummary;
 
 use super::{Files, Transfer, TransferError, no_file};
 use crate::Request;
-use content::{Content, FileInfo};
+use content::Content;
 use destination::Destination;
 
 /// Files that are read at the same time.
@@ -27,23 +27,6 @@ pub struct GetOptions {
     pub overwrite: bool,
     /// Do not take an id of 64 hex digits for the hash of the content.
     pub opaque_id: bool,
-}
-
-#[derive(Deserialize)]
-struct FileResponse {
-    file_info: FileInfo,
-}
-
-#[derive(Deserialize)]
-struct FilePage {
-    items: Vec<FileItem>,
-    next_page_token: Option<String>,
-}
-
-#[derive(Deserialize)]
-struct FileItem {
-    file_id: String,
-    file_size: u64,
 }
 
 /// Files that were written.
@@ -74,14 +57,14 @@ impl Files {
     /// Any [`TransferError`]; for a folder `Incomplete`, after all files were tried.
     pub async fn get(&self, id: &str, to: &Path, options: &GetOptions) -> Result<ReadFiles, TransferError> {
         let downloads = Downloads::new(self, *options);
-        let Some(file) = downloads.find(id).await? else {
+        let Some(file) = downloads.transfer.file(id).await? else {
             return downloads.read_folder(id, to).await;
         };
         let destination = Destination::of_file(to, &file.file_name, id)?;
         let read = ReadFiles {
             path: destination.path(),
             files: 1,
-            size: file.file_size,
+            size: file.file_size.unsigned_abs(),
             is_stdout: destination.stdout().is_some(),
         };
         downloads.transfer.start(read.size);
@@ -95,7 +78,10 @@ impl Files {
     /// `NotFound`, `ChunkUnavailable`, `IdMismatch`, `Unsupported` or `Client`.
     pub async fn get_bytes(&self, id: &str) -> Result<Vec<u8>, TransferError> {
         let downloads = Downloads::new(self, GetOptions::default());
-        let content = Content::of(downloads.find(id).await?.ok_or_else(|| no_file(id))?, false)?;
+        let content = Content::of(
+            downloads.transfer.file(id).await?.ok_or_else(|| no_file(id))?,
+            false,
+        )?;
         downloads.transfer.start(content.size);
         let mut bytes = Vec::new();
         let append = |chunk: Vec<u8>| {
@@ -116,59 +102,35 @@ impl Downloads {
         }
     }
 
-    /// Returns a file; `None` if it does not exist.
-    async fn find(&self, id: &str) -> Result<Option<FileInfo>, TransferError> {
-        let found = self
-            .transfer
-            .look_up::<FileResponse>(&Request::get(["files", id]))
-            .await?;
-        Ok(found.map(|found| found.file_info))
-    }
-
-    /// Returns the files of a folder.
-    async fn list(&self, folder: &str) -> Result<Vec<FileItem>, TransferError> {
-        let prefix = format!("{}/", folder.trim_end_matches('/'));
-        let mut files = Vec::new();
-        let mut token: Option<String> = None;
-        loop {
-            let mut request = Request::get(["files"])
-                .query("limit", "1000")
-                .query("prefix", &*prefix);
-            if let Some(token) = token {
-                request = request.query("page_token", token);
-            }
-            let page: FilePage = self.transfer.ask(&request).await?.read()?;
-            files.extend(page.items);
-            token = page.next_page_token.filter(|token| !token.is_empty());
-            if token.is_none() {
-                return Ok(files);
-            }
-        }
-    }
-
     async fn read_folder(&self, folder: &str, to: &Path) -> Result<ReadFiles, TransferError> {
-        let files = self.list(folder).await?;
+        let list = Request::get(["files"]).query("prefix", format!("{}/", folder.trim_end_matches('/')));
+        let files = self
+            .transfer
+            .list(list, |file: FileSummary| {
+                Some((file.file_id, file.file_size.unsigned_abs()))
+            })
+            .await?;
         if files.is_empty() {
             return Err(TransferError::NotFound(format!(
                 "there is no file or folder {folder}"
             )));
         }
-        let (total, size) = (files.len(), files.iter().map(|file| file.file_size).sum());
+        let (total, size) = (files.len(), files.iter().map(|(_, size)| size).sum());
         self.transfer.start(size);
         // A stored file could have the name of an incomplete one. Random names cannot collide.
         let may_resume = !files
             .iter()
-            .any(|file| file.file_id.to_lowercase().contains(partial::PREFIX));
-        let reading = stream::iter(files).map(|file| async move {
+            .any(|(id, _)| id.to_lowercase().contains(partial::PREFIX));
+        let reading = stream::iter(files).map(|(id, _)| async move {
             let read = async {
-                let mut destination = Destination::in_folder(to, folder, &file.file_id)?;
+                let mut destination = Destination::in_folder(to, folder, &id)?;
                 destination.may_resume = may_resume;
-                let found = self.find(&file.file_id).await?;
+                let found = self.transfer.file(&id).await?;
                 let found = found
                     .ok_or_else(|| TransferError::NotFound("it was deleted in the meantime".to_owned()))?;
                 self.read(found, destination).await
             };
-            read.await.err().map(|error| (file.file_id, error))
+            read.await.err().map(|error| (id, error))
         });
         let failures = reading.buffer_unordered(DOWNLOADS).filter_map(future::ready);
         let failures: Vec<_> = failures.collect().await;

@@ -3,14 +3,18 @@
 use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
-use serde_json::json;
 use tokio::time::{Instant, sleep};
+use zephyrfs_proto::coordinator::ChunkPlacement;
+use zephyrfs_proto::rest::{
+    ChunkMetadata, Object, RegisterFileBody, RegisterFileRequest, RegisterFileResponse, RegisterFileResult,
+    RegisterFilesRequest, RegisterFilesResponse, Success, WholeNumber,
+};
 
 use super::local_files::HashedFile;
 use crate::TransferError;
+use crate::calls::post;
 use crate::files::transfer::{CHUNKS_HTTP, Transfer};
-use crate::{ClientError, Request, RetrySafety, StatusCode};
+use crate::{ClientError, Request, RetrySafety};
 
 /// Maximum number of chunks in one request, so that it is not too large. A single file may have more.
 const MAX_CHUNKS: usize = 5_000;
@@ -30,91 +34,26 @@ pub(super) enum Registered {
     HasOtherContent,
 }
 
-#[derive(Serialize)]
-struct ChunkRegistration<'a> {
-    chunk_id: &'a str,
-    hash: &'a str,
-    size: u64,
-    index: usize,
-}
-
-#[derive(Serialize)]
-struct FileRegistration<'a> {
-    file_id: &'a str,
-    file_name: &'a str,
-    file_size: u64,
-    file_hash: &'a str,
-    chunks: Vec<ChunkRegistration<'a>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    replaces: Option<&'a str>,
-    required_capability: &'static str,
-}
-
-#[derive(Deserialize)]
-struct Results {
-    results: Vec<FileResult>,
-}
-
-#[derive(Deserialize)]
-struct FileResult {
-    status: u16,
-    #[serde(flatten)]
-    response: Response,
-}
-
-#[derive(Deserialize)]
-struct Response {
-    #[serde(default)]
-    chunk_placements: Vec<Placement>,
-    message: Option<String>,
-    details: Option<String>,
-}
-
-#[derive(Deserialize)]
-struct Placement {
-    chunk_id: String,
-    #[serde(default)]
-    target_nodes: Vec<String>,
-}
-
-#[derive(Deserialize)]
-struct FileResponse {
-    file_info: FileInfo,
-}
-
-#[derive(Deserialize)]
-struct FileInfo {
-    file_hash: String,
-}
-
-impl<'a> FileRegistration<'a> {
-    /// Describes a file. Equal chunks have the same id.
-    fn new(file: &'a HashedFile, replaces: Option<&'a str>) -> Self {
-        let chunk = |(index, chunk): (usize, &'a super::local_files::LocalChunk)| ChunkRegistration {
-            chunk_id: &chunk.hash,
-            hash: &chunk.hash,
-            size: chunk.size,
-            index,
-        };
-        Self {
-            file_id: &file.id,
-            file_name: &file.name,
-            file_size: file.size,
-            file_hash: &file.hash,
-            chunks: file.chunks.iter().enumerate().map(chunk).collect(),
-            replaces,
-            required_capability: CHUNKS_HTTP,
-        }
+/// Describes a file. Equal chunks have the same id.
+fn describe(file: &HashedFile, replaces: Option<&str>) -> RegisterFileRequest {
+    let chunks = file
+        .chunks
+        .iter()
+        .enumerate()
+        .map(|(index, chunk)| ChunkMetadata::at(index, &chunk.hash, &chunk.hash, chunk.size));
+    RegisterFileRequest {
+        file_id: file.id.clone(),
+        file_name: file.name.clone(),
+        file_size: WholeNumber(file.size.cast_signed()),
+        file_hash: file.hash.clone(),
+        chunks: chunks.collect(),
+        owner_node_id: None,
+        replaces: replaces.map(str::to_owned),
+        required_capability: Some(CHUNKS_HTTP.to_owned()),
     }
 }
 
-impl From<Vec<Placement>> for Registered {
-    fn from(placements: Vec<Placement>) -> Self {
-        Self::Placed(nodes_by_chunk(placements))
-    }
-}
-
-fn nodes_by_chunk(placements: Vec<Placement>) -> Placements {
+fn nodes_by_chunk(placements: Vec<ChunkPlacement>) -> Placements {
     let pairs = placements
         .into_iter()
         .map(|placement| (placement.chunk_id, placement.target_nodes));
@@ -182,32 +121,30 @@ async fn register_batch(
 ) -> Result<Vec<Option<Result<Registered, TransferError>>>, ClientError> {
     let files: Vec<_> = batch
         .iter()
-        .map(|file| FileRegistration::new(file, Some("")))
+        .map(|file| Object(describe(file, Some(""))))
         .collect();
-    let request = post(transfer, &["files"], &json!({ "files": files }))?;
-    let Results { results } = transfer.ask(&request).await?.read()?;
-    let result = |FileResult { status, response }: FileResult| {
-        let reason = response.message.or(response.details).unwrap_or_default();
+    let request = post(&["files"], &RegisterFilesRequest { files }, transfer.new_key())?;
+    let response = transfer.ask(&request).await?;
+    let RegisterFilesResponse { results } = response.read()?;
+    if results.len() != batch.len() {
+        return Err(ClientError::InvalidResponse {
+            url: response.url().to_owned(),
+            problem: format!("{} results for {} files", results.len(), batch.len()),
+        });
+    }
+    let result = |RegisterFileResult { status, body }| {
+        let (placements, reason) = match body {
+            RegisterFileBody::Response(response) => (response.chunk_placements, response.message),
+            RegisterFileBody::Error(error) => (Vec::new(), error.details),
+        };
         match status {
-            200..=299 => Some(Ok(response.chunk_placements.into())),
+            200..=299 => Some(Ok(Registered::Placed(nodes_by_chunk(placements)))),
             412 => Some(Ok(Registered::HasOtherContent)),
             503 | 504 => None,
             _ => Some(Err(TransferError::Rejected(reason))),
         }
     };
     Ok(results.into_iter().map(result).collect())
-}
-
-fn post<'r>(
-    transfer: &Transfer,
-    path: &[&'r str],
-    body: &impl Serialize,
-) -> Result<Request<'r>, ClientError> {
-    let retry_safety = transfer.new_key();
-    Request::post(path, body, retry_safety).map_err(|error| ClientError::InvalidResponse {
-        url: "this request".to_owned(),
-        problem: error.to_string(),
-    })
 }
 
 /// Registers a file. `replaces` is the hash of the version that it may replace; `None` for any.
@@ -217,35 +154,26 @@ pub(super) async fn register_alone(
     replaces: Option<&str>,
 ) -> Result<Placements, TransferError> {
     let request = post(
-        transfer,
         &["files", "register"],
-        &FileRegistration::new(file, replaces),
+        &describe(file, replaces),
+        transfer.new_key(),
     )?;
-    let response: Response = transfer.ask(&request).await?.read()?;
+    let response: RegisterFileResponse = transfer.ask(&request).await?.read()?;
     Ok(nodes_by_chunk(response.chunk_placements))
 }
 
 /// Returns the hash of a file that exists; empty if it was deleted.
 pub(super) async fn current_hash(transfer: &Transfer, id: &str) -> Result<String, TransferError> {
-    match transfer.ask(&Request::get(["files", id])).await {
-        Ok(response) => Ok(response.read::<FileResponse>()?.file_info.file_hash),
-        Err(ClientError::Rejected {
-            status: StatusCode::NOT_FOUND,
-            ..
-        }) => Ok(String::new()),
-        Err(error) => Err(error.into()),
-    }
+    Ok(transfer
+        .file(id)
+        .await?
+        .map(|file| file.file_hash)
+        .unwrap_or_default())
 }
 
 /// Deletes a temporary file.
 pub(super) async fn delete(transfer: &Transfer, id: &str) -> Result<(), TransferError> {
     let request = Request::delete(["files", id], RetrySafety::Idempotent);
-    match transfer.ask(&request).await {
-        Ok(_)
-        | Err(ClientError::Rejected {
-            status: StatusCode::NOT_FOUND,
-            ..
-        }) => Ok(()),
-        Err(error) => Err(error.into()),
-    }
+    transfer.look_up::<Success>(&request).await?;
+    Ok(())
 }
