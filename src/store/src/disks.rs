@@ -66,7 +66,7 @@ impl Disks {
         let disks = Self {
             directories: roots
                 .iter()
-                .map(|root| Arc::new(Directory::new(Arc::clone(files), root.clone())))
+                .map(|root| Arc::new(Directory::new(Arc::clone(files), root.clone(), random.clone())))
                 .collect(),
             node_id: id.map_or_else(OnceLock::new, |id| id.to_owned().into()),
             max_size,

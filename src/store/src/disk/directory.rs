@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, MutexGuard};
+use zephyrfs_runtime::Random;
 
 use super::error::DiskError;
 use super::file_system::{FileSystem, Space, optional};
@@ -88,9 +89,9 @@ pub(crate) enum Finding {
 
 impl Directory {
     /// Creates a directory that is unusable until it is checked.
-    pub(crate) fn new(files: Arc<dyn FileSystem>, root: PathBuf) -> Self {
+    pub(crate) fn new(files: Arc<dyn FileSystem>, root: PathBuf, random: Random) -> Self {
         Self {
-            volume: Volume::new(files, root),
+            volume: Volume::new(files, root, random),
             totals: TotalsByPrefix::unknown(),
             is_usable: AtomicBool::new(false),
             has_news: AtomicBool::new(false),

@@ -32,11 +32,11 @@ pub(crate) struct Identity {
 
 impl Identity {
     /// Creates the identity of a new disk.
-    pub(crate) fn new(node_id: &str) -> Self {
+    pub(crate) fn new(node_id: &str, disk_id: u128) -> Self {
         Self {
             format: FORMAT,
             node_id: node_id.to_owned(),
-            disk_id: format!("{:032x}", rand::random::<u128>()),
+            disk_id: format!("{disk_id:032x}"),
             cluster_id: String::new(),
         }
     }

@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, MutexGuard};
+use rand::RngExt as _;
+use zephyrfs_runtime::Random;
 
 use super::error::DiskError;
 use super::file_system::{FileSystem, Lock};
@@ -23,6 +25,7 @@ const NEW_DISK: &str = "new-disk";
 pub(crate) struct Volume {
     pub(super) files: Arc<dyn FileSystem>,
     pub(super) root: PathBuf,
+    random: Random,
     /// Never locked during I/O.
     state: Mutex<State>,
 }
@@ -49,10 +52,11 @@ struct Attached {
 }
 
 impl Volume {
-    pub(super) fn new(files: Arc<dyn FileSystem>, root: PathBuf) -> Self {
+    pub(super) fn new(files: Arc<dyn FileSystem>, root: PathBuf, random: Random) -> Self {
         Self {
             files,
             root,
+            random,
             state: Mutex::default(),
         }
     }
@@ -153,7 +157,10 @@ impl Volume {
     ) -> Result<Attached, DiskError> {
         let identity = match &found {
             Some(found) => found.clone(),
-            None => Identity::new(node_id.get().ok_or(DiskError::NotReady)?),
+            None => Identity::new(
+                node_id.get().ok_or(DiskError::NotReady)?,
+                self.random.draw(|random| random.random()),
+            ),
         };
         let node = node_id.get_or_init(|| identity.node_id.clone());
         if identity.node_id != *node {

@@ -127,7 +127,13 @@ impl ForeignNode {
 
     async fn report(&self, id: &str, operation: &str, hash: &str) -> Result<(), Failure> {
         let update = json!({"node_ids": [self.id], "operation": operation, "hash": hash});
-        self.links.post(&["chunks", id, "locations"], update).await?;
+        self.links
+            .coordinator
+            .send(
+                &Request::put(["chunks", id, "locations"], &update, RetrySafety::Idempotent)?,
+                TIMEOUT,
+            )
+            .await?;
         Ok(())
     }
 
