@@ -24,7 +24,7 @@ pub trait FileSystem: Debug + Send + Sync {
     fn list(&self, directory: &Path) -> io::Result<Vec<OsString>>;
     fn sync_directory(&self, path: &Path) -> io::Result<()>;
     fn space(&self, path: &Path) -> io::Result<Space>;
-    /// Returns the number of directories between the path and its mount point.
+    /// Returns a number that falls if the file system with `path` is unmounted; 0 on the root file system.
     fn mount_level(&self, path: &Path) -> io::Result<usize>;
 }
 

@@ -176,17 +176,33 @@ fn disks_replaced_one_after_another_lose_no_chunk() {
 #[test]
 fn surplus_copy_of_a_silent_node_is_kept_if_another_node_loses_its_copy() {
     in_virtual_time(async {
-        let mut scene = Scene::start(4, 2).await;
+        let mut scene = Scene::start(2, 2).await;
         scene.put("f", 1).await;
-        let silent = scene.holder();
-        scene.suffer(Kind::Crash, silent, 3).await;
-        assert_eq!(scene.copies(), 3);
-        for node in (0..4).filter(|node| *node != silent) {
-            scene.suffer(Kind::ReplacedDisk, node, 0).await;
-        }
-        scene.world.end(Kind::Crash, silent).await;
-        sleep(MINUTE * 20).await;
+        scene.world.set_factor(1).await;
+        let planned = tokio::time::timeout(MINUTE * 10, async {
+            loop {
+                let tasks = scene
+                    .world
+                    .operator()
+                    .send(&Request::get(["tasks"]), MINUTE)
+                    .await
+                    .unwrap();
+                match tasks.body["items"][0]["node_id"].as_str() {
+                    Some(id) => break id[1..].parse().unwrap(),
+                    None => sleep(MINUTE / 120).await,
+                }
+            }
+        });
+        let silent = planned.await.unwrap();
+        scene.suffer(Kind::Crash, silent, 0).await;
         assert_eq!(scene.copies(), 2);
+        scene.suffer(Kind::ReplacedDisk, 1 - silent, 3).await;
+        scene.world.end(Kind::Crash, silent).await;
+        sleep(MINUTE * 10).await;
+        assert_eq!(
+            (scene.copies(), scene.next_pass(["by_copies", "waiting"]).await),
+            (1, json!([{"1": 1}, {}]))
+        );
     });
 }
 

@@ -114,7 +114,7 @@ fn problem(key: Key, value: &str) -> Option<&'static str> {
 
 /// The library parses URLs with both of these parsers.
 fn is_url(value: &str) -> bool {
-    let uri = value.parse::<hyper::Uri>();
+    let uri = value.parse::<http::Uri>();
     uri.is_ok_and(|uri| matches!(uri.scheme_str(), Some("http" | "https")))
         && reqwest::Url::parse(value).is_ok()
 }

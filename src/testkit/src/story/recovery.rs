@@ -11,7 +11,7 @@ use super::ledger::count_copies;
 use super::{Dice, Finding, Kind, Property, SCRUB, Story, TIMEOUT, World};
 
 /// Time for each step in addition to the configured delays, in heartbeat intervals. A task that fails is repeated for 60.
-const PATIENCE: u32 = 120;
+const STEP_TIMEOUT: u32 = 120;
 /// Time in which no task may be created, in heartbeat intervals.
 const QUIET: u32 = 20;
 
@@ -97,7 +97,7 @@ impl<W: World> Story<'_, W> {
     ) -> Result<(), Finding> {
         let policy = self.world.policy();
         let deadline = Instant::now()
-            + self.beat * PATIENCE
+            + self.beat * STEP_TIMEOUT
             + policy.repair_delay
             + policy.trim_after
             + policy.quarantine
