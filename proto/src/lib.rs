@@ -3,6 +3,7 @@
 //! The code is generated at build time, so it can never disagree with the `.proto` files beside it.
 
 pub mod rest;
+pub mod task;
 
 /// The public API, package `zephyrfs.coordinator`.
 #[allow(missing_docs, unreachable_pub, clippy::all, clippy::pedantic)]

@@ -16,6 +16,7 @@
 //! ```
 
 mod access;
+pub mod agent;
 mod attempt;
 mod calls;
 mod client;

@@ -3,10 +3,11 @@
 use std::io;
 use std::net::SocketAddr;
 
+use zephyrfs_client::agent::LinksError;
 use zephyrfs_tls::TlsError;
 
 use crate::disk::DiskError;
-use crate::node::{LinksError, NodeError};
+use crate::node::NodeError;
 
 /// Reason why a node cannot start or continue.
 #[derive(Debug, thiserror::Error)]
@@ -32,6 +33,4 @@ pub(crate) enum StartError {
     Runtime(io::Error),
     #[error("--access clients needs --cert-file, --key-file and --ca-file")]
     NoCertificate,
-    #[error("no coordinator is configured")]
-    NoCoordinator,
 }

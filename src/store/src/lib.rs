@@ -6,7 +6,6 @@
 mod api;
 mod args;
 mod chunk_id;
-mod coordinator;
 mod disk;
 mod disks;
 mod error;
@@ -26,7 +25,8 @@ use axum::http::Uri;
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
-use zephyrfs_client::{NodeClient, Transport};
+use zephyrfs_client::Transport;
+use zephyrfs_client::agent::{Links, SharedLinks};
 use zephyrfs_runtime::Random;
 use zephyrfs_runtime::panics::supervise;
 use zephyrfs_server::http::{self, ServerOptions};
@@ -41,7 +41,9 @@ use disks::Disks;
 pub use error::Error;
 use error::StartError;
 use metrics::Metrics;
-use node::{Links, Node, Registration, SharedLinks, keep_up, take_part};
+use node::{Node, Registration, keep_up, take_part};
+
+const USER_AGENT: &str = concat!("store/", env!("CARGO_PKG_VERSION"));
 
 /// Interval between checks for new certificates.
 const CERTIFICATE_INTERVAL: Duration = Duration::from_secs(5);
@@ -88,13 +90,7 @@ pub fn embed(
     transport: Arc<dyn Transport>,
     random: Random,
 ) -> Result<(Router, impl Future<Output = Error> + Send + 'static + use<>), Error> {
-    if coordinators.is_empty() {
-        return Err(StartError::NoCoordinator.into());
-    }
-    let links = SharedLinks::new(Links {
-        coordinators: coordinator::Coordinators::over(coordinators, &transport),
-        nodes: NodeClient::over(transport).map_err(|error| StartError::Links(error.into()))?,
-    });
+    let links = SharedLinks::new(Links::over(coordinators, transport).map_err(StartError::Links)?);
     let (app, working, confirming) = assemble(settings, &files, links, random, Access::Everybody, false)?;
     Ok((app, Box::pin(beside(async { working.await.into() }, confirming))))
 }
@@ -222,7 +218,7 @@ async fn run(args: Args) -> Result<(), StartError> {
         tracing::warn!(address = %listening, "Everybody who reaches this address can read and store chunks; use --cert-file, --key-file and --ca-file to change that");
     }
     let files: Arc<dyn FileSystem> = Arc::new(LocalFileSystem);
-    let links = SharedLinks::new(Links::new(&args.coordinator, &credentials)?);
+    let links = SharedLinks::new(Links::new(USER_AGENT, &args.coordinator, &credentials)?);
     let settings = Settings {
         // An empty variable means no id.
         id: args.id.clone().filter(|id| !id.is_empty()),
@@ -291,7 +287,7 @@ async fn renew(certificates: &Certificates, args: &Args, credentials: &Credentia
         ticks.tick().await;
         match certificates.reload() {
             NewFiles::Unchanged => {}
-            NewFiles::InUse => match Links::new(&args.coordinator, credentials) {
+            NewFiles::InUse => match Links::new(USER_AGENT, &args.coordinator, credentials) {
                 Ok(renewed) => {
                     links.replace(renewed);
                     tracing::info!("New certificates are in use");

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use serde::Serialize;
 use zephyrfs_core::command::{PAGE, StartDeletions, TaskRef};
 use zephyrfs_core::engine::{At, Freshness, TaskKey};
 use zephyrfs_core::id::{ChunkId, NodeId};
@@ -11,6 +10,7 @@ use zephyrfs_core::repair::{NodeLookup, TaskClass};
 use zephyrfs_core::row::{ChunkRow, ClusterRow, NodeRow, Replica, ReplicaState, TaskKind, TaskRow};
 use zephyrfs_core::units::AppliedIndex;
 use zephyrfs_core::{Command, ReadSet, View};
+use zephyrfs_proto::task::{Source, Task};
 use zephyrfs_runtime::clock;
 
 use crate::engine::local_at;
@@ -33,26 +33,6 @@ const MAX_SOURCES: usize = 5;
 
 /// Maximum time that a heartbeat response waits for the leader. After that the next response delivers the tasks.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// JSON form of a task.
-#[derive(Serialize)]
-struct TaskMessage<'a> {
-    id: String,
-    #[serde(rename = "type")]
-    kind: &'static str,
-    chunk_id: String,
-    hash: &'a str,
-    size: i64,
-    sources: Vec<Source<'a>>,
-    deadline: i64,
-}
-
-/// A node from which a chunk can be fetched.
-#[derive(Serialize)]
-struct Source<'a> {
-    node_id: &'a str,
-    address: &'a str,
-}
 
 impl Service {
     /// Returns the current tasks of a node. Called if this replica's state contains tasks for it.
@@ -273,12 +253,7 @@ fn by_urgency<'a>(node: &NodeId, view: &'a View) -> Vec<(&'a TaskKey, &'a TaskRo
 }
 
 /// Returns a task in its JSON form; `None` if a copy task has no source or its chunk is no longer needed.
-fn task_message<'a>(
-    node: &NodeId,
-    chunk: &'a ChunkId,
-    task: &TaskRow,
-    view: &'a View,
-) -> Option<TaskMessage<'a>> {
+fn task_message(node: &NodeId, chunk: &ChunkId, task: &TaskRow, view: &View) -> Option<Task> {
     let row = view.chunks.get(chunk)?;
     let sources = match task.kind {
         TaskKind::Delete => Vec::new(),
@@ -290,12 +265,12 @@ fn task_message<'a>(
             sources
         }
     };
-    Some(TaskMessage {
+    Some(Task {
         id: task.id.to_string(),
-        kind: task.kind.as_str(),
+        kind: task.kind.as_str().to_owned(),
         chunk_id: chunk.public().into(),
-        hash: row.hash.as_str(),
-        size: row.size.to_wire(),
+        hash: row.hash.as_str().to_owned(),
+        size: row.size.to_wire().cast_unsigned(),
         sources,
         deadline: task.deadline.as_unix_seconds(),
     })
@@ -303,7 +278,7 @@ fn task_message<'a>(
 
 /// Returns the nodes to fetch a chunk from: those that confirmed a copy, or if there are none, those to which clients
 /// should upload it. The list starts with the source of the task, and with the next node at each further attempt.
-fn sources<'a>(to: &NodeId, row: &'a ChunkRow, task: &TaskRow, view: &'a View) -> Vec<Source<'a>> {
+fn sources<'a>(to: &NodeId, row: &'a ChunkRow, task: &TaskRow, view: &'a View) -> Vec<Source> {
     let others = || view.readable_nodes(row).filter(|(id, _)| *id != to);
     let is_stored = |id: &NodeId| {
         row.replica_on(id)
@@ -321,8 +296,8 @@ fn sources<'a>(to: &NodeId, row: &'a ChunkRow, task: &TaskRow, view: &'a View) -
         sources.rotate_left((first.unwrap_or_default() + passed_over) % count);
     }
     let source = |(id, node): (&'a NodeId, &'a NodeRow)| Source {
-        node_id: id.as_str(),
-        address: node.first_address(),
+        node_id: id.as_str().to_owned(),
+        address: node.first_address().to_owned(),
     };
     sources.into_iter().map(source).take(MAX_SOURCES).collect()
 }

@@ -10,6 +10,7 @@ use axum::http::HeaderMap;
 use axum::http::header::AUTHORIZATION;
 use parking_lot::Mutex;
 use tokio::time::Instant;
+use zephyrfs_client::agent::Storage as _;
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_tls::{ClientInfo, Failures, REPLICA};
 

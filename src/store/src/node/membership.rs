@@ -1,4 +1,4 @@
-//! Registration and heartbeats.
+//! What the node says in registrations and heartbeats.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
+use zephyrfs_client::agent::{self, Agent, Heartbeat, Storage as _, send_inventories, until_accepted};
 use zephyrfs_proto::coordinator as wire;
+use zephyrfs_proto::task::Task;
 use zephyrfs_runtime::Throttle;
 use zephyrfs_runtime::panics::supervise;
 
-use super::inventory::send_inventories;
 use super::system::{cpu_usage, memory_usage};
 use super::tasks::Tasks;
 use super::{DEFAULT_HEARTBEAT, Node, NodeError};
@@ -24,14 +25,11 @@ const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Minimum number of heartbeat intervals before another capacity is registered.
 const CAPACITY_INTERVALS: u32 = 3;
 
-/// Delay before another attempt to register.
-const RETRY_DELAY: Duration = Duration::from_secs(1);
-
 /// Minimum time between two log lines about the same problem.
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Minimum time between two heartbeats if the node has finished all tasks.
-const MIN_INTERVAL: Duration = Duration::from_millis(200);
+/// Interval at which a node without a disk looks for one.
+const DISK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// What the node tells the coordinator about itself.
 #[derive(Debug, Clone)]
@@ -54,23 +52,28 @@ struct Offer {
     mounts: Mounts,
 }
 
+/// The latest registration.
+struct Session {
+    offer: Offer,
+    cluster_id: String,
+    registered: Instant,
+    log_throttle: Throttle,
+}
+
 /// The node as a member of the storage network.
 struct Member {
     node: Arc<Node>,
     registration: Registration,
-    tasks: Arc<Tasks>,
-    running: parking_lot::Mutex<tokio::task::JoinSet<()>>,
+    tasks: Tasks,
     started: Instant,
 }
 
 /// Takes part in the storage network until the future is dropped. Fails if the data directories turn out to be unusable.
 pub(crate) async fn take_part(node: Arc<Node>, registration: Registration) -> Result<Infallible, NodeError> {
-    let tasks = Arc::new(Tasks::new(Arc::clone(&node)));
     let member = Member {
-        node,
+        node: Arc::clone(&node),
         registration,
-        tasks,
-        running: Default::default(),
+        tasks: Tasks::new(Arc::clone(&node)),
         started: Instant::now(),
     };
     let Offer { capacity, mounts } = until_accepted(|| async {
@@ -81,24 +84,39 @@ pub(crate) async fn take_part(node: Arc<Node>, registration: Registration) -> Re
         }
     })
     .await;
-    member.node.on_disks(move |disks| disks.recall(&mounts)).await??;
+    node.on_disks(move |disks| disks.recall(&mounts)).await??;
+    let agent = Agent::new(member);
     loop {
-        supervise("heartbeats", || member.stay_registered(capacity)).await;
+        supervise("heartbeats", || async {
+            agent.run(prepare(&node, capacity).await).await
+        })
+        .await;
     }
 }
 
-/// Repeats a step of the registration until it succeeds.
-async fn until_accepted<T, F: Future<Output = Result<T, Status>>>(attempt: impl Fn() -> F) -> T {
-    let log_throttle = Throttle::new(LOG_INTERVAL);
-    loop {
-        match attempt().await {
-            Ok(result) => return result,
-            Err(error) if log_throttle.allows(zephyrfs_runtime::clock::now()) => {
-                tracing::warn!(problem = error.message(), "Cannot register; trying again");
-            }
-            Err(_) => {}
+/// Waits until the node can register. `capacity` applies until the chunks are counted.
+async fn prepare(node: &Node, capacity: u64) -> Session {
+    // Without any disk the node stays silent, so that its chunks are repaired like those of a dead node.
+    let cluster_id = loop {
+        match node.disks.cluster_id() {
+            Some(cluster_id) => break cluster_id,
+            None => sleep(DISK_INTERVAL).await,
         }
-        sleep(RETRY_DELAY).await;
+    };
+    let counting = node.on_disks(|disks| {
+        disks
+            .directories()
+            .iter()
+            .try_for_each(|directory| directory.count())
+    });
+    // The checks of the disks finish what is left.
+    let _is_counted = timeout(COUNT_TIMEOUT, counting).await;
+    let mounts = Mounts::default();
+    Session {
+        offer: Offer { capacity, mounts },
+        cluster_id,
+        registered: Instant::now(),
+        log_throttle: Throttle::new(LOG_INTERVAL),
     }
 }
 
@@ -150,43 +168,8 @@ impl Member {
         }
     }
 
-    /// Registers, and does so again whenever necessary. `capacity` applies until the chunks are counted.
-    async fn stay_registered(&self, mut capacity: u64) {
-        let node = &self.node;
-        // Without any disk the node stays silent, so that its chunks are repaired like those of a dead node.
-        let mut cluster_id = loop {
-            match node.disks.cluster_id() {
-                Some(cluster_id) => break cluster_id,
-                None => sleep(MIN_INTERVAL).await,
-            }
-        };
-        let counting = node.on_disks(|disks| {
-            disks
-                .directories()
-                .iter()
-                .try_for_each(|directory| directory.count())
-        });
-        // The checks of the disks finish what is left.
-        let _is_counted = timeout(COUNT_TIMEOUT, counting).await;
-        loop {
-            capacity = self.usage().await.map_or(capacity, |usage| usage.capacity);
-            let offer = Offer {
-                capacity,
-                mounts: node.disks.mounts(),
-            };
-            cluster_id = until_accepted(|| self.register(&offer, &cluster_id)).await;
-            // The first inventory covers them.
-            node.disks.take_news();
-            tokio::select! {
-                biased;
-                () = supervise("inventories", || send_inventories(Arc::clone(node))) => {}
-                () = self.send_heartbeats(&offer) => {}
-            }
-        }
-    }
-
     /// Registers the node and returns the id of the cluster.
-    async fn register(&self, offer: &Offer, cluster_id: &str) -> Result<String, Status> {
+    async fn send_offer(&self, offer: &Offer, cluster_id: &str) -> Result<String, Status> {
         let Self {
             node, registration, ..
         } = self;
@@ -233,70 +216,87 @@ impl Member {
     async fn usage(&self) -> Option<DiskUsage> {
         self.node.on_disks(|disks| disks.usage()).await.ok()?
     }
+}
 
-    /// Sends heartbeats until the coordinator no longer knows the node, or the offer is out of date.
-    async fn send_heartbeats(&self, offer: &Offer) {
-        let Self {
-            node, tasks, started, ..
-        } = self;
-        let (registered, log_throttle) = (Instant::now(), Throttle::new(LOG_INTERVAL));
-        loop {
-            let (began, usage) = (Instant::now(), self.usage().await);
-            let is_settled = registered.elapsed() / CAPACITY_INTERVALS >= *node.heartbeat.borrow();
-            if node.disks.mounts() != offer.mounts
-                || (is_settled && usage.is_some_and(|usage| differs(usage.capacity, offer.capacity)))
-            {
-                return;
-            }
-            if node.disks.take_news() {
-                node.needs_inventory.notify_one();
-            }
-            let stats = usage.map(|usage| wire::NodeStats {
-                storage_used: signed(usage.used),
-                storage_available: signed(usage.available),
-                chunks_stored: signed(usage.chunks),
-                bandwidth_up: 0,
-                bandwidth_down: 0,
-                cpu_usage: if self.registration.reports_load {
-                    cpu_usage()
-                } else {
-                    0.0
-                },
-                memory_usage: if self.registration.reports_load {
-                    memory_usage()
-                } else {
-                    0.0
-                },
-                uptime_seconds: signed(started.elapsed().as_secs()),
-            });
-            match send_heartbeat(node, stats).await {
-                Ok(response) if response.success => {
-                    node.metrics.heartbeats.inc();
-                    self.set_interval(response.heartbeat_interval_ms);
-                    tasks.start(&response.tasks, &mut self.running.lock());
-                }
-                Ok(response) => {
-                    tracing::warn!(
-                        reason = response.message,
-                        "The coordinator refused a heartbeat; registering again"
-                    );
-                    return;
-                }
-                Err(error) if log_throttle.allows(zephyrfs_runtime::clock::now()) => {
-                    tracing::warn!(
-                        error = error.message(),
-                        "No coordinator accepts heartbeats; trying again"
-                    );
-                }
-                Err(_) => {}
-            }
-            let rest = node.heartbeat.borrow().saturating_sub(began.elapsed());
-            tokio::select! {
-                biased;
-                () = sleep(rest) => {}
-                () = async { tasks.finished.notified().await; sleep(MIN_INTERVAL).await } => {}
-            }
+impl agent::Node for Member {
+    type Session = Session;
+
+    async fn register(&self, session: &mut Session) -> bool {
+        let offer = &mut session.offer;
+        offer.capacity = self.usage().await.map_or(offer.capacity, |usage| usage.capacity);
+        offer.mounts = self.node.disks.mounts();
+        session.cluster_id = until_accepted(|| self.send_offer(&session.offer, &session.cluster_id)).await;
+        (session.registered, session.log_throttle) = (Instant::now(), Throttle::new(LOG_INTERVAL));
+        // The first inventory covers them.
+        self.node.disks.take_news();
+        true
+    }
+
+    async fn while_registered(&self) {
+        let node = &self.node;
+        let send = || send_inventories(node, &node.needs_inventory, &node.disks.random);
+        supervise("inventories", send).await;
+    }
+
+    async fn heartbeat(&self, session: &Session) -> Heartbeat {
+        let (node, offer, usage) = (&self.node, &session.offer, self.usage().await);
+        let is_settled = session.registered.elapsed() / CAPACITY_INTERVALS >= *node.heartbeat.borrow();
+        if node.disks.mounts() != offer.mounts
+            || (is_settled && usage.is_some_and(|usage| differs(usage.capacity, offer.capacity)))
+        {
+            return Heartbeat::MustRegister;
         }
+        if node.disks.take_news() {
+            node.needs_inventory.notify_one();
+        }
+        let stats = usage.map(|usage| wire::NodeStats {
+            storage_used: signed(usage.used),
+            storage_available: signed(usage.available),
+            chunks_stored: signed(usage.chunks),
+            bandwidth_up: 0,
+            bandwidth_down: 0,
+            cpu_usage: if self.registration.reports_load {
+                cpu_usage()
+            } else {
+                0.0
+            },
+            memory_usage: if self.registration.reports_load {
+                memory_usage()
+            } else {
+                0.0
+            },
+            uptime_seconds: signed(self.started.elapsed().as_secs()),
+        });
+        match send_heartbeat(node, stats).await {
+            Ok(response) if response.success => {
+                node.metrics.heartbeats.inc();
+                self.set_interval(response.heartbeat_interval_ms);
+                return Heartbeat::Accepted(response.tasks);
+            }
+            Ok(response) => {
+                tracing::warn!(
+                    reason = response.message,
+                    "The coordinator refused a heartbeat; registering again"
+                );
+                return Heartbeat::MustRegister;
+            }
+            Err(error) if session.log_throttle.allows(zephyrfs_runtime::clock::now()) => {
+                tracing::warn!(
+                    error = error.message(),
+                    "No coordinator accepts heartbeats; trying again"
+                );
+            }
+            Err(_) => {}
+        }
+        Heartbeat::Failed
+    }
+
+    fn rest(&self, last_began: Instant) -> Duration {
+        self.node.heartbeat.borrow().saturating_sub(last_began.elapsed())
+    }
+
+    async fn execute(&self, task: &Task, received: Instant) -> bool {
+        self.tasks.execute(task, received).await
     }
 }
 

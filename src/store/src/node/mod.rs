@@ -1,8 +1,5 @@
 //! What the node does with chunks, for clients as well as for the coordinator.
 
-mod confirmations;
-mod inventory;
-mod links;
 mod locks;
 mod membership;
 mod system;
@@ -18,6 +15,7 @@ use futures::{Stream, StreamExt as _};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tonic::Status;
+use zephyrfs_client::agent::{Confirmations, Links, SharedLinks, Storage, Unconfirmed};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::panics::{self, Panicked};
 
@@ -25,8 +23,6 @@ use crate::chunk_id::ChunkId;
 use crate::disk::{ChunkReader, DiskError, Finding};
 use crate::disks::{Disks, NewChunk};
 use crate::metrics::Metrics;
-use confirmations::{Confirmations, Unconfirmed};
-pub(crate) use links::{Links, LinksError, SharedLinks};
 use locks::ChunkLocks;
 pub(crate) use membership::{Registration, take_part};
 pub(crate) use upkeep::keep_up;
@@ -95,7 +91,9 @@ impl Node {
         links: SharedLinks,
         metrics: Metrics,
     ) -> (Arc<Self>, impl Future<Output = ()>) {
-        let (confirmations, confirming) = Confirmations::new(Arc::clone(&disks), links.clone());
+        let named = Arc::clone(&disks);
+        let node_id = move || named.node_id().unwrap_or_default().to_owned();
+        let (confirmations, confirming) = Confirmations::new(node_id, links.clone());
         let node = Self {
             confirmations,
             locks: ChunkLocks::default(),
@@ -107,11 +105,6 @@ impl Node {
             metrics,
         };
         (Arc::new(node), confirming)
-    }
-
-    /// Returns the id. It is empty only while the node has no disk, and so nothing to report.
-    fn id(&self) -> String {
-        self.disks.node_id().unwrap_or_default().to_owned()
     }
 
     /// Works with the disks on a thread that may block.
@@ -129,10 +122,6 @@ impl Node {
 
     pub(crate) const fn metrics(&self) -> &Metrics {
         &self.metrics
-    }
-
-    pub(crate) fn links(&self) -> Arc<Links> {
-        self.links.get()
     }
 
     /// Stores a chunk. Once this succeeds, the content is durable and the coordinator knows it.
@@ -250,7 +239,7 @@ impl Node {
 
     /// Waits until the coordinator has recorded that the node has a chunk.
     async fn report(&self, id: ChunkId, size: u64) -> Result<(), NodeError> {
-        let confirmed = self.confirmations.confirm(id, size).await;
+        let confirmed = self.confirmations.confirm(held(id, size)).await;
         confirmed.map_err(|unconfirmed| match unconfirmed {
             Unconfirmed::Rejected => NodeError::Rejected,
             Unconfirmed::Unavailable(reason) => NodeError::Unrecorded(reason),
@@ -275,6 +264,36 @@ impl Node {
             self.needs_inventory.notify_one();
             unanswered(&error)
         })
+    }
+}
+
+impl Storage for Node {
+    /// Returns the id. It is empty only while the node has no disk, and so nothing to report.
+    fn id(&self) -> String {
+        self.disks.node_id().unwrap_or_default().to_owned()
+    }
+
+    fn links(&self) -> Arc<Links> {
+        self.links.get()
+    }
+
+    async fn scan(&self, prefix: u8) -> Option<Vec<wire::HeldChunk>> {
+        let found = self.on_disks(move |disks| disks.scan(prefix)).await.ok()?.ok()?;
+        Some(found.iter().map(|chunk| held(chunk.id, chunk.size)).collect())
+    }
+
+    fn on_wrong_size(&self, chunk_id: &str) {
+        if let Ok(id) = chunk_id.parse() {
+            self.suspect(id);
+        }
+    }
+}
+
+fn held(id: ChunkId, size: u64) -> wire::HeldChunk {
+    wire::HeldChunk {
+        chunk_id: id.to_string(),
+        hash: id.to_string(),
+        size: i64::try_from(size).unwrap_or(i64::MAX),
     }
 }
 

@@ -1,16 +1,14 @@
 //! Tasks of the coordinator: copy a chunk from another node, or delete one.
 
-use std::collections::HashSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::stream::try_unfold;
-use parking_lot::Mutex;
-use serde::Deserialize;
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use zephyrfs_client::NodeError as TransferError;
+use zephyrfs_client::agent::Storage as _;
+use zephyrfs_proto::task::{DELETE, REPLICATE, Source, Task};
 use zephyrfs_runtime::panics;
 
 use super::{Node, NodeError};
@@ -25,27 +23,6 @@ const MAX_DELETIONS: usize = 16;
 
 /// Deletions begin within this time, or not at all: the coordinator repeats those that are still necessary.
 const DELETION_TIME: Duration = Duration::from_secs(15);
-
-/// A task as the coordinator sends it.
-#[derive(Debug, Deserialize)]
-struct Task {
-    id: String,
-    #[serde(rename = "type")]
-    kind: String,
-    chunk_id: String,
-    #[serde(default)]
-    size: u64,
-    #[serde(default)]
-    sources: Vec<Source>,
-}
-
-#[derive(Debug, Deserialize)]
-struct Source {
-    #[serde(default)]
-    node_id: String,
-    #[serde(default)]
-    address: String,
-}
 
 /// Failure of a task.
 #[derive(Debug, thiserror::Error)]
@@ -63,51 +40,25 @@ enum TaskError {
 /// Executes tasks.
 pub(super) struct Tasks {
     node: Arc<Node>,
-    /// Ids of tasks that were not finished yet. The coordinator repeats them in each heartbeat.
-    open: Mutex<HashSet<String>>,
-    /// One of the current tasks succeeded. Otherwise an early heartbeat would only bring the failed ones again.
-    has_progress: AtomicBool,
     copies: Semaphore,
     deletions: Semaphore,
-    /// All tasks are finished, so the coordinator may have more.
-    pub(super) finished: Notify,
 }
 
 impl Tasks {
     pub(super) fn new(node: Arc<Node>) -> Self {
         Self {
             node,
-            open: Mutex::default(),
-            has_progress: AtomicBool::new(false),
             copies: Semaphore::new(MAX_COPIES),
             deletions: Semaphore::new(MAX_DELETIONS),
-            finished: Notify::new(),
         }
     }
 
-    /// Starts those tasks that are new.
-    pub(super) fn start(self: &Arc<Self>, tasks: &[String], running: &mut tokio::task::JoinSet<()>) {
-        while running.try_join_next().is_some() {}
-        let received = Instant::now();
-        for text in tasks {
-            let task: Task = match serde_json::from_str(text) {
-                Ok(task) => task,
-                Err(error) => {
-                    tracing::warn!(%error, "Cannot read a task of the coordinator");
-                    continue;
-                }
-            };
-            if self.open().insert(task.id.clone()) {
-                running.spawn(Arc::clone(self).run(task, received));
-            }
-        }
-    }
-
-    async fn run(self: Arc<Self>, task: Task, received: Instant) {
+    /// Returns true if the task succeeded.
+    pub(super) async fn execute(&self, task: &Task, received: Instant) -> bool {
         let result = panics::isolate(async {
             match task.kind.as_str() {
-                "replicate" => self.copy(&task).await,
-                "delete" => self.delete(&task, received + DELETION_TIME).await,
+                REPLICATE => self.copy(task).await,
+                DELETE => self.delete(task, received + DELETION_TIME).await,
                 _ => Err(TaskError::Unknown),
             }
         });
@@ -115,16 +66,11 @@ impl Tasks {
             .await
             .unwrap_or_else(|panicked| Err(NodeError::from(panicked).into()));
         self.node.metrics.task(&task.kind, result.is_ok());
-        self.has_progress.fetch_or(result.is_ok(), Ordering::Relaxed);
-        if let Err(error) = result {
+        if let Err(error) = &result {
             // The coordinator repeats the task, or gives it to another node.
             tracing::debug!(%error, kind = task.kind, chunk_id = task.chunk_id, "A task failed");
         }
-        let mut open = self.open();
-        open.remove(&task.id);
-        if open.is_empty() && self.has_progress.swap(false, Ordering::Relaxed) {
-            self.finished.notify_one();
-        }
+        result.is_ok()
     }
 
     async fn delete(&self, task: &Task, deadline: Instant) -> Result<(), TaskError> {
@@ -162,9 +108,5 @@ impl Tasks {
             }
         }
         Err(TaskError::NoSource(failures.join("; ")))
-    }
-
-    fn open(&self) -> parking_lot::MutexGuard<'_, HashSet<String>> {
-        self.open.lock()
     }
 }

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use axum::http;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::body::Body;
 use tonic::metadata::AsciiMetadataValue;
@@ -12,9 +11,11 @@ use tonic::transport::{Endpoint, Uri};
 use tonic::{Code, Request, Response, Status};
 use tower::util::BoxCloneSyncService;
 use tower::{BoxError, ServiceExt as _, service_fn};
-use zephyrfs_client::Transport;
 use zephyrfs_proto::coordinator::coordinator_service_client::CoordinatorServiceClient;
+use zephyrfs_runtime::Throttle;
 use zephyrfs_tls::{Connector, Credentials, TlsError};
+
+use crate::Transport;
 
 /// Timeout of an attempt. A write waits this long for a new leader.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -25,14 +26,18 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
+/// Delay before another attempt to register, and minimum time between two log lines about it.
+const REGISTRATION_DELAY: Duration = Duration::from_secs(1);
+const LOG_INTERVAL: Duration = Duration::from_secs(30);
+
 /// gRPC client of a coordinator.
-pub(crate) type Client =
+pub type GrpcClient =
     CoordinatorServiceClient<BoxCloneSyncService<http::Request<Body>, http::Response<Body>, Status>>;
 
 /// Connections to all coordinators.
 #[derive(Debug)]
-pub(crate) struct Coordinators {
-    clients: Vec<Client>,
+pub struct Coordinators {
+    clients: Vec<GrpcClient>,
     /// Value of the metadata `authorization`.
     token: Option<AsciiMetadataValue>,
     /// Position of the one that answered last.
@@ -41,7 +46,7 @@ pub(crate) struct Coordinators {
 
 impl Coordinators {
     /// Prepares connections. They are opened when they are needed.
-    pub(crate) fn new(uris: &[Uri], credentials: &Credentials) -> Result<Self, TlsError> {
+    pub(super) fn new(uris: &[Uri], credentials: &Credentials) -> Result<Self, TlsError> {
         let is_encrypted = |uri: &Uri| uri.scheme_str() == Some("https");
         let connector = if uris.iter().any(is_encrypted) {
             Some(Connector::for_client(credentials.files.config("h2")?))
@@ -57,7 +62,7 @@ impl Coordinators {
                 Some(connector) => endpoint.connect_with_connector_lazy(connector),
                 None => endpoint.connect_lazy(),
             };
-            Client::new(BoxCloneSyncService::new(
+            GrpcClient::new(BoxCloneSyncService::new(
                 channel.map_err(|error| Status::from_error(BoxError::from(error))),
             ))
         });
@@ -74,7 +79,7 @@ impl Coordinators {
     }
 
     /// Sends all requests through `transport` instead of the network.
-    pub(crate) fn over(uris: &[Uri], transport: &Arc<dyn Transport>) -> Self {
+    pub(super) fn over(uris: &[Uri], transport: &Arc<dyn Transport>) -> Self {
         let transport = Arc::clone(transport);
         let service = service_fn(move |request| transport.send(request));
         let service =
@@ -82,7 +87,7 @@ impl Coordinators {
         Self {
             clients: uris
                 .iter()
-                .map(|uri| Client::with_origin(service.clone(), uri.clone()))
+                .map(|uri| GrpcClient::with_origin(service.clone(), uri.clone()))
                 .collect(),
             token: None,
             preferred: AtomicUsize::new(0),
@@ -90,10 +95,13 @@ impl Coordinators {
     }
 
     /// Sends a message, which must have the same effect if it is repeated.
-    pub(crate) async fn call<M, R, F>(
+    ///
+    /// # Errors
+    /// If the failure is permanent, or lasts too long.
+    pub async fn call<M, R, F>(
         &self,
         message: M,
-        send: impl Fn(Client, Request<M>) -> F,
+        send: impl Fn(GrpcClient, Request<M>) -> F,
     ) -> Result<R, Status>
     where
         M: Clone,
@@ -118,13 +126,13 @@ impl Coordinators {
     }
 
     /// Returns the preferred client, with its position.
-    pub(crate) fn client(&self) -> (usize, Client) {
+    pub(super) fn client(&self) -> (usize, GrpcClient) {
         let position = self.preferred.load(Ordering::Relaxed) % self.clients.len();
         (position, self.clients[position].clone())
     }
 
     /// Makes the next request go to another coordinator than this one.
-    pub(crate) fn avoid(&self, position: usize) {
+    pub(super) fn avoid(&self, position: usize) {
         let next = position.wrapping_add(1);
         // Another request may have switched already.
         let _switched = self.preferred.compare_exchange(
@@ -136,12 +144,27 @@ impl Coordinators {
     }
 
     /// Adds the credentials to a message.
-    pub(crate) fn request<M>(&self, message: M) -> Request<M> {
+    pub(super) fn request<M>(&self, message: M) -> Request<M> {
         let mut request = Request::new(message);
         if let Some(token) = &self.token {
             request.metadata_mut().insert("authorization", token.clone());
         }
         request
+    }
+}
+
+/// Repeats a step of the registration until it succeeds.
+pub async fn until_accepted<T, F: Future<Output = Result<T, Status>>>(attempt: impl Fn() -> F) -> T {
+    let log_throttle = Throttle::new(LOG_INTERVAL);
+    loop {
+        match attempt().await {
+            Ok(result) => return result,
+            Err(error) if log_throttle.allows(zephyrfs_runtime::clock::now()) => {
+                tracing::warn!(problem = error.message(), "Cannot register; trying again");
+            }
+            Err(_) => {}
+        }
+        sleep(REGISTRATION_DELAY).await;
     }
 }
 

@@ -1,7 +1,6 @@
 //! Confirms stored chunks to the coordinator. Those that arrive together are confirmed together.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use futures::StreamExt as _;
 use tokio::sync::{mpsc, oneshot};
@@ -10,8 +9,6 @@ use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::panics;
 
 use super::links::SharedLinks;
-use crate::chunk_id::ChunkId;
-use crate::disks::Disks;
 
 /// Maximum number of chunks in one request, set by the API.
 const MAX_CHUNKS: usize = 1_000;
@@ -20,7 +17,7 @@ const MAX_CHUNKS: usize = 1_000;
 const MAX_REQUESTS: usize = 2;
 
 /// Confirms chunks.
-pub(super) struct Confirmations(mpsc::Sender<Stored>);
+pub struct Confirmations(mpsc::Sender<Stored>);
 
 struct Stored {
     chunk: wire::HeldChunk,
@@ -29,7 +26,7 @@ struct Stored {
 
 /// Reason why a copy does not count.
 #[derive(Debug, Clone)]
-pub(super) enum Unconfirmed {
+pub enum Unconfirmed {
     /// The coordinator does not want it.
     Rejected,
     /// No coordinator answered.
@@ -37,19 +34,18 @@ pub(super) enum Unconfirmed {
 }
 
 impl Confirmations {
-    pub(super) fn new(disks: Arc<Disks>, links: SharedLinks) -> (Self, impl Future<Output = ()>) {
+    /// Also returns the job that sends the requests.
+    pub fn new(node_id: impl Fn() -> String, links: SharedLinks) -> (Self, impl Future<Output = ()>) {
         let (sender, receiver) = mpsc::channel(MAX_CHUNKS);
-        (Self(sender), confirm_all(disks, links, receiver))
+        (Self(sender), confirm_all(node_id, links, receiver))
     }
 
     /// Waits until the coordinator has recorded a chunk.
-    pub(super) async fn confirm(&self, id: ChunkId, size: u64) -> Result<(), Unconfirmed> {
+    ///
+    /// # Errors
+    /// If the copy does not count.
+    pub async fn confirm(&self, chunk: wire::HeldChunk) -> Result<(), Unconfirmed> {
         let (result, received) = oneshot::channel();
-        let chunk = wire::HeldChunk {
-            chunk_id: id.to_string(),
-            hash: id.to_string(),
-            size: i64::try_from(size).unwrap_or(i64::MAX),
-        };
         let stopping = |_| Unconfirmed::Unavailable("the node is stopping".to_owned());
         let sent = self.0.send(Stored { chunk, result }).await;
         sent.map_err(|_| Unconfirmed::Unavailable("the node is stopping".to_owned()))?;
@@ -57,12 +53,11 @@ impl Confirmations {
     }
 }
 
-async fn confirm_all(disks: Arc<Disks>, links: SharedLinks, stored: mpsc::Receiver<Stored>) {
+async fn confirm_all(node_id: impl Fn() -> String, links: SharedLinks, stored: mpsc::Receiver<Stored>) {
     let batches = ReceiverStream::new(stored).ready_chunks(MAX_CHUNKS);
     batches
         .for_each_concurrent(MAX_REQUESTS, |batch| async {
-            let node_id = disks.node_id().unwrap_or_default().to_owned();
-            let _logged = panics::isolate(confirm_batch(node_id, &links, batch)).await;
+            let _logged = panics::isolate(confirm_batch(node_id(), &links, batch)).await;
         })
         .await;
 }

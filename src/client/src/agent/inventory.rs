@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use futures::{StreamExt as _, stream};
 use rand::RngExt as _;
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{Code, Status};
 use zephyrfs_proto::coordinator as wire;
+use zephyrfs_runtime::Random;
 
-use super::Node;
-use crate::disk::StoredChunk;
+use super::Links;
 
 /// Chunks on one page.
 const PAGE: usize = 1_000;
@@ -24,12 +24,27 @@ const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// Interval between two inventories, in case one of both sides made a mistake.
 const INTERVAL: Duration = Duration::from_hours(6);
 
+/// The chunks of a node, for inventories.
+pub trait Storage: Send + Sync + 'static {
+    /// Returns the id of the node.
+    fn id(&self) -> String;
+
+    /// Returns the connections in use.
+    fn links(&self) -> Arc<Links>;
+
+    /// Lists one of 256 parts of the chunks; `None` if the list would be incomplete.
+    fn scan(&self, prefix: u8) -> impl Future<Output = Option<Vec<wire::HeldChunk>>> + Send;
+
+    /// The coordinator expects another size for this chunk.
+    fn on_wrong_size(&self, chunk_id: &str);
+}
+
 /// Sends an inventory now, then on demand and at an interval, until the future is dropped.
-pub(super) async fn send_inventories(node: Arc<Node>) {
+pub async fn send_inventories(node: &Arc<impl Storage>, demand: &Notify, random: &Random) {
     let mut named = Vec::new();
     loop {
         let began = Instant::now();
-        match send_inventory(&node).await {
+        match send_inventory(node).await {
             Ok(response) => {
                 let wire::ReportInventoryResponse {
                     chunks,
@@ -38,22 +53,22 @@ pub(super) async fn send_inventories(node: Arc<Node>) {
                     wrong_size,
                     ..
                 } = response;
-                for id in wrong_size.iter().filter_map(|id| id.parse().ok()) {
-                    node.suspect(id);
+                for id in &wrong_size {
+                    node.on_wrong_size(id);
                 }
                 if wrong_size.len() >= PAGE && std::mem::replace(&mut named, wrong_size) != named {
                     // There may be more.
-                    node.needs_inventory.notify_one();
+                    demand.notify_one();
                 }
                 tracing::info!(chunks, found, missing, "Inventory sent");
                 // A disk that keeps changing must not occupy the coordinator.
                 sleep(began.elapsed() * 2).await;
-                let _is_needed = timeout(INTERVAL, node.needs_inventory.notified()).await;
+                let _is_needed = timeout(INTERVAL, demand.notified()).await;
             }
             // Coordinators take few inventories at a time.
             Err(error) if error.code() == Code::Unavailable => {
                 tracing::debug!(error = error.message(), "The inventory has to wait");
-                sleep(RETRY_DELAY.mul_f64(node.disks.random.draw(|rng| rng.random_range(0.1..1.0)))).await;
+                sleep(RETRY_DELAY.mul_f64(random.draw(|rng| rng.random_range(0.1..1.0)))).await;
             }
             Err(error) => {
                 tracing::warn!(error = error.message(), "Cannot send the inventory; trying again");
@@ -63,7 +78,7 @@ pub(super) async fn send_inventories(node: Arc<Node>) {
     }
 }
 
-async fn send_inventory(node: &Arc<Node>) -> Result<wire::ReportInventoryResponse, Status> {
+async fn send_inventory(node: &Arc<impl Storage>) -> Result<wire::ReportInventoryResponse, Status> {
     let (pages, to_send) = mpsc::channel(2);
     // The first page comes before the scan: chunks that are stored from now on are not missing.
     let scanned = Arc::clone(node);
@@ -96,19 +111,19 @@ async fn send_inventory(node: &Arc<Node>) -> Result<wire::ReportInventoryRespons
 }
 
 /// Lists all chunks. Ends early if nothing receives the pages.
-async fn scan(node: &Arc<Node>, pages: &mpsc::Sender<wire::InventoryPage>) {
-    let page = |chunks: &[StoredChunk]| wire::InventoryPage {
+async fn scan(node: &Arc<impl Storage>, pages: &mpsc::Sender<wire::InventoryPage>) {
+    let page = |chunks| wire::InventoryPage {
         node_id: node.id(),
-        chunks: chunks.iter().map(held).collect(),
+        chunks,
     };
-    if pages.send(page(&[])).await.is_err() {
+    if pages.send(page(Vec::new())).await.is_err() {
         return;
     }
     let mut found = Vec::new();
     for prefix in 0..=u8::MAX {
         // Ending the stream after a failure would report the remaining chunks as missing.
         loop {
-            if let Ok(Ok(more)) = node.on_disks(move |disks| disks.scan(prefix)).await {
+            if let Some(more) = node.scan(prefix).await {
                 found.extend(more);
                 break;
             }
@@ -118,18 +133,10 @@ async fn scan(node: &Arc<Node>, pages: &mpsc::Sender<wire::InventoryPage>) {
         }
         while found.len() >= PAGE || (prefix == u8::MAX && !found.is_empty()) {
             let rest = found.split_off(found.len().min(PAGE));
-            if pages.send(page(&found)).await.is_err() {
+            if pages.send(page(found)).await.is_err() {
                 return;
             }
             found = rest;
         }
-    }
-}
-
-fn held(chunk: &StoredChunk) -> wire::HeldChunk {
-    wire::HeldChunk {
-        chunk_id: chunk.id.to_string(),
-        hash: chunk.id.to_string(),
-        size: i64::try_from(chunk.size).unwrap_or(i64::MAX),
     }
 }
