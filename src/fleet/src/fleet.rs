@@ -1,6 +1,6 @@
 //! All simulated nodes of a run, found by index or id, and the transfers between them: copies and uploads of chunks.
 //!
-//! Shared by the scheduler, the file clients, the progress display and the verification. Each lock is held for one read
+//! Shared by the agents, the file clients, the progress display and the verification. Each lock is held for one read
 //! or change; no code holds two at once.
 
 use std::collections::{HashMap, HashSet};
@@ -9,11 +9,11 @@ use std::time::Instant;
 use bytesize::ByteSize;
 use parking_lot::Mutex;
 use serde::Serialize;
+use zephyrfs_proto::task::Source;
 
 use crate::chunk_id::ChunkId;
 use crate::layout::{NodeIndex, NodeProfile};
 use crate::node::{NodeStatus, SimNode, StoreResult};
-use crate::tasks::Source;
 
 /// The simulated nodes.
 #[derive(Debug)]
@@ -189,11 +189,10 @@ mod tests {
 
     use bytesize::ByteSize;
 
-    use super::{CopyState, Fleet};
+    use super::{CopyState, Fleet, Source};
     use crate::chunk_id::ChunkId;
     use crate::layout::{NodeIndex, NodeProfile};
     use crate::node::StoreResult;
-    use crate::tasks::Source;
 
     fn fleet() -> Fleet {
         let profiles = (1..=3).map(|number| NodeProfile {

@@ -1,6 +1,6 @@
 //! Simulated storage nodes that use the public gRPC API of a coordinator: for demos, load tests and capacity planning.
 //!
-//! The crate depends only on the wire contract of the coordinator. `main.rs` is the command line; tests call the
+//! The crate depends only on the wire contract and the node agent. `main.rs` is the command line; tests call the
 //! modules directly. Start reading at `runner` (simulates nodes) or `bench` (measures the coordinator under load).
 
 pub mod address;
@@ -20,7 +20,6 @@ pub mod report;
 pub mod runner;
 pub mod seed;
 pub mod shutdown;
-pub mod tasks;
 pub mod verify;
 
 #[cfg(test)]

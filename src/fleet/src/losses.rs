@@ -1,6 +1,6 @@
 //! Tracks the copies lost with failed nodes until they are restored: the measure of a repair.
 //!
-//! Updated by the scheduler. The numbers come from the simulated disks, not from the coordinator.
+//! Updated by the nodes. The numbers come from the simulated disks, not from the coordinator.
 
 use std::collections::{HashMap, HashSet};
 use std::fmt;

@@ -1,6 +1,6 @@
 //! One simulated storage node: its status, chunks, tasks and statistics.
 //!
-//! No clock and no network: the scheduler passes the time and calls the coordinator on behalf of the node.
+//! No clock and no network: `runner::nodes` passes the time and calls the coordinator on behalf of the node.
 
 use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
@@ -9,7 +9,6 @@ use bytesize::ByteSize;
 use zephyrfs_proto::coordinator::NodeStats;
 
 use crate::chunk_id::ChunkId;
-use crate::tasks::TaskId;
 
 /// Status of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,7 +63,7 @@ pub enum StoreResult {
 }
 
 /// Maximum number of unfinished tasks per node. The node ignores further tasks; the coordinator assigns them again.
-const OPEN_TASKS_LIMIT: usize = 1024;
+pub(crate) const OPEN_TASKS_LIMIT: usize = 1024;
 
 /// State of one node.
 #[derive(Debug)]
@@ -78,8 +77,7 @@ pub struct SimNode {
     copying_until: Instant,
     /// Chunks for which the node was selected but which it has not received yet.
     pending_chunks: HashSet<ChunkId>,
-    open_tasks: HashSet<TaskId>,
-    rejected_tasks: HashSet<TaskId>,
+    rejected_tasks: HashSet<String>,
     /// Phase of the simulated load in radians, so that nodes report different values.
     load_phase: f64,
 }
@@ -97,7 +95,6 @@ impl SimNode {
             started: now,
             copying_until: now,
             pending_chunks: HashSet::new(),
-            open_tasks: HashSet::new(),
             rejected_tasks: HashSet::new(),
             load_phase,
         }
@@ -134,7 +131,6 @@ impl SimNode {
     pub fn fail(&mut self) {
         self.status = NodeStatus::Failed;
         self.incarnation.0 += 1;
-        self.open_tasks.clear();
         self.rejected_tasks.clear();
     }
 
@@ -195,22 +191,15 @@ impl SimNode {
         self.chunks.keys()
     }
 
-    /// Starts a task. Returns false if the task is already in progress or the limit of unfinished tasks is reached.
-    pub fn start_task(&mut self, task: &TaskId) -> bool {
-        self.open_tasks.len() < OPEN_TASKS_LIMIT && self.open_tasks.insert(task.clone())
-    }
-
-    /// Removes a task, completed or not.
-    pub fn finish_task(&mut self, task: &TaskId) {
-        self.open_tasks.remove(task);
+    /// Forgets that a task was rejected.
+    pub fn finish_task(&mut self, task: &str) {
         self.rejected_tasks.remove(task);
     }
 
     /// Rejects a task that the node cannot carry out. Returns true the first time, because the coordinator may assign
     /// the same task repeatedly.
-    pub fn reject_task(&mut self, task: &TaskId) -> bool {
-        self.open_tasks.remove(task);
-        self.rejected_tasks.len() < OPEN_TASKS_LIMIT && self.rejected_tasks.insert(task.clone())
+    pub fn reject_task(&mut self, task: &str) -> bool {
+        self.rejected_tasks.len() < OPEN_TASKS_LIMIT && self.rejected_tasks.insert(task.to_owned())
     }
 
     /// Queues a copy of `size` bytes behind earlier copies and returns the time of its completion.
@@ -252,18 +241,11 @@ mod tests {
 
     use super::{CopyRate, NodeStatus, SimNode, StoreResult};
     use crate::chunk_id::ChunkId;
-    use crate::tasks::{TaskId, parse};
 
     fn node(now: Instant) -> SimNode {
         let mut node = SimNode::new(ByteSize::kib(10), 0.0, now);
         node.set_registered();
         node
-    }
-
-    fn task(id: &str) -> TaskId {
-        parse(&format!(r#"{{"id":"{id}","type":"delete","chunk_id":"c"}}"#))
-            .unwrap()
-            .id
     }
 
     #[test]
@@ -310,18 +292,10 @@ mod tests {
     }
 
     #[test]
-    fn task_assigned_twice_is_started_once() {
+    fn rejection_is_reported_once() {
         let mut node = node(Instant::now());
-        assert!(node.start_task(&task("t")));
-        assert!(!node.start_task(&task("t")));
-        node.finish_task(&task("t"));
-        assert!(node.start_task(&task("t")));
-        assert!(node.reject_task(&task("t")));
-        assert!(
-            node.start_task(&task("t")),
-            "a rejected task may be started again"
-        );
-        assert!(!node.reject_task(&task("t")), "a rejection is reported once");
+        assert!(node.reject_task("t"));
+        assert!(!node.reject_task("t"));
     }
 
     #[test]
@@ -331,7 +305,7 @@ mod tests {
         let chunk = ChunkId::from("a");
         node.store_chunk(&chunk, ByteSize::kib(1));
         let before = node.incarnation();
-        node.start_task(&task("t"));
+        node.reject_task("t");
         node.fail();
         assert_eq!(
             node.store_chunk(&ChunkId::from("b"), ByteSize::kib(1)),
@@ -342,7 +316,7 @@ mod tests {
         assert_eq!(node.status(), NodeStatus::Starting);
         assert!(node.holds(&chunk));
         assert_ne!(node.incarnation(), before);
-        assert!(node.start_task(&task("t")), "a failure drops unfinished tasks");
+        assert!(node.reject_task("t"), "a failure drops rejected tasks");
         assert_eq!(node.stats(now + Duration::from_secs(6)).uptime_seconds, 1);
         assert_eq!(
             node.store_chunk(&ChunkId::from("b"), ByteSize::kib(1)),

@@ -19,7 +19,7 @@ use crate::measure::counters::Counters;
 use crate::measure::recorder::Recorder;
 use crate::operation::Operation;
 use crate::progress::{self, Line, Rate};
-use crate::runner::scheduler::{NodeBehavior, Scheduler};
+use crate::runner::nodes::{NodeBehavior, Nodes};
 use crate::shutdown::Shutdown;
 
 /// Heartbeat interval of the nodes in the background.
@@ -110,19 +110,19 @@ impl BenchSetup {
         };
         let counters = Arc::new(Counters::default());
         let losses = Arc::new(Losses::default());
-        let scheduler = Scheduler::new(
+        let simulated = Nodes::new(
             Arc::clone(&fleet),
             Arc::clone(&coordinator),
             counters,
             losses,
             behavior,
         );
-        let all_started = scheduler.all_started();
+        let all_started = simulated.all_started();
         let stop = CancellationToken::new();
         let phase = Arc::new(Mutex::new("registering nodes"));
         let display = progress::show(stop.clone(), progress_lines(&phase, &recorder));
         let background = vec![
-            tokio::spawn(scheduler.run(stop.clone())),
+            tokio::spawn(simulated.run(stop.clone())),
             tokio::spawn(async move {
                 display.await;
                 Ok(())

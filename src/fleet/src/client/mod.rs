@@ -1,7 +1,7 @@
 //! Client for the coordinator. Each call uses a shared connection, has a deadline, is recorded, and is retried if that
 //! is safe.
 //!
-//! `Coordinator::call` makes one attempt; the scheduler schedules its retries itself. `Coordinator::write` retries
+//! `Coordinator::call` makes one attempt. `Coordinator::write` retries
 //! until the outcome is final, with one idempotency key.
 
 use std::sync::Arc;

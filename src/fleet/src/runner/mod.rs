@@ -20,21 +20,18 @@ use crate::progress::{self, Line, Rate};
 use crate::report::run::RunReport;
 use crate::runner::failures::{FailureOptions, FailureOptionsError};
 use crate::runner::files::{ConfirmedBy, FileLoad};
+use crate::runner::nodes::{NodeBehavior, Nodes};
 use crate::runner::pacer::Pacer;
-use crate::runner::scheduler::{NodeBehavior, Scheduler};
 use crate::seed;
 use crate::shutdown::Shutdown;
 use crate::verify::{ChunkSample, Verification, Verifier};
 
-pub mod calls;
-pub mod event_queue;
 pub mod failures;
 pub mod files;
 pub mod heartbeat_schedule;
+pub mod nodes;
 pub mod pacer;
-pub mod scheduler;
 pub mod streams;
-pub mod task_executor;
 
 /// Reason why a run could not start or finish.
 #[derive(Debug, thiserror::Error)]
@@ -155,15 +152,15 @@ async fn run_fleet(
     let stop_nodes = CancellationToken::new();
     let stop_files = CancellationToken::new();
     let begin = behavior.begin.clone();
-    let scheduler = Scheduler::new(
+    let simulated = Nodes::new(
         Arc::clone(&shared.fleet),
         Arc::clone(&shared.coordinator),
         Arc::clone(&shared.counters),
         Arc::clone(&shared.losses),
         behavior,
     );
-    let all_started = scheduler.all_started();
-    let nodes = tokio::spawn(scheduler.run(stop_nodes.clone()));
+    let all_started = simulated.all_started();
+    let nodes = tokio::spawn(simulated.run(stop_nodes.clone()));
     let display = tokio::spawn(progress::show(stop_nodes.clone(), progress_lines(shared)));
     let phases = tokio::spawn(track_phases(shared, stop_nodes.clone()));
     let clients = Clients {

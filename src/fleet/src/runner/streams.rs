@@ -2,22 +2,23 @@
 //! same form as those of calls.
 //!
 //! A broken stream is reopened at the next endpoint. Its unacknowledged heartbeats are reported as failed, and the
-//! scheduler retries them, so nothing is queued here while the coordinator is unavailable.
+//! nodes retry them, so nothing is queued here while the coordinator is unavailable.
 
 use std::collections::VecDeque;
+use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::mpsc;
-use tokio::task::{JoinError, JoinSet};
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinSet;
 use tokio::time::MissedTickBehavior;
-use zephyrfs_proto::coordinator::{NodeHeartbeatRequest, NodeHeartbeatResponse};
+use zephyrfs_proto::coordinator::NodeHeartbeatRequest;
 
 use crate::client::Coordinator;
 use crate::client::attempt::Attempt;
 use crate::client::error::CallError;
 use crate::client::heartbeat_stream::{HeartbeatStream, WINDOW_LIMIT, WindowResults};
-use crate::runner::calls::{CallResult, Caller, Outcome};
+use crate::layout::NodeIndex;
 
 /// Interval at which collected heartbeats are sent.
 const SEND_INTERVAL: Duration = Duration::from_millis(100);
@@ -26,30 +27,22 @@ const SEND_INTERVAL: Duration = Duration::from_millis(100);
 #[derive(Debug)]
 pub struct Streams {
     streams: Vec<mpsc::UnboundedSender<Heartbeat>>,
-    call_results: mpsc::UnboundedReceiver<Vec<CallResult>>,
-    /// Each worker ends when its sender in `streams` is dropped.
-    workers: JoinSet<()>,
 }
 
-/// A heartbeat with the data needed to report its result and retry it.
+/// A heartbeat with the receiver of its result.
 #[derive(Debug)]
 struct Heartbeat {
     origin: Origin,
     request: NodeHeartbeatRequest,
 }
 
-#[derive(Clone, Copy, Debug)]
-struct Origin {
-    caller: Caller,
-    attempt: Attempt,
-}
+type Origin = oneshot::Sender<Result<Vec<String>, CallError>>;
 
 /// Sends the heartbeats of one stream. Each node has at most one heartbeat here, so the size of the fleet limits the
 /// queue.
 struct StreamWorker {
     coordinator: Arc<Coordinator>,
     heartbeats: mpsc::UnboundedReceiver<Heartbeat>,
-    call_results: mpsc::UnboundedSender<Vec<CallResult>>,
     queued: Vec<Heartbeat>,
     unacknowledged: VecDeque<Vec<Origin>>,
 }
@@ -65,16 +58,13 @@ enum StreamEnd {
 impl Streams {
     /// Creates `count` streams. Each is opened when it has heartbeats to send.
     #[must_use]
-    pub fn new(coordinator: &Arc<Coordinator>, count: usize) -> Self {
-        let (result_sender, call_results) = mpsc::unbounded_channel();
-        let mut workers = JoinSet::new();
-        let streams = (0..count)
+    pub fn new(coordinator: &Arc<Coordinator>, count: NonZeroUsize, workers: &mut JoinSet<()>) -> Self {
+        let streams = (0..count.get())
             .map(|_| {
                 let (stream, heartbeats) = mpsc::unbounded_channel();
                 let worker = StreamWorker {
                     coordinator: Arc::clone(coordinator),
                     heartbeats,
-                    call_results: result_sender.clone(),
                     queued: Vec::new(),
                     unacknowledged: VecDeque::new(),
                 };
@@ -82,38 +72,25 @@ impl Streams {
                 stream
             })
             .collect();
-        Streams {
-            streams,
-            call_results,
-            workers,
-        }
+        Streams { streams }
     }
 
-    /// Queues the heartbeat of a node.
-    pub fn heartbeat(&self, caller: Caller, request: NodeHeartbeatRequest, attempt: Attempt) {
-        let Some(stream) = caller
-            .node
-            .0
-            .checked_rem(self.streams.len())
-            .and_then(|number| self.streams.get(number))
-        else {
-            return;
-        };
-        let origin = Origin { caller, attempt };
-        // If a worker has panicked, `next` reports it.
-        let _ = stream.send(Heartbeat { origin, request });
-    }
-
-    /// Returns the next results; never completes if there are no streams. Cancel safe.
+    /// Sends the heartbeat of a node, and returns its tasks.
     ///
     /// # Errors
-    /// Fails if a worker panicked.
-    pub async fn next(&mut self) -> Result<Vec<CallResult>, JoinError> {
-        loop {
-            tokio::select! {
-                Some(call_results) = self.call_results.recv() => return Ok(call_results),
-                Some(ended) = self.workers.join_next() => ended?,
-                else => std::future::pending().await,
+    /// Fails if the stream breaks or the coordinator refuses the heartbeat.
+    pub fn heartbeat(
+        &self,
+        node: NodeIndex,
+        request: NodeHeartbeatRequest,
+    ) -> impl Future<Output = Result<Vec<String>, CallError>> + use<> {
+        let (origin, result) = oneshot::channel();
+        let _is_running = self.streams[node.0 % self.streams.len()].send(Heartbeat { origin, request });
+        async {
+            match result.await {
+                Ok(result) => result,
+                // The worker has panicked or was stopped, and both end the run.
+                Err(_) => std::future::pending().await,
             }
         }
     }
@@ -195,46 +172,18 @@ impl StreamWorker {
                 *place = result;
             }
         }
-        let call_results = origins
-            .into_iter()
-            .zip(tasks_or_errors)
-            .map(|(origin, result)| origin.result(result.map(accepted)))
-            .collect();
-        self.report(call_results);
+        for (origin, result) in origins.into_iter().zip(tasks_or_errors) {
+            // The node may have failed since.
+            let _received = origin.send(result);
+        }
     }
 
     /// Reports all queued and unacknowledged heartbeats as failed, so that they are retried.
     fn fail_all(&mut self, error: &CallError) {
         let unacknowledged = self.unacknowledged.drain(..).flatten();
         let queued = self.queued.drain(..).map(|heartbeat| heartbeat.origin);
-        let call_results = unacknowledged
-            .chain(queued)
-            .map(|origin| origin.result(Err(error.clone())))
-            .collect();
-        self.report(call_results);
-    }
-
-    fn report(&self, call_results: Vec<CallResult>) {
-        // The receiver is gone when the run has ended.
-        let _ = self.call_results.send(call_results);
-    }
-}
-
-impl Origin {
-    fn result(self, result: Result<NodeHeartbeatResponse, CallError>) -> CallResult {
-        let Origin { caller, attempt } = self;
-        CallResult {
-            caller,
-            outcome: Outcome::Heartbeat(attempt, result),
+        for origin in unacknowledged.chain(queued) {
+            let _received = origin.send(Err(error.clone()));
         }
-    }
-}
-
-fn accepted(tasks: Vec<String>) -> NodeHeartbeatResponse {
-    NodeHeartbeatResponse {
-        heartbeat_interval_ms: 0,
-        success: true,
-        message: String::new(),
-        tasks,
     }
 }

@@ -127,7 +127,13 @@ impl State {
         format!("task-{}", self.tasks_made)
     }
 
-    fn assign(&mut self, node: &str, chunk: &str, ends_with: &'static str, task: &serde_json::Value) {
+    pub(crate) fn assign(
+        &mut self,
+        node: &str,
+        chunk: &str,
+        ends_with: &'static str,
+        task: &serde_json::Value,
+    ) {
         let node = self.nodes.get_mut(node).unwrap();
         node.tasks.push((chunk.to_owned(), ends_with, task.to_string()));
     }

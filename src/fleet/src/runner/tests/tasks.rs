@@ -111,3 +111,27 @@ async fn confirmation_is_retried_until_it_succeeds() {
         assert_eq!(keys.len(), 1, "all attempts have the same idempotency key");
     });
 }
+
+#[tokio::test]
+async fn invalid_tasks_are_reported() {
+    let unknown = serde_json::json!({"id": "t", "type": "verify", "chunk_id": "c"});
+    for (task, message) in [(unknown, "unknown task type"), (1.into(), "invalid task")] {
+        let coordinator = FakeCoordinator::start().await;
+        let (running, shutdown) = start(&coordinator, &["--files-per-second", "0"]);
+        coordinator
+            .until("all nodes are registered", |state| state.nodes.len() == 4)
+            .await;
+        let beats = |state: &State| state.calls_about(Operation::NodeHeartbeat, "fleet-0001").len();
+        let before = coordinator.with(|state| {
+            state.assign("fleet-0001", "c", "add", &task);
+            beats(state)
+        });
+        coordinator
+            .until("the task has arrived", |state| beats(state) > before + 2)
+            .await;
+        shutdown.finish.cancel();
+        let report = running.await.unwrap().unwrap();
+        assert!(report.counts.tasks_unreadable > 0, "{report}");
+        assert!(format!("{:?}", report.errors).contains(message), "{report}");
+    }
+}
