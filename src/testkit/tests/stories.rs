@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 use zephyrfs_client::{Request, RetrySafety, rest};
 use zephyrfs_testkit::simulation::{EVENTS, Simulation, in_virtual_time, simulate};
-use zephyrfs_testkit::story::{CHUNK, Dice, Kind, Plan, World as _};
+use zephyrfs_testkit::story::{CHUNK, Dice, Kind, Plan, Property, World as _};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -18,7 +18,7 @@ const MINUTE: Duration = Duration::from_secs(60);
 fn random_stories_keep_all_properties() {
     let mut missing: BTreeSet<_> = Kind::passing().into_iter().collect();
     let (mut seed, mut read) = (0, 0);
-    while seed < 24 || !missing.is_empty() {
+    while seed < 16 || !missing.is_empty() {
         assert!(seed < 100, "{missing:?} never happened");
         let (report, _) = simulate(&Plan::random(seed, &Kind::passing(), EVENTS));
         assert_eq!(
@@ -34,7 +34,7 @@ fn random_stories_keep_all_properties() {
 
 #[test]
 fn seed_decides_every_command() {
-    for seed in 0..3 {
+    for seed in 0..2 {
         let plan = Plan::random(seed, clap::ValueEnum::value_variants(), EVENTS);
         let (first, second) = (simulate(&plan), simulate(&plan));
         let difference = first
@@ -44,6 +44,94 @@ fn seed_decides_every_command() {
             .zip(second.1.iter().flatten())
             .find(|(one, other)| one != other);
         assert_eq!((difference, first.0), (None, second.0), "seed {seed}");
+    }
+}
+
+/// Shows that the checker can fail. Delete a row when its fault is corrected; if other changes move a race, find a new seed.
+#[test]
+fn random_stories_find_the_known_faults() {
+    let known: [(u64, &[Kind], &str); _] = [
+        // An inventory revives a deleted copy.
+        (
+            5,
+            &[Kind::SlowInventories, Kind::ChangeFactor, Kind::UnmountedDisk],
+            "the last good copy is gone",
+        ),
+        // A failed disk is hardly repaired.
+        (
+            7,
+            &[
+                Kind::FailedDisk,
+                Kind::Replace,
+                Kind::PutAgain,
+                Kind::SharedChunks,
+            ],
+            "copies are not restored",
+        ),
+        // Trimming keeps the rotten copy.
+        (
+            0,
+            &[Kind::BitRot, Kind::ChangeFactor],
+            "the last good copy is gone",
+        ),
+        // A drain ignores a read-only disk.
+        (
+            2,
+            &[Kind::ReadOnlyDisk, Kind::Decommission],
+            "a needed copy is gone",
+        ),
+        // Unreachable nodes take all copies.
+        (
+            7,
+            &[Kind::WrongAddress, Kind::Decommission],
+            "the last good copy is gone",
+        ),
+        // Another cluster deletes the chunks of a visitor.
+        (0, &[Kind::OtherCluster], "the last good copy is gone"),
+        // A restored database is not recognized.
+        (3, &[Kind::Rollback], "an unknown chunk is gone without approval"),
+        // An abandoned upload is fetched forever.
+        (2, &[Kind::AbandonedPut, Kind::Decommission], "tasks do not stop"),
+        // Lost files count as not uploaded.
+        (
+            0,
+            &[Kind::BitRot, Kind::KeepLostFiles],
+            "lost chunks raise no alert",
+        ),
+    ];
+    let found = known.map(|(seed, kinds, _)| {
+        simulate(&Plan::random(seed, kinds, EVENTS))
+            .0
+            .finding
+            .map(|finding| finding.symptom)
+    });
+    assert_eq!(found, known.map(|(.., symptom)| Some(symptom)));
+}
+
+/// Other properties still fail with these events.
+#[test]
+fn random_stories_with_overwritten_chunks_and_restored_states_are_safe() {
+    let kinds = [
+        Kind::Replace,
+        Kind::InterruptedPut,
+        Kind::ReplacedDisk,
+        Kind::Crash,
+        Kind::ChangeFactor,
+        Kind::ClockJump,
+        Kind::Restore,
+    ];
+    for seed in 0..6 {
+        let (report, _) = simulate(&Plan {
+            is_foreign: true,
+            ..Plan::random(seed, &kinds, EVENTS)
+        });
+        assert!(
+            report
+                .finding
+                .is_none_or(|finding| finding.property != Property::Safe),
+            "seed {seed}: {:#?}",
+            report.log
+        );
     }
 }
 

@@ -67,10 +67,10 @@ impl<W: World> Story<'_, W> {
             (Kind::Delete, Some(id), _) => return Ok(self.delete(&id).await.is_ok()),
             (Kind::Replace, Some(id), _) => (id, vec![fresh]),
             (Kind::InterruptedPut, Some(id), _) if dice.random() => (id, vec![fresh]),
-            (Kind::ConcurrentPuts, Some(id), _) => (id, vec![fresh, random_content(dice)]),
             (Kind::Put | Kind::InterruptedPut | Kind::AbandonedPut, ..) => (new, vec![fresh]),
-            // Foreign programs name chunks after their file, so they never share them.
+            // Foreign programs name chunks after their file, so they share none, and two writers would mix their content.
             _ if self.plan.is_foreign => return Ok(false),
+            (Kind::ConcurrentPuts, Some(id), _) => (id, vec![fresh, random_content(dice)]),
             (Kind::PutAgain, idle, Some(earlier)) => {
                 (idle.filter(|_| dice.random()).unwrap_or(new), vec![earlier])
             }

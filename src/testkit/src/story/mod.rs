@@ -260,6 +260,7 @@ impl<W: World> Story<'_, W> {
                 .await
             }
             Kind::Keep => self.order(&["deletions", "keep"], json!({})).await,
+            Kind::KeepLostFiles => true,
             Kind::Approve => self.approve().await,
             Kind::ReleaseBrake => self.order(&["repair", "release"], json!({})).await,
             Kind::ChangeFactor => {

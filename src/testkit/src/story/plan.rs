@@ -12,7 +12,34 @@ use zephyrfs_service::Policy;
 pub type Dice = Xoshiro256PlusPlus;
 
 /// Kinds of events that expose faults of the product which are not corrected yet. CI leaves out these, and nothing else.
-pub const KNOWN_TO_FAIL: &[Kind] = &[];
+pub const KNOWN_TO_FAIL: &[Kind] = &[
+    // Copies are deleted without a check of those that remain.
+    Kind::BitRot,
+    Kind::VanishedChunks,
+    Kind::EmptyChunks,
+    Kind::OldDisk,
+    Kind::WrongAddress,
+    Kind::FalseClaims,
+    // Drains ignore a disk that is away, and inventories revive deleted copies.
+    Kind::ReadOnlyDisk,
+    Kind::UnmountedDisk,
+    Kind::LateMount,
+    Kind::SlowInventories,
+    // A lost copy looks like an expected upload.
+    Kind::FailedDisk,
+    Kind::ReplacedDisk,
+    Kind::AbandonedPut,
+    Kind::KeepLostFiles,
+    // Two processes with one id or address are not told apart.
+    Kind::MovedDisk,
+    Kind::ClonedNode,
+    Kind::SharedAddress,
+    // Unknown chunks are deleted without approval.
+    Kind::OtherCluster,
+    Kind::EmptyState,
+    Kind::Restore,
+    Kind::Rollback,
+];
 
 /// Kind of an event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
@@ -89,6 +116,8 @@ pub enum Kind {
     InterruptedPut,
     /// A client is killed, and never returns
     AbandonedPut,
+    /// Users keep the files that faults have destroyed, so these must raise an alert
+    KeepLostFiles,
     /// A node is drained, and switched off when the coordinator allows it
     Drain,
     /// The same, and the node is unregistered

@@ -1,6 +1,7 @@
 //! The end of a story: without further faults, the network must heal, tell the truth, and come to rest.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use rand::SeedableRng as _;
 use serde_json::{Value, json};
@@ -10,7 +11,9 @@ use zephyrfs_client::{ClientError, Request};
 use super::ledger::count_copies;
 use super::{Dice, Finding, Kind, Property, SCRUB, Story, TIMEOUT, World};
 
-/// Time for each step in addition to the configured delays, in heartbeat intervals. A task that fails is repeated for 60.
+/// Time for restoring copies in addition to the configured delays, in heartbeat intervals. Repair after a dead node fits well.
+const REPAIR_TIMEOUT: u32 = 60;
+/// The same for later steps. A task that fails is repeated for 60.
 const STEP_TIMEOUT: u32 = 120;
 /// Time in which no task may be created, in heartbeat intervals.
 const QUIET: u32 = 20;
@@ -47,8 +50,21 @@ impl<W: World> Story<'_, W> {
             }
         }
         self.ledger.files.retain(|_, versions| versions.len() == 1);
+        if !self.report.happened.contains(&Kind::KeepLostFiles) {
+            self.give_up_lost_files();
+        }
         self.delete_doubtful_files().await?;
-        self.eventually(Self::check_redundancy).await?;
+        let policy = self.world.policy();
+        let limit = self.beat * STEP_TIMEOUT
+            + policy.repair_delay
+            + policy.trim_after
+            + policy.quarantine
+            + policy.gc_grace;
+        self.eventually(
+            self.beat * REPAIR_TIMEOUT + policy.repair_delay,
+            Self::check_redundancy,
+        )
+        .await?;
 
         self.wait_until(scrubbed).await?;
         self.note("each node restarts and sends an inventory");
@@ -56,15 +72,12 @@ impl<W: World> Story<'_, W> {
             self.world.begin(Kind::Restart, node, dice).await;
         }
         self.wait(2).await?;
-        self.eventually(Self::check_honesty).await?;
+        self.eventually(limit, Self::check_honesty).await?;
         for id in self.ledger.files.clone().keys() {
             self.check_readable(id).await?;
         }
 
-        let copies = count_copies(&self.world.truth());
-        self.ledger
-            .files
-            .retain(|_, versions| versions[0].chunks.iter().all(|chunk| copies.contains_key(chunk)));
+        self.give_up_lost_files();
         self.delete_doubtful_files().await?;
         if !self.ledger.orphans.is_empty() {
             let policy = self.world.policy();
@@ -73,7 +86,7 @@ impl<W: World> Story<'_, W> {
         }
         self.approve().await;
         // Twice, because the end of one kind of work can start another one in the next pass.
-        self.eventually(async |story| {
+        self.eventually(limit, async |story| {
             story.check_tidy().await?;
             story.wait(4).await?;
             story.check_tidy().await
@@ -93,15 +106,10 @@ impl<W: World> Story<'_, W> {
     /// Waits until a check passes. The operator releases the brake, because the silent nodes will not return.
     async fn eventually(
         &mut self,
+        limit: Duration,
         check: impl AsyncFn(&mut Self) -> Result<(), Finding>,
     ) -> Result<(), Finding> {
-        let policy = self.world.policy();
-        let deadline = Instant::now()
-            + self.beat * STEP_TIMEOUT
-            + policy.repair_delay
-            + policy.trim_after
-            + policy.quarantine
-            + policy.gc_grace;
+        let deadline = Instant::now() + limit;
         loop {
             match check(self).await {
                 Err(finding) if finding.property != Property::Safe && Instant::now() < deadline => {
@@ -113,6 +121,13 @@ impl<W: World> Story<'_, W> {
                 self.order(&["repair", "release"], json!({})).await;
             }
         }
+    }
+
+    fn give_up_lost_files(&mut self) {
+        let copies = count_copies(&self.world.truth());
+        self.ledger
+            .files
+            .retain(|_, versions| versions[0].chunks.iter().all(|chunk| copies.contains_key(chunk)));
     }
 
     fn in_service(&self) -> Vec<usize> {
@@ -257,6 +272,17 @@ impl<W: World> Story<'_, W> {
                 .filter(|node| nodes[*node].chunks.contains(chunk))
                 .collect();
             let symptom = if !registered.contains_key(chunk) {
+                // Without inventories, nothing can find the chunks that an older state lacks.
+                if self.plan.is_foreign
+                    && self
+                        .report
+                        .happened
+                        .range(Kind::EmptyState..=Kind::Rollback)
+                        .next()
+                        .is_some()
+                {
+                    continue;
+                }
                 "garbage is not freed"
             } else if holders.len() > self.factor() {
                 "surplus copies stay"
