@@ -284,3 +284,22 @@ async fn truncated_and_deleted_chunks_are_replaced_without_a_read() {
     until("the deleted copy is replaced", &is_replaced).await;
     network.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn inventory_is_repeated_until_nothing_is_missing() {
+    let mut network = StorageNetwork::start(1).await;
+    network.create("f", 1_000);
+    network.put("f", &["--durability", "1"]).await;
+    let store = &mut network.stores[0];
+    store.kill().await;
+    fs::remove_dir_all(store.disk(0).join("chunks")).unwrap();
+    store.start_again().await;
+    until("an inventory misses nothing", async || {
+        store
+            .log()
+            .into_iter()
+            .find(|line| line.contains(r#""missing":0"#))
+    })
+    .await;
+    network.end().await;
+}

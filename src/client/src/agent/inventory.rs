@@ -41,7 +41,7 @@ pub trait Storage: Send + Sync + 'static {
 
 /// Sends an inventory now, then on demand and at an interval, until the future is dropped.
 pub async fn send_inventories(node: &Arc<impl Storage>, demand: &Notify, random: &Random) {
-    let mut named = Vec::new();
+    let (mut named, mut recheck) = (Vec::new(), RETRY_DELAY);
     loop {
         let began = Instant::now();
         match send_inventory(node).await {
@@ -63,7 +63,14 @@ pub async fn send_inventories(node: &Arc<impl Storage>, demand: &Notify, random:
                 tracing::info!(chunks, found, missing, "Inventory sent");
                 // A disk that keeps changing must not occupy the coordinator.
                 sleep(began.elapsed() * 2).await;
-                let _is_needed = timeout(INTERVAL, demand.notified()).await;
+                // If nearly all chunks are missing, the coordinator waits for the disk, and can take new chunks for its return.
+                recheck = if missing > 0 {
+                    INTERVAL.min(recheck * 2)
+                } else {
+                    RETRY_DELAY
+                };
+                let pause = if missing > 0 { recheck } else { INTERVAL };
+                let _is_needed = timeout(pause, demand.notified()).await;
             }
             // Coordinators take few inventories at a time.
             Err(error) if error.code() == Code::Unavailable => {
