@@ -89,7 +89,15 @@ impl Ledger {
     /// Records that the coordinator has returned to an earlier state.
     pub(super) fn roll_back(&mut self, earlier: &Self) {
         let is_newer = |chunk: &&String| self.sent[*chunk] && !earlier.sent.contains_key(*chunk);
-        let newer: Vec<_> = self.needed().filter(is_newer).cloned().collect();
+        let unknown = self
+            .files
+            .iter()
+            .filter(|(id, versions)| versions.len() == 1 && !earlier.files.contains_key(*id));
+        let newer: Vec<_> = unknown
+            .flat_map(|(_, versions)| &versions[0].chunks)
+            .filter(is_newer)
+            .cloned()
+            .collect();
         self.orphans.extend(newer);
         self.files
             .retain(|id, versions| earlier.files.get(id) == Some(versions));
