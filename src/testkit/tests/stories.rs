@@ -62,8 +62,8 @@ fn random_stories_find_the_known_faults() {
             7,
             &[
                 Kind::FailedDisk,
+                Kind::KeepLostFiles,
                 Kind::Replace,
-                Kind::PutAgain,
                 Kind::SharedChunks,
             ],
             "copies are not restored",
@@ -95,7 +95,12 @@ fn random_stories_find_the_known_faults() {
         // Lost files count as not uploaded.
         (
             0,
-            &[Kind::BitRot, Kind::KeepLostFiles],
+            &[
+                Kind::FailedDisk,
+                Kind::KeepLostFiles,
+                Kind::Replace,
+                Kind::SharedChunks,
+            ],
             "lost chunks raise no alert",
         ),
     ];
