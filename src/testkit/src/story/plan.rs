@@ -11,7 +11,7 @@ use zephyrfs_service::Policy;
 /// A generator that gives the same numbers on all platforms.
 pub type Dice = Xoshiro256PlusPlus;
 
-/// Kinds of events that expose faults of the product which are not corrected yet. CI leaves out these, and nothing else.
+/// Kinds of events that expose faults of the product which are not corrected yet. [`Kind::passing`] leaves them out.
 pub const KNOWN_TO_FAIL: &[Kind] = &[
     // Copies are deleted without a check of those that remain.
     Kind::BitRot,
