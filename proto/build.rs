@@ -12,12 +12,14 @@ const JSON_MARKER: &str = "JSON";
 const MESSAGE_TYPE: i32 = 4;
 
 /// Fields by which clients recognize a JSON message. All others can be missing, because the server may have another version.
-const KEY_FIELDS: [&str; 13] = [
+const KEY_FIELDS: [&str; 15] = [
     "GetFileInfoResponse.success",
     "ChunkDetails.chunk_id",
     "ChunkPlacement.chunk_id",
     "ChunkRecord.chunk_id",
     "ClusterMember.name",
+    "FileHealth.file_id",
+    "FileHealth.health",
     "FileRecord.file_id",
     "FileSummary.file_id",
     "ForeignReplica.name",

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 pub struct Task {
     /// Stays the same when the coordinator repeats the task.
     pub id: String,
-    /// [`REPLICATE`], [`DELETE`], or a type of a newer coordinator.
+    /// [`REPLICATE`], [`DELETE`], [`VERIFY`], or a type of a newer coordinator.
     #[serde(rename = "type")]
     pub kind: String,
     /// Chunk to copy or delete.
@@ -31,6 +31,8 @@ pub const REPLICATE: &str = "replicate";
 
 /// Type of a task that deletes the local copy.
 pub const DELETE: &str = "delete";
+/// Type of a task that reads the chunk from all sources. Only nodes with the capability `verifies` get it.
+pub const VERIFY: &str = "verify";
 
 /// A node from which a chunk can be copied.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -152,11 +152,12 @@ async fn every_alert_fires_when_its_fault_happens() {
     prometheus.until_fired(&["CoordinatorMissing"]).await;
     let single = silent_nodes_and_a_bad_certificate(&mut prometheus).await;
     let store = store_with_broken_disk(&mut prometheus).await;
+    let thin = too_few_nodes_and_paused_repair(&mut prometheus).await;
     lose_replicas(&mut prometheus).await;
     let all = names();
     let all: Vec<&str> = all.iter().map(String::as_str).collect();
     prometheus.until_fired(&all).await;
-    drop((single, store));
+    drop((single, store, thin));
 }
 
 /// Starts a coordinator with settings, and reads its metrics.
@@ -184,16 +185,17 @@ async fn silent_nodes_and_a_bad_certificate(prometheus: &mut Prometheus) -> (Tes
     (node, authority)
 }
 
-fn address(host: impl std::fmt::Display, port: u16) -> String {
-    format!("{host}:{port}")
+async fn too_few_nodes_and_paused_repair(prometheus: &mut Prometheus) -> TestNode {
+    let coordinator = start(prometheus, "thin", &["coordinator.node_inactive_after=10m"]).await;
+    store_one_copy(&coordinator).await;
+    prometheus.until_fired(&["CoordinatorUnderReplicated"]).await;
+    let paused = coordinator.rest().post("/api/v1/repair/pause", &json!({})).await;
+    assert_eq!(paused.status, 200, "{paused:?}");
+    coordinator
 }
 
-/// The only node with a chunk is silent. The small disk of another one fills up, has a damaged chunk, and disappears.
-async fn store_with_broken_disk(prometheus: &mut Prometheus) -> (TestNode, TestStore, SmallDisk, TempDir) {
-    let settings = ["coordinator.brake_ratio=1", "coordinator.replication_factor=1"];
-    let coordinator = start(prometheus, "network", &settings).await;
-    let directory = TempDir::new().unwrap();
-    let disk = SmallDisk::mount(directory.path(), 32);
+/// Registers a node and a file, whose only chunk the node confirms.
+async fn store_one_copy(coordinator: &TestNode) {
     coordinator.register_nodes(1).await;
     let rest = coordinator.rest();
     let file = json!({"file_id": "f", "file_name": "f", "file_size": 1, "file_hash": "h",
@@ -204,6 +206,19 @@ async fn store_with_broken_disk(prometheus: &mut Prometheus) -> (TestNode, TestS
         .request("PUT", "/api/v1/chunks/c/locations", Some(&stored))
         .await;
     assert_eq!(confirmed.status, 200, "{confirmed:?}");
+}
+
+fn address(host: impl std::fmt::Display, port: u16) -> String {
+    format!("{host}:{port}")
+}
+
+/// The only node with a chunk is silent. The small disk of another one fills up, has a damaged chunk, and disappears.
+async fn store_with_broken_disk(prometheus: &mut Prometheus) -> (TestNode, TestStore, SmallDisk, TempDir) {
+    let settings = ["coordinator.brake_ratio=1", "coordinator.replication_factor=1"];
+    let coordinator = start(prometheus, "network", &settings).await;
+    let directory = TempDir::new().unwrap();
+    let disk = SmallDisk::mount(directory.path(), 32);
+    store_one_copy(&coordinator).await;
     let data = directory.path().display().to_string();
     let store = TestStore::start_with_disks(&[coordinator.grpc_url()], 0, &["--data", &data]).await;
     let address = store.address().trim_start_matches("http://").to_owned();

@@ -82,7 +82,25 @@ spec:
           for: 10m
           labels: {severity: critical}
           annotations:
-            summary: "{{ $value }} chunks are only on silent storage nodes."
+            summary: "{{ $value }} chunks are unavailable or lost."
+        - alert: CoordinatorNodeDead
+          expr: coordinator_problems{kind="nodes_dead"} > 0
+          for: 10m
+          labels: {severity: warning}
+          annotations:
+            summary: "{{ $value }} storage nodes send no heartbeats."
+        - alert: CoordinatorUnderReplicated
+          expr: coordinator_problems{kind="under_replicated"} > 0
+          for: 30m
+          labels: {severity: warning}
+          annotations:
+            summary: "{{ $value }} chunks have too few copies, and repair has not caught up."
+        - alert: CoordinatorNeedsOperator
+          expr: coordinator_problems{severity="warning", kind!~"nodes_dead|under_replicated"} > 0
+          for: 15m
+          labels: {severity: warning}
+          annotations:
+            summary: "`coordinator status` reports {{ $labels.kind }}."
     - name: store
       rules:
         - alert: StoreDiskFailed

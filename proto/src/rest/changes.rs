@@ -124,14 +124,14 @@ pub struct WatchError {
     pub oldest_index: Option<u64>,
 }
 
-/// Explanation of the state of a chunk, a node or a task.
+/// Explanation of the state of a file, a chunk, a node or a task.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct WhyAnswer {
     /// Summary in one sentence.
     #[serde(default)]
     #[schema(required)]
     pub summary: String,
-    /// `chunk`, `node` or `task`.
+    /// `file`, `chunk`, `node` or `task`.
     #[serde(default)]
     #[schema(required)]
     pub kind: String,
@@ -142,7 +142,7 @@ pub struct WhyAnswer {
     #[serde(default)]
     #[schema(required)]
     pub obstacles: Vec<String>,
-    /// Only for a chunk, and for a task that concerns a known chunk.
+    /// Only for a chunk, for a task that concerns a known chunk, and for an unhealthy file's worst chunk.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub chunk: Option<WhyChunk>,
@@ -217,7 +217,7 @@ pub struct WhyChunk {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct WhyReplicaRecord {
     pub node_id: String,
-    /// `stored`, `assigned` or `deleting`.
+    /// `stored`, `assigned`, `missing` or `deleting`.
     #[serde(default)]
     #[schema(required)]
     pub state: String,

@@ -27,6 +27,6 @@ pub use repair::*;
 pub use values::{Object, WholeNumber};
 
 pub use crate::coordinator::{
-    ChunkDetails, FindChunkLocationsResponse, GetActiveNodesResponse, GetFileInfoResponse, NodeStateResponse,
-    RegisterFileResponse, RegisterNodeResponse,
+    CheckStopResponse, ChunkDetails, FileHealth, FindChunkLocationsResponse, GetActiveNodesResponse,
+    GetFileInfoResponse, NodeStateResponse, Problem, RegisterFileResponse, RegisterNodeResponse,
 };

@@ -223,6 +223,10 @@ pub struct DrainRecord {
     #[serde(default)]
     #[schema(required)]
     pub chunks: Vec<LeftChunkRecord>,
+    /// Reason why the drain cannot complete although no stored copy is left. Otherwise omitted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub obstacle: Option<String>,
 }
 
 /// A chunk that remains on a draining node.

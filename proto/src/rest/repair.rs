@@ -5,6 +5,9 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::bounded::ByteCount;
+use super::{Problem, WholeNumber};
+
 /// Status of repair.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct RepairRecord {
@@ -14,6 +17,26 @@ pub struct RepairRecord {
     /// Statistics of the leader since its election. Null if the replica that answers has received none recently.
     #[schema(required)]
     pub report: Option<ReportRecord>,
+    /// Conditions that need an operator, the most urgent first. Earlier versions omit the list.
+    #[schema(required, nullable = false)]
+    pub problems: Option<Vec<Problem>>,
+    /// An operator has paused repair.
+    #[serde(default)]
+    #[schema(required)]
+    pub paused: bool,
+    /// An operator's limit for all copies together. 0 if the configured limit applies.
+    #[serde(default)]
+    #[schema(required)]
+    pub throttle_bytes_per_second: i64,
+}
+
+/// Limit for the bandwidth of repair.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[schema(examples(json!({"bytes_per_second": 50_000_000})))]
+pub struct ThrottleRepairRequest {
+    /// Limit for all copies together. 0 returns to the configured limit.
+    #[schema(value_type = ByteCount)]
+    pub bytes_per_second: WholeNumber,
 }
 
 /// Repair is stopped because many nodes fell silent together.
@@ -197,6 +220,13 @@ pub struct DeletionRecord {
     #[serde(default)]
     #[schema(required)]
     pub unconfirmed_nodes: Vec<String>,
+    /// Ids of the nodes that come from another cluster, which may still need their chunks.
+    #[serde(default)]
+    #[schema(required)]
+    pub foreign_nodes: Vec<String>,
+    /// Limits an approval to what is shown here. Null if the count did not finish in time: there may be more chunks.
+    #[schema(required)]
+    pub as_of: Option<i64>,
 }
 
 /// Number and size of unknown chunks.

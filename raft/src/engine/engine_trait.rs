@@ -156,6 +156,16 @@ impl<R: AsyncRuntime, D: Disk> Engine for RaftEngine<R, D> {
         Ok(scan.value)
     }
 
+    async fn chunks_on(
+        &self,
+        node: &NodeId,
+        cursor: Option<ScanCursor>,
+        limit: usize,
+    ) -> Result<ChunkScan, EngineError> {
+        let scan = self.read(|state| state.pages().chunks_on(node, cursor.as_ref(), limit))?;
+        Ok(scan.value)
+    }
+
     async fn tasks(
         &self,
         node: Option<NodeId>,

@@ -32,6 +32,9 @@ const CACHE_BYTES: usize = 256 << 20;
 /// Bytes to collect in memory before a commit.
 const COMMIT_BYTES: usize = 32 << 20;
 
+/// Segments to add to the index of nodes at once.
+const INDEX_BATCH: usize = 8_192;
+
 /// Term of the imported state. The replica becomes leader in the next term.
 const TERM: u64 = 1;
 
@@ -237,6 +240,9 @@ impl<D: Disk> Importer<D> {
     ) -> Result<Imported, StoreError> {
         self.write_staged()?;
         self.write_pending(1)?;
+        while self.state.extend_node_index(INDEX_BATCH)? {
+            self.write_pending(0)?;
+        }
         self.commit()?;
         self.check()?;
         let applied = LogIdRecord {

@@ -31,11 +31,13 @@ pub(crate) enum Table {
     Usage,
     /// Tokens of clients, by their public part.
     Tokens,
+    /// Segments by the nodes of their replicas.
+    NodeIndex,
 }
 
 impl Table {
     /// All tables in the order in which they are written.
-    pub(crate) const ALL: [Self; 13] = [
+    pub(crate) const ALL: [Self; 14] = [
         Self::Meta,
         Self::Nodes,
         Self::Beats,
@@ -49,6 +51,7 @@ impl Table {
         Self::Tasks,
         Self::Usage,
         Self::Tokens,
+        Self::NodeIndex,
     ];
 
     /// Converts a number, as from `table as u8`.
@@ -71,6 +74,7 @@ impl Table {
             Self::Tasks => "tasks",
             Self::Usage => "usage",
             Self::Tokens => "tokens",
+            Self::NodeIndex => "node_index",
         }
     }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use zephyrfs_core::id::ChunkId;
 use zephyrfs_core::row::ChunkRow;
 
+use super::node_index::NodeIndex;
 use super::registry::Registry;
 use super::segment::{Segment, SegmentEntry, SegmentKey};
 use super::usages::Counts;
@@ -218,8 +219,9 @@ impl SegmentChanges {
     }
 
     /// Writes all changed segments, and deletes the empty ones.
-    pub(super) fn write(self, tables: &mut LayeredTables) -> Result<(), StoreError> {
+    pub(super) fn write(self, tables: &mut LayeredTables, index: &NodeIndex) -> Result<(), StoreError> {
         for (segment_key, segment) in self.segments {
+            index.update(tables, segment_key, &segment)?;
             if segment.entries.is_empty() {
                 tables.delete(Table::Segments, &segment_key.to_bytes());
             } else {

@@ -6,6 +6,7 @@ use zephyrfs_core::encoding::Version;
 use zephyrfs_core::row::ClusterRow;
 use zephyrfs_core::units::Timestamp;
 
+use super::node_index::NodeIndex;
 use super::{decode, encode};
 use crate::error::StoreError;
 use crate::kv::{Layer, LayerMetadata, LayeredTables, Table};
@@ -44,6 +45,8 @@ pub(crate) struct Header {
     /// Id of the cluster. The log contains it too, but may be lost.
     #[serde(default, rename = "cluster_id@3")]
     pub(crate) cluster_id: Option<String>,
+    #[serde(default, rename = "node_index@7")]
+    pub(crate) node_index: NodeIndex,
 }
 
 /// Stored id of a log entry.

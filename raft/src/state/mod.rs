@@ -9,6 +9,7 @@ mod dump;
 mod files;
 mod header;
 mod load;
+mod node_index;
 mod pages;
 mod registry;
 mod segment;

@@ -7,7 +7,9 @@ use zephyrfs_core::id::{ChunkId, FileId, NodeId, RequestId};
 use zephyrfs_core::row::{ChunkRow, FileRow, TaskRow, TokenRow};
 use zephyrfs_core::units::Timestamp;
 
+use super::node_index::{self, NodeIndex};
 use super::registry::Registry;
+use super::segment::{Segment, SegmentKey};
 use super::{chunks, decode, decode_expiry, dump, files, tasks, text_key};
 use crate::error::StoreError;
 use crate::kv::{LayeredTables, Table};
@@ -24,6 +26,7 @@ const MIN_CHUNKS_PER_SEGMENT: usize = 4;
 pub(crate) struct Pages<'a> {
     pub(super) tables: &'a LayeredTables,
     pub(super) registry: &'a Registry,
+    pub(super) index: &'a NodeIndex,
 }
 
 impl Pages<'_> {
@@ -138,6 +141,58 @@ impl Pages<'_> {
         let after = after.map(|(_, chunk)| chunk);
         let page = tasks::of_node(self.tables, self.registry, node, after)?;
         page.map(keyed).take(limit).collect()
+    }
+
+    /// Returns the chunks with a replica on a node in storage order, and the cursor of the next page.
+    pub(crate) fn chunks_on(
+        &self,
+        node: &NodeId,
+        cursor: Option<&ScanCursor>,
+        limit: usize,
+    ) -> Result<ChunkScan, StoreError> {
+        let mut items = Vec::new();
+        if self.registry.get(node).is_none() {
+            return Ok(ChunkScan { items, next: None });
+        }
+        let node = self.registry.handle_of(node)?;
+        let after = cursor
+            .map(|cursor| SegmentKey::parse(cursor.as_bytes()))
+            .transpose()?;
+        let max_segments = limit.div_ceil(MIN_CHUNKS_PER_SEGMENT);
+        let (indexed, mut next) = node_index::segments_of(self.tables, node, after, max_segments)?;
+        let indexed = indexed.into_iter().map(|key| {
+            let missing = || StoreError::corrupt(Table::NodeIndex.name(), "a segment does not exist");
+            Ok::<_, StoreError>((
+                key,
+                self.tables
+                    .get(Table::Segments, &key.to_bytes())?
+                    .ok_or_else(missing)?,
+            ))
+        });
+        let rest = next
+            .is_none()
+            .then(|| node_index::segments_after(self.tables, after.max(self.index.until)))
+            .transpose()?;
+        let rest = rest.into_iter().flatten().map(|pair| {
+            let (key, value) = pair?;
+            Ok((SegmentKey::parse(&key)?, value))
+        });
+        for (count, pair) in (1..).zip(indexed.chain(rest)) {
+            let (key, value) = pair?;
+            let segment: Segment = decode(Table::Segments, &value)?;
+            for record in segment
+                .records()
+                .filter(|record| record.nodes().any(|other| other == node))
+            {
+                items.push((record.id.clone(), segment.to_row(record, self.registry)?));
+            }
+            if items.len() >= limit || count >= max_segments {
+                next = Some(key);
+                break;
+            }
+        }
+        let next = next.map(|key| ScanCursor::new(key.to_bytes().to_vec()));
+        Ok(ChunkScan { items, next })
     }
 
     /// Returns chunks in storage order, and the cursor of the next page.

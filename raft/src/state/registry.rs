@@ -115,7 +115,7 @@ impl Registry {
         })
     }
 
-    /// Version of the node rows. It increases with every change of a row, but not with heartbeats.
+    /// Version of the node rows. It increases with every change of a row, but not with heartbeats or reported removals.
     pub(crate) const fn version(&self) -> u64 {
         self.version
     }
@@ -159,7 +159,12 @@ impl Registry {
         if before.is_none() {
             self.by_handle.push(id.clone());
         }
-        self.version += 1;
+        if !before
+            .as_ref()
+            .is_some_and(|before| differs_only_in_last_removal(before, row))
+        {
+            self.version += 1;
+        }
         Ok(before)
     }
 
@@ -209,4 +214,13 @@ impl Registry {
             StoreError::corrupt(Table::Segments.name(), format!("no node has handle {handle}"))
         })
     }
+}
+
+fn differs_only_in_last_removal(old: &NodeRow, new: &NodeRow) -> bool {
+    if old.disk.last_removal == new.disk.last_removal {
+        return false;
+    }
+    let mut old = old.clone();
+    old.disk.last_removal = new.disk.last_removal;
+    old == *new
 }

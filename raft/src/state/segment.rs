@@ -21,9 +21,11 @@ const STATE_MASK: u32 = (1 << STATE_BITS) - 1;
 const ASSIGNED: u32 = 0;
 const STORED: u32 = 1;
 const DELETING: u32 = 2;
+/// The state is in [`Record::other_states`].
+const OTHER: u32 = 3;
 
 /// Key of a segment: the handle of a file, and the number of the segment in that file.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct SegmentKey {
     pub(crate) handle: u64,
     pub(crate) segment: u32,
@@ -39,6 +41,11 @@ impl SegmentKey {
         bytes[..8].copy_from_slice(&self.handle.to_be_bytes());
         bytes[8..].copy_from_slice(&self.segment.to_be_bytes());
         bytes
+    }
+
+    pub(super) fn parse(bytes: &[u8]) -> Result<Self, StoreError> {
+        Self::from_bytes(bytes)
+            .ok_or_else(|| StoreError::corrupt(Table::Segments.name(), "key has the wrong length"))
     }
 
     pub(crate) fn from_bytes(bytes: &[u8]) -> Option<Self> {
@@ -93,6 +100,11 @@ pub(crate) struct Record {
     unreferenced_since: Option<Timestamp>,
     /// Handle of the node times four, plus the number of the state.
     replicas: Vec<u32>,
+    /// States without a number, in the order of their replicas.
+    #[serde(default, rename = "other_states@7")]
+    other_states: Vec<ReplicaState>,
+    #[serde(default, rename = "is_lost@7")]
+    is_lost: bool,
 }
 
 /// File that the chunk's row names as its home.
@@ -109,6 +121,11 @@ impl Record {
         self.size
     }
 
+    /// Handles of the nodes with a replica in any state.
+    pub(super) fn nodes(&self) -> impl Iterator<Item = u32> {
+        self.replicas.iter().map(|stored| stored >> STATE_BITS)
+    }
+
     /// Handles of the nodes whose usage includes the chunk, as in [`zephyrfs_core::users`].
     pub(super) fn users(&self) -> impl Iterator<Item = u32> {
         let is_referenced = self.home != Home::Unreferenced;
@@ -121,12 +138,24 @@ impl Record {
 }
 
 impl Segment {
+    pub(super) fn records(&self) -> impl Iterator<Item = &Record> {
+        self.entries.iter().filter_map(|entry| match entry {
+            SegmentEntry::Stored(record) => Some(record),
+            SegmentEntry::Reference(..) => None,
+        })
+    }
+
+    /// Handles of the nodes with replicas, in ascending order.
+    pub(super) fn nodes(&self) -> Vec<u32> {
+        let mut nodes: Vec<u32> = self.records().flat_map(Record::nodes).collect();
+        nodes.sort_unstable();
+        nodes.dedup();
+        nodes
+    }
+
     /// Returns the record of a chunk if this segment contains it.
     pub(crate) fn record(&self, id: &ChunkId) -> Option<&Record> {
-        self.entries.iter().find_map(|entry| match entry {
-            SegmentEntry::Stored(record) if record.id == *id => Some(record),
-            SegmentEntry::Stored(_) | SegmentEntry::Reference(..) => None,
-        })
+        self.records().find(|record| record.id == *id)
     }
 
     /// Converts a chunk's row to a record of this segment.
@@ -145,7 +174,9 @@ impl Segment {
             sharers,
             unreferenced_since,
             replicas,
+            is_lost,
         } = row;
+        let states = replicas.iter().map(|replica| replica.state);
         Ok(Record {
             id: id.clone(),
             hash: (hash.as_str() != id.as_str()).then(|| hash.clone()),
@@ -161,8 +192,12 @@ impl Segment {
             unreferenced_since: *unreferenced_since,
             replicas: replicas
                 .iter()
-                .map(|replica| encode_replica(replica, registry))
-                .collect::<Result<_, _>>()?,
+                .map(
+                    |replica| Ok(registry.handle_of(&replica.node)? << STATE_BITS | number_of(replica.state)),
+                )
+                .collect::<Result<_, StoreError>>()?,
+            other_states: states.filter(|state| number_of(*state) == OTHER).collect(),
+            is_lost: *is_lost,
         })
     }
 
@@ -178,7 +213,10 @@ impl Segment {
             sharers,
             unreferenced_since,
             replicas,
+            other_states,
+            is_lost,
         } = record;
+        let mut other_states = other_states.iter().copied();
         Ok(ChunkRow {
             hash: hash.clone().unwrap_or_else(|| ContentHash::from(id.as_str())),
             size: *size,
@@ -193,32 +231,34 @@ impl Segment {
             unreferenced_since: *unreferenced_since,
             replicas: replicas
                 .iter()
-                .map(|&stored| decode_replica(stored, registry))
+                .map(|&stored| decode_replica(stored, &mut other_states, registry))
                 .collect::<Result<_, _>>()?,
+            is_lost: *is_lost,
         })
     }
 }
 
-fn encode_replica(replica: &Replica, registry: &Registry) -> Result<u32, StoreError> {
-    let state = match replica.state {
+const fn number_of(state: ReplicaState) -> u32 {
+    match state {
         ReplicaState::Assigned => ASSIGNED,
         ReplicaState::Stored => STORED,
         ReplicaState::Deleting => DELETING,
-    };
-    Ok(registry.handle_of(&replica.node)? << STATE_BITS | state)
+        ReplicaState::Fetching | ReplicaState::Missing => OTHER,
+    }
 }
 
-fn decode_replica(stored: u32, registry: &Registry) -> Result<Replica, StoreError> {
+fn decode_replica(
+    stored: u32,
+    other_states: &mut impl Iterator<Item = ReplicaState>,
+    registry: &Registry,
+) -> Result<Replica, StoreError> {
     let state = match stored & STATE_MASK {
         ASSIGNED => ReplicaState::Assigned,
         STORED => ReplicaState::Stored,
         DELETING => ReplicaState::Deleting,
-        _ => {
-            return Err(StoreError::corrupt(
-                Table::Segments.name(),
-                "a replica has an unknown state",
-            ));
-        }
+        _ => other_states
+            .next()
+            .ok_or_else(|| StoreError::corrupt(Table::Segments.name(), "a replica has an unknown state"))?,
     };
     Ok(Replica {
         node: registry.node_of(stored >> STATE_BITS)?.clone(),

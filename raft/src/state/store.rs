@@ -15,7 +15,7 @@ use super::load::Loader;
 use super::pages::Pages;
 use super::registry::Registry;
 use super::usages::{Counts, Usages};
-use super::{encode, sharers, tasks};
+use super::{encode, node_index, sharers, tasks};
 use crate::error::StoreError;
 use crate::kv::{Base, Layer, LayeredTables, Table};
 
@@ -116,7 +116,13 @@ impl State {
         Pages {
             tables: &self.tables,
             registry: &self.registry,
+            index: &self.header.node_index,
         }
+    }
+
+    /// Adds up to `limit` segments to the index of nodes, without waiting for commands. Returns false if none were left.
+    pub(crate) fn extend_node_index(&mut self, limit: usize) -> Result<bool, StoreError> {
+        self.header.node_index.extend(&mut self.tables, 1..=limit)
     }
 
     /// All rows, grouped by kind.
@@ -160,10 +166,13 @@ impl RowStore for State {
             header,
             ..
         } = self;
+        let has_index = header.version() >= node_index::FIRST_VERSION;
         let Header {
             totals,
             next_handle,
             cluster,
+            node_index,
+            last_time,
             ..
         } = header;
         let mut counts = Counts {
@@ -236,7 +245,10 @@ impl RowStore for State {
                 )?;
             }
         }
-        changes.write(tables)?;
+        changes.write(tables, node_index)?;
+        if has_index {
+            node_index.keep_up(tables, *last_time)?;
+        }
         Ok(counts.recorder.into_changes())
     }
 

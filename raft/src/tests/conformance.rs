@@ -5,7 +5,8 @@ use std::sync::Arc;
 use zephyrfs_core::conformance::{StoreUnderTest, check, run};
 use zephyrfs_core::encoding::Version;
 use zephyrfs_core::event::Change;
-use zephyrfs_core::row::Row;
+use zephyrfs_core::id::{ChunkId, NodeId};
+use zephyrfs_core::row::{ChunkRow, Row};
 use zephyrfs_core::store::RowStore;
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
 use zephyrfs_core::{Context, Envelope, ReadSet, Rejection, Response, Totals, View, decide};
@@ -41,6 +42,10 @@ impl StateInRedb {
 
     /// Advances the layers by one step: freeze, commit, or reopen.
     fn move_layers(&mut self) {
+        // Some segments are indexed, and others are not.
+        if self.applied.is_multiple_of(5) {
+            self.state.extend_node_index(self.applied as usize / 5).unwrap();
+        }
         match self.applied % 7 {
             2 => drop(self.state.freeze().unwrap()),
             4 => self.commit(),
@@ -100,6 +105,10 @@ impl StoreUnderTest for StateInRedb {
 
     fn changes(&self) -> Vec<Change> {
         self.changes.clone()
+    }
+
+    fn chunks_on(&self, node: &NodeId) -> Option<Vec<(ChunkId, ChunkRow)>> {
+        Some(super::node_index::chunks_on(&self.state, node, 1 + self.applied as usize % 11).0)
     }
 
     fn view(&self, reads: &ReadSet) -> Option<View> {

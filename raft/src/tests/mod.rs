@@ -9,6 +9,7 @@ mod events;
 mod exchange;
 mod leader_change;
 mod log_migration;
+mod node_index;
 mod panics;
 mod purged;
 mod recovery;

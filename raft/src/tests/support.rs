@@ -99,6 +99,8 @@ pub(super) fn node(id: &str) -> Proposal {
         capacity: ByteSize::new(1 << 40),
         capabilities: [("zone".to_owned(), "z1".to_owned())].into(),
         peers: Vec::new(),
+        resumes: false,
+        is_foreign: false,
     }))
 }
 

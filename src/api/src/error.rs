@@ -129,6 +129,13 @@ const fn rejected(rejection: &Rejection) -> ErrorStatus {
         Rejection::NodeRemoved { .. } => {
             domain_error(Code::NotFound, StatusCode::NOT_FOUND, "node unregistered")
         }
+        Rejection::InventoryNeeded { .. } => {
+            domain_error(Code::NotFound, StatusCode::NOT_FOUND, "node must register again")
+        }
+        Rejection::NodeInUse { .. } => domain_error(Code::Aborted, StatusCode::CONFLICT, "node id in use"),
+        Rejection::OutdatedReport { .. } => {
+            domain_error(Code::Aborted, StatusCode::CONFLICT, "outdated report")
+        }
         Rejection::FileNotFound { .. } => {
             domain_error(Code::NotFound, StatusCode::NOT_FOUND, "file not found")
         }

@@ -25,6 +25,7 @@ macro_rules! rejection_messages {
 }
 
 rejection_messages! {
+    CheckStopResponse
     ClusterChangeResponse
     DeleteFileResponse
     ExplainChunkResponse

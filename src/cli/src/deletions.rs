@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 use serde_json::json;
-use zephyrfs_client::RetrySafety;
+use zephyrfs_client::{Request, RetrySafety};
 use zephyrfs_proto::rest::{DeletionRecord, Success, UnknownChunksRecord};
 
 use crate::arguments::ClientArgs;
@@ -24,8 +24,12 @@ pub(crate) struct DeletionsCommand {
 pub(crate) enum DeletionsAction {
     /// Show the unknown chunks that wait for a decision
     Status,
-    /// Delete the unknown chunks, and trust the restored state of the coordinator
-    Approve,
+    /// Delete the unknown chunks, also kept ones; trust a restored state and nodes from another cluster
+    Approve {
+        /// Approve only what `deletions status` showed with this value [default: everything so far]
+        #[arg(long, value_name = "VALUE")]
+        as_of: Option<u64>,
+    },
     /// Keep the unknown chunks
     Keep,
 }
@@ -38,15 +42,19 @@ impl DeletionsAction {
     pub(crate) async fn run(self, session: &mut Session<'_>) -> Result<(), CliError> {
         let (decision, default) = match self {
             Self::Status => return session.show(&["deletions"], |status| render(&status)).await,
-            Self::Approve => ("approve", "the unknown chunks will be deleted"),
+            Self::Approve { .. } => ("approve", "the unknown chunks will be deleted"),
             Self::Keep => ("keep", "the unknown chunks are kept"),
         };
         let render = |response: Success| display::outcome(response.message, || default.to_owned());
         // The second of two equal decisions has no effect.
         let retry_safety = RetrySafety::Idempotent;
-        session
-            .post(&["deletions", decision], &json!({}), retry_safety, render)
-            .await
+        let mut request = Request::post(["deletions", decision], &json!({}), retry_safety)
+            .map_err(|error| CliError::Local(format!("cannot encode the request: {error}")))?;
+        if let Self::Approve { as_of: Some(as_of) } = self {
+            request = request.query("as_of", as_of.to_string());
+        }
+        let response = session.send(&request).await?;
+        session.output.response(&response, render)
     }
 }
 
@@ -55,7 +63,7 @@ fn render(status: &DeletionRecord) -> String {
         0 => "none".to_owned(),
         chunks => format!("{chunks}, {}", display::size(found.bytes)),
     };
-    let unconfirmed = match status.unconfirmed_nodes.as_slice() {
+    let nodes = |nodes: &[String]| match nodes {
         [] => "none".to_owned(),
         nodes => format!("{}: {}", nodes.len(), display::escaped(&nodes.join(", "))),
     };
@@ -67,7 +75,15 @@ fn render(status: &DeletionRecord) -> String {
         ("Unknown chunks that are kept", unknown(&status.kept)),
         (
             "Nodes without an inventory since the state was restored",
-            unconfirmed,
+            nodes(&status.unconfirmed_nodes),
         ),
+        ("Nodes from another cluster", nodes(&status.foreign_nodes)),
+        match status.as_of {
+            Some(as_of) => (
+                "To approve only these",
+                format!("coordinator deletions approve --as-of {as_of}"),
+            ),
+            None => ("Count", "may be incomplete; use a longer --timeout".to_owned()),
+        },
     ])
 }

@@ -128,6 +128,7 @@ async fn poll(
 ) -> Result<(), CliError> {
     let (mut previous, mut unchanged) = (None, 0);
     let mut reported = Vec::new();
+    let mut obstacle = None;
     loop {
         // Without progress, request the reasons from time to time.
         let wants_reasons = unchanged > 0 && unchanged % POLLS_PER_REASON == 0;
@@ -151,6 +152,11 @@ async fn poll(
                 previous = Some(status.copies_left);
                 bar.set_position((status.progress_percent * 10.0) as u64);
                 bar.set_message(line);
+                if let Some(new) = status.obstacle.as_ref().filter(|_| status.obstacle != obstacle) {
+                    let text = format!("the drain cannot finish yet: {}", display::escaped(new));
+                    bar.suspend(|| session.output.note(&text));
+                }
+                obstacle = status.obstacle;
                 if wants_reasons {
                     let left = status.chunks.iter();
                     let reasons: Vec<String> = left
@@ -208,6 +214,8 @@ fn render(status: &DrainRecord) -> String {
             "yes, since {}; it can be switched off",
             display::optional(status.drained_at.as_deref())
         )
+    } else if let Some(obstacle) = &status.obstacle {
+        format!("no: {}", display::escaped(obstacle))
     } else {
         "no".to_owned()
     };

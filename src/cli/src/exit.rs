@@ -18,7 +18,7 @@ pub enum CliError {
     /// The replica is unhealthy, or its health endpoint did not respond.
     #[error("{0}")]
     Unhealthy(String),
-    /// The coordinator rejected the request, or a local command refused to run.
+    /// The coordinator rejected the request, a local command refused to run, or a check found data at risk.
     #[error("{0}")]
     Rejected(String),
     /// The endpoint is not a coordinator, or has an incompatible API.
@@ -120,7 +120,7 @@ pub const EXIT_CODES: &str = "\
 Exit codes:
   0  success
   1  invalid arguments or configuration, a local error, or an unhealthy replica
-  2  rejected
+  2  rejected; for fsck and node ok-to-stop: data is or may become unreadable
   3  not found
   4  no leader, no quorum or no reachable endpoint; nothing was changed
   5  not confirmed in time; the outcome is unknown";

@@ -13,6 +13,7 @@ pub mod display;
 mod drain;
 pub mod exit;
 mod file;
+mod fsck;
 mod list;
 mod node;
 pub mod output;
@@ -36,6 +37,7 @@ use cluster::ClusterCommand;
 use deletions::DeletionsCommand;
 use exit::CliError;
 use file::FileCommand;
+use fsck::FsckCommand;
 use node::NodeCommand;
 use output::{Format, Output, Streams};
 use repair::RepairCommand;
@@ -55,6 +57,7 @@ use why::WhyCommand;
 pub enum Command {
     Status(StatusCommand),
     File(FileCommand),
+    Fsck(FsckCommand),
     Node(NodeCommand),
     Chunk(ChunkCommand),
     Repair(RepairCommand),
@@ -146,6 +149,10 @@ async fn execute(command: Command, streams: Streams<'_>) -> Result<(), CliError>
         Command::Cluster(command) => {
             let mut session = Session::new(&command.client(), streams)?;
             command.action.run(&mut session).await
+        }
+        Command::Fsck(command) => {
+            let mut session = Session::new(&command.client, streams)?;
+            command.run(&mut session).await
         }
         Command::Watch(command) => {
             let mut session = Session::new(&command.client, streams)?;

@@ -11,7 +11,7 @@ use crate::exit::CliError;
 use crate::session::Session;
 
 /// Maximum number of items that the API returns per page.
-const MAX_PAGE_SIZE: usize = 1000;
+pub(crate) const MAX_PAGE_SIZE: usize = 1000;
 
 /// Prints up to `args.limit` items of the list at `path`, and a message if there are more.
 ///

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueEnum};
 use serde_json::json;
+use zephyrfs_client::Request;
 use zephyrfs_proto::coordinator::NodeStats;
-use zephyrfs_proto::rest::{NodeRecord, NodeStateResponse};
+use zephyrfs_proto::rest::{CheckStopResponse, NodeRecord, NodeStateResponse};
 
 use crate::arguments::{ClientArgs, ListArgs, WriteArgs};
 use crate::display::{self, EMPTY};
@@ -86,6 +87,15 @@ pub(crate) enum NodeAction {
         #[command(flatten)]
         write: WriteArgs,
     },
+    /// Check that all data stays readable if these nodes stop together; exit code 2 if not, or in doubt
+    OkToStop {
+        /// Node ids
+        #[arg(value_name = "ID", value_parser = values::id, required_unless_present = "zone")]
+        ids: Vec<String>,
+        /// Include all nodes of this zone
+        #[arg(long)]
+        zone: Option<String>,
+    },
     /// Announce maintenance: repair does not replace the node's chunks during that time
     Maintenance {
         /// Node id
@@ -143,12 +153,60 @@ impl NodeAction {
             Self::CancelDrain { id, write } => change(session, &id, "cancel-drain", &empty_body, write).await,
             Self::DrainStatus { id, chunks } => drain::show(session, &id, chunks).await,
             Self::Activate { id, write } => change(session, &id, "activate", &empty_body, write).await,
+            Self::OkToStop { ids, zone } => check_stop(session, ids, zone).await,
             Self::Maintenance { id, duration, write } => {
                 let body = json!({ "for": format!("{}s", duration.as_secs()) });
                 change(session, &id, "maintenance", &body, write).await
             }
         }
     }
+}
+
+async fn check_stop(
+    session: &mut Session<'_>,
+    ids: Vec<String>,
+    zone: Option<String>,
+) -> Result<(), CliError> {
+    let query = ids
+        .into_iter()
+        .map(|id| ("node_ids", id))
+        .chain(zone.map(|zone| ("zone", zone)));
+    let request = query.fold(Request::get(["ok-to-stop"]), |request, (name, value)| {
+        request.query(name, value)
+    });
+    // The check reads all chunks of the nodes. Servers allow this time by default.
+    session.set_default_timeout(Duration::from_secs(30));
+    let response = session.send(&request).await?;
+    let CheckStopResponse { ok, message, .. } = response.read()?;
+    // A closed pipe must not hide the verdict.
+    let printed = session
+        .output
+        .response(&response, |check| render_stop_check(&check));
+    if ok {
+        printed
+    } else {
+        Err(CliError::Rejected(display::text(&message)))
+    }
+}
+
+fn render_stop_check(check: &CheckStopResponse) -> String {
+    if check.ok {
+        return display::text(&check.message) + "\n";
+    }
+    let lines = |lines: &[String]| -> String {
+        lines
+            .iter()
+            .map(|line| format!("- {}\n", display::escaped(line)))
+            .collect()
+    };
+    let mut text = format!("Reasons:\n{}", lines(&check.reasons));
+    if !check.files.is_empty() {
+        text += &format!("Files at risk:\n{}", lines(&check.files));
+    }
+    if !check.complete {
+        text += "The search ended early; more files may be at risk.\n";
+    }
+    text
 }
 
 /// Starts a drain, and waits until it is complete if requested.

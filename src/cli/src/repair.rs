@@ -1,17 +1,18 @@
-//! `coordinator repair`: shows the state of repair, and resumes it after a mass failure.
+//! `coordinator repair`: shows the state of repair, and controls it.
 
 use clap::{Args, Subcommand};
 use serde_json::json;
 use zephyrfs_client::RetrySafety;
-use zephyrfs_proto::rest::{ReleaseRepairResponse, RepairRecord, RunningPassRecord};
+use zephyrfs_proto::rest::{ReleaseRepairResponse, RepairRecord, RunningPassRecord, Success};
 
 use crate::arguments::ClientArgs;
 use crate::display::{self, EMPTY};
 use crate::exit::CliError;
 use crate::session::Session;
 use crate::table::{self, Align};
+use crate::values;
 
-/// Show the state of repair, or resume it after a mass failure
+/// Show the state of repair; pause, throttle or resume it
 #[derive(Debug, Args)]
 pub(crate) struct RepairCommand {
     #[command(flatten)]
@@ -26,6 +27,16 @@ pub(crate) enum RepairAction {
     Status,
     /// Resume stopped repair without waiting for the silent nodes
     Release,
+    /// Give nodes no more tasks until `repair resume`
+    Pause,
+    /// End the pause
+    Resume,
+    /// Limit the bandwidth of all copies together
+    Throttle {
+        /// Bytes per second, such as 50MiB; `off` returns to the configured limit
+        #[arg(value_parser = rate)]
+        rate: u64,
+    },
 }
 
 impl RepairAction {
@@ -36,6 +47,11 @@ impl RepairAction {
     pub(crate) async fn run(self, session: &mut Session<'_>) -> Result<(), CliError> {
         match self {
             Self::Status => session.show(&["repair"], |status| render(&status)).await,
+            Self::Pause => control(session, "pause", json!({})).await,
+            Self::Resume => control(session, "resume", json!({})).await,
+            Self::Throttle { rate } => {
+                control(session, "throttle", json!({ "bytes_per_second": rate })).await
+            }
             Self::Release => {
                 let render = |ReleaseRepairResponse { message, nodes, .. }| {
                     display::outcome(message, || format!("repair no longer waits for {nodes} nodes"))
@@ -50,6 +66,21 @@ impl RepairAction {
             }
         }
     }
+}
+
+fn rate(text: &str) -> Result<u64, String> {
+    match text {
+        "off" => Ok(0),
+        _ => values::size(text.strip_suffix("/s").unwrap_or(text)).map(|size| size.as_u64()),
+    }
+}
+
+async fn control(session: &mut Session<'_>, verb: &str, body: serde_json::Value) -> Result<(), CliError> {
+    let render = |response: Success| display::outcome(response.message, || "repair is changed".to_owned());
+    session
+        .post(&["repair", verb], &body, RetrySafety::Idempotent, render)
+        .await
+        .map_err(add_status_command)
 }
 
 fn add_status_command(error: CliError) -> CliError {
@@ -83,6 +114,15 @@ fn render(status: &RepairRecord) -> String {
             ),
         ],
     };
+    if status.paused {
+        fields.push(("Paused", "yes, until `coordinator repair resume`".to_owned()));
+    }
+    if status.throttle_bytes_per_second > 0 {
+        fields.push((
+            "Throttle",
+            format!("{}/s", display::size(status.throttle_bytes_per_second)),
+        ));
+    }
     let Some(report) = &status.report else {
         fields.push((
             "Statistics",
@@ -112,10 +152,11 @@ fn render(status: &RepairRecord) -> String {
                 pass.chunks,
                 pass.took_seconds,
                 display::text(&pass.ended),
-                // The statistics are not updated while repair is stopped.
+                // Earlier versions, which list no problems, do not count while repair is stopped.
                 status
                     .brake
                     .as_ref()
+                    .filter(|_| status.problems.is_none())
                     .map_or("", |_| "; the values below are from that time")
             ),
         ),

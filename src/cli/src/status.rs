@@ -5,6 +5,7 @@ use serde::Serialize;
 use serde_json::Value;
 use zephyrfs_client::Request;
 use zephyrfs_proto::coordinator::NetworkStats;
+use zephyrfs_proto::rest::{Problem, RepairRecord};
 
 use crate::arguments::ClientArgs;
 use crate::cluster;
@@ -13,18 +14,20 @@ use crate::exit::CliError;
 use crate::session::Session;
 use crate::table;
 
-/// Show a summary of the coordinator's replicas and the storage network
+/// Show a summary of the coordinator's replicas and the storage network, and all problems
 #[derive(Debug, Args)]
 pub(crate) struct StatusCommand {
     #[command(flatten)]
     pub(crate) client: ClientArgs,
 }
 
-/// Both API responses, unmodified.
+/// Two API responses, unmodified, and the problems.
 #[derive(Debug, Serialize)]
 struct StatusReport {
     cluster: Value,
     network: Option<Value>,
+    /// `None` if they are not known.
+    problems: Option<Vec<Problem>>,
 }
 
 /// Prints the summary. The cluster status is available even without a quorum. If only the network statistics fail, this
@@ -41,7 +44,13 @@ pub(crate) async fn run(session: &mut Session<'_>) -> Result<(), CliError> {
         .ok()
         .map(|response| response.read::<NetworkStats>())
         .transpose()?;
+    let problems = if network.is_ok() {
+        problems(session).await
+    } else {
+        None
+    };
     let status = StatusReport {
+        problems,
         cluster: cluster.body,
         network: network.as_ref().ok().map(|response| response.body.clone()),
     };
@@ -51,9 +60,38 @@ pub(crate) async fn run(session: &mut Session<'_>) -> Result<(), CliError> {
             text.push('\n');
             text.push_str(&render(stats));
         }
-        text
+        text + "\n" + &render_problems(status.problems.as_deref())
     })?;
     network.map(|_| ())
+}
+
+/// Reads the problems. Neither they nor a failure to read them changes the exit code, on which scripts rely.
+async fn problems(session: &mut Session<'_>) -> Option<Vec<Problem>> {
+    let response = session.send(&Request::get(["repair"])).await;
+    match response.and_then(|response| Ok(response.read::<RepairRecord>()?)) {
+        Ok(repair) => repair.problems,
+        Err(error) => {
+            session.output.note(&format!("cannot read the problems: {error}"));
+            None
+        }
+    }
+}
+
+fn render_problems(problems: Option<&[Problem]>) -> String {
+    let render = |problem: &Problem| {
+        format!(
+            " {:<8}  {}\n{:11}{}\n",
+            display::text(&problem.severity.to_uppercase()),
+            display::text(&problem.summary),
+            "",
+            display::text(&problem.advice)
+        )
+    };
+    match problems {
+        None => " The health of the files is not known.\n".to_owned(),
+        Some([]) => " Files and storage nodes are healthy.\n".to_owned(),
+        Some(problems) => problems.iter().map(render).collect(),
+    }
 }
 
 fn render(network: &NetworkStats) -> String {

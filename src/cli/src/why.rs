@@ -1,4 +1,4 @@
-//! `coordinator why`: explains the state of a chunk, node or task.
+//! `coordinator why`: explains the state of a file, chunk, node or task.
 
 use clap::{Args, Subcommand};
 use serde::Deserialize;
@@ -13,7 +13,7 @@ use crate::table::{self, Align};
 use crate::values;
 use crate::watch::format_change;
 
-/// Explain the state of a chunk, node or task
+/// Explain the state of a file, chunk, node or task
 #[derive(Debug, Args)]
 pub(crate) struct WhyCommand {
     #[command(flatten)]
@@ -24,6 +24,12 @@ pub(crate) struct WhyCommand {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Subject {
+    /// Explain the health of a file
+    File {
+        /// File id
+        #[arg(value_parser = values::id)]
+        id: String,
+    },
     /// Explain why a chunk lacks copies or has too many
     Chunk {
         /// Chunk id
@@ -60,6 +66,7 @@ impl Subject {
     /// Any [`CliError`].
     pub(crate) async fn run(self, session: &mut Session<'_>) -> Result<(), CliError> {
         let (kind, id) = match &self {
+            Self::File { id } => ("file", id),
             Self::Chunk { id } => ("chunk", id),
             Self::Node { id } => ("node", id),
             Self::Task { id } => ("task", id),

@@ -63,6 +63,30 @@ impl Client {
         .await
     }
 
+    /// Like [`Client::files`], with the health of each file.
+    pub async fn check_files(
+        &self,
+        prefix: &str,
+        page_token: &str,
+    ) -> Result<rest::List<rest::FileHealth>, ClientError> {
+        self.call(
+            Request::get(["fsck"])
+                .query("prefix", prefix)
+                .query("page_token", page_token),
+        )
+        .await
+    }
+
+    /// Checks that all data stays readable if these nodes stop together.
+    pub async fn check_stop(&self, ids: &[&str]) -> Result<rest::CheckStopResponse, ClientError> {
+        let request = Request::get(["ok-to-stop"]);
+        self.call(
+            ids.iter()
+                .fold(request, |request, id| request.query("node_ids", *id)),
+        )
+        .await
+    }
+
     /// Returns a page of the storage nodes. The token of the first page is empty.
     pub async fn nodes(&self, page_token: &str) -> Result<rest::List<rest::NodeRecord>, ClientError> {
         self.call(Request::get(["nodes"]).query("page_token", page_token))

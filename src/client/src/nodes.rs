@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE};
 use reqwest::redirect::Policy;
 use reqwest::{Method, RequestBuilder, Response, StatusCode};
@@ -110,6 +111,11 @@ impl NodeClient {
             token: None,
             ticket: Mutex::default(),
         })
+    }
+
+    /// Returns a value for `chunk` in other calls that only the node with this id accepts. Its address may lead to another one.
+    pub fn on_node(chunk: &str, node_id: &str) -> String {
+        format!("{chunk}?node={}", utf8_percent_encode(node_id, NON_ALPHANUMERIC))
     }
 
     /// Returns true if a node has a chunk. It has read the content again, and the coordinator knows it.

@@ -29,6 +29,11 @@ impl Context {
         self.version >= Version(5)
     }
 
+    /// Returns true if copies have all their states, reports are ordered, and nodes verify copies before others are deleted.
+    pub fn tracks_copies(&self) -> bool {
+        self.version >= Version(7)
+    }
+
     /// Returns true if a file with this hash meets the condition of a request. An empty `expected` means that the file must
     /// not exist. Before version 6, it also matched a file without a hash.
     pub(crate) fn is_expected_hash(&self, hash: &ContentHash, expected: &ContentHash) -> bool {

@@ -394,6 +394,22 @@ pub trait Engine: Send + Sync + 'static {
     /// Same as [`Engine::view`].
     async fn scan_chunks(&self, cursor: Option<ScanCursor>, limit: usize) -> Result<ChunkScan, EngineError>;
 
+    /// Returns a page of the chunks with a replica on a node, in any state, referenced or not. It behaves like
+    /// [`Engine::scan_chunks`]; a page before the last may be empty. Engines with an index do not read the other chunks.
+    ///
+    /// # Errors
+    /// Same as [`Engine::view`].
+    async fn chunks_on(
+        &self,
+        node: &NodeId,
+        cursor: Option<ScanCursor>,
+        limit: usize,
+    ) -> Result<ChunkScan, EngineError> {
+        let mut scan = self.scan_chunks(cursor, limit).await?;
+        scan.items.retain(|(_, row)| row.replica_on(node).is_some());
+        Ok(scan)
+    }
+
     /// Returns a page of the tasks of one node, or of all nodes. The order is up to the engine.
     ///
     /// # Errors

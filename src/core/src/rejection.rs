@@ -137,4 +137,25 @@ pub enum Rejection {
         /// Requested node.
         node: NodeId,
     },
+    /// Another process has registered under the id of the node.
+    #[error("another process uses the id {node}; stop one of them, or give it its own id and disks")]
+    #[serde(rename = "NodeInUse@7")]
+    NodeInUse {
+        /// Id of the node.
+        node: NodeId,
+    },
+    /// The node has reported a removal since it wrote this report.
+    #[error("node {node} has reported newer changes; look at its disks again")]
+    #[serde(rename = "OutdatedReport@7")]
+    OutdatedReport {
+        /// Id of the node.
+        node: NodeId,
+    },
+    /// The state may differ from the disks of the node.
+    #[error("node {node} must register again and send an inventory")]
+    #[serde(rename = "InventoryNeeded@7")]
+    InventoryNeeded {
+        /// Id of the node.
+        node: NodeId,
+    },
 }

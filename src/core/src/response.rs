@@ -132,6 +132,9 @@ pub enum Response {
     /// The token was changed.
     #[serde(rename = "TokenChanged@4")]
     TokenChanged,
+    /// The node was not registered, because a newer process with its id is running.
+    #[serde(rename = "NodeInUse@7")]
+    NodeInUse,
 }
 
 /// Nodes for one chunk.

@@ -282,6 +282,8 @@ pub(crate) fn register(node: &str) -> Command {
         capabilities: std::collections::BTreeMap::new(),
         peers: Vec::new(),
         inactive_after: INACTIVE_AFTER,
+        is_foreign: false,
+        resumes: false,
     })
 }
 

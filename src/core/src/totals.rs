@@ -88,18 +88,21 @@ impl Totals {
         }
     }
 
-    /// Returns the number of tasks of a kind.
+    /// Returns the number of tasks of a kind. Verifications are not counted.
     pub const fn tasks_of(&self, kind: TaskKind) -> u64 {
-        self.tasks[kind as usize]
+        match kind {
+            TaskKind::Verify => 0,
+            _ => self.tasks[kind as usize],
+        }
     }
 
     /// Records that a task was written or deleted.
     pub fn task_changed(&mut self, old: Option<TaskKind>, new: Option<TaskKind>) {
-        if let Some(new) = new {
-            self.tasks[new as usize] += 1;
+        if let Some(count) = new.and_then(|new| self.tasks.get_mut(new as usize)) {
+            *count += 1;
         }
-        if let Some(old) = old {
-            decrease(&mut self.tasks[old as usize]);
+        if let Some(count) = old.and_then(|old| self.tasks.get_mut(old as usize)) {
+            decrease(count);
         }
     }
 

@@ -1,5 +1,6 @@
 //! PostgreSQL engine of the coordinator: stateless instances that share one database. See `DESIGN.md`.
 
+mod alterations;
 mod columns;
 mod connect;
 mod dump;

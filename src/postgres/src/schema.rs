@@ -8,6 +8,7 @@ use std::time::Duration;
 use sqlx::{Executor as _, query, query_scalar, raw_sql};
 use zephyrfs_core::encoding::Version;
 
+use crate::alterations;
 use crate::error::StoreError;
 use crate::session::Session;
 
@@ -260,6 +261,7 @@ async fn run_migrations(connection: &mut Session, service_id: &str) -> Result<()
             .execute(raw_sql(TABLES))
             .await
             .map_err(|error| foreign_tables(error, DUPLICATE_TABLE))?;
+        alterations::alter_new_tables(&mut transaction).await?;
         // No older instance uses the new tables.
         query("UPDATE schema_version SET version = $1 WHERE only_row")
             .bind(NEWEST)

@@ -133,6 +133,12 @@ impl Session {
         AssertSqlSafe(statement).into_sql_str()
     }
 
+    /// Runs a statement that is not allowed in a transaction. Behind a pooler, it has the server's default settings.
+    pub(crate) async fn execute_outside_transaction(&mut self, statement: &str) -> Result<(), sqlx::Error> {
+        self.connection.execute(AssertSqlSafe(statement)).await?;
+        Ok(())
+    }
+
     /// Checks that the server responds.
     pub(crate) async fn ping(&mut self) -> Result<(), sqlx::Error> {
         self.connection.ping().await

@@ -1,18 +1,21 @@
-//! The repair brake: its status, and its release by an operator.
+//! The status of repair, and an operator's controls: pause, throttle, and the release of the brake.
 
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Instant;
 
-use zephyrfs_core::command::{PAGE, WriteOffNodes};
+use zephyrfs_core::command::{PAGE, UpdateCluster, WriteOffNodes};
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::repair::{Brake, NodeLookup as _, TaskClass};
+use zephyrfs_core::row::RepairControl;
+use zephyrfs_core::units::ByteSize;
 use zephyrfs_core::{Command, Response};
 
 use crate::engine_error::unexpected_response;
-use crate::error::ServiceError;
+use crate::error::{InvalidField, ServiceError};
+use crate::health::Problem;
 use crate::repair::{RepairReport, RepairStatistics};
 use crate::request::RequestContext;
 use crate::state::Service;
@@ -24,6 +27,21 @@ pub struct RepairStatus {
     pub brake: Option<Arc<Brake>>,
     /// Statistics of the leader; `None` if this replica has received none recently.
     pub statistics: Option<RepairStatistics>,
+    /// Pause and throttle.
+    pub control: RepairControl,
+    /// Conditions that need an operator, the most urgent first.
+    pub problems: Vec<Problem>,
+}
+
+/// An operator's change to repair.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RepairChange {
+    /// Give nodes no tasks.
+    Pause,
+    /// End the pause.
+    Resume,
+    /// Limit all copies together, in bytes per second. 0 returns to the configured limit.
+    Throttle(i64),
 }
 
 /// Result of releasing the brake.
@@ -65,12 +83,63 @@ impl Service {
     /// # Errors
     /// [`ServiceError`].
     pub async fn repair_status(&self, context: RequestContext) -> Result<At<RepairStatus>, ServiceError> {
-        let node_map = self.fresh_node_map(context.freshness, context.deadline).await?;
+        let (
+            node_map,
+            At {
+                index,
+                value: cluster,
+            },
+        ) = self.nodes_and_cluster(&context).await?;
+        let statistics = self.repair_state.statistics(&*self.engine);
         let value = RepairStatus {
             brake: node_map.brake.clone().map(Arc::new),
-            statistics: self.repair_state.statistics(&*self.engine),
+            problems: self.problems(&node_map, cluster.as_ref(), statistics.as_ref()),
+            control: cluster.map(|cluster| cluster.repair).unwrap_or_default(),
+            statistics,
         };
-        let index = self.engine.totals().index;
+        Ok(At { index, value })
+    }
+
+    /// Pauses, resumes or throttles repair. Returns a description of the result.
+    ///
+    /// # Errors
+    /// [`ServiceError`]; the same request can be sent again.
+    pub async fn control_repair(
+        &self,
+        change: RepairChange,
+        context: RequestContext,
+    ) -> Result<At<String>, ServiceError> {
+        let (update, value) = match change {
+            RepairChange::Pause => (
+                UpdateCluster::PauseRepair(true),
+                "Repair is paused; lost copies are not replaced until it is resumed".to_owned(),
+            ),
+            RepairChange::Resume => (
+                UpdateCluster::PauseRepair(false),
+                "Repair is no longer paused".to_owned(),
+            ),
+            RepairChange::Throttle(0) => (
+                UpdateCluster::ThrottleRepair(None),
+                "Repair uses the configured bandwidth".to_owned(),
+            ),
+            RepairChange::Throttle(rate) => {
+                let rate = u64::try_from(rate)
+                    .map_err(|_| InvalidField::new("bytes_per_second", "must not be negative"))?;
+                (
+                    UpdateCluster::ThrottleRepair(Some(rate)),
+                    format!("Repair is limited to {}/s", ByteSize::new(rate)),
+                )
+            }
+        };
+        // The update would create the row without a cluster id, which looks like a restored state.
+        if self.nodes_and_cluster(&context).await?.1.value.is_none() {
+            let reason = "repair has not started yet; retry in a moment".to_owned();
+            return Err(ServiceError::Unavailable { reason });
+        }
+        let At { index, .. } = self
+            .propose(Command::UpdateCluster(update), None, context.deadline)
+            .await?;
+        tracing::warn!(change = value, "An operator changed repair");
         Ok(At { index, value })
     }
 

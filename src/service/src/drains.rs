@@ -40,15 +40,19 @@ pub struct DrainStatus {
     pub progress: DrainProgress,
     /// Some of the remaining chunks, with the reason for each.
     pub left: Vec<LeftChunk>,
+    /// Reason why the drain does not end although no stored copy is left.
+    pub obstacle: Option<String>,
 }
 
 /// Result of a change of a node's desired state.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeStateSet {
     /// New status of the node.
     pub status: NodeStatus,
     /// Set if the drain certainly cannot finish yet.
     pub blocker: Option<TooFewNodes>,
+    /// Set if data may be unreadable while a node in maintenance is stopped.
+    pub warning: Option<String>,
 }
 
 /// There are fewer other nodes in service than desired copies of each chunk, so some copies must stay on the node.
@@ -63,6 +67,9 @@ pub struct TooFewNodes {
 impl fmt::Display for NodeStateSet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.status)?;
+        if let Some(warning) = &self.warning {
+            write!(f, "; WARNING: {warning}")?;
+        }
         match self.blocker {
             None => Ok(()),
             Some(TooFewNodes { others, wanted }) => write!(
@@ -119,7 +126,14 @@ impl Service {
         } else {
             Vec::new()
         };
+        let obstacle = if usage.is_empty() && drain.done_at.is_none() {
+            let node_map = self.cached_node_map(context.deadline).await?;
+            self.drain_obstacle(&node, &node_map, context.deadline).await?
+        } else {
+            None
+        };
         let value = DrainStatus {
+            obstacle: obstacle.map(|obstacle| obstacle.to_string()),
             progress: progress(&drain, usage, self.engine.now()),
             node,
             status: row.status(),
@@ -224,7 +238,7 @@ impl Service {
         let node_map = self.fresh_node_map(local_at(index), deadline).await?;
         let (mut cursor, mut scanned) = (None, 0);
         while left.len() < named && scanned < MAX_SCANNED {
-            let scan = self.engine.scan_chunks(cursor, PAGE);
+            let scan = self.engine.chunks_on(node, cursor, PAGE);
             let ChunkScan { items, next } = self.read("the chunks", deadline, scan).await?;
             scanned += items.len();
             for (chunk, row) in items {
@@ -265,7 +279,14 @@ impl Service {
         let is_enough = health.missing == 0 && health.sure.len() >= self.policy().replication_factor as usize;
         if is_enough && health.has_source && node_map.brake.is_none() {
             // A silent node cannot be given a task.
-            let next = if health.forgettable.contains(node) {
+            let next = if node_map
+                .node(node)
+                .is_some_and(|node| node.disk.may_be_foreign(row.created_at))
+            {
+                "another cluster may need this one, see `coordinator deletions status`"
+            } else if !node_map.verifiers().is_empty() {
+                "they have to be read at their addresses before this one is given up"
+            } else if health.forgettable.contains(node) {
                 "the node is silent, so its copy will be forgotten"
             } else {
                 "the node will be told to delete its copy"

@@ -19,11 +19,7 @@ use crate::validate;
 impl Service {
     /// Returns the context in which the rules would decide a command now.
     pub(crate) fn rules_context(&self) -> Context {
-        Context {
-            index: self.engine.totals().index,
-            now: self.engine.now(),
-            version: self.engine.status().version.current,
-        }
+        rules_context(&*self.engine)
     }
 
     /// Proposes a command and waits for its response until the deadline.
@@ -174,6 +170,14 @@ impl Admission {
         self.0.try_acquire().map_err(|_| ServiceError::Overloaded {
             reason: "too many writes are waiting; nothing was changed, retry in a moment".to_owned(),
         })
+    }
+}
+
+pub(crate) fn rules_context(engine: &dyn zephyrfs_core::Engine) -> Context {
+    Context {
+        index: engine.totals().index,
+        now: engine.now(),
+        version: engine.status().version.current,
     }
 }
 

@@ -49,6 +49,7 @@ impl Service {
     ) -> Result<RegisteredFiles, ServiceError> {
         validate::file_count(&self.limits, registrations.len())?;
         let RequestContext {
+            process: _,
             idempotency_key,
             freshness,
             deadline,
@@ -65,6 +66,7 @@ impl Service {
                 freshness,
                 deadline: Some(deadline),
                 scope: scope.clone(),
+                process: None,
             };
             async move { self.register_file(registration?, context).await }
         };

@@ -17,6 +17,7 @@ mod cluster;
 mod cluster_state;
 mod deadline;
 mod deletions;
+mod drain_obstacle;
 mod drains;
 mod engine;
 mod engine_error;
@@ -25,6 +26,7 @@ mod file_batch;
 mod file_owner;
 mod files;
 mod fingerprint;
+mod health;
 mod heartbeats;
 mod housekeeping;
 mod ids;
@@ -39,6 +41,7 @@ mod node_selection;
 mod nodes;
 mod page;
 mod policy;
+mod process;
 mod registration;
 mod repair;
 mod request;
@@ -55,7 +58,7 @@ mod why;
 mod windows;
 
 pub use admin::DatabaseStats;
-pub use brake::{BrakeRelease, RepairStatus};
+pub use brake::{BrakeRelease, RepairChange, RepairStatus};
 pub use chunks::{ChunkDetails, ChunkExplanation, ChunkLocation, ExplainedCandidate, ExplainedReplica};
 pub use deadline::DEFAULT_TIMEOUT;
 pub use deletions::{DeletionDecision, DeletionStatus};
@@ -63,6 +66,7 @@ pub use drains::{DrainStatus, LeftChunk, MAX_NAMED_CHUNKS, NodeStateSet, TooFewN
 pub use error::{InvalidField, ServiceError};
 pub use file_batch::RegisteredFiles;
 pub use files::{FileChunkDetails, FileDetails, FileSummary};
+pub use health::{FileHealth, Problem, ProblemKind, Severity, StopCheck};
 pub use housekeeping::HousekeepingResult;
 pub use ids::IdSource;
 pub use inventory::{Inventory, InventoryResult};
@@ -71,6 +75,7 @@ pub use network::{NetworkStats, NetworkStatus, NetworkSummary};
 pub use nodes::{NodeDetails, RegisteredNode};
 pub use page::ListPage;
 pub use policy::Policy;
+pub use process::NodeProcess;
 pub use registration::RegisteredFile;
 pub use repair::{PassReport, Repair, RepairReport, RepairStatistics, RunningPass};
 pub use request::{
@@ -79,7 +84,7 @@ pub use request::{
     ReportedStats, RequestContext, Scope, TaskListQuery, WatchQuery,
 };
 pub use state::Service;
-pub use stored_chunks::RejectedCopies;
+pub use stored_chunks::{ChangeReport, RejectedCopies, VerificationReport};
 pub use tasks::TaskDetails;
 pub use tokens::{CreatedToken, TokenDetails, TokenHolder, TokenText, is_own_token};
 pub use watch::{ChangeDetails, ChangedReplica, CutOff, Watch, WatchItem, Watchers};

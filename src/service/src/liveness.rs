@@ -36,6 +36,19 @@ impl Service {
         context.scope.check(id.as_str())?;
         let stats = stats.as_ref().map(validate::stats).transpose()?;
         let At { index, value: node } = self.beating_node(&id, context.deadline).await?;
+        if let Some(rejection) = self
+            .refusal(
+                &id,
+                At {
+                    index,
+                    value: &node.row,
+                },
+                &context,
+            )
+            .await?
+        {
+            return Err(ServiceError::Rejected { rejection, index });
+        }
         let beat = ReceivedBeat {
             received,
             stats: stats.unwrap_or_else(|| self.last_stats(&id, node.beat.as_ref())),

@@ -5,7 +5,7 @@ use std::time::Instant;
 use zephyrfs_core::ReadSet;
 use zephyrfs_core::id::ChunkId;
 use zephyrfs_core::placement::{Purpose, explain};
-use zephyrfs_core::repair::{Brake, ChunkHealth};
+use zephyrfs_core::repair::{Brake, ChunkHealth, Condition};
 use zephyrfs_core::row::{ChunkRow, Replica, ReplicaState};
 use zephyrfs_core::units::Timestamp;
 
@@ -33,16 +33,28 @@ impl Service {
         node_map: &NodeMap,
         deadline: Option<Instant>,
     ) -> Result<String, ServiceError> {
+        let condition = Condition::of(row, node_map, self.policy().replication_factor as usize);
+        if condition == Condition::Lost {
+            return Ok("all copies are lost; upload the file again, or delete it".to_owned());
+        }
         if let Some(brake) = &node_map.brake {
             return Ok(brake_summary(brake));
         }
         if !health.has_source {
-            return Ok("no node with a copy is available".to_owned());
+            return Ok(match condition {
+                Condition::Unconfirmed => "no node has confirmed a copy; the upload is incomplete",
+                _ => "no node with a copy is available",
+            }
+            .to_owned());
         }
-        let under_way = row
-            .replicas
-            .iter()
-            .filter(|replica| replica.state == ReplicaState::Assigned);
+        if self
+            .cluster_state
+            .get()
+            .is_some_and(|cluster| cluster.repair.is_paused)
+        {
+            return Ok("repair is paused until `coordinator repair resume`".to_owned());
+        }
+        let under_way = row.replicas.iter().filter(|replica| replica.state.is_expected());
         let reads = ReadSet {
             tasks: under_way
                 .map(|replica| (replica.node.clone(), id.clone()))

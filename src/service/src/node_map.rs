@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
 use zephyrfs_core::engine::{EngineError, Freshness, NodeWithHeartbeat};
 use zephyrfs_core::id::NodeId;
-use zephyrfs_core::placement::{Candidate, Topology};
+use zephyrfs_core::placement::{Candidate, Exclusion, Topology};
 use zephyrfs_core::repair::{Brake, BrakePolicy, NodeLiveness, NodeLookup, brake};
 use zephyrfs_core::row::{HeartbeatRow, NodeRow};
-use zephyrfs_core::units::{Millis, Timestamp};
+use zephyrfs_core::units::{ByteSize, Millis, Timestamp};
 use zephyrfs_core::{Engine, ReadSet};
 use zephyrfs_runtime::{clock, panics};
 
@@ -49,6 +49,8 @@ pub(crate) struct NodeMap {
     /// Time of creation by the engine's clock; `built_at` is the same by the monotonic clock of this process.
     now: Timestamp,
     built_at: Instant,
+    /// Nodes that can verify copies, once the data version allows it.
+    verifiers: Vec<NodeId>,
     late_after: Millis,
     registry_version: u64,
 }
@@ -58,6 +60,8 @@ pub(crate) struct NodeMap {
 pub(crate) struct NodeMapCache {
     /// Locked while a map is built, so that concurrent requests wait for the same one.
     last: Mutex<Option<Arc<NodeMap>>>,
+    /// The same map, for metrics, which cannot wait for `last`.
+    latest: parking_lot::Mutex<Option<Arc<NodeMap>>>,
 }
 
 impl NodeMap {
@@ -70,6 +74,13 @@ impl NodeMap {
     /// Returns true if a node accepts chunks unless it is full.
     pub(crate) fn is_active(&self, id: &NodeId) -> bool {
         self.find(id).is_some_and(|(row, _)| row.accepts_replicas())
+    }
+
+    /// Returns true if a node said in its last heartbeat that it has no space for a chunk.
+    pub(crate) fn is_full(&self, id: &NodeId, size: ByteSize) -> bool {
+        self.last_beat(id)
+            .is_some_and(|beat| beat.stats.storage_available < size)
+            && self.node(id).is_some_and(NodeRow::exchanges_over_http)
     }
 
     /// Returns true if a node has a capability.
@@ -106,9 +117,14 @@ impl NodeMap {
             ledger.clone()
         };
         let policy = *policy;
+        let can_verify = crate::engine::rules_context(engine).tracks_copies();
         let build_map = move || {
             let mut node_map = Self::of(nodes, &ledger, registry_version, (built_at, now));
             node_map.late_after = policy.late_after;
+            let verifiers = node_map
+                .nodes()
+                .filter(|node| can_verify && node.row.verifies() && !node.row.is_removed());
+            node_map.verifiers = verifiers.map(|node| node.id.clone()).collect();
             node_map.brake = brake(node_map.nodes(), now, &policy);
             Arc::new(node_map)
         };
@@ -129,14 +145,21 @@ impl NodeMap {
         registry_version: u64,
         (built_at, now): (Instant, Timestamp),
     ) -> Self {
-        let candidates: Vec<_> = nodes
+        let mut candidates: Vec<_> = nodes
             .iter()
             .map(|(id, (row, beat))| {
                 let reserved = ledger.unreported(id);
                 Candidate::new(id.clone(), row, beat.as_ref(), reserved, now)
             })
             .collect();
+        // If no node reaches any other, clients still may.
+        if candidates.iter().all(|candidate| candidate.unfit.is_some()) {
+            for candidate in &mut candidates {
+                candidate.unfit.take_if(|unfit| *unfit == Exclusion::Unreachable);
+            }
+        }
         Self {
+            verifiers: Vec::new(),
             topology: Topology::new(candidates.iter().cloned()),
             candidates,
             nodes,
@@ -180,6 +203,10 @@ fn max_age(nodes: usize) -> Duration {
 }
 
 impl NodeLookup for NodeMap {
+    fn verifiers(&self) -> &[NodeId] {
+        &self.verifiers
+    }
+
     fn node(&self, id: &NodeId) -> Option<&NodeRow> {
         self.find(id).map(|(row, _)| row.as_ref())
     }
@@ -192,6 +219,11 @@ impl NodeLookup for NodeMap {
 }
 
 impl NodeMapCache {
+    /// Returns the last map that was built, of any age.
+    pub(crate) fn latest(&self) -> Option<Arc<NodeMap>> {
+        self.latest.lock().clone()
+    }
+
     /// Returns the cached map, or builds a new one if it is too old.
     pub(crate) async fn get(
         &self,
@@ -210,6 +242,7 @@ impl NodeMapCache {
             return Ok(Arc::clone(node_map));
         }
         let node_map = NodeMap::build(engine, reservations, version, policy).await?;
+        *self.latest.lock() = Some(Arc::clone(&node_map));
         Ok(Arc::clone(last.insert(node_map)))
     }
 
@@ -227,6 +260,7 @@ impl NodeMapCache {
         let mut last = self.last.lock().await;
         let version = engine.registry_version();
         let node_map = NodeMap::build(engine, reservations, version, policy).await?;
+        *self.latest.lock() = Some(Arc::clone(&node_map));
         Ok(Arc::clone(last.insert(node_map)))
     }
 }

@@ -119,11 +119,18 @@ impl Service {
         let peers = self.peers_for(&node, context.deadline).await?;
         let cluster_id = self.engine.status().cluster_id;
         let last_cluster = capabilities.get(CLUSTER_ID).filter(|id| is_cluster_id(id));
-        if last_cluster.is_some_and(|last| *last != cluster_id) {
+        let is_foreign = last_cluster.is_some_and(|last| *last != cluster_id);
+        let is_ahead = is_foreign || self.detect_rollback(&context).await?;
+        let tracks_copies = (is_foreign || context.process.is_some()) && self.rules_context().tracks_copies();
+        if is_ahead {
             self.doubt_copies_of(&node, context.deadline).await?;
         }
         let command = Command::RegisterNode(RegisterNode {
-            node,
+            node: node.clone(),
+            resumes: tracks_copies
+                && !is_ahead
+                && context.process.as_ref().is_some_and(|process| process.resumes),
+            is_foreign: tracks_copies && is_foreign,
             addresses: addresses.clone(),
             capacity,
             capabilities,
@@ -131,6 +138,12 @@ impl Service {
             inactive_after: self.policy().node_inactive_after.into(),
         });
         let At { index, value } = self.propose(command, idempotency, context.deadline).await?;
+        if value == Response::NodeInUse {
+            return Err(ServiceError::Rejected {
+                rejection: Rejection::NodeInUse { node },
+                index,
+            });
+        }
         // A retry with the same idempotency key gets the id that the first request was assigned.
         let Response::NodeRegistered { node, peers, known } = value else {
             return Err(unexpected_response("register_node"));
@@ -161,7 +174,7 @@ impl Service {
             self.propose(command, None, deadline).await?;
             warn!(
                 node_id = %node,
-                "The node last registered in another cluster. Its copies prove nothing until it has sent an inventory"
+                "The node last registered in another cluster, or in a newer state. Its copies prove nothing until it has sent an inventory"
             );
         }
         Ok(())
@@ -250,7 +263,16 @@ impl Service {
             return Err(unexpected_response("set_node_state"));
         };
         info!(node_id = %node, ?change, %status, "Node state set");
-        let value = NodeStateSet { status, blocker };
+        // After the write, so that the later of two concurrent announcements sees the other.
+        let warning = match change {
+            NodeStateChange::Maintain { .. } => self.stop_warning(&node, context.deadline).await,
+            _ => None,
+        };
+        let value = NodeStateSet {
+            status,
+            blocker,
+            warning,
+        };
         Ok(At { index, value })
     }
 

@@ -279,6 +279,9 @@ fn should_retry(result: &Result<At<RegisteredFile>, ServiceError>, is_fresh: boo
         | Rejection::NodeDrained { .. }
         | Rejection::FileChanged { .. }
         | Rejection::TokenNotFound { .. }
+        | Rejection::NodeInUse { .. }
+        | Rejection::OutdatedReport { .. }
+        | Rejection::InventoryNeeded { .. }
         | Rejection::TokenNotForNode { .. } => false,
     }
 }

@@ -20,6 +20,8 @@ pub struct RequestContext {
     pub deadline: Option<Instant>,
     /// Storage nodes that the request may act for.
     pub scope: Scope,
+    /// The process of a storage node that sent the request, if it names itself.
+    pub process: Option<Box<crate::NodeProcess>>,
 }
 
 /// Storage nodes that a request may act for.

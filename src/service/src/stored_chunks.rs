@@ -1,12 +1,12 @@
-//! Confirms chunks that a node has just stored, many with one command.
+//! Records chunks that a node has just stored, removed or verified, many with one command.
 
 use std::collections::BTreeSet;
 
-use zephyrfs_core::command::{HeldChunk, RecordInventory};
+use zephyrfs_core::command::{HeldChunk, RecordInventory, RecordVerifications};
 use zephyrfs_core::engine::At;
 use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::row::ReplicaState;
-use zephyrfs_core::{Command, ReadSet, Response};
+use zephyrfs_core::{Command, ReadSet, Rejection, Response};
 
 use crate::engine::local_at;
 use crate::engine_error::unexpected_response;
@@ -19,7 +19,35 @@ use crate::validate;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RejectedCopies(pub Vec<ChunkId>);
 
+/// Changes on a node, as received.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ChangeReport {
+    /// Chunks that it has stored.
+    pub chunks: Vec<ChunkDescription>,
+    /// Ids of chunks that it no longer has. Ignored unless [`Service::records_removals`].
+    pub removed: Vec<String>,
+    /// Results of its tasks to verify copies.
+    pub verifications: Vec<VerificationReport>,
+}
+
+/// A [`Verification`](zephyrfs_core::command::Verification), as received.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub struct VerificationReport {
+    pub task_id: String,
+    pub chunk_id: String,
+    pub deadline: i64,
+    pub good: Vec<String>,
+    pub bad: Vec<String>,
+    pub unreachable: Vec<String>,
+}
+
 impl Service {
+    /// Returns true if the data version allows removals in a [`ChangeReport`].
+    pub fn records_removals(&self) -> bool {
+        self.rules_context().tracks_copies()
+    }
+
     /// Records that a node has stored chunks. Repeating it changes nothing.
     ///
     /// # Errors
@@ -30,26 +58,77 @@ impl Service {
         chunks: Vec<ChunkDescription>,
         context: RequestContext,
     ) -> Result<At<RejectedCopies>, ServiceError> {
+        self.report_changes(
+            node_id,
+            ChangeReport {
+                chunks,
+                ..ChangeReport::default()
+            },
+            context,
+        )
+        .await
+    }
+
+    /// Records changes on a node, unless it has reported newer ones.
+    ///
+    /// # Errors
+    /// As for [`Self::report_chunks`]; also `Rejected` if another process has registered under the id.
+    pub async fn report_changes(
+        &self,
+        node_id: String,
+        ChangeReport {
+            chunks,
+            removed,
+            verifications,
+        }: ChangeReport,
+        context: RequestContext,
+    ) -> Result<At<RejectedCopies>, ServiceError> {
         let node: NodeId = validate::id(&self.limits, "node_id", node_id)?;
         context.scope.check(node.as_str())?;
         let held = validate::stored_chunks(&self.limits, chunks)?;
         let ids: BTreeSet<ChunkId> = held.iter().map(|held| held.chunk.clone()).collect();
         let policy = self.policy();
+        let removed = validate::removed_chunks(&self.limits, removed)?;
+        let results = validate::verifications(&self.limits, verifications)?;
         let command = Command::RecordInventory(RecordInventory {
             node: node.clone(),
             held: held.clone(),
             missing: Vec::new(),
+            removed: if removed.is_empty() || self.records_removals() {
+                removed
+            } else {
+                Vec::new()
+            },
+            order: self.order_of(context.process.as_deref())?,
             quarantine: policy.quarantine.into(),
             max_replicas: policy.max_nodes_per_chunk,
         });
-        let At { index, value } = self.propose(command, None, context.deadline).await?;
-        let Response::InventoryRecorded {
-            found, quarantined, ..
-        } = value
-        else {
-            return Err(unexpected_response("record_inventory"));
+        let (mut index, recorded) = match self.propose(command, None, context.deadline).await {
+            Ok(At {
+                index,
+                value:
+                    Response::InventoryRecorded {
+                        found, quarantined, ..
+                    },
+            }) => (index, found + quarantined),
+            Ok(_) => return Err(unexpected_response("record_inventory")),
+            // Only the sender of a repeated request still waits for the answer.
+            Err(ServiceError::Rejected {
+                rejection: Rejection::OutdatedReport { .. },
+                index,
+            }) => (index, 0),
+            Err(error) => return Err(error),
         };
-        if found + quarantined == ids.len() as u64 {
+        if !results.is_empty() {
+            let command = Command::RecordVerifications(RecordVerifications {
+                node: node.clone(),
+                results,
+                wanted: policy.replication_factor,
+                time: policy.task_time(),
+            });
+            index = self.propose(command, None, context.deadline).await?.index;
+        }
+        if recorded == ids.len() as u64 {
             return Ok(At {
                 index,
                 value: RejectedCopies::default(),

@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock};
 
 use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
+use zephyrfs_client::agent::SeenState;
 use zephyrfs_runtime::Random;
 
 use crate::chunk_id::ChunkId;
@@ -22,6 +23,8 @@ pub(crate) struct Disks {
     max_size: Option<u64>,
     /// Bytes of chunks that are being written.
     reserved: AtomicU64,
+    /// Cluster that this process has registered in.
+    cluster: parking_lot::Mutex<String>,
     pub(crate) random: Random,
 }
 
@@ -71,6 +74,7 @@ impl Disks {
             node_id: id.map_or_else(OnceLock::new, |id| id.to_owned().into()),
             max_size,
             reserved: AtomicU64::new(0),
+            cluster: parking_lot::Mutex::default(),
             random,
         };
         disks.check_at_start()?;
@@ -128,11 +132,39 @@ impl Disks {
 
     /// Records the cluster that the node registered in.
     pub(crate) fn set_cluster(&self, cluster_id: &str) {
+        cluster_id.clone_into(&mut self.cluster.lock());
         for directory in self.current() {
             if let Err(error) = directory.volume.set_cluster(cluster_id) {
                 tracing::warn!(%error, "Cannot record the cluster; the node sends its inventory again after a restart");
             }
         }
+    }
+
+    /// Returns the newest state of a cluster that an earlier process saw.
+    pub(crate) fn seen(&self, cluster_id: &str) -> Option<SeenState> {
+        self.directories
+            .iter()
+            .filter_map(|directory| directory.volume.seen(cluster_id))
+            .max()
+    }
+
+    /// Records the newest state of the cluster on a disk.
+    pub(crate) fn save_seen(&self, directory: &Directory, seen: impl FnOnce() -> Option<SeenState>) {
+        let cluster_id = self.cluster.lock().clone();
+        if let Some(seen) = seen()
+            && let Err(error) = directory.volume.save_seen(&cluster_id, seen)
+        {
+            tracing::debug!(%error, "Cannot record the state of the cluster");
+        }
+    }
+
+    /// Returns the reason why inventories leave out a disk, as of its last check.
+    pub(crate) fn fault(&self) -> Option<&'static str> {
+        let unusable = self.directories.iter().filter(|directory| !directory.is_usable());
+        unusable
+            .map(|directory| directory.volume.cluster_id().is_some())
+            .max()
+            .map(|is_attached| if is_attached { "read-only" } else { "missing" })
     }
 
     /// Returns the mounts to remember, also those of missing disks.

@@ -16,11 +16,11 @@ const MINUTE: Duration = Duration::from_secs(60);
 
 #[test]
 fn random_stories_keep_all_properties() {
-    let mut missing: BTreeSet<_> = Kind::passing().into_iter().collect();
+    let mut missing: BTreeSet<_> = Kind::all().into_iter().collect();
     let (mut seed, mut read) = (0, 0);
     while seed < 16 || !missing.is_empty() {
         assert!(seed < 100, "{missing:?} never happened");
-        let (report, _) = simulate(&Plan::random(seed, &Kind::passing(), EVENTS));
+        let (report, _) = simulate(&Plan::random(seed, &Kind::all(), EVENTS));
         assert_eq!(
             report.finding, None,
             "see scripts/simulate --seed {seed} --shrink"
@@ -47,57 +47,6 @@ fn seed_decides_every_command() {
     }
 }
 
-/// Shows that the checker can fail. Delete a row when its fault is corrected; if other changes move a race, find a new seed.
-#[test]
-fn random_stories_find_the_known_faults() {
-    let known: [(u64, &[Kind], &str); _] = [
-        // Trimming keeps the rotten copy.
-        (
-            0,
-            &[Kind::BitRot, Kind::ChangeFactor],
-            "the last good copy is gone",
-        ),
-        // A drain ignores a read-only disk.
-        (
-            2,
-            &[Kind::ReadOnlyDisk, Kind::Decommission],
-            "a needed copy is gone",
-        ),
-        // Unreachable nodes take all copies.
-        (
-            7,
-            &[Kind::WrongAddress, Kind::Decommission],
-            "the last good copy is gone",
-        ),
-        // Another cluster deletes the chunks of a visitor.
-        (0, &[Kind::OtherCluster], "the last good copy is gone"),
-        // A restored database is not recognized.
-        (3, &[Kind::Rollback], "an unknown chunk is gone without approval"),
-        // An abandoned upload is fetched forever.
-        (2, &[Kind::AbandonedPut, Kind::Decommission], "tasks do not stop"),
-        // Lost files count as not uploaded.
-        (
-            0,
-            &[
-                Kind::FailedDisk,
-                Kind::KeepLostFiles,
-                Kind::Replace,
-                Kind::SharedChunks,
-            ],
-            "lost chunks raise no alert",
-        ),
-    ];
-    let found = known.map(|(seed, kinds, _)| {
-        simulate(&Plan::random(seed, kinds, EVENTS))
-            .0
-            .finding
-            .map(|finding| finding.symptom)
-    });
-    assert_eq!(found, known.map(|(.., symptom)| Some(symptom)));
-}
-
-/// Other properties still fail with these events. So does safety with seed 4, where a client overwrites a last copy after a
-/// restore; raise the number of seeds once that is corrected.
 #[test]
 fn random_stories_with_overwritten_chunks_and_restored_states_are_safe() {
     let kinds = [
@@ -109,7 +58,7 @@ fn random_stories_with_overwritten_chunks_and_restored_states_are_safe() {
         Kind::ClockJump,
         Kind::Restore,
     ];
-    for seed in 0..4 {
+    for seed in 0..6 {
         let (report, _) = simulate(&Plan {
             is_foreign: true,
             ..Plan::random(seed, &kinds, EVENTS)

@@ -4,7 +4,7 @@
 
 use std::time::{Duration, Instant};
 
-use clap::{Parser, ValueEnum as _};
+use clap::Parser;
 use zephyrfs_testkit::story::Kind;
 use zephyrfs_tests::nemesis::{Run, storage};
 
@@ -25,7 +25,7 @@ struct Arguments {
     /// Instead, test files on real storage nodes with the checker of the simulation, on this engine
     #[arg(long, value_name = "ENGINE")]
     storage: Option<storage::Engine>,
-    /// Also draw the kinds of events that are known to fail
+    /// Draw all kinds of events; this is the default
     #[arg(long, requires = "storage")]
     all: bool,
 }
@@ -37,7 +37,7 @@ async fn main() {
         seed,
         faults,
         storage,
-        all,
+        all: _,
     } = Arguments::parse();
     let began = Instant::now();
     let mut runs = 0_usize;
@@ -45,12 +45,7 @@ async fn main() {
         let seed_of_run = seed.unwrap_or_else(|| rand::random::<u64>() >> 16);
         println!("seed {seed_of_run}, {faults} faults:");
         if let Some(engine) = storage {
-            let kinds = if all {
-                Kind::value_variants().to_vec()
-            } else {
-                Kind::passing()
-            };
-            let report = storage::play(&storage::plan(seed_of_run, &kinds, faults), engine).await;
+            let report = storage::play(&storage::plan(seed_of_run, &Kind::all(), faults), engine).await;
             println!(
                 "{} files stored and {} read under {:?}",
                 report.stored, report.read, report.happened

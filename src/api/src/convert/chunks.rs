@@ -5,7 +5,7 @@ use zephyrfs_proto::rest::{CandidateDetails, ReplicaDetails};
 use zephyrfs_proto::{coordinator as wire, rest};
 use zephyrfs_service::{
     ChunkDetails, ChunkExplanation, ChunkLocation, ExplainedCandidate, ExplainedReplica, LocationUpdate,
-    LocationsQuery, RejectedCopies,
+    LocationsQuery, RejectedCopies, VerificationReport,
 };
 
 use crate::convert::{Convert, Converted as _};
@@ -28,11 +28,13 @@ impl ResponseMessage<RejectedCopies> for wire::ReportChunksResponse {
         Self {
             success: true,
             message: "chunks recorded".to_owned(),
+            recorded_removals: false,
             rejected: rejected.into_iter().map(String::from).collect(),
         }
     }
 }
 
+copy_fields!(Verification => VerificationReport { task_id, chunk_id, deadline, good, bad, unreachable });
 copy_fields!(FindChunkLocationsRequest => LocationsQuery { chunk_id, preferred_count });
 
 impl ResponseMessage<Vec<ChunkLocation>> for wire::FindChunkLocationsResponse {
@@ -72,6 +74,7 @@ impl Convert<ChunkDetails> for wire::ChunkDetails {
             .map(|node| node.as_str().to_owned())
             .collect();
         let ChunkRow {
+            is_lost: _,
             hash,
             size,
             created_at,
@@ -223,6 +226,7 @@ mod tests {
                 replica("assigned", ReplicaState::Assigned),
                 replica("stored", ReplicaState::Stored),
             ],
+            is_lost: false,
         };
         let id = ChunkId::from("c");
         let response = wire::GetChunkResponse::success(ChunkDetails { id, chunk });

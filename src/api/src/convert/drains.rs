@@ -20,6 +20,7 @@ impl ResponseMessage<DrainStatus> for wire::GetDrainStatusResponse {
             drain,
             progress,
             left: chunks,
+            obstacle,
         } = status;
         let Drain {
             since,
@@ -48,6 +49,7 @@ impl ResponseMessage<DrainStatus> for wire::GetDrainStatusResponse {
             then: then.as_str().to_owned(),
             drained: done_at.is_some(),
             drained_at: done_at.map_or(0, Timestamp::as_unix_seconds),
+            obstacle: obstacle.unwrap_or_default(),
             chunks: chunks.into_iter().map(left_chunk).collect(),
         }
     }
@@ -68,6 +70,7 @@ impl Convert<DrainStatus> for DrainRecord {
             drain,
             progress,
             left: chunks,
+            obstacle,
         } = status;
         let Drain {
             since,
@@ -94,6 +97,7 @@ impl Convert<DrainStatus> for DrainRecord {
             then: then.as_str().to_owned(),
             drained: done_at.is_some(),
             drained_at: done_at.map(rfc3339),
+            obstacle,
             chunks: chunks.into_iter().map(LeftChunkRecord::convert).collect(),
         }
     }

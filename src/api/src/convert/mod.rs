@@ -22,6 +22,7 @@ mod chunks;
 mod cluster;
 mod drains;
 mod files;
+mod health;
 mod inventory;
 mod network;
 mod nodes;

@@ -20,11 +20,27 @@ use crate::response_message::ResponseMessage;
 use crate::saturate::{to_i64, to_u32};
 
 impl ResponseMessage<RepairStatus> for wire::GetRepairStatusResponse {
-    fn success(RepairStatus { brake, statistics }: RepairStatus) -> Self {
+    fn success(
+        RepairStatus {
+            brake,
+            statistics,
+            control,
+            problems,
+        }: RepairStatus,
+    ) -> Self {
         Self {
             brake: brake.map(|brake| self::brake(&brake)),
             report: statistics.map(self::report),
+            problems: problems.into_iter().map(Convert::convert).collect(),
+            paused: control.is_paused,
+            throttle_bytes_per_second: control.rate.map_or(0, to_i64),
         }
+    }
+}
+
+impl ResponseMessage<String> for wire::RepairControlResponse {
+    fn success(message: String) -> Self {
+        Self { message }
     }
 }
 
@@ -58,6 +74,7 @@ fn report(statistics: RepairStatistics) -> wire::RepairReport {
         last_pass,
         running_pass,
         rebalances,
+        ..
     } = statistics;
     wire::RepairReport {
         last_pass: last_pass.map(pass),
@@ -77,6 +94,7 @@ fn pass(PassReport { tally, took, ended }: PassReport) -> wire::RepairPass {
         awaiting_nodes,
         without_source,
         unconfirmed,
+        ..
     } = tally;
     let by_copies: HashMap<u32, u64> = by_copies
         .iter()
@@ -103,10 +121,20 @@ fn pass(PassReport { tally, took, ended }: PassReport) -> wire::RepairPass {
 }
 
 impl Convert<RepairStatus> for RepairRecord {
-    fn convert(RepairStatus { brake, statistics }: RepairStatus) -> Self {
+    fn convert(
+        RepairStatus {
+            brake,
+            statistics,
+            control,
+            problems,
+        }: RepairStatus,
+    ) -> Self {
         Self {
             brake: brake.map(|brake| BrakeRecord::convert(Arc::unwrap_or_clone(brake))),
             report: statistics.map(ReportRecord::convert),
+            problems: Some(problems.into_iter().map(Convert::convert).collect()),
+            paused: control.is_paused,
+            throttle_bytes_per_second: control.rate.map_or(0, to_i64),
         }
     }
 }
@@ -134,6 +162,7 @@ impl Convert<RepairStatistics> for ReportRecord {
             last_pass,
             running_pass,
             rebalances,
+            ..
         } = statistics;
         Self {
             last_pass: last_pass.map(PassRecord::convert),
@@ -155,6 +184,7 @@ impl Convert<PassReport> for PassRecord {
             awaiting_nodes,
             without_source,
             unconfirmed,
+            ..
         } = tally;
         let waiting = waiting.iter().map(|(class, waiting)| {
             let oldest = waiting
@@ -212,10 +242,15 @@ impl Convert<DeletionStatus> for DeletionRecord {
             waiting,
             kept,
             unconfirmed,
+            foreign,
+            as_of,
+            is_complete,
         } = status;
         Self {
             waiting: waiting.converted(),
             kept: kept.converted(),
+            foreign_nodes: foreign.iter().map(ToString::to_string).collect(),
+            as_of: is_complete.then(|| to_i64(as_of.as_millis())),
             unconfirmed_nodes: unconfirmed.iter().map(ToString::to_string).collect(),
         }
     }

@@ -5,7 +5,8 @@ use std::time::Instant;
 
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Status};
-use zephyrfs_service::{InvalidField, RequestContext, Scope, ServiceError};
+use zephyrfs_core::command::ReportOrder;
+use zephyrfs_service::{InvalidField, NodeProcess, RequestContext, Scope, ServiceError};
 
 use super::middleware::{ClientDeadline, Deadline};
 use super::status::status;
@@ -42,6 +43,7 @@ fn context(metadata: &MetadataMap) -> Result<RequestContext, InvalidField> {
         )?,
         deadline: None,
         scope: Scope::default(),
+        process: process(metadata)?,
     })
 }
 
@@ -58,6 +60,36 @@ fn text<'a>(metadata: &'a MetadataMap, name: &str) -> Result<Option<&'a str>, In
                 .map_err(|_| InvalidField::new(name, "must be printable ASCII"))
         })
         .transpose()
+}
+
+/// Reads what the process of a storage node says about itself.
+pub(super) fn process(metadata: &MetadataMap) -> Result<Option<Box<NodeProcess>>, InvalidField> {
+    let Some(incarnation) = text(metadata, "incarnation")? else {
+        return Ok(None);
+    };
+    let number = |name| {
+        text(metadata, name)?
+            .map_or(Ok(0), str::parse::<u64>)
+            .map_err(|_| InvalidField::new(name, "must be a whole number"))
+    };
+    Ok(Some(Box::new(NodeProcess {
+        order: ReportOrder {
+            incarnation: incarnation.to_owned(),
+            sequence: number("sequence")?,
+            last_removal: number("last-removal")?,
+        },
+        resumes: number("resumes")? > 0,
+        seen_index: number("seen-index")?,
+        seen_time: number("seen-time")?,
+    })))
+}
+
+/// Adds the mark of the state, for a node that remembers it.
+pub(super) fn with_state_time<M>(mut response: tonic::Response<M>, time: Option<u64>) -> tonic::Response<M> {
+    if let Some(time) = time {
+        response.metadata_mut().insert("state-time", time.into());
+    }
+    response
 }
 
 #[cfg(test)]

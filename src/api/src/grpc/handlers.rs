@@ -7,9 +7,11 @@ use tonic::{Request, Response, Status, Streaming, async_trait};
 use zephyrfs_core::engine::At;
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::coordinator::coordinator_service_server::CoordinatorService;
-use zephyrfs_service::{ChunkDescription, FileRegistration, NodeStateRequest, Service};
+use zephyrfs_service::{
+    ChangeReport, ChunkDescription, FileRegistration, NodeStateRequest, RepairChange, Service,
+};
 
-use super::context::{accept, accept_stream};
+use super::context::{accept, accept_stream, with_state_time};
 use super::heartbeat_streams::{AckStream, HeartbeatStreams};
 use super::inventories::Inventories;
 use super::message_size::{check_readable, fit};
@@ -54,7 +56,12 @@ impl CoordinatorService for Handlers {
         request: Request<wire::RegisterNodeRequest>,
     ) -> RpcResult<wire::RegisterNodeResponse> {
         let (context, message) = accept(request)?;
-        respond_or_reject(self.service.register_node(message.converted(), context).await)
+        let remembers = context.process.is_some();
+        let response = respond_or_reject(self.service.register_node(message.converted(), context).await)?;
+        Ok(with_state_time(
+            response,
+            remembers.then(|| self.service.state_time()),
+        ))
     }
 
     async fn unregister_node(
@@ -81,12 +88,14 @@ impl CoordinatorService for Handlers {
         request: Request<wire::NodeHeartbeatRequest>,
     ) -> RpcResult<wire::NodeHeartbeatResponse> {
         let (context, message) = accept(request)?;
+        let remembers = context.process.is_some();
         let tasks = self.service.heartbeat(message.converted(), context).await;
         let interval = self.service.heartbeat_interval_ms();
         respond_or_reject(tasks.map(|At { index, value }| At {
             index,
             value: (value, interval),
         }))
+        .map(|response| with_state_time(response, remembers.then(|| self.service.state_time())))
     }
 
     async fn register_file(
@@ -330,6 +339,50 @@ impl CoordinatorService for Handlers {
         respond(self.service.release_brake(context).await)
     }
 
+    async fn check_files(
+        &self,
+        request: Request<wire::ListFilesRequest>,
+    ) -> RpcResult<wire::CheckFilesResponse> {
+        let (context, message) = accept(request)?;
+        respond(self.service.check_files(message.converted(), context).await)
+    }
+
+    async fn check_stop(
+        &self,
+        request: Request<wire::CheckStopRequest>,
+    ) -> RpcResult<wire::CheckStopResponse> {
+        let (context, wire::CheckStopRequest { node_ids, zone }) = accept(request)?;
+        respond_or_reject(self.service.check_stop(node_ids, zone, context).await)
+    }
+
+    async fn pause_repair(
+        &self,
+        request: Request<wire::PauseRepairRequest>,
+    ) -> RpcResult<wire::RepairControlResponse> {
+        let (context, wire::PauseRepairRequest {}) = accept(request)?;
+        respond(self.service.control_repair(RepairChange::Pause, context).await)
+    }
+
+    async fn resume_repair(
+        &self,
+        request: Request<wire::ResumeRepairRequest>,
+    ) -> RpcResult<wire::RepairControlResponse> {
+        let (context, wire::ResumeRepairRequest {}) = accept(request)?;
+        respond(self.service.control_repair(RepairChange::Resume, context).await)
+    }
+
+    async fn throttle_repair(
+        &self,
+        request: Request<wire::ThrottleRepairRequest>,
+    ) -> RpcResult<wire::RepairControlResponse> {
+        let (context, wire::ThrottleRepairRequest { bytes_per_second }) = accept(request)?;
+        respond(
+            self.service
+                .control_repair(RepairChange::Throttle(bytes_per_second), context)
+                .await,
+        )
+    }
+
     async fn why(&self, request: Request<wire::WhyRequest>) -> RpcResult<wire::WhyResponse> {
         let (context, wire::WhyRequest { kind, id }) = accept(request)?;
         respond_or_reject(self.service.why(&kind, id, context).await)
@@ -339,9 +392,28 @@ impl CoordinatorService for Handlers {
         &self,
         request: Request<wire::ReportChunksRequest>,
     ) -> RpcResult<wire::ReportChunksResponse> {
-        let (context, wire::ReportChunksRequest { node_id, chunks }) = accept(request)?;
+        let (
+            context,
+            wire::ReportChunksRequest {
+                node_id,
+                chunks,
+                removed,
+                verifications,
+            },
+        ) = accept(request)?;
         let chunks = chunks.into_iter().map(ChunkDescription::convert).collect();
-        respond_or_reject(self.service.report_chunks(node_id, chunks, context).await)
+        let recorded_removals = !removed.is_empty() && self.service.records_removals();
+        let report = ChangeReport {
+            chunks,
+            removed,
+            verifications: verifications.into_iter().map(Convert::convert).collect(),
+        };
+        let response: Response<wire::ReportChunksResponse> =
+            respond_or_reject(self.service.report_changes(node_id, report, context).await)?;
+        Ok(response.map(|message| wire::ReportChunksResponse {
+            recorded_removals,
+            ..message
+        }))
     }
 
     async fn check_ticket(

@@ -9,7 +9,7 @@ use tonic::{Request, Status, Streaming};
 use zephyrfs_core::engine::At;
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_service::{
-    ChunkDescription, InvalidField, Inventory, InventoryResult, Scope, Service, ServiceError,
+    ChunkDescription, InvalidField, Inventory, InventoryResult, NodeProcess, Scope, Service, ServiceError,
 };
 
 use super::middleware::{Deadline, MessageMemory, StreamMemory, decoding_error, wait_until};
@@ -62,7 +62,9 @@ impl Inventories {
         &self,
         request: Request<Streaming<wire::InventoryPage>>,
     ) -> RpcResult<wire::ReportInventoryResponse> {
-        let (_, extensions, messages) = request.into_parts();
+        let (metadata, extensions, messages) = request.into_parts();
+        let process =
+            super::context::process(&metadata).map_err(|field| super::status::status(field.into()))?;
         let pages = Pages {
             messages,
             memory: extensions.get::<StreamMemory>().cloned(),
@@ -79,7 +81,7 @@ impl Inventories {
                 "the deadline passed before the inventory was complete; chunks recorded so far stay recorded",
             )),
             () = sleep(MAX_DURATION) => Err(timed_out("the inventory took longer than an hour; send it again at a higher rate")),
-            taken = self.receive_pages(pages, &scope) => taken,
+            taken = self.receive_pages(pages, &scope, process.as_deref()) => taken,
         };
         match taken {
             Ok((taken, wrong_size)) => Ok(respond_or_reject(Ok(taken))?
@@ -93,12 +95,13 @@ impl Inventories {
         &self,
         mut pages: Pages,
         scope: &Scope,
+        process: Option<&NodeProcess>,
     ) -> Result<(At<InventoryResult>, Vec<String>), InventoryError> {
         let Some((wire::InventoryPage { node_id, chunks }, memory)) = pages.next().await? else {
             return Err(invalid("node_id", "is missing: the stream contained no page"));
         };
         scope.check(&node_id)?;
-        let mut inventory = self.service.begin_inventory(node_id).await?;
+        let mut inventory = self.service.begin_ordered_inventory(node_id, process).await?;
         let replaced = inventory.replaced();
         let rest = async move {
             inventory

@@ -7,8 +7,8 @@ use std::time::Duration;
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
 use prometheus::{Gauge, IntCounterVec, IntGauge, IntGaugeVec, Opts};
-use zephyrfs_core::repair::TaskClass;
-use zephyrfs_service::{PassReport, RepairReport, Service};
+use zephyrfs_core::repair::{Condition, TaskClass};
+use zephyrfs_service::{PassReport, Problem, ProblemKind, RepairReport, Service};
 
 use super::registry::gauge_value;
 
@@ -19,6 +19,8 @@ const MAX_DRAINS: usize = 100;
 pub(super) struct RepairGauges {
     /// Weak, because all references to the engine must be dropped before its files are closed.
     service: Weak<Service>,
+    problems: IntGaugeVec,
+    files: IntGaugeVec,
     braked: IntGauge,
     silent: IntGauge,
     waiting_deletions: IntGauge,
@@ -50,6 +52,18 @@ impl RepairGauges {
     pub(super) fn new(service: &Arc<Service>) -> prometheus::Result<Self> {
         Ok(Self {
             service: Arc::downgrade(service),
+            problems: IntGaugeVec::new(
+                Opts::new(
+                    "coordinator_problems",
+                    "Number of chunks or nodes with a condition that `coordinator status` shows, by kind. Leader only.",
+                ),
+                &["kind", "severity"],
+            )?,
+            files: gauge_vec(
+                "health",
+                "coordinator_files_at_risk",
+                "Number of degraded, unavailable and lost files; a lower bound if files share chunks. Leader only.",
+            )?,
             braked: IntGauge::new(
                 "coordinator_repair_braked",
                 "1 while repair is stopped because many nodes fell silent together, otherwise 0. Leader only.",
@@ -79,41 +93,39 @@ impl RepairGauges {
             chunks_by_copies: gauge_vec(
                 "copies",
                 "coordinator_chunks_by_copies",
-                "Number of chunks by the number of replicas on available nodes; 10 means 10 or more. Last complete pass, \
-                leader only.",
+                "Number of chunks by the number of replicas on available nodes; 10 means 10 or more. Leader only.",
             )?,
             waiting_chunks: gauge_vec(
                 "class",
                 "coordinator_repair_waiting_chunks",
-                "Number of chunks with pending or running copies or deletions by class. Last complete pass, leader only.",
+                "Number of chunks with pending or running copies or deletions by class. Leader only.",
             )?,
             waiting_bytes: gauge_vec(
                 "class",
                 "coordinator_repair_waiting_bytes",
-                "Bytes to be copied or deleted by class. Last complete pass, leader only.",
+                "Bytes to be copied or deleted by class. Leader only.",
             )?,
             oldest_waiting: gauge_vec(
                 "class",
                 "coordinator_repair_oldest_waiting_seconds",
-                "Waiting time of the oldest pending chunk in seconds by class. Last complete pass, leader only.",
+                "Waiting time of the oldest pending chunk in seconds by class. Leader only.",
             )?,
             awaiting_nodes: IntGauge::new(
                 "coordinator_chunks_awaiting_nodes",
                 "Number of under-replicated chunks that wait for the return of a silent node, for example one in \
-                maintenance. Last complete pass, leader only.",
+                maintenance. Leader only.",
             )?,
             without_source: IntGauge::new(
                 "coordinator_chunks_without_source",
-                "Number of under-replicated chunks whose replicas are all on silent nodes. Last complete pass, leader only.",
+                "Number of chunks that are unavailable or lost. Leader only.",
             )?,
             unconfirmed: IntGauge::new(
                 "coordinator_chunks_unconfirmed",
-                "Number of chunks without a confirmed replica, for example during an upload. Last complete pass, leader only.",
+                "Number of chunks without a confirmed replica, for example during an upload. Leader only.",
             )?,
             violations: IntGauge::new(
                 "coordinator_placement_violations",
-                "Number of chunks whose replicas share a failure domain although another one is available. Last complete \
-                pass, leader only.",
+                "Number of chunks whose replicas share a failure domain although another one is available. Leader only.",
             )?,
             drain_copies: gauge_vec(
                 "node",
@@ -135,7 +147,7 @@ impl RepairGauges {
             )?,
             lag: Gauge::new(
                 "coordinator_patrol_lag_seconds",
-                "Seconds since the end of the last complete pass over all chunks, or since this replica became the leader. \
+                "Seconds since the counts of chunks were last complete, or since this replica became the leader. \
                 Leader only.",
             )?,
             assigned_bytes: IntCounterVec::new(
@@ -149,8 +161,9 @@ impl RepairGauges {
     }
 
     /// Returns the metrics of the current state.
-    fn current_collectors(&self) -> [&dyn Collector; 10] {
+    fn current_collectors(&self) -> [&dyn Collector; 11] {
         [
+            &self.problems,
             &self.braked,
             &self.waiting_deletions,
             &self.unproven_nodes,
@@ -165,8 +178,9 @@ impl RepairGauges {
     }
 
     /// Returns the metrics of the last complete pass.
-    fn last_pass_collectors(&self) -> [&dyn Collector; 9] {
+    fn last_pass_collectors(&self) -> [&dyn Collector; 10] {
         [
+            &self.files,
             &self.chunks_by_copies,
             &self.waiting_chunks,
             &self.waiting_bytes,
@@ -177,6 +191,15 @@ impl RepairGauges {
             &self.violations,
             &self.pass,
         ]
+    }
+
+    fn update_problems(&self, problems: &[Problem]) {
+        for kind in ProblemKind::ALL {
+            let problem = problems.iter().find(|problem| problem.kind == *kind);
+            self.problems
+                .with_label_values(&[kind.as_str(), kind.severity().as_str()])
+                .set(gauge_value(problem.map_or(0, |problem| problem.count)));
+        }
     }
 
     fn update(&self, report: &RepairReport, chunks: u64) {
@@ -233,6 +256,12 @@ impl RepairGauges {
                 .with_label_values(&labels)
                 .set(gauge_value(waited));
         }
+        for condition in [Condition::Degraded, Condition::Unavailable, Condition::Lost] {
+            let files = tally.files.get(&condition).copied().unwrap_or_default();
+            self.files
+                .with_label_values(&[condition.as_str()])
+                .set(gauge_value(files));
+        }
         let misplaced = tally
             .waiting
             .get(&TaskClass::Misplaced)
@@ -266,6 +295,9 @@ impl Collector for RepairGauges {
         }
         let mut families = self.assigned_bytes.collect();
         if let Some(report) = service.repair_report() {
+            if let Some(problems) = service.known_problems() {
+                self.update_problems(&problems);
+            }
             self.update(&report, service.chunks());
             families.extend(self.current_collectors().into_iter().flat_map(Collector::collect));
             // Without a complete pass, zeros would wrongly report that no chunk needs repair.

@@ -22,8 +22,8 @@ use super::foreign_pages::{Writers, refuse_foreign_pages};
 use super::request::{refuse_unsupported_conditions, set_deadline};
 use super::response::add_leader_header;
 use super::routes::{
-    admin, chunks, cluster, deletions, files, network, node_states, nodes, repair, tasks, tokens, watch,
-    welcome, why,
+    admin, checks, chunks, cluster, deletions, files, network, node_states, nodes, repair, tasks, tokens,
+    watch, welcome, why,
 };
 use super::slow::follow_request;
 use super::state::{BodyLimits, RestState};
@@ -147,6 +147,7 @@ fn described_routes() -> (Router<RestState>, OpenApi) {
         .merge(watch::routes())
         .merge(repair::routes())
         .merge(deletions::routes())
+        .merge(checks::routes())
         .merge(why::routes())
         .merge(network::routes())
         .merge(cluster::routes())

@@ -169,8 +169,10 @@ fn status_combines_cluster_and_network() {
     let responses = [
         cluster.to_string(),
         network.to_string(),
+        json!({ "problems": [] }).to_string(),
         cluster.to_string(),
         network.to_string(),
+        json!({ "problems": [] }).to_string(),
     ];
     let server = FakeServer::start(responses.map(|body| Reaction::reply(200, body)));
     assert_eq!(
@@ -195,11 +197,13 @@ fn status_combines_cluster_and_network() {
             " Chunks          56\n",
             " Network uptime  1h\n",
             " Node uptime     1m 1s on average\n",
+            "\n",
+            " Files and storage nodes are healthy.\n",
         )
     );
     assert_eq!(
         run_against(&server, "json", "status").json(),
-        json!({ "cluster": cluster, "network": network })
+        json!({ "cluster": cluster, "network": network, "problems": [] })
     );
     assert_eq!(
         server.lines()[..2],

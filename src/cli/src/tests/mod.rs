@@ -6,6 +6,7 @@ mod commands;
 mod drains;
 mod failures;
 mod files;
+mod health;
 mod watch;
 
 use std::ffi::OsString;

@@ -1,27 +1,31 @@
-//! Confirms stored chunks to the coordinator. Those that arrive together are confirmed together.
+//! Reports changes of chunks to the coordinator, in order. Those that arrive together share a request.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
 
-use futures::StreamExt as _;
 use tokio::sync::{mpsc, oneshot};
-use tokio_stream::wrappers::ReceiverStream;
+use tokio::time::timeout;
+use tonic::Status;
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::panics;
 
-use super::links::SharedLinks;
+use super::{Links, Process, SharedLinks};
 
-/// Maximum number of chunks in one request, set by the API.
-const MAX_CHUNKS: usize = 1_000;
+/// Maximum number of changes in one request, set by the API.
+const MAX_CHANGES: usize = 1_000;
+/// Time for which reports wait for the first registration.
+const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Requests at the same time. With few, more chunks share one.
-const MAX_REQUESTS: usize = 2;
+/// Confirms chunks, removals and verifications.
+pub struct Confirmations(mpsc::Sender<Waiting>);
 
-/// Confirms chunks.
-pub struct Confirmations(mpsc::Sender<Stored>);
+type Waiting = (Change, oneshot::Sender<Result<(), Unconfirmed>>);
 
-struct Stored {
-    chunk: wire::HeldChunk,
-    result: oneshot::Sender<Result<(), Unconfirmed>>,
+enum Change {
+    Stored(wire::HeldChunk),
+    Removed(String),
+    Verified(wire::Verification),
 }
 
 /// Reason why a copy does not count.
@@ -36,8 +40,32 @@ pub enum Unconfirmed {
 impl Confirmations {
     /// Also returns the job that sends the requests.
     pub fn new(node_id: impl Fn() -> String, links: SharedLinks) -> (Self, impl Future<Output = ()>) {
-        let (sender, receiver) = mpsc::channel(MAX_CHUNKS);
-        (Self(sender), confirm_all(node_id, links, receiver))
+        Self::of_process(node_id, links, None)
+    }
+
+    /// Like [`Self::new`]. With a process, the coordinator recognizes requests that arrive late.
+    pub fn of_process(
+        node_id: impl Fn() -> String,
+        links: SharedLinks,
+        process: Option<Arc<Process>>,
+    ) -> (Self, impl Future<Output = ()>) {
+        let (sender, mut receiver) = mpsc::channel(MAX_CHANGES);
+        let job = async move {
+            let mut batch = Vec::new();
+            while receiver.recv_many(&mut batch, MAX_CHANGES).await > 0 {
+                let _logged = panics::isolate(answer(
+                    node_id(),
+                    &links.get(),
+                    process.as_deref(),
+                    std::mem::take(&mut batch),
+                ))
+                .await;
+                if let Some(process) = &process {
+                    process.end_report();
+                }
+            }
+        };
+        (Self(sender), job)
     }
 
     /// Waits until the coordinator has recorded a chunk.
@@ -45,43 +73,118 @@ impl Confirmations {
     /// # Errors
     /// If the copy does not count.
     pub async fn confirm(&self, chunk: wire::HeldChunk) -> Result<(), Unconfirmed> {
+        self.report(Change::Stored(chunk)).await
+    }
+
+    /// Waits until the coordinator has recorded that a chunk is gone.
+    ///
+    /// # Errors
+    /// If no coordinator answered.
+    pub async fn removed(&self, chunk_id: String) -> Result<(), Unconfirmed> {
+        self.report(Change::Removed(chunk_id)).await
+    }
+
+    /// Waits until the coordinator has the result of a task to verify copies.
+    ///
+    /// # Errors
+    /// If no coordinator answered.
+    pub async fn verified(&self, result: wire::Verification) -> Result<(), Unconfirmed> {
+        self.report(Change::Verified(result)).await
+    }
+
+    async fn report(&self, change: Change) -> Result<(), Unconfirmed> {
         let (result, received) = oneshot::channel();
-        let stopping = |_| Unconfirmed::Unavailable("the node is stopping".to_owned());
-        let sent = self.0.send(Stored { chunk, result }).await;
-        sent.map_err(|_| Unconfirmed::Unavailable("the node is stopping".to_owned()))?;
-        received.await.map_err(stopping)?
+        let stopping = || Unconfirmed::Unavailable("the node is stopping".to_owned());
+        self.0.send((change, result)).await.map_err(|_| stopping())?;
+        received.await.map_err(|_| stopping())?
     }
 }
 
-async fn confirm_all(node_id: impl Fn() -> String, links: SharedLinks, stored: mpsc::Receiver<Stored>) {
-    let batches = ReceiverStream::new(stored).ready_chunks(MAX_CHUNKS);
-    batches
-        .for_each_concurrent(MAX_REQUESTS, |batch| async {
-            let _logged = panics::isolate(confirm_batch(node_id(), &links, batch)).await;
-        })
-        .await;
-}
-
-async fn confirm_batch(node_id: String, links: &SharedLinks, batch: Vec<Stored>) {
-    let report = wire::ReportChunksRequest {
+async fn answer(node_id: String, links: &Links, process: Option<&Process>, batch: Vec<Waiting>) {
+    let mut report = wire::ReportChunksRequest {
         node_id,
-        chunks: batch.iter().map(|stored| stored.chunk.clone()).collect(),
+        ..Default::default()
     };
-    let links = links.get();
-    let reported = links.coordinators.call(report, async |mut client, request| {
-        client.report_chunks(request).await
-    });
-    let results: Result<BTreeSet<String>, String> = match reported.await {
-        Ok(response) if response.success => Ok(response.rejected.into_iter().collect()),
-        Ok(response) => Err(response.message),
-        Err(error) => Err(error.message().to_owned()),
-    };
-    for Stored { chunk, result } in batch {
+    let mut latest = BTreeMap::new();
+    for (change, _) in &batch {
+        match change {
+            Change::Stored(chunk) => {
+                latest.insert(&chunk.chunk_id, Some(chunk));
+            }
+            Change::Removed(id) => {
+                latest.insert(id, None);
+            }
+            Change::Verified(result) => report.verifications.push(result.clone()),
+        }
+    }
+    for (id, chunk) in latest {
+        match chunk {
+            Some(chunk) => report.chunks.push(chunk.clone()),
+            None => report.removed.push(id.clone()),
+        }
+    }
+    let rejected = send(report, links, process).await;
+    for (change, result) in batch {
         // The client may be gone.
-        let _received = result.send(match &results {
-            Ok(rejected) if rejected.contains(&chunk.chunk_id) => Err(Unconfirmed::Rejected),
-            Ok(_) => Ok(()),
-            Err(reason) => Err(Unconfirmed::Unavailable(reason.clone())),
+        let _received = result.send(match (&rejected, change) {
+            (Ok(rejected), Change::Stored(chunk)) if rejected.contains(&chunk.chunk_id) => {
+                Err(Unconfirmed::Rejected)
+            }
+            (Ok(_), _) => Ok(()),
+            (Err(error), _) => Err(Unconfirmed::Unavailable(error.message().to_owned())),
         });
     }
+}
+
+/// Returns the chunks that do not count.
+async fn send(
+    report: wire::ReportChunksRequest,
+    links: &Links,
+    process: Option<&Process>,
+) -> Result<BTreeSet<String>, Status> {
+    let (node_id, removed) = (report.node_id.clone(), report.removed.clone());
+    if let Some(process) = process {
+        // Without a registration, the coordinator says what is wrong.
+        drop(
+            timeout(
+                REGISTRATION_TIMEOUT,
+                process.is_registered.subscribe().wait_for(|is| *is),
+            )
+            .await,
+        );
+        if !removed.is_empty() {
+            process.note_removal();
+        }
+    }
+    let sent = links.coordinators.call(report, |mut client, request| async move {
+        match process {
+            Some(process) => client
+                .report_chunks(process.sign(request))
+                .await
+                .inspect(|response| process.observe(response)),
+            None => client.report_chunks(request).await,
+        }
+    });
+    let response = sent.await?;
+    if !response.success {
+        return Err(Status::aborted(response.message));
+    }
+    if !response.recorded_removals {
+        for chunk_id in &removed {
+            let update = wire::UpdateChunkLocationsRequest {
+                chunk_id: chunk_id.clone(),
+                node_ids: vec![node_id.clone()],
+                operation: "remove".to_owned(),
+                hash: String::new(),
+            };
+            // If the coordinator does not know the chunk, nothing is left to record.
+            links
+                .coordinators
+                .call(update, async |mut client, request| {
+                    client.update_chunk_locations(request).await
+                })
+                .await?;
+        }
+    }
+    Ok(response.rejected.into_iter().chain(removed).collect())
 }

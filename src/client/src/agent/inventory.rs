@@ -37,6 +37,11 @@ pub trait Storage: Send + Sync + 'static {
 
     /// The coordinator expects another size for this chunk.
     fn on_wrong_size(&self, chunk_id: &str);
+
+    /// Returns the process, if the node orders its reports.
+    fn process(&self) -> Option<&super::Process> {
+        None
+    }
 }
 
 /// Sends an inventory now, then on demand and at an interval, until the future is dropped.
@@ -63,7 +68,7 @@ pub async fn send_inventories(node: &Arc<impl Storage>, demand: &Notify, random:
                 tracing::info!(chunks, found, missing, "Inventory sent");
                 // A disk that keeps changing must not occupy the coordinator.
                 sleep(began.elapsed() * 2).await;
-                // If nearly all chunks are missing, the coordinator waits for the disk, and can take new chunks for its return.
+                // A chunk that arrived just after the scan had passed it can be among the missing ones.
                 recheck = if missing > 0 {
                     INTERVAL.min(recheck * 2)
                 } else {
@@ -86,6 +91,12 @@ pub async fn send_inventories(node: &Arc<impl Storage>, demand: &Notify, random:
 }
 
 async fn send_inventory(node: &Arc<impl Storage>) -> Result<wire::ReportInventoryResponse, Status> {
+    let links = node.links();
+    let (mut request, mut _no_deletions) = (links.coordinators.request(()), None);
+    if let Some(process) = node.process() {
+        _no_deletions = Some(process.listing.write().await);
+        request = process.sign_inventory(request);
+    }
     let (pages, to_send) = mpsc::channel(2);
     // The first page comes before the scan: chunks that are stored from now on are not missing.
     let scanned = Arc::clone(node);
@@ -97,14 +108,9 @@ async fn send_inventory(node: &Arc<impl Storage>) -> Result<wire::ReportInventor
             Err(_) => std::future::pending().await,
         }
     });
-    let links = node.links();
     let (position, mut client) = links.coordinators.client();
     let sent = client
-        .report_inventory(
-            links
-                .coordinators
-                .request(ReceiverStream::new(to_send).chain(end)),
-        )
+        .report_inventory(request.map(|()| ReceiverStream::new(to_send).chain(end)))
         .await;
 
     match sent.map(tonic::Response::into_inner) {

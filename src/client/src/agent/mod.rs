@@ -7,6 +7,7 @@ mod confirmations;
 mod coordinators;
 mod inventory;
 mod links;
+mod process;
 #[cfg(test)]
 mod tests;
 
@@ -24,6 +25,7 @@ pub use confirmations::{Confirmations, Unconfirmed};
 pub use coordinators::{Coordinators, GrpcClient, until_accepted};
 pub use inventory::{Storage, send_inventories};
 pub use links::{Links, LinksError, SharedLinks};
+pub use process::{Process, SeenState};
 
 /// What an [`Agent`] needs from a node.
 pub trait Node: Send + Sync + 'static {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use zephyrfs_coordinator::service::Repair;
+use zephyrfs_coordinator::service::{Repair, RequestContext};
 use zephyrfs_proto::coordinator as wire;
 
 use crate::replica::Replica;
@@ -60,18 +60,14 @@ async fn leader_reports_only_findings_of_its_own_term() {
         assert!(replica.get("/repair").await.body["report"].is_null());
     }
 
-    // The repair brake keeps the pass from finishing.
+    // Chunks are counted while the brake is on.
     replica.register("m", 1_000_000_000).await;
     replica.expire("n").await;
     replica.expire("m").await;
     set_leader(&replica, "a", 8);
     replica.service.repair(&mut repair, LONG).await.unwrap();
-    assert_eq!(
-        shown_metrics().await,
-        (true, [false; 3]),
-        "the metrics of term 6 must be gone"
-    );
     let text = replica.metrics().await;
+    assert!(text.contains("\ncoordinator_chunks_without_source 1\n"), "{text}");
     assert!(text.contains("\ncoordinator_repair_braked 1\n"), "{text}");
 }
 
@@ -132,4 +128,31 @@ async fn failed_repair_proposal_is_counted_once_and_reserves_no_space() {
     assert_eq!(found["chunks"], 1, "{found}");
     assert_eq!(found["by_copies"], json!({"1": 1}));
     assert_eq!(found["waiting"]["last_copy"]["chunks"], 1, "{found}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn counts_follow_changes_and_only_missed_events_cause_a_pass() {
+    for misses_events in [false, true] {
+        let replica = Replica::start().await;
+        set_leader(&replica, "a", 4);
+        replica.register("n", 1_000_000_000).await;
+        let mut repair = Repair::default();
+        let mut by_copies = async || {
+            let round =
+                tokio::time::timeout(Duration::from_secs(10), replica.service.repair(&mut repair, LONG));
+            round.await.expect("no pass is needed").unwrap();
+            replica.get("/repair").await.body["report"]["last_pass"]["by_copies"].clone()
+        };
+        replica.fill().await;
+        assert_eq!(by_copies().await, json!({"0": 1}));
+        replica.engine.configure(|script| {
+            script.scan_hangs = !misses_events;
+            script.discarded_through = if misses_events { u64::MAX } else { 0 };
+        });
+        let deleted = replica
+            .service
+            .delete_file("f".to_owned(), RequestContext::default());
+        deleted.await.unwrap();
+        assert_eq!(by_copies().await, json!({}));
+    }
 }

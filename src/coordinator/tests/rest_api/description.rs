@@ -35,6 +35,12 @@ async fn openapi_document_lists_all_routes() {
         "POST /api/v1/nodes/{id}/cancel-drain",
         "GET /api/v1/repair",
         "POST /api/v1/repair/release",
+        "POST /api/v1/repair/pause",
+        "POST /api/v1/repair/resume",
+        "POST /api/v1/repair/throttle",
+        "GET /api/v1/fsck",
+        "GET /api/v1/ok-to-stop",
+        "GET /api/v1/why/file/{id}",
         "GET /api/v1/why/chunk/{id}",
         "GET /api/v1/why/node/{id}",
         "GET /api/v1/why/task/{id}",
@@ -177,6 +183,8 @@ async fn request_body_examples_are_valid_requests() {
         ("/api/v1/cluster/resize", "post", "", 409),
         ("/api/v1/cluster/transfer-leader", "post", "", 409),
         ("/api/v1/tokens", "post", "", 201),
+        // Repair does not run here.
+        ("/api/v1/repair/throttle", "post", "", 503),
     ];
     let paths = description["paths"].as_object().unwrap().values();
     let operations = paths.flat_map(|item| item.as_object().unwrap().values());
@@ -233,7 +241,7 @@ async fn common_parameters_and_headers_are_described() {
             }
         }
     }
-    assert_eq!(reads, 18);
+    assert_eq!(reads, 21);
     server.end().await;
 }
 

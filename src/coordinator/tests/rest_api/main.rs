@@ -12,6 +12,7 @@ mod chunks;
 mod cluster;
 mod connections;
 mod cors;
+mod data_health;
 mod description;
 mod drains;
 mod file_batches;

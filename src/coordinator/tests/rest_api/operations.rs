@@ -67,8 +67,10 @@ async fn repair_brake_is_reported_explained_and_released() {
     let idle = server.get("/api/v1/repair").await.body;
     let expected = json!({
         "brake": null, "report": {"last_pass": null, "running_pass": null, "rebalancing": false},
+        "paused": false, "throttle_bytes_per_second": 0, "problems": [idle["problems"][0]],
     });
     assert_eq!(idle, expected);
+    assert_eq!(idle["problems"][0]["kind"], "health_unknown");
     let mut repair = Repair::default();
     let is_over = |_, body: &Value| body["report"]["last_pass"]["chunks"] == 1;
     let seen = repair_until(&server, &mut repair, "/api/v1/repair", is_over).await;

@@ -52,21 +52,43 @@ impl AbandonTasks {
         let mut changed: BTreeMap<&ChunkId, ChunkRow> = BTreeMap::new();
         let mut mutations = Vec::new();
         for name in self.tasks.iter().collect::<BTreeSet<_>>() {
-            let (Some(task), Some(known)) = (name.find(view), view.chunks.get(&name.chunk)) else {
+            let Some(task) = name.find(view) else {
                 continue;
             };
             let unregistered_for = unregistered_for(&name.node, view, context);
             let due = match task.kind {
-                TaskKind::Replicate => task.deadline <= context.now || unregistered_for.is_some(),
+                TaskKind::Replicate | TaskKind::Verify => {
+                    task.deadline <= context.now || unregistered_for.is_some()
+                }
                 TaskKind::Delete => unregistered_for.is_some_and(|span| span >= UNREGISTERED_TASK_LIFETIME),
             };
             if !due {
                 continue;
             }
             mutations.push(Mutation::DeleteTask(name.node.clone(), name.chunk.clone()));
+            let Some(known) = view
+                .chunks
+                .get(&name.chunk)
+                .filter(|_| task.kind != TaskKind::Verify)
+            else {
+                continue;
+            };
             let row = changed.entry(&name.chunk).or_insert_with(|| known.clone());
-            row.replicas
-                .retain(|replica| replica.node != name.node || replica.state == ReplicaState::Stored);
+            // Failures to fetch a chunk that may never have existed are remembered, so that repair gives up.
+            let may_be_there = view
+                .nodes
+                .get(&name.node)
+                .is_some_and(|node| node.disk_fault().is_some());
+            if row.state_on(&name.node) == Some(ReplicaState::Fetching)
+                && row.is_referenced()
+                && unregistered_for.is_none()
+                && (may_be_there || !row.was_stored())
+            {
+                row.set_state(&name.node, ReplicaState::Missing);
+            } else {
+                row.replicas
+                    .retain(|replica| replica.node != name.node || replica.state == ReplicaState::Stored);
+            }
         }
         let abandoned = mutations.len() as u64;
         mutations.extend(changed.into_iter().map(|(id, row)| put_or_delete(id, row)));

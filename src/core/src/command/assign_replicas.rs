@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::copies::{COUNTED_STATES, NewTask, count_towards_target, is_readable};
+use super::copies::{NewTask, count_towards_target, is_readable};
 use crate::context::Context;
 use crate::effects::{Effects, Mutation};
 use crate::id::{ChunkId, NodeId, RequestId};
@@ -86,7 +86,7 @@ impl AssignReplicas {
                 continue;
             }
             let row = changed.get(chunk).unwrap_or(known);
-            if let Some(row) = self.with_copy(row, copy, view) {
+            if let Some(row) = self.with_copy(row, copy, view, context) {
                 let new_task = NewTask {
                     request: id,
                     reason: *reason,
@@ -113,27 +113,34 @@ impl AssignReplicas {
 
     /// Returns the chunk with a copy assigned to the target, or `None` if it needs no copy or there is no source.
     /// Copies that do not count take no room: a chunk may exceed its target until they count again or are removed.
-    fn with_copy(&self, row: &ChunkRow, copy: &CopyPlan, view: &View) -> Option<ChunkRow> {
+    fn with_copy(&self, row: &ChunkRow, copy: &CopyPlan, view: &View, context: &Context) -> Option<ChunkRow> {
         let target = &copy.target;
-        match row.replica_on(target).map(|replica| replica.state) {
+        let is_needed = match row.state_on(target) {
             // A client should have uploaded this copy but did not. Only a confirmed copy can be the source.
-            Some(ReplicaState::Assigned) => {
-                has_source(row, target, &[ReplicaState::Stored], view).then(|| row.clone())
+            Some(ReplicaState::Assigned | ReplicaState::Fetching) => {
+                has_source(row, target, &[ReplicaState::Stored], view)
             }
-            Some(ReplicaState::Stored | ReplicaState::Deleting) => None,
-            None => {
-                let enough = count_towards_target(row, view, copy.replaces.as_ref()) >= self.wanted as usize;
-                if enough || !has_source(row, target, &COUNTED_STATES, view) {
-                    return None;
-                }
-                let mut row = row.clone();
-                row.replicas.push(Replica {
-                    node: target.clone(),
-                    state: ReplicaState::Assigned,
-                });
-                Some(row)
+            Some(ReplicaState::Stored | ReplicaState::Deleting) => false,
+            Some(ReplicaState::Missing) | None => {
+                let sources = [
+                    ReplicaState::Stored,
+                    ReplicaState::Assigned,
+                    ReplicaState::Missing,
+                ];
+                count_towards_target(row, view, copy.replaces.as_ref(), context) < self.wanted as usize
+                    && has_source(row, target, &sources, view)
             }
-        }
+        };
+        let mut row = is_needed.then(|| row.clone())?;
+        row.set_state(
+            target,
+            if context.tracks_copies() {
+                ReplicaState::Fetching
+            } else {
+                ReplicaState::Assigned
+            },
+        );
+        Some(row)
     }
 }
 
@@ -152,7 +159,7 @@ fn overwrites_other_content(chunk: &ChunkId, target: &NodeId, view: &View) -> bo
         None => false,
         // The deletion would hit the new copy.
         Some(ReplicaState::Deleting) => true,
-        Some(ReplicaState::Assigned | ReplicaState::Stored) => !other.replicas.iter().any(is_elsewhere),
+        Some(_) => !other.replicas.iter().any(is_elsewhere),
     }
 }
 

@@ -4,12 +4,17 @@ use super::PAGE;
 use crate::context::Context;
 use crate::effects::Mutation;
 use crate::id::{ChunkId, NodeId, RequestId, TaskId};
+use crate::repair::drains_verifiable_copy;
 use crate::row::{ChunkRow, FileRow, NodeRow, Replica, ReplicaState, TaskKind, TaskReason, TaskRow};
 use crate::units::{ByteSize, Millis};
 use crate::view::View;
 
-/// States of copies that count towards the target. Copies in the state `Deleting` do not.
-pub(super) const COUNTED_STATES: [ReplicaState; 2] = [ReplicaState::Assigned, ReplicaState::Stored];
+/// States of copies that count towards the target.
+pub(super) const COUNTED_STATES: [ReplicaState; 3] = [
+    ReplicaState::Assigned,
+    ReplicaState::Fetching,
+    ReplicaState::Stored,
+];
 
 /// Returns true if clients can read chunks from the node.
 pub(super) fn is_readable(id: &NodeId, view: &View) -> bool {
@@ -52,9 +57,9 @@ pub(super) fn make_room(
     while row.copies() >= limit {
         let stored = count(row, &[ReplicaState::Stored], view, |_| true);
         let is_removable = |replica: &Replica| match replica.state {
-            ReplicaState::Assigned => is_unregistered(&replica.node, view),
+            ReplicaState::Assigned | ReplicaState::Fetching => is_unregistered(&replica.node, view),
             ReplicaState::Stored => stored > 1 && is_unregistered(&replica.node, view),
-            ReplicaState::Deleting => false,
+            ReplicaState::Deleting | ReplicaState::Missing => false,
         };
         let Some(removable) = row.replicas.iter().position(is_removable) else {
             break;
@@ -66,13 +71,24 @@ pub(super) fn make_room(
 
 /// Returns the number of copies that count towards the target: stored ones on nodes that are available or expected
 /// back, and assigned ones on nodes that accept them. A copy on the node `except` does not count.
-pub(super) fn count_towards_target(row: &ChunkRow, view: &View, except: Option<&NodeId>) -> usize {
+pub(super) fn count_towards_target(
+    row: &ChunkRow,
+    view: &View,
+    except: Option<&NodeId>,
+    context: &Context,
+) -> usize {
+    let only_http = context.tracks_copies() && drains_verifiable_copy(row, view);
     let counts = |replica: &&Replica| {
-        let node = view.nodes.get(&replica.node);
+        let node = view
+            .nodes
+            .get(&replica.node)
+            .filter(|node| !only_http || node.exchanges_over_http());
         let is_counted = node.is_some_and(|node| match replica.state {
             ReplicaState::Stored => node.keeps_replicas(),
-            ReplicaState::Assigned => node.accepts_replicas(),
-            ReplicaState::Deleting => false,
+            ReplicaState::Assigned | ReplicaState::Fetching => {
+                node.accepts_replicas() && !node.is_unreachable()
+            }
+            ReplicaState::Deleting | ReplicaState::Missing => false,
         });
         is_counted && except != Some(&replica.node)
     };
@@ -155,7 +171,7 @@ impl NewTask<'_> {
     }
 
     /// Creates a task. Its id is derived from the ids of the proposal, the node and the chunk.
-    fn of(
+    pub(super) fn of(
         &self,
         kind: TaskKind,
         (node, chunk, size): (&NodeId, &ChunkId, ByteSize),
@@ -168,6 +184,7 @@ impl NewTask<'_> {
         hasher.update(chunk.as_str().as_bytes());
         let mut id = [0; 16];
         hasher.finalize_xof().fill(&mut id);
+        let is_verified = source.is_some();
         let row = TaskRow {
             id: TaskId::from_bytes(id),
             kind,
@@ -184,7 +201,8 @@ impl NewTask<'_> {
             // A copy of replaced content must not count again.
             is_planned: self.context.requires_proof()
                 && kind == TaskKind::Delete
-                && self.reason != TaskReason::Replaced,
+                && self.reason != TaskReason::Replaced
+                && !is_verified,
         };
         Mutation::PutTask(node.clone(), chunk.clone(), row)
     }
@@ -196,5 +214,28 @@ pub(super) fn put_or_delete(id: &ChunkId, row: ChunkRow) -> Mutation {
         Mutation::DeleteChunk(id.clone())
     } else {
         Mutation::PutChunk(id.clone(), row)
+    }
+}
+
+/// Returns true if a node with a copy can verify the others. Then only a verification justifies a deletion.
+pub(super) fn can_be_verified(row: &ChunkRow, view: &View, context: &Context) -> bool {
+    let mut nodes = row
+        .replicas
+        .iter()
+        .filter(|replica| matches!(replica.state, ReplicaState::Stored | ReplicaState::Deleting))
+        .filter_map(|replica| view.nodes.get(&replica.node));
+    context.tracks_copies() && nodes.any(|node| node.verifies() && node.serves_reads())
+}
+
+/// Sets [`ChunkRow::is_lost`] in all written chunks, so that no command can forget it.
+pub(super) fn remember_losses(mutations: &mut [Mutation], view: &View) {
+    for mutation in mutations {
+        if let Mutation::PutChunk(id, row) = mutation {
+            let was_stored = view
+                .referenced_chunk(id)
+                .is_some_and(|old| old.hash == row.hash && old.was_stored());
+            row.is_lost =
+                was_stored && row.is_referenced() && row.nodes_in(ReplicaState::Stored).next().is_none();
+        }
     }
 }

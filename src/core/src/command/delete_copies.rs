@@ -102,8 +102,14 @@ impl DeleteCopies {
                 !forgotten
             });
             let is_current = |node: &NodeId| context.requires_proof() && has_counterpart(id, node, view);
-            let can_delete =
-                |node: &NodeId| nodes.contains(node) && is_readable(node, view) && !is_current(node);
+            let is_foreign = |node: &NodeId| {
+                view.nodes
+                    .get(node)
+                    .is_some_and(|node| node.disk.may_be_foreign(known.created_at))
+            };
+            let can_delete = |node: &NodeId| {
+                nodes.contains(node) && !is_foreign(node) && is_readable(node, view) && !is_current(node)
+            };
             delete_copies(id, &mut row, can_delete, &new_task, &mut mutations);
             if row != *known {
                 mutations.push(put_or_delete(id, row));

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::copies::{count_proven, is_unregistered};
+use super::copies::{can_be_verified, count_proven, is_unregistered};
 use crate::context::Context;
 use crate::effects::{Effects, Mutation};
 use crate::id::{ChunkId, NodeId};
@@ -14,7 +14,7 @@ use crate::units::Timestamp;
 use crate::view::{ReadSet, View};
 
 /// Removes lost copies from a chunk that has enough others. Lost are copies on unregistered nodes, copies on nodes that
-/// fell silent while they were draining, and assigned copies that were never stored and have no task.
+/// fell silent while they were draining, and assigned or missing copies without a task.
 ///
 /// Until then they keep their place, because the node may register again with its disk intact, or the client may still
 /// upload the copy. The chunk has enough others if its target number of copies is certainly stored on nodes in service.
@@ -55,8 +55,13 @@ impl ForgetReplicas {
             };
             let has_task = || view.tasks.contains_key(&(node.clone(), chunk.clone()));
             let is_forgettable = match known.replica_on(node).map(|replica| replica.state) {
-                Some(ReplicaState::Stored) => is_unregistered(node, view) || is_lost_to_drain(node, view),
-                Some(ReplicaState::Assigned) => is_unregistered(node, view) || !has_task(),
+                Some(ReplicaState::Stored) => {
+                    is_unregistered(node, view)
+                        || is_lost_to_drain(node, view) && !can_be_verified(known, view, context)
+                }
+                Some(ReplicaState::Assigned | ReplicaState::Fetching | ReplicaState::Missing) => {
+                    is_unregistered(node, view) || !has_task()
+                }
                 Some(ReplicaState::Deleting) | None => false,
             };
             let stored = count_proven(known, view, context);

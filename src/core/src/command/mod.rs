@@ -5,6 +5,7 @@
 
 mod abandon_tasks;
 mod assign_replicas;
+mod assign_verifications;
 mod change_token;
 mod copies;
 mod delete_copies;
@@ -15,12 +16,14 @@ mod forget_expired;
 mod forget_replicas;
 mod record_heartbeats;
 mod record_inventory;
+mod record_verifications;
 mod register_file;
 mod register_node;
 mod release;
 mod release_chunks;
 mod renew_tasks;
 mod review_disks;
+mod revoke_deletions;
 mod set_node_state;
 mod start_deletions;
 mod trim_copies;
@@ -33,6 +36,7 @@ use serde::{Deserialize, Serialize};
 
 pub use abandon_tasks::{AbandonTasks, UNREGISTERED_TASK_LIFETIME};
 pub use assign_replicas::{AssignReplicas, CopyPlan};
+pub use assign_verifications::{AssignVerifications, VerificationPlan};
 pub use change_token::{ChangeToken, TokenChange};
 pub use delete_copies::DeleteCopies;
 pub use delete_file::{DeleteFile, DeleteFileIf};
@@ -41,12 +45,14 @@ pub use finish_drains::FinishDrains;
 pub use forget_expired::ForgetExpired;
 pub use forget_replicas::ForgetReplicas;
 pub use record_heartbeats::{Heartbeat, RecordHeartbeats};
-pub use record_inventory::{HeldChunk, RecordInventory};
+pub use record_inventory::{HeldChunk, RecordInventory, ReportOrder};
+pub use record_verifications::{RecordVerifications, Verification};
 pub use register_file::{ChunkPlan, RegisterFile, Repeat};
 pub use register_node::RegisterNode;
 pub use release_chunks::ReleaseChunks;
 pub use renew_tasks::{RenewTasks, TaskRef};
 pub use review_disks::ReviewDisks;
+pub use revoke_deletions::RevokeDeletions;
 pub use set_node_state::{NodeStateChange, SetNodeState};
 pub use start_deletions::StartDeletions;
 pub use trim_copies::{TrimCopies, TrimPlan};
@@ -123,9 +129,18 @@ pub enum Command {
     /// Deletes a file unless it has changed.
     #[serde(rename = "DeleteFileIf@6")]
     DeleteFileIf(DeleteFileIf),
+    /// Has nodes read the copies on others.
+    #[serde(rename = "AssignVerifications@7")]
+    AssignVerifications(AssignVerifications),
+    /// Records what a node could read, and starts the deletions that this justifies.
+    #[serde(rename = "RecordVerifications@7")]
+    RecordVerifications(RecordVerifications),
+    /// Ends deletions whose proof is outdated.
+    #[serde(rename = "RevokeDeletions@7")]
+    RevokeDeletions(RevokeDeletions),
     /// Deletes a remembered request.
     #[cfg(any(test, feature = "next-version"))]
-    #[serde(rename = "ForgetRequest@7")]
+    #[serde(rename = "ForgetRequest@8")]
     ForgetRequest(ForgetRequest),
 }
 
@@ -157,6 +172,9 @@ impl Command {
             Self::UpdateCluster(_) => UpdateCluster::reads(),
             Self::StartDeletions(command) => command.reads(),
             Self::ChangeToken(command) => command.reads(),
+            Self::AssignVerifications(command) => command.reads(),
+            Self::RecordVerifications(command) => command.reads(),
+            Self::RevokeDeletions(command) => command.reads(),
             #[cfg(any(test, feature = "next-version"))]
             Self::ForgetRequest(command) => command.reads(),
         }
@@ -188,6 +206,9 @@ impl Command {
             Self::UpdateCluster(_) => "update_cluster",
             Self::StartDeletions(_) => "start_deletions",
             Self::ChangeToken(_) => "change_token",
+            Self::AssignVerifications(_) => "assign_verifications",
+            Self::RecordVerifications(_) => "record_verifications",
+            Self::RevokeDeletions(_) => "revoke_deletions",
             #[cfg(any(test, feature = "next-version"))]
             Self::ForgetRequest(_) => "forget_request",
         }
@@ -204,6 +225,14 @@ impl Command {
 
     /// Decides the command on the loaded rows. `id` identifies work that the command leaves unfinished.
     pub(crate) fn decide(&self, id: RequestId, view: &View, context: &Context) -> Result<Effects, Rejection> {
+        let mut effects = self.dispatch(id, view, context)?;
+        if context.tracks_copies() {
+            copies::remember_losses(&mut effects.mutations, view);
+        }
+        Ok(effects)
+    }
+
+    fn dispatch(&self, id: RequestId, view: &View, context: &Context) -> Result<Effects, Rejection> {
         match self {
             Self::RegisterNode(command) => Ok(command.decide(view, context)),
             Self::UnregisterNode(command) => command.decide(view, context),
@@ -229,8 +258,14 @@ impl Command {
             Self::UpdateCluster(command) => Ok(command.decide(view, context)),
             Self::StartDeletions(command) => Ok(command.decide(view, context)),
             Self::ChangeToken(command) => command.decide(view, context),
+            Self::AssignVerifications(command) => Ok(command.decide(id, view, context)),
+            Self::RecordVerifications(command) => Ok(command.decide(id, view, context)),
+            Self::RevokeDeletions(command) => Ok(command.decide(view)),
             #[cfg(any(test, feature = "next-version"))]
             Self::ForgetRequest(command) => Ok(command.decide(view)),
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -67,8 +67,15 @@ impl RecordHeartbeats {
             mutations.push(Mutation::PutBeat(id.clone(), row));
             let mut changed = node.reactivated(context.now, self.inactive_after);
             let disk = node.disk.heard(view.beats.get(id), &row);
-            if let Some(disk) = disk.filter(|_| context.requires_proof()) {
+            // Such a node reports restarts and lost disks, so nothing has to be guessed.
+            let is_named = context.tracks_copies() && !node.incarnation().is_empty();
+            if let Some(disk) = disk.filter(|_| context.requires_proof() && !is_named) {
                 changed.get_or_insert_with(|| NodeRow::clone(node)).disk = disk;
+            }
+            // A second process of such a node would keep trying to register.
+            let is_over = |at| context.now.since(at) > self.inactive_after;
+            if is_named && node.disk.shared_at.is_some_and(is_over) {
+                changed.get_or_insert_with(|| NodeRow::clone(node)).disk.shared_at = None;
             }
             mutations.extend(changed.map(|changed| Mutation::PutNode(id.clone(), Box::new(changed))));
         }

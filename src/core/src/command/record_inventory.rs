@@ -12,17 +12,16 @@ use crate::effects::{Effects, Mutation};
 use crate::id::{ChunkId, ContentHash, NodeId};
 use crate::rejection::Rejection;
 use crate::response::Response;
-use crate::row::{ChunkRow, DesiredState, Drain, NodeRow, Replica, ReplicaState};
+use crate::row::{ChunkRow, NodeRow, Replica, ReplicaState};
 use crate::units::{ByteSize, Millis};
 use crate::view::{ReadSet, View};
 
 /// Records a part of a node's inventory.
 ///
 /// - A copy that was not recorded counts from now on.
-/// - A missing copy no longer counts but stays assigned. The node is told to fetch it, or only has to report it again
-///   if it stored the copy just after it took the inventory.
-/// - An unknown chunk is kept as an unreferenced one until the quarantine is over: its file may be missing only because
-///   the coordinator was restored from a backup that is older than the chunk.
+/// - A missing copy no longer counts, until the node reports it again.
+/// - An unknown chunk is kept until an operator approves its deletion: its file may be missing only because the state is
+///   older than the chunk.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordInventory {
     /// Id of the node.
@@ -35,6 +34,25 @@ pub struct RecordInventory {
     pub quarantine: Millis,
     /// Maximum number of replicas per chunk.
     pub max_replicas: u32,
+    /// Chunks that the node has deleted, or found damaged.
+    #[serde(default, rename = "removed@7")]
+    pub removed: Vec<ChunkId>,
+    /// Position among the reports of the node, if it numbers them.
+    #[serde(default, rename = "order@7")]
+    pub order: Option<ReportOrder>,
+}
+
+/// Position of a report among those of a node.
+///
+/// Only removals are recorded with their number, because reports of stored chunks do not contradict each other.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReportOrder {
+    /// Id of the process.
+    pub incarnation: String,
+    /// Number of the report.
+    pub sequence: u64,
+    /// Number of the latest report with a removal. It may be this one, or one that is still on its way.
+    pub last_removal: u64,
 }
 
 /// A chunk as stored on a node.
@@ -67,7 +85,10 @@ impl RecordInventory {
             .flat_map(|held| [held.chunk.clone(), held.chunk.previous()]);
         ReadSet {
             nodes: vec![self.node.clone()],
-            chunks: held.chain(self.missing.iter().cloned()).collect(),
+            chunks: held
+                .chain(self.missing.iter().cloned())
+                .chain(self.removed.iter().flat_map(|id| [id.clone(), id.previous()]))
+                .collect(),
             replica_nodes: true,
             ..ReadSet::default()
         }
@@ -85,6 +106,7 @@ impl RecordInventory {
                 node: self.node.clone(),
             });
         }
+        self.check_order(node)?;
         let mut mutations = Vec::new();
         let mut counts = InventoryCounts::default();
         let mut seen = BTreeSet::new();
@@ -103,21 +125,35 @@ impl RecordInventory {
         }
         for chunk in &self.missing {
             if let Some(row) = view.chunks.get(chunk).filter(|_| seen.insert(chunk.clone())) {
-                self.record_missing(chunk, row, node, &mut mutations, &mut counts);
+                self.record_missing(chunk, row, node, context, &mut mutations, &mut counts);
             }
         }
-        if let Some(drain) = node.drain().filter(|_| counts.is_needed) {
-            let drain = Drain {
-                done_at: None,
-                ..*drain
-            };
-            let desired = DesiredState::Draining(drain);
-            let row = NodeRow {
-                desired,
-                ..NodeRow::clone(node)
-            };
-            mutations.push(Mutation::PutNode(self.node.clone(), Box::new(row)));
+        for id in self.removed.iter().flat_map(|id| [id.clone(), id.previous()]) {
+            let known = view
+                .chunks
+                .get(&id)
+                .filter(|row| row.replica_on(&self.node).is_some());
+            if let Some(mut row) = known.filter(|_| seen.insert(id.clone())).cloned() {
+                row.replicas.retain(|replica| replica.node != self.node);
+                mutations.extend([
+                    Mutation::DeleteTask(self.node.clone(), id.clone()),
+                    put_or_delete(&id, row),
+                ]);
+            }
         }
+        let is_needed = counts.is_needed || context.tracks_copies() && counts.quarantined > 0;
+        let mut changed = is_needed.then(|| node.with_open_drain()).flatten();
+        if let Some(order) = self
+            .order
+            .as_ref()
+            .filter(|order| order.last_removal > node.disk.last_removal)
+        {
+            changed
+                .get_or_insert_with(|| NodeRow::clone(node))
+                .disk
+                .last_removal = order.last_removal;
+        }
+        mutations.extend(changed.map(|row| Mutation::PutNode(self.node.clone(), Box::new(row))));
         Ok(Effects {
             mutations,
             response: Response::InventoryRecorded {
@@ -126,6 +162,19 @@ impl RecordInventory {
                 quarantined: counts.quarantined,
             },
         })
+    }
+
+    fn check_order(&self, row: &NodeRow) -> Result<(), Rejection> {
+        let Some(order) = &self.order else { return Ok(()) };
+        let node = self.node.clone();
+        if order.incarnation != row.incarnation() {
+            return Err(Rejection::NodeInUse { node });
+        }
+        // A later removal does not contradict a missing copy.
+        if order.sequence <= row.disk.last_removal && !(self.held.is_empty() && self.removed.is_empty()) {
+            return Err(Rejection::OutdatedReport { node });
+        }
+        Ok(())
     }
 
     /// Records a copy that the node has under the id of a known chunk, with its current or previous content. Returns false
@@ -155,7 +204,7 @@ impl RecordInventory {
                 self.record_copy(id, row, node, (view, context), mutations, counts);
             } else {
                 // The content differs, so the node does not have this one.
-                self.record_missing(id, row, node, mutations, counts);
+                self.record_missing(id, row, node, context, mutations, counts);
             }
         }
         is_known
@@ -178,6 +227,7 @@ impl RecordInventory {
                 node: self.node.clone(),
                 state: ReplicaState::Stored,
             }],
+            is_lost: false,
         }
     }
 
@@ -193,14 +243,16 @@ impl RecordInventory {
         let was_drained = node.is_drained() && row.is_referenced();
         // Otherwise the state is older than the disk.
         let is_replaceable = || !context.requires_proof() || count_proven(row, view, context) > 0;
-        if was_drained && (row.replica_on(&self.node).is_some() || is_replaceable()) {
+        // Only a verification shows that the other copies are good, so the drain continues.
+        let is_verifiable = context.tracks_copies() && node.verifies();
+        if was_drained && !is_verifiable && (row.replica_on(&self.node).is_some() || is_replaceable()) {
             return;
         }
         let mut changed = row.clone();
         match row.replica_on(&self.node).map(|replica| replica.state) {
             Some(ReplicaState::Stored | ReplicaState::Deleting) => return,
-            Some(ReplicaState::Assigned) => {
-                set_state(&mut changed, &self.node, ReplicaState::Stored);
+            Some(ReplicaState::Assigned | ReplicaState::Fetching | ReplicaState::Missing) => {
+                changed.set_state(&self.node, ReplicaState::Stored);
                 mutations.push(Mutation::DeleteTask(self.node.clone(), id.clone()));
             }
             None => {
@@ -219,39 +271,47 @@ impl RecordInventory {
         mutations.push(Mutation::PutChunk(id.clone(), changed));
     }
 
-    /// Records that the node does not have its copy. The copy stays assigned, and repair tells the node to fetch it
-    /// again. A copy that is being deleted is not changed: that ends only when the node reports the deletion. On a
-    /// draining node the copy keeps counting until there are enough others, and then gets a delete task like all
-    /// copies. The disk may just have been unavailable when the node took the inventory, and an operator must not be
-    /// told that the node can be switched off.
+    /// Records that the node does not have its copy. A deletion ends only when the node reports it.
+    ///
+    /// Before there was a state for missing copies, they became assigned, or kept counting if their node was draining.
     fn record_missing(
         &self,
         id: &ChunkId,
         row: &ChunkRow,
         node: &NodeRow,
+        context: &Context,
         mutations: &mut Vec<Mutation>,
         counts: &mut InventoryCounts,
     ) {
         let is_stored = row
             .replica_on(&self.node)
             .is_some_and(|replica| replica.state == ReplicaState::Stored);
-        if !is_stored || row.is_referenced() && node.drain().is_some() {
+        // All disks are there, so the copy will not return.
+        let is_gone = !row.is_referenced()
+            && row.state_on(&self.node) == Some(ReplicaState::Missing)
+            && node.disk_fault().is_none();
+        if !(is_stored || is_gone)
+            || row.is_referenced() && node.drain().is_some() && !context.tracks_copies()
+        {
             return;
         }
         let mut changed = row.clone();
         if row.is_referenced() {
-            set_state(&mut changed, &self.node, ReplicaState::Assigned);
+            changed.set_state(
+                &self.node,
+                if context.tracks_copies() {
+                    ReplicaState::Missing
+                } else {
+                    ReplicaState::Assigned
+                },
+            );
             counts.missing += 1;
+        } else if context.tracks_copies() && node.disk_fault().is_some() {
+            changed.set_state(&self.node, ReplicaState::Missing);
         } else {
             changed.replicas.retain(|replica| replica.node != self.node);
         }
         mutations.push(put_or_delete(id, changed));
-    }
-}
-
-fn set_state(row: &mut ChunkRow, node: &NodeId, state: ReplicaState) {
-    if let Some(replica) = row.replicas.iter_mut().find(|replica| replica.node == *node) {
-        replica.state = state;
     }
 }
 
@@ -293,6 +353,8 @@ mod tests {
             missing: missing.iter().map(|&chunk| chunk.into()).collect(),
             quarantine: DAY,
             max_replicas: 3,
+            order: None,
+            removed: Vec::new(),
         })
     }
 

@@ -9,7 +9,8 @@ use crate::effects::{Effects, Mutation};
 use crate::id::NodeId;
 use crate::response::Response;
 use crate::row::{
-    AfterDrain, Contact, DesiredState, DiskState, Drain, HeartbeatRow, NodeRow, NodeStats, ObservedState,
+    AfterDrain, Contact, DesiredState, DiskState, Drain, HeartbeatRow, INCARNATION, NodeRow, NodeStats,
+    ObservedState, Reach,
 };
 use crate::units::{ByteSize, Millis};
 use crate::view::{ReadSet, View};
@@ -33,6 +34,12 @@ pub struct RegisterNode {
     pub peers: Vec<String>,
     /// Time after which a silent node becomes inactive.
     pub inactive_after: Millis,
+    /// This process was registered before. It gives way to one that has started since.
+    #[serde(default, rename = "resumes@7")]
+    pub resumes: bool,
+    /// The node last registered in another cluster.
+    #[serde(default, rename = "is_foreign@7")]
+    pub is_foreign: bool,
 }
 
 impl RegisterNode {
@@ -47,6 +54,9 @@ impl RegisterNode {
         let known = view.nodes.get(&self.node);
         // A tombstone's history of silences no longer matters.
         let registered = known.filter(|node| !node.is_removed());
+        if let Some(refusal) = registered.and_then(|node| self.refusal(node, view, context)) {
+            return refusal;
+        }
         let contact = registered.map_or_else(
             || Contact::new(context.now),
             |node| {
@@ -62,7 +72,10 @@ impl RegisterNode {
             desired: known.map_or(DesiredState::InService, |node| desired_of(&node.desired)),
             observed: ObservedState::Active,
             contact,
-            disk: known.map_or_else(DiskState::default, |node| self.disk_of(node, view, context)),
+            disk: known.map_or_else(
+                || self.new_disk(context),
+                |node| self.disk_of(node, view, context),
+            ),
         };
         let beat = HeartbeatRow {
             at: context.now,
@@ -86,6 +99,38 @@ impl RegisterNode {
 }
 
 impl RegisterNode {
+    fn is_process_of(&self, node: &NodeRow) -> bool {
+        self.capabilities.get(INCARNATION) == node.capabilities.get(INCARNATION)
+    }
+
+    /// Refuses a process while the one that replaced it sends heartbeats. So reports and address describe the same disks.
+    fn refusal(&self, node: &NodeRow, view: &View, context: &Context) -> Option<Effects> {
+        let is_recent = |at| context.now.since(at).times(2) < self.inactive_after;
+        if !self.resumes || self.is_process_of(node) || !is_recent(view.beats.get(&self.node)?.at) {
+            return None;
+        }
+        let mut effects = Effects::answer(Response::NodeInUse);
+        if !node.disk.shared_at.is_some_and(is_recent) {
+            let mut shared = node.clone();
+            shared.disk.shared_at = Some(context.now);
+            effects
+                .mutations
+                .push(Mutation::PutNode(self.node.clone(), Box::new(shared)));
+        }
+        Some(effects)
+    }
+
+    fn new_disk(&self, context: &Context) -> DiskState {
+        if self.is_foreign {
+            DiskState {
+                foreign_since: Some(context.now),
+                ..DiskState::default().restored(context.now)
+            }
+        } else {
+            DiskState::default()
+        }
+    }
+
     /// Returns the state of a known node's disk: the node has started again, perhaps with another one.
     fn disk_of(&self, node: &NodeRow, view: &View, context: &Context) -> DiskState {
         if !context.requires_proof() {
@@ -95,7 +140,14 @@ impl RegisterNode {
             .beats
             .get(&self.node)
             .map_or(0, |beat| beat.stats.chunks_stored);
-        let restarted = node.disk.restarted(context.now, reported);
+        let mut restarted = node.disk.restarted(context.now, reported);
+        restarted.needs_inventory = false;
+        if !self.is_process_of(node) {
+            restarted.last_removal = 0;
+        }
+        if self.addresses != node.addresses {
+            restarted.reach = Reach::default();
+        }
         match (node.capabilities.get(DISK), self.capabilities.get(DISK)) {
             (Some(before), Some(now)) if before == now => DiskState {
                 evidence: node.disk.evidence,
@@ -172,6 +224,8 @@ mod tests {
             capacity: ByteSize::new(5),
             capabilities: [("zone".to_owned(), "z".to_owned())].into(),
             peers: vec!["peer:1".to_owned()],
+            is_foreign: false,
+            resumes: false,
         });
         assert!(was_known(world.apply(again).unwrap()));
         let node = world.node("n1");
@@ -197,6 +251,8 @@ mod tests {
                 capacity: ByteSize::new(5),
                 capabilities: [(DISK.to_owned(), disk.to_owned())].into(),
                 peers: Vec::new(),
+                is_foreign: false,
+                resumes: false,
             })
         };
         let mut world = World::with_nodes([]);

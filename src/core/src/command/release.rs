@@ -7,7 +7,7 @@ use super::PAGE;
 use crate::context::Context;
 use crate::effects::Mutation;
 use crate::id::{ChunkId, FileId, RequestId};
-use crate::row::{ChunkRow, FileChunk, FileRow, ReleaseRow, ReplicaState};
+use crate::row::{ChunkRow, FileChunk, FileRow, ReleaseRow};
 use crate::view::View;
 
 /// Releases the first page of the chunks that `file` no longer references, and stores the rest as a [`ReleaseRow`].
@@ -52,13 +52,9 @@ pub(super) fn begin_after_upload(
         if !done.insert(&chunk.id) {
             continue;
         }
-        let is_stored = |row: &&ChunkRow| {
-            row.replicas
-                .iter()
-                .any(|replica| replica.state == ReplicaState::Stored)
-        };
+
         match view.chunks.get(&chunk.id).filter(|_| position < PAGE) {
-            Some(row) if !is_stored(&row) => release_one(file, &chunk.id, row, view, context, mutations),
+            Some(row) if !row.was_stored() => release_one(file, &chunk.id, row, view, context, mutations),
             _ => later.push(chunk.clone()),
         }
     }

@@ -8,12 +8,12 @@ use crate::context::Context;
 use crate::effects::{Effects, Mutation};
 use crate::id::NodeId;
 use crate::response::Response;
-use crate::row::{DiskEvidence, NodeRow};
+use crate::row::{DiskEvidence, DiskState, NodeRow};
 use crate::units::Timestamp;
 use crate::view::{ReadSet, View};
 
 /// Compares the number of chunks that nodes report since their last start with the copies that they confirmed before. See
-/// [`DiskState`](crate::row::DiskState).
+/// [`DiskState`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReviewDisks {
     /// Nodes to review. Nodes without a heartbeat since their last start are skipped.
@@ -27,6 +27,18 @@ pub struct ReviewDisks {
     pub restored: Vec<NodeId>,
     /// Nodes for which an operator decided that the restored state is correct.
     pub trusted: Vec<NodeId>,
+    /// The nodes in `compared` and `emptied` sent inventories.
+    #[serde(default, rename = "by_inventory@7")]
+    pub by_inventory: bool,
+    /// Nodes that have to send an inventory.
+    #[serde(default, rename = "to_list@7")]
+    pub to_list: Vec<NodeId>,
+    /// Nodes, each with true if its address belongs to another one.
+    #[serde(default, rename = "sharing@7")]
+    pub sharing: Vec<(NodeId, bool)>,
+    /// Unreachable nodes that get another chance, because they have no copy to verify.
+    #[serde(default, rename = "pardoned@7")]
+    pub pardoned: Vec<NodeId>,
 }
 
 impl ReviewDisks {
@@ -46,6 +58,9 @@ impl ReviewDisks {
                 .chain(&self.emptied)
                 .chain(&self.restored)
                 .chain(&self.trusted)
+                .chain(&self.to_list)
+                .chain(self.sharing.iter().map(|(node, _)| node))
+                .chain(&self.pardoned)
                 .cloned()
                 .collect(),
             usage: self.nodes.clone(),
@@ -68,41 +83,72 @@ impl ReviewDisks {
             let Some(node) = view.nodes.get(id).filter(|_| seen.insert(id)) else {
                 continue;
             };
-            if node.disk.lost_since().is_none() {
-                put(id, node, node.disk.emptied(context.now));
+            let mut disk = node.disk;
+            if disk.lost_since().is_none() && !stays_in_doubt(node, context) {
+                disk = disk.emptied(context.now);
                 lost_by_inventory.push(id.clone());
             }
-        }
-        let changes = [(&self.restored, true), (&self.trusted, false)];
-        for (id, is_restored) in changes
-            .into_iter()
-            .flat_map(|(nodes, is_restored)| nodes.iter().map(move |id| (id, is_restored)))
-        {
-            let Some(node) = view.nodes.get(id).filter(|_| seen.insert(id)) else {
-                continue;
-            };
-            let disk = if is_restored {
-                node.disk.restored(context.now)
-            } else {
-                node.disk.trusted()
-            };
+            if self.by_inventory {
+                disk.listed_at = context.now;
+            }
             put(id, node, disk);
         }
+        let mut change = |id, change: &dyn Fn(&NodeRow) -> DiskState| {
+            if let Some(node) = view.nodes.get(id).filter(|_| seen.insert(id)) {
+                put(id, node, change(node));
+            }
+        };
+        let lists = |node: &NodeRow| context.tracks_copies() && node.exchanges_over_http();
+        for id in &self.restored {
+            change(id, &|node| DiskState {
+                needs_inventory: lists(node),
+                ..node.disk.restored(context.now)
+            });
+        }
+        for id in &self.trusted {
+            change(id, &|node| node.disk.trusted());
+        }
+        for id in &self.to_list {
+            change(id, &|node| DiskState {
+                needs_inventory: lists(node),
+                ..node.disk
+            });
+        }
+        for (id, shares) in &self.sharing {
+            change(id, &|node| DiskState {
+                reach: node.disk.reach.sharing(*shares, context.now),
+                ..node.disk
+            });
+        }
+        for id in &self.pardoned {
+            change(id, &|node| DiskState {
+                reach: node.disk.reach.cleared(),
+                ..node.disk
+            });
+        }
         for (id, began) in &self.compared {
-            let node = view.nodes.get(id).filter(|node| node.disk.since < *began);
+            let node = view
+                .nodes
+                .get(id)
+                .filter(|node| node.disk.since < *began || self.by_inventory && node.disk.since == *began);
             let Some(node) = node.filter(|_| seen.insert(id)) else {
                 continue;
             };
             let mut disk = node.disk;
-            disk.evidence = DiskEvidence::Confirmed;
-            disk.written_off = false;
+            if self.by_inventory {
+                disk.listed_at = *began;
+            }
+            if !stays_in_doubt(node, context) {
+                disk.evidence = DiskEvidence::Confirmed;
+                disk.written_off = false;
+            }
             put(id, node, disk);
         }
         for id in self.nodes.iter().collect::<BTreeSet<_>>().difference(&seen) {
             let (Some(node), Some(beat)) = (view.nodes.get(*id), view.beats.get(*id)) else {
                 continue;
             };
-            if !Self::is_due(node, Some(beat.at)) {
+            if !Self::is_due(node, Some(beat.at)) || stays_in_doubt(node, context) {
                 continue;
             }
             let recorded = view.usage.get(*id).copied().unwrap_or_default().copies;
@@ -122,6 +168,11 @@ impl ReviewDisks {
             response: Response::DisksReviewed { confirmed, lost },
         }
     }
+}
+
+/// Returns true if a disk that the node cannot list may have chunks that a restored state lacks.
+fn stays_in_doubt(node: &NodeRow, context: &Context) -> bool {
+    context.tracks_copies() && node.disk.evidence == DiskEvidence::Restored && node.disk_fault().is_some()
 }
 
 #[cfg(test)]

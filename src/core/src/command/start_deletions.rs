@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::TaskRef;
-use super::copies::{count_proven, put_or_delete};
+use super::copies::{can_be_verified, count_proven, put_or_delete};
 use crate::context::Context;
 use crate::effects::{Effects, Mutation};
 use crate::id::ChunkId;
 use crate::response::Response;
-use crate::row::{ChunkRow, ReplicaState, TaskRow};
+use crate::row::{ChunkRow, NodeRow, ReplicaState, TaskRow};
 use crate::view::{ReadSet, View};
 
 /// Checks planned deletions again. The copies of a chunk may have been lost since the deletion was planned, or a file may
@@ -48,8 +48,9 @@ impl StartDeletions {
             };
             let row = changed.get(&name.chunk).unwrap_or(known);
             // Copies that are being deleted do not count.
-            let is_spare =
-                !row.is_referenced() || count_proven(row, view, context) >= (self.wanted as usize).max(1);
+            let is_spare = !row.is_referenced()
+                || !can_be_verified(row, view, context)
+                    && count_proven(row, view, context) >= (self.wanted as usize).max(1);
             if is_spare {
                 started += 1;
                 let told = TaskRow {
@@ -62,10 +63,14 @@ impl StartDeletions {
             cancelled += 1;
             keeping.insert(&name.node);
             let row = changed.entry(&name.chunk).or_insert_with(|| known.clone());
-            for replica in &mut row.replicas {
-                if replica.node == name.node {
-                    replica.state = ReplicaState::Stored;
-                }
+            // The deletion may have been planned for a copy that never arrived, so an inventory has to tell.
+            match view
+                .nodes
+                .get(&name.node)
+                .filter(|node| context.tracks_copies() && node.verifies())
+            {
+                Some(_) => row.set_state(&name.node, ReplicaState::Missing),
+                None => row.set_state(&name.node, ReplicaState::Stored),
             }
             mutations.push(Mutation::DeleteTask(name.node.clone(), name.chunk.clone()));
         }
@@ -75,8 +80,9 @@ impl StartDeletions {
                 .into_iter()
                 .filter_map(|id| Some((id, view.nodes.get(id)?)));
             mutations.extend(nodes.filter_map(|(id, node)| {
-                let row = node.with_open_drain()?;
-                Some(Mutation::PutNode(id.clone(), Box::new(row)))
+                let mut row = node.with_open_drain().unwrap_or_else(|| NodeRow::clone(node));
+                row.disk.needs_inventory |= context.tracks_copies() && node.verifies();
+                (row != **node).then(|| Mutation::PutNode(id.clone(), Box::new(row)))
             }));
         }
         Effects {

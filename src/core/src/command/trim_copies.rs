@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::copies::{NewTask, count_proven, delete_copies, has_counterpart, is_proven_on, is_readable};
+use super::copies::{
+    NewTask, can_be_verified, count_proven, delete_copies, has_counterpart, is_proven_on, is_readable,
+};
 use crate::context::Context;
 use crate::effects::{Effects, Mutation};
 use crate::id::{ChunkId, NodeId, RequestId};
@@ -13,7 +15,7 @@ use crate::row::{ChunkRow, ReplicaState, TaskReason};
 use crate::units::{Millis, Timestamp};
 use crate::view::{ReadSet, View};
 
-/// Creates tasks to delete copies of referenced chunks that have enough others.
+/// Creates tasks to delete copies of referenced chunks that have enough others, if no node can verify these.
 ///
 /// A copy is only deleted if the target number of other copies is certainly stored on nodes in service. This is checked for each
 /// copy separately, and copies that the same command deletes do not count. So a proposer that is wrong, late or no
@@ -116,10 +118,12 @@ impl TrimCopies {
             .is_some_and(|node| is_proven_on(node, row, context));
         let others = match state {
             ReplicaState::Deleting => return false,
-            ReplicaState::Assigned => proven,
+            ReplicaState::Assigned | ReplicaState::Fetching | ReplicaState::Missing => proven,
             ReplicaState::Stored => proven - usize::from(is_proven),
         };
-        is_readable(node, view) && others >= (self.wanted as usize).max(1)
+        !can_be_verified(row, view, context)
+            && is_readable(node, view)
+            && others >= (self.wanted as usize).max(1)
     }
 }
 

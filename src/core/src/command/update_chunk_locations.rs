@@ -245,8 +245,8 @@ fn expect_copy(chunk: &mut ChunkRow, node: &NodeId) {
 /// Returns true if the node may have a task for its copy.
 const fn may_have_task(replica: &Replica) -> bool {
     match replica.state {
-        ReplicaState::Assigned | ReplicaState::Deleting => true,
-        ReplicaState::Stored => false,
+        ReplicaState::Assigned | ReplicaState::Fetching | ReplicaState::Deleting => true,
+        ReplicaState::Stored | ReplicaState::Missing => false,
     }
 }
 

@@ -35,6 +35,18 @@ pub enum UpdateCluster {
         /// Time of the last report.
         until: Timestamp,
     },
+    /// A node has seen a state that this one does not contain.
+    #[serde(rename = "RolledBack@7")]
+    RolledBack {
+        /// Time of the supervision in that state. It shows whether the rollback is known already.
+        seen: Timestamp,
+    },
+    /// Pauses or resumes repair.
+    #[serde(rename = "PauseRepair@7")]
+    PauseRepair(bool),
+    /// Sets [`RepairControl::rate`](crate::row::RepairControl::rate).
+    #[serde(rename = "ThrottleRepair@7")]
+    ThrottleRepair(Option<u64>),
 }
 
 impl UpdateCluster {
@@ -59,16 +71,34 @@ impl UpdateCluster {
                 if row.settings == DataSettings::default() {
                     row.settings = *settings;
                 }
+                if context.tracks_copies() {
+                    row.record_gap(context.now);
+                    // Earlier versions gave this permission without an operator.
+                    row.unknown_deletable_until = row.unknown_deletable_until.min(row.decided_at);
+                }
                 row = row.supervised(cluster_id, context.now);
             }
+            Self::RolledBack { seen } => {
+                if known.is_some() && *seen >= row.restored_at {
+                    (row.was_restored, row.restored_at) = (true, context.now);
+                }
+            }
+            Self::PauseRepair(is_paused) => row.repair.is_paused = *is_paused,
+            Self::ThrottleRepair(rate) => row.repair.rate = *rate,
             Self::ChangeSettings(settings) => row.settings = *settings,
-            Self::FinishRestoration => row.was_restored = false,
+            Self::FinishRestoration => {
+                row.was_restored = false;
+                if context.tracks_copies() && row.needs_operator() {
+                    // A file may have needed the approved chunks since then.
+                    row.unknown_deletable_until = Timestamp::EPOCH;
+                }
+            }
             Self::DeleteUnknown { until, by_operator } => {
                 if *by_operator {
                     row.unknown_kept_until = Timestamp::EPOCH;
                     row.decided_at = context.now;
                 }
-                if !row.needs_operator() {
+                if !row.needs_operator() && (*by_operator || !context.tracks_copies()) {
                     row.unknown_deletable_until = row.unknown_deletable_until.max(*until);
                 }
             }

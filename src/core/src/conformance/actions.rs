@@ -1,5 +1,6 @@
 //! Random commands. Most of them have an effect in the state that the previous commands created.
 
+use proptest::bool::weighted;
 use proptest::collection::{btree_map, vec};
 use proptest::option;
 use proptest::prelude::{Just, Strategy, any};
@@ -10,12 +11,15 @@ use super::sample_ids::{self, CHUNK_COUNT, chunk, file, key, node, some_chunk, s
 use crate::command::{
     AssignReplicas, ChangeToken, ChunkPlan, Command, CopyPlan, DeleteFile, DeleteFileIf, FinishDrains,
     Heartbeat, HeldChunk, LocationChange, NodeStateChange, RecordHeartbeats, RecordInventory, RegisterFile,
-    RegisterNode, Repeat, ReviewDisks, SetNodeState, TokenChange, UnregisterNode, UpdateChunkLocations,
-    UpdateCluster, WriteOffNodes,
+    RegisterNode, Repeat, ReportOrder, ReviewDisks, SetNodeState, TokenChange, UnregisterNode,
+    UpdateChunkLocations, UpdateCluster, WriteOffNodes,
 };
 use crate::envelope::Idempotency;
 use crate::id::{FileId, NodeId};
-use crate::row::{AfterDrain, DataSettings, Fingerprint, NodeStats, TaskReason};
+use crate::row::{
+    AfterDrain, CHUNKS_HTTP, DISK_FAULT, DataSettings, Fingerprint, INCARNATION, NodeStats, READ_ONLY,
+    TaskReason, VERIFIES,
+};
 use crate::units::{ByteSize, Millis, Timestamp};
 
 /// Time after which a silent node becomes inactive.
@@ -72,6 +76,27 @@ pub(super) enum Action {
     StartDeletions {
         wanted: u32,
     },
+    /// A node verifies some chunks. `leaving` picks the replica to give up.
+    AssignVerifications {
+        verifier: NodeId,
+        leaving: Option<usize>,
+    },
+    /// A node with tasks to verify finds the copies on all other nodes good.
+    RecordVerifications {
+        bad: Vec<NodeId>,
+        unreachable: Vec<NodeId>,
+        wanted: u32,
+        is_late: bool,
+    },
+    /// Revokes those of some tasks that are deletions.
+    RevokeDeletions {
+        picks: Vec<usize>,
+        needs_inventory: bool,
+    },
+    /// All nodes with a replica of a chunk confirm it.
+    ConfirmCopies {
+        pick: usize,
+    },
     /// Trims every surplus copy.
     TrimCopies {
         wanted: u32,
@@ -102,6 +127,19 @@ pub(super) fn small() -> impl Strategy<Value = Action> {
         4 => record_inventory(),
         3 => replication_factor().prop_map(|wanted| Action::StartDeletions { wanted }),
         1 => change_token(),
+        12 => verifications(),
+    ]
+}
+
+fn verifications() -> impl Strategy<Value = Action> {
+    prop_oneof![
+        3 => (0..4_usize).prop_map(|pick| Action::ConfirmCopies { pick }),
+        4 => (node(), option::weighted(0.8, 0..3_usize))
+            .prop_map(|(verifier, leaving)| Action::AssignVerifications { verifier, leaving }),
+        4 => (vec(node(), 0..3), vec(node(), 0..2), replication_factor(), late())
+            .prop_map(|(bad, unreachable, wanted, is_late)| Action::RecordVerifications { bad, unreachable, wanted, is_late }),
+        1 => (vec(0..8_usize, 0..6), any::<bool>())
+            .prop_map(|(picks, needs_inventory)| Action::RevokeDeletions { picks, needs_inventory }),
     ]
 }
 
@@ -130,17 +168,28 @@ fn late() -> impl Strategy<Value = bool> {
 
 pub(super) fn register_node() -> impl Strategy<Value = Action> {
     let capabilities = btree_map(select(vec!["zone", "rack"]), select(vec!["1", "2"]), 0..=2);
-    (node(), 0..4_u64, capabilities).prop_map(|(node, capacity, capabilities)| {
+    let current = |incarnation| vec![(CHUNKS_HTTP, "1"), (VERIFIES, "1"), (INCARNATION, incarnation)];
+    let kind = prop_oneof![
+        5 => Just(Vec::new()),
+        1 => Just(vec![(CHUNKS_HTTP, "1")]),
+        4 => Just(current("1")),
+        1 => Just([current("2"), vec![(DISK_FAULT, READ_ONLY)]].concat()),
+    ];
+    let fields = (node(), 0..4_u64, capabilities, kind, weighted(0.2), weighted(0.1));
+    fields.prop_map(|(node, capacity, capabilities, kind, resumes, is_foreign)| {
         Action::Command(Command::RegisterNode(RegisterNode {
             addresses: vec![format!("{node}:{capacity}")],
             node,
             capacity: ByteSize::new(capacity),
             capabilities: capabilities
                 .into_iter()
+                .chain(kind)
                 .map(|(name, value)| (name.to_owned(), value.to_owned()))
                 .collect(),
             peers: vec!["peer:1".to_owned()],
             inactive_after: INACTIVE_AFTER,
+            is_foreign,
+            resumes,
         }))
     })
 }
@@ -167,6 +216,7 @@ fn nodes() -> impl Strategy<Value = Action> {
             .prop_map(|nodes| Action::Command(Command::WriteOffNodes(WriteOffNodes { nodes }))),
         4 => update_cluster(),
         1 => restore_nodes(),
+        1 => review_disks(),
         2 => (vec(node(), 0..4), span())
             .prop_map(|(nodes, silent_for)| Action::ExpireNodes { nodes, silent_for }),
     ]
@@ -190,6 +240,9 @@ fn update_cluster() -> impl Strategy<Value = Action> {
         2 => any::<bool>().prop_map(move |by_operator| UpdateCluster::DeleteUnknown { until, by_operator }),
         1 => Just(UpdateCluster::KeepUnknown { until: Timestamp::from_millis(1) }),
         1 => Just(UpdateCluster::ChangeSettings(settings)),
+        1 => Just(UpdateCluster::RolledBack { seen: until }),
+        1 => any::<bool>().prop_map(UpdateCluster::PauseRepair),
+        1 => any::<Option<u64>>().prop_map(UpdateCluster::ThrottleRepair),
     ]
     .prop_map(|update| Action::Command(Command::UpdateCluster(update)))
 }
@@ -224,6 +277,27 @@ fn restore_nodes() -> impl Strategy<Value = Action> {
             nodes: sample_ids::nodes(),
             restored,
             trusted,
+            ..ReviewDisks::default()
+        }))
+    })
+}
+
+fn review_disks() -> impl Strategy<Value = Action> {
+    let began = (1_000_000..1_200_000_u64).prop_map(Timestamp::from_millis);
+    let fields = (
+        vec((node(), began), 0..3),
+        any::<bool>(),
+        vec(node(), 0..2),
+        vec((node(), any::<bool>()), 0..3),
+        vec(node(), 0..2),
+    );
+    fields.prop_map(|(compared, by_inventory, to_list, sharing, pardoned)| {
+        Action::Command(Command::ReviewDisks(ReviewDisks {
+            compared,
+            by_inventory,
+            to_list,
+            sharing,
+            pardoned,
             ..ReviewDisks::default()
         }))
     })
@@ -440,17 +514,34 @@ fn record_inventory() -> impl Strategy<Value = Action> {
             size: ByteSize::new(0),
         });
     let missing = some_chunks().prop_map(|chunks| chunks.into_iter().map(chunk).collect());
-    (node(), vec(held, 0..4), missing, span(), 2..5_u32).prop_map(
-        |(node, held, missing, quarantine, max_replicas)| {
-            Action::Command(Command::RecordInventory(RecordInventory {
-                node,
-                held,
-                missing,
-                quarantine,
-                max_replicas,
-            }))
-        },
+    let removed = vec(some_chunk().prop_map(chunk), 0..3);
+    let order = (0..6_u64, 0..3_u64).prop_map(|(sequence, age)| ReportOrder {
+        incarnation: "1".to_owned(),
+        sequence,
+        last_removal: sequence.saturating_sub(age),
+    });
+    (
+        node(),
+        vec(held, 0..4),
+        missing,
+        span(),
+        2..5_u32,
+        removed,
+        option::weighted(0.3, order),
     )
+        .prop_map(
+            |(node, held, missing, quarantine, max_replicas, removed, order)| {
+                Action::Command(Command::RecordInventory(RecordInventory {
+                    node,
+                    held,
+                    missing,
+                    quarantine,
+                    max_replicas,
+                    order,
+                    removed,
+                }))
+            },
+        )
 }
 
 fn assign_replicas() -> impl Strategy<Value = Action> {

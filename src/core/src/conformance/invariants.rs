@@ -36,7 +36,7 @@ pub fn check(rows: &[Row]) -> Result<(), String> {
         let check = || {
             lookup.replicas_are_on_distinct_nodes(chunk)?;
             lookup.home_lists_the_chunk(id, chunk)?;
-            lookup.deleting_replicas_have_tasks(id, chunk)?;
+            lookup.changing_replicas_have_tasks(id, chunk)?;
             lookup.drained_nodes_have_no_copies(chunk)?;
             lookup.sharers_are_counted_and_list_the_chunk(id, chunk)
         };
@@ -136,15 +136,17 @@ impl<'a> RowLookup<'a> {
         }
     }
 
-    /// Each task either fetches an assigned copy or deletes one in the state `Deleting`.
+    /// A task fetches an expected copy or deletes one in the state `Deleting`. A verification needs no copy.
     fn tasks_match_replicas(&self) -> Result<(), String> {
         for ((node, chunk), task) in &self.tasks {
             let replica = self.chunks.get(chunk).and_then(|row| row.replica_on(node));
-            let expected = match task.kind {
-                TaskKind::Replicate => ReplicaState::Assigned,
-                TaskKind::Delete => ReplicaState::Deleting,
+            let state = replica.map(|replica| replica.state);
+            let fits = match task.kind {
+                TaskKind::Replicate => state.is_some_and(ReplicaState::is_expected),
+                TaskKind::Delete => state == Some(ReplicaState::Deleting),
+                TaskKind::Verify => state != Some(ReplicaState::Deleting),
             };
-            if replica.map(|replica| replica.state) != Some(expected) {
+            if !fits {
                 return Err(format!(
                     "{task:?} of node {node} for chunk {chunk} does not match its replica {replica:?}"
                 ));
@@ -158,13 +160,18 @@ impl<'a> RowLookup<'a> {
         Ok(())
     }
 
-    fn deleting_replicas_have_tasks(&self, id: &ChunkId, chunk: &ChunkRow) -> Result<(), String> {
+    fn changing_replicas_have_tasks(&self, id: &ChunkId, chunk: &ChunkRow) -> Result<(), String> {
         let mut replicas = chunk.replicas.iter();
         let without_task = replicas.find(|replica| {
-            replica.state == ReplicaState::Deleting && !self.tasks.contains_key(&(&replica.node, id))
+            let kind = self.tasks.get(&(&replica.node, id)).map(|task| task.kind);
+            match replica.state {
+                ReplicaState::Deleting => kind != Some(TaskKind::Delete),
+                ReplicaState::Fetching => kind != Some(TaskKind::Replicate),
+                _ => false,
+            }
         });
         match without_task {
-            Some(replica) => Err(format!("node {} has no task to delete its copy", replica.node)),
+            Some(replica) => Err(format!("{replica:?} has no task")),
             None => Ok(()),
         }
     }

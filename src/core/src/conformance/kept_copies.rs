@@ -9,7 +9,7 @@ use crate::row::{ChunkRow, ReplicaState, Row};
 /// Checks that every chunk that had a stored copy, and belongs to a file before and after the command, still has one.
 ///
 /// Two cases are exempt: the node itself reports that it has no copy, and the id of the chunk now stands for other
-/// content.
+/// content. In the first case, the chunk must remember that it was stored.
 ///
 /// # Errors
 /// The chunk that lost its last stored copy.
@@ -17,18 +17,19 @@ pub(super) fn check(before: &[Row], after: &[Row], command: &Command) -> Result<
     let is_node_report = match command {
         Command::UpdateChunkLocations(update) => update.change == LocationChange::Remove,
         Command::RecordInventory(_) => true,
+        Command::RecordVerifications(record) => record.results.iter().any(|result| !result.bad.is_empty()),
         _ => false,
     };
-    if is_node_report {
-        return Ok(());
-    }
     let after: BTreeMap<&ChunkId, &ChunkRow> = chunks(after).collect();
     for (id, old) in chunks(before).filter(|(_, old)| old.is_referenced()) {
         let Some(new) = after.get(id).filter(|new| new.same_content(&old.hash, old.size)) else {
             continue;
         };
+        if new.is_referenced() && new.is_lost != (old.was_stored() && stored(new).next().is_none()) {
+            return Err(format!("is_lost of {id} is wrong: {new:?} follows {old:?}"));
+        }
         let gone = stored(old).any(|node| !stored(new).any(|left| left == node));
-        if gone && new.is_referenced() && stored(new).next().is_none() {
+        if gone && !is_node_report && new.is_referenced() && stored(new).next().is_none() {
             return Err(format!(
                 "the command removed the last stored copy of {id}: {new:?}"
             ));

@@ -12,6 +12,7 @@ use super::subject::StoreUnderTest;
 use super::{changes, invariants, kept_copies, sample_ids};
 use crate::effects::Mutation;
 use crate::envelope::Envelope;
+use crate::id::NodeId;
 use crate::model::Model;
 use crate::row::Row;
 use crate::totals::Totals;
@@ -185,7 +186,28 @@ impl<S: StoreUnderTest> Comparison<'_, S> {
         if actual != *expected {
             return Err(format!("totals are {actual:?}\nbut should be {expected:?}"));
         }
+        for row in &self.rows {
+            if let Row::Node(node, _) = row {
+                self.compare_chunks_on(node)?;
+            }
+        }
         self.compare_views(&sample_ids::read_sets())
+    }
+
+    fn compare_chunks_on(&self, node: &NodeId) -> Result<(), String> {
+        let Some(mut chunks) = self.subject.chunks_on(node) else {
+            return Ok(());
+        };
+        chunks.sort_by(|(one, _), (other, _)| one.cmp(other));
+        let actual: Vec<Row> = chunks.into_iter().map(|(id, row)| Row::Chunk(id, row)).collect();
+        let is_on_node = |row: &&Row| matches!(row, Row::Chunk(_, chunk) if chunk.replica_on(node).is_some());
+        let expected: Vec<Row> = self.rows.iter().filter(is_on_node).cloned().collect();
+        if actual != expected {
+            return Err(format!(
+                "the chunks on {node} are {actual:?}\nbut should be {expected:?}"
+            ));
+        }
+        Ok(())
     }
 
     fn compare_views(&self, read_sets: &[crate::view::ReadSet]) -> Result<(), String> {

@@ -7,16 +7,16 @@ use proptest::prelude::Strategy;
 use proptest::prop_oneof;
 
 use super::actions::{self, Action};
-use super::sample_ids::chunk;
+use super::sample_ids::{chunk, nodes};
 use crate::command::{
-    AbandonTasks, Command, DeleteCopies, ExpireNodes, ForgetExpired, ForgetReplicas, LocationChange, PAGE,
-    ReleaseChunks, RenewTasks, StartDeletions, TaskRef, TrimCopies, TrimPlan, UnregisterNode,
-    UpdateChunkLocations,
+    AbandonTasks, AssignVerifications, Command, DeleteCopies, ExpireNodes, ForgetExpired, ForgetReplicas,
+    LocationChange, PAGE, RecordVerifications, ReleaseChunks, RenewTasks, RevokeDeletions, StartDeletions,
+    TaskRef, TrimCopies, TrimPlan, UnregisterNode, UpdateChunkLocations, Verification, VerificationPlan,
 };
 use crate::envelope::{Envelope, Idempotency, Proposal};
 use crate::id::{ChunkId, NodeId, RequestId, TaskId};
 use crate::model::Model;
-use crate::row::{Replica, Row, TaskReason};
+use crate::row::{Replica, Row, TaskKind, TaskReason};
 use crate::units::{AppliedIndex, Millis, Timestamp};
 
 /// Commands in the order in which they are applied.
@@ -95,19 +95,7 @@ fn command(action: Action, now: Timestamp, model: &Model) -> Command {
             nodes,
             silent_since: ago(silent_for),
         }),
-        Action::ContinueRelease { pick } => {
-            let releases = || {
-                model.rows().into_iter().filter_map(|row| match row {
-                    Row::Release(id, release) => Some((id, release.file)),
-                    _ => None,
-                })
-            };
-            let (release, file) = releases().nth(pick).or_else(|| releases().next()).unzip();
-            Command::ReleaseChunks(ReleaseChunks {
-                release: release.unwrap_or(RequestId::from_bytes([7; 16])),
-                file,
-            })
-        }
+        Action::ContinueRelease { pick } => continue_release(pick, model),
         Action::ForgetExpired { requests } => Command::ForgetExpired(ForgetExpired { requests }),
         Action::DeleteCopies {
             chunks,
@@ -153,17 +141,26 @@ fn command(action: Action, now: Timestamp, model: &Model) -> Command {
                 Row::Node(id, node) => node.drain()?.done_at.map(|_| id),
                 _ => None,
             });
-            Command::UpdateChunkLocations(UpdateChunkLocations {
-                chunk: chunk(number),
-                nodes: drained.into_iter().collect(),
-                change: LocationChange::Add,
-                max_replicas: 4,
-                hash: None,
-            })
+            add_copies(chunk(number), drained.into_iter().collect())
         }
         Action::StartDeletions { wanted } => Command::StartDeletions(StartDeletions {
             tasks: (0..model.tasks().count()).map(|pick| task(pick, model)).collect(),
             wanted,
+        }),
+        Action::ConfirmCopies { pick } => confirm_copies(pick, model),
+        Action::AssignVerifications { verifier, leaving } => assign_verifications(&verifier, leaving, model),
+        Action::RecordVerifications {
+            bad,
+            unreachable,
+            wanted,
+            is_late,
+        } => record_verifications(&bad, &unreachable, wanted, is_late, model),
+        Action::RevokeDeletions {
+            picks,
+            needs_inventory,
+        } => Command::RevokeDeletions(RevokeDeletions {
+            tasks: picks.into_iter().map(|pick| task(pick, model)).collect(),
+            needs_inventory,
         }),
         Action::TrimCopies {
             wanted,
@@ -185,6 +182,79 @@ fn command(action: Action, now: Timestamp, model: &Model) -> Command {
     }
 }
 
+fn continue_release(pick: usize, model: &Model) -> Command {
+    let releases = || {
+        model.rows().into_iter().filter_map(|row| match row {
+            Row::Release(id, release) => Some((id, release.file)),
+            _ => None,
+        })
+    };
+    let (release, file) = releases().nth(pick).or_else(|| releases().next()).unzip();
+    Command::ReleaseChunks(ReleaseChunks {
+        release: release.unwrap_or(RequestId::from_bytes([7; 16])),
+        file,
+    })
+}
+
+fn confirm_copies(pick: usize, model: &Model) -> Command {
+    let (chunk, replicas) = chunks(model)
+        .take(pick + 1)
+        .last()
+        .unwrap_or_else(|| (chunk(0), Vec::new()));
+    add_copies(chunk, replicas.into_iter().map(|replica| replica.node).collect())
+}
+
+const fn add_copies(chunk: ChunkId, nodes: Vec<NodeId>) -> Command {
+    Command::UpdateChunkLocations(UpdateChunkLocations {
+        chunk,
+        nodes,
+        change: LocationChange::Add,
+        max_replicas: 4,
+        hash: None,
+    })
+}
+
+fn assign_verifications(verifier: &NodeId, leaving: Option<usize>, model: &Model) -> Command {
+    let plans = chunks(model).take(4).map(|(chunk, replicas)| VerificationPlan {
+        chunk,
+        verifier: verifier.clone(),
+        leaving: leaving.and_then(|pick| Some(replicas.get(pick)?.node.clone())),
+        reason: leaving.map_or(TaskReason::Audit, |_| TaskReason::Surplus),
+    });
+    Command::AssignVerifications(AssignVerifications {
+        plans: plans.collect(),
+        time: Millis::new(200_000),
+    })
+}
+
+fn record_verifications(
+    bad: &[NodeId],
+    unreachable: &[NodeId],
+    wanted: u32,
+    is_late: bool,
+    model: &Model,
+) -> Command {
+    let tasks = || model.tasks().filter(|(.., task)| task.kind == TaskKind::Verify);
+    let mut good = nodes();
+    good.retain(|node| !bad.contains(node) && !unreachable.contains(node));
+    let results = tasks().map(|(_, chunk, task)| Verification {
+        chunk: chunk.clone(),
+        task: task.id,
+        deadline: if is_late { 0 } else { i64::MAX },
+        good: good.clone(),
+        bad: bad.to_vec(),
+        unreachable: unreachable.to_vec(),
+    });
+    Command::RecordVerifications(RecordVerifications {
+        node: tasks()
+            .next()
+            .map_or_else(|| "a".into(), |(node, ..)| node.clone()),
+        results: results.collect(),
+        wanted,
+        time: Millis::new(30_000),
+    })
+}
+
 /// Deadline of a command: in the past if it is late, otherwise never reached.
 const fn not_after(is_late: bool) -> Timestamp {
     if is_late {
@@ -194,13 +264,16 @@ const fn not_after(is_late: bool) -> Timestamp {
     }
 }
 
-/// Returns every replica of every chunk.
-fn replicas(model: &Model) -> impl Iterator<Item = (ChunkId, NodeId)> {
-    let chunks = model.rows().into_iter().filter_map(|row| match row {
+fn chunks(model: &Model) -> impl Iterator<Item = (ChunkId, Vec<Replica>)> {
+    model.rows().into_iter().filter_map(|row| match row {
         Row::Chunk(id, chunk) => Some((id, chunk.replicas)),
         _ => None,
-    });
-    chunks.flat_map(|(id, replicas)| {
+    })
+}
+
+/// Returns every replica of every chunk.
+fn replicas(model: &Model) -> impl Iterator<Item = (ChunkId, NodeId)> {
+    chunks(model).flat_map(|(id, replicas)| {
         let pair = move |replica: Replica| (id.clone(), replica.node);
         replicas.into_iter().map(pair)
     })

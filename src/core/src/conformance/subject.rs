@@ -2,10 +2,11 @@
 
 use crate::envelope::Envelope;
 use crate::event::Change;
+use crate::id::{ChunkId, NodeId};
 use crate::model::Model;
 use crate::rejection::Rejection;
 use crate::response::Response;
-use crate::row::Row;
+use crate::row::{ChunkRow, Row};
 use crate::totals::Totals;
 use crate::units::AppliedIndex;
 use crate::view::{ReadSet, View};
@@ -32,6 +33,11 @@ pub trait StoreUnderTest {
 
     /// Changes of the last command; empty if it was rejected.
     fn changes(&self) -> Vec<Change>;
+
+    /// Chunks with a replica on a node, in any order; `None` if the store has no index for them.
+    fn chunks_on(&self, _node: &NodeId) -> Option<Vec<(ChunkId, ChunkRow)>> {
+        None
+    }
 
     /// Loads rows as for a decision. If a store returns `None`, only its responses and rows are compared.
     fn view(&self, _reads: &ReadSet) -> Option<View> {

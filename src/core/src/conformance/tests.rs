@@ -5,6 +5,7 @@ use proptest::test_runner::{Config, RngSeed, TestRunner};
 
 use super::runner::run_with;
 use super::{StoreUnderTest, run, sequences};
+use crate::command::Command;
 use crate::effects::Mutation;
 use crate::envelope::Envelope;
 use crate::event::{Change, TaskChanged};
@@ -57,6 +58,7 @@ fn sequences_produce_every_response_and_rejection() {
         "Missing",
         "NoRoom",
         "NodeDrained",
+        "NodeInUse",
         "NodeNotFound",
         "NodeRegistered",
         "NodeRemoved",
@@ -66,6 +68,7 @@ fn sequences_produce_every_response_and_rejection() {
         "NodesWrittenOff",
         "NotDraining",
         "NothingToDo",
+        "OutdatedReport",
         "PlacementStale",
         "Quarantined",
         "ReleaseFinished",
@@ -78,6 +81,7 @@ fn sequences_produce_every_response_and_rejection() {
         "TokenNotForNode",
         "TokenNotFound",
         "TooManyReplicas",
+        "VerifiedDeletion",
     ];
     let mut runner = TestRunner::deterministic();
     let mut seen: BTreeSet<String> = BTreeSet::new();
@@ -89,6 +93,11 @@ fn sequences_produce_every_response_and_rejection() {
         let mut model = Model::default();
         for (index, envelope) in sequence.steps() {
             seen.insert(match model.apply(envelope, index) {
+                Ok(Response::DeletionsStarted { started: 1.., .. })
+                    if matches!(envelope.proposal.command, Command::RecordVerifications(_)) =>
+                {
+                    "VerifiedDeletion".to_owned()
+                }
                 // A release with pages left is recorded separately.
                 Ok(Response::ChunksReleased { left }) if left > 0 => "SomeChunksReleased".to_owned(),
                 // A command on tasks or copies that found none does not count as tested.

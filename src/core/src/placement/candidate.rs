@@ -64,6 +64,8 @@ pub enum Exclusion {
     SharedId,
     /// The nodes with the chunk serve it over HTTP, but this node does not fetch chunks that way.
     OtherProtocol,
+    /// Other nodes cannot read its copies at its address.
+    Unreachable,
 }
 
 impl fmt::Display for Exclusion {
@@ -86,6 +88,7 @@ impl fmt::Display for Exclusion {
             }
             Self::HeldDown => f.write_str("it is held down after flapping"),
             Self::Late => f.write_str("its heartbeats are overdue"),
+            Self::Unreachable => f.write_str("others cannot read its copies at its address"),
             Self::SharedId => f.write_str("two machines use its id"),
             Self::OtherProtocol => write!(f, "it does not have the capability {CHUNKS_HTTP}"),
         }
@@ -119,7 +122,9 @@ impl Candidate {
         };
         Self {
             id,
-            unfit: unfit(node).or_else(|| node.disk.shared_at.map(|_| Exclusion::SharedId)),
+            unfit: unfit(node)
+                .or_else(|| node.disk.shared_at.map(|_| Exclusion::SharedId))
+                .or_else(|| node.is_unreachable().then_some(Exclusion::Unreachable)),
             domain: DomainPath::of(&node.capabilities),
             capacity,
             used: stats.storage_used.plus(reserved),

@@ -114,6 +114,11 @@ impl Topology {
         self.accepting_domains[level]
     }
 
+    /// Returns true if `before` had too few domains of some level to separate this many copies, and there are more now.
+    pub fn spreads_wider_than(&self, before: &Self, copies: usize) -> bool {
+        (0..LEVELS).any(|level| before.accepting_domains(level) < self.accepting_domains(level).min(copies))
+    }
+
     /// Returns true if at least one node accepts chunks.
     pub fn has_room(&self) -> bool {
         self.weight_sums.last().is_some_and(|sum| *sum > 0)

@@ -45,6 +45,14 @@ impl BandwidthBudget {
         }
     }
 
+    /// Changes the limit for all copies together. Debt from another limit is dropped: it could take hours to pay off.
+    pub fn set_overall_rate(&mut self, rate: Option<u64>) {
+        if self.rates.overall != rate {
+            self.rates.overall = rate;
+            self.overall = None;
+        }
+    }
+
     /// Removes the buckets that are full again. Memory use depends on recent copies, not on the number of nodes.
     pub fn tidy(&mut self, now: Timestamp) {
         let Some(rate) = self.rates.per_node else { return };

@@ -1,16 +1,16 @@
-//! Statistics of a pass over all chunks.
+//! Statistics of all chunks.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::TaskClass;
+use super::{Condition, TaskClass};
 use crate::units::{ByteSize, Timestamp};
 
 /// Higher numbers of copies are counted as this one.
 const MAX_COPIES: usize = 10;
 
-/// Chunks counted in one pass.
+/// Counts of chunks.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ChunkCounts {
@@ -26,6 +26,10 @@ pub struct ChunkCounts {
     pub unconfirmed: u64,
     /// Under-replicated chunks without a reachable copy.
     pub without_source: u64,
+    /// Chunks by condition.
+    pub by_condition: BTreeMap<Condition, u64>,
+    /// Degraded, unavailable and lost files, by their worst chunk. A shared chunk counts only for its home.
+    pub files: BTreeMap<Condition, u64>,
 }
 
 /// Pending work of one class.
@@ -40,29 +44,86 @@ pub struct PendingWork {
     pub oldest: Option<Timestamp>,
 }
 
+/// Contribution of one chunk to the counts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ChunkSummary {
+    copies: u8,
+    pub(super) condition: Condition,
+    pub(super) awaits_node: bool,
+    /// Class, size and start of the pending work.
+    pub(super) pending: Option<TaskClass>,
+    bytes: ByteSize,
+    pub(super) since: Option<Timestamp>,
+}
+
+impl ChunkSummary {
+    /// A chunk that waits for its first confirmation.
+    pub const UNCONFIRMED: Self = Self {
+        copies: 0,
+        condition: Condition::Unconfirmed,
+        awaits_node: false,
+        pending: None,
+        bytes: ByteSize::ZERO,
+        since: None,
+    };
+
+    pub(super) fn new(copies: usize, condition: Condition) -> Self {
+        Self {
+            copies: copies.min(MAX_COPIES) as u8,
+            condition,
+            ..Self::UNCONFIRMED
+        }
+    }
+
+    pub(super) const fn set_pending(&mut self, class: TaskClass, bytes: ByteSize, since: Option<Timestamp>) {
+        (self.pending, self.bytes, self.since) = (Some(class), bytes, since);
+    }
+}
+
+/// Changes a count, and removes it at zero.
+pub(super) fn adjust<K: Ord + Copy>(counts: &mut BTreeMap<K, u64>, key: K, change: i64) {
+    let count = counts.entry(key).or_default();
+    *count = count.saturating_add_signed(change);
+    if *count == 0 {
+        counts.remove(&key);
+    }
+}
+
 impl ChunkCounts {
-    /// Counts a chunk that belongs to files.
-    pub(super) fn add_chunk(&mut self, copies: usize) {
-        self.chunks += 1;
-        *self.by_copies.entry(copies.min(MAX_COPIES)).or_default() += 1;
-    }
-
-    /// Counts work on a chunk.
-    pub(super) fn add_pending(&mut self, class: TaskClass, bytes: ByteSize, since: Option<Timestamp>) {
+    /// Adds a number of equal chunks, or subtracts them. Subtracting does not correct [`PendingWork::oldest`].
+    pub(super) fn count(&mut self, summary: &ChunkSummary, chunks: i64) {
+        for (count, applies) in [
+            (&mut self.chunks, true),
+            (&mut self.awaiting_nodes, summary.awaits_node),
+            (&mut self.unconfirmed, summary.condition == Condition::Unconfirmed),
+            (&mut self.without_source, summary.condition.is_unreadable()),
+        ] {
+            *count = count.saturating_add_signed(chunks * i64::from(applies));
+        }
+        adjust(&mut self.by_copies, summary.copies.into(), chunks);
+        adjust(&mut self.by_condition, summary.condition, chunks);
+        let Some(class) = summary.pending else { return };
         let waiting = self.waiting.entry(class).or_default();
-        waiting.chunks += 1;
-        waiting.bytes = waiting.bytes.plus(bytes);
-        waiting.oldest = Timestamp::earlier(waiting.oldest, since);
+        let bytes = summary.bytes.to_wire().saturating_mul(chunks);
+        waiting.chunks = waiting.chunks.saturating_add_signed(chunks);
+        waiting.bytes = ByteSize::new(waiting.bytes.get().saturating_add_signed(bytes));
+        waiting.oldest = Timestamp::earlier(waiting.oldest, summary.since);
+        if waiting.chunks == 0 {
+            self.waiting.remove(&class);
+        }
     }
 
-    /// Adds the counts of another part of the pass.
-    pub fn add(&mut self, other: &Self) {
+    /// Adds the counts of other chunks, but not their files, which may be the same.
+    pub(super) fn add(&mut self, other: &Self) {
         self.chunks += other.chunks;
         self.awaiting_nodes += other.awaiting_nodes;
         self.without_source += other.without_source;
         self.unconfirmed += other.unconfirmed;
         for (copies, chunks) in &other.by_copies {
             *self.by_copies.entry(*copies).or_default() += chunks;
+        }
+        for (condition, chunks) in &other.by_condition {
+            *self.by_condition.entry(*condition).or_default() += chunks;
         }
         for (class, more) in &other.waiting {
             let waiting = self.waiting.entry(*class).or_default();

@@ -67,7 +67,7 @@ impl From<TaskReason> for TaskClass {
             TaskReason::UnderTarget | TaskReason::Unconfirmed => Self::UnderTarget,
             TaskReason::Misplaced => Self::Misplaced,
             TaskReason::Draining => Self::Drain,
-            TaskReason::Surplus => Self::Trim,
+            TaskReason::Surplus | TaskReason::Audit => Self::Trim,
             TaskReason::Rebalance => Self::Rebalance,
             TaskReason::Unreferenced | TaskReason::Replaced => Self::Garbage,
         }

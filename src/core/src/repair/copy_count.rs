@@ -1,63 +1,60 @@
 //! Proof that a restarted node has not lost any copy, from the number of chunks that it reports.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
-use crate::id::NodeId;
-use crate::row::{ChunkRow, DiskEvidence, DiskState, HeartbeatRow, NodeRow};
+use crate::id::{ChunkId, NodeId};
+use crate::row::{ChunkRow, DiskEvidence, HeartbeatRow, NodeRow, ReplicaState};
 use crate::units::Timestamp;
 
-/// Counts all copies that may be on the disks of nodes in doubt, and compares them with the last heartbeats.
+/// Counts all copies that may be on the disk of a node in doubt, and compares them with its last heartbeat.
 ///
 /// Copies that are being deleted and copies of unreferenced chunks count too. They are on the disk, so without them the
 /// same number of lost copies would not be noticed. Copies that the node deletes between its heartbeat and the
-/// count are not included, so they can still hide the loss of as many others.
+/// start of the count are not included, so they can still hide the loss of as many others.
 #[derive(Debug)]
 pub struct CopyCount {
-    nodes: BTreeMap<NodeId, Count>,
-}
-
-#[derive(Debug)]
-struct Count {
+    node: NodeId,
     heartbeat: HeartbeatRow,
     copies: u64,
+    /// Counted in advance, since they may be gone before the scan reaches them.
+    deletions: BTreeSet<ChunkId>,
 }
 
 impl CopyCount {
-    /// Creates a count for those of the nodes that are in doubt and have sent a heartbeat since their last start. The
-    /// chunks must be read after the nodes.
-    pub fn new<'a>(nodes: impl Iterator<Item = (&'a NodeId, &'a NodeRow, Option<&'a HeartbeatRow>)>) -> Self {
-        let in_doubt = nodes.filter_map(|(id, node, heartbeat)| {
-            let heartbeat = *heartbeat.filter(|heartbeat| heartbeat.at > node.disk.since)?;
-            let DiskState {
-                evidence, shared_at, ..
-            } = node.disk;
-            let is_in_doubt = evidence == DiskEvidence::Missing && shared_at.is_none() && node.serves_reads();
-            is_in_doubt.then(|| (id.clone(), Count { heartbeat, copies: 0 }))
-        });
-        Self {
-            nodes: in_doubt.collect(),
-        }
+    /// Creates a count if the node is in doubt and has sent a heartbeat since its last start. Its deletions must be read
+    /// afterwards, and then its chunks.
+    pub fn new(id: &NodeId, node: &NodeRow, heartbeat: Option<&HeartbeatRow>) -> Option<Self> {
+        let heartbeat = *heartbeat.filter(|heartbeat| heartbeat.at > node.disk.since)?;
+        let is_in_doubt = node.disk.evidence == DiskEvidence::Missing
+            && node.disk.shared_at.is_none()
+            && !node.verifies()
+            && node.serves_reads();
+        is_in_doubt.then(|| Self {
+            node: id.clone(),
+            heartbeat,
+            copies: 0,
+            deletions: BTreeSet::new(),
+        })
     }
 
-    /// Returns true if no node is in doubt.
-    pub fn is_empty(&self) -> bool {
-        self.nodes.is_empty()
+    /// Counts a chunk that the node has a task to delete.
+    pub fn add_deletion(&mut self, id: ChunkId) {
+        self.deletions.insert(id);
     }
 
-    /// Counts the copies of a chunk. A chunk that was registered after the heartbeat is not part of the reported number.
-    pub fn add(&mut self, chunk: &ChunkRow) {
-        for replica in &chunk.replicas {
-            if let Some(count) = self.nodes.get_mut(&replica.node) {
-                count.copies += u64::from(chunk.created_at <= count.heartbeat.at);
-            }
-        }
+    /// Counts the copy of a chunk. A chunk that was registered after the heartbeat is not part of the reported number.
+    pub fn add(&mut self, id: &ChunkId, chunk: &ChunkRow) {
+        let has_copy = chunk
+            .state_on(&self.node)
+            .is_some_and(|state| state != ReplicaState::Missing);
+        self.copies +=
+            u64::from(has_copy && chunk.created_at <= self.heartbeat.at && !self.deletions.contains(id));
     }
 
-    /// Returns the nodes that reported all their copies, each with the time of the report.
-    pub fn complete_nodes(self) -> Vec<(NodeId, Timestamp)> {
-        let is_complete = |count: &Count| count.heartbeat.stats.chunks_stored >= count.copies;
-        let complete = self.nodes.into_iter().filter(|(_, count)| is_complete(count));
-        complete.map(|(id, count)| (id, count.heartbeat.at)).collect()
+    /// Returns the time of the heartbeat if it reported all copies counted so far.
+    pub fn complete_at(&self) -> Option<Timestamp> {
+        (self.heartbeat.stats.chunks_stored >= self.copies + self.deletions.len() as u64)
+            .then_some(self.heartbeat.at)
     }
 }
 
@@ -93,12 +90,11 @@ mod tests {
         world.apply(after).unwrap();
         let node = NodeId::from("n1");
         let (row, beat) = (world.node("n1"), world.beat("n1"));
-        let mut count = CopyCount::new([(&node, &row, Some(&beat))].into_iter());
-        assert!(!count.is_empty());
+        let mut count = CopyCount::new(&node, &row, Some(&beat)).unwrap();
         for chunk in ["a", "b"] {
-            count.add(&world.chunk(chunk).unwrap());
+            count.add(&chunk.into(), &world.chunk(chunk).unwrap());
         }
-        !count.complete_nodes().is_empty()
+        count.complete_at().is_some()
     }
 
     #[test]

@@ -1,7 +1,9 @@
 //! Progress of a drain, and a check that it can finish.
 
+use super::NodeLookup;
+use crate::id::NodeId;
 use crate::placement::{Candidate, Purpose};
-use crate::row::{Drain, Usage};
+use crate::row::{ChunkRow, ClusterRow, Drain, ReplicaState, Usage};
 use crate::units::{ByteSize, Millis, Timestamp};
 
 /// Progress of a drain.
@@ -95,6 +97,53 @@ pub fn check_room<'a>(
         return Err(Shortfall::NotEnoughSpace { free, needed });
     }
     Ok(())
+}
+
+/// Reason why a node is needed for a chunk.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Hold {
+    /// The node has a stored copy.
+    Stored,
+    /// The node may have a copy that it never confirmed.
+    Unconfirmed,
+    /// The copy may be on a disk that is away or read-only.
+    Missing,
+    /// The node has not reported the deletion, which can still be revoked.
+    Deleting,
+    /// The state does not say who needs the chunk.
+    Unknown,
+}
+
+/// Returns the reason why a chunk keeps a draining node from being switched off for good; `None` if it does not.
+pub fn hold(
+    chunk: &ChunkRow,
+    id: &NodeId,
+    nodes: &impl NodeLookup,
+    cluster: Option<&ClusterRow>,
+    wanted: usize,
+) -> Option<Hold> {
+    let (node, state) = (nodes.node(id)?, chunk.state_on(id)?);
+    if !chunk.is_referenced() {
+        let is_garbage = cluster.map_or(!chunk.is_unknown(), |cluster| cluster.may_delete(chunk))
+            && !node.disk.may_be_foreign(chunk.created_at);
+        return (!is_garbage).then_some(Hold::Unknown);
+    }
+    let proven = chunk
+        .nodes_in(ReplicaState::Stored)
+        .filter_map(|other| nodes.node(other))
+        .filter(|other| other.proves_copy(chunk.created_at));
+    match state {
+        ReplicaState::Stored => Some(Hold::Stored),
+        ReplicaState::Assigned => {
+            (node.may_serve(chunk, state) && proven.count() < wanted).then_some(Hold::Unconfirmed)
+        }
+        ReplicaState::Missing => chunk.was_stored().then_some(Hold::Missing),
+        ReplicaState::Deleting => {
+            (node.exchanges_over_http() && node.serves_reads() && !nodes.verifiers().is_empty())
+                .then_some(Hold::Deleting)
+        }
+        ReplicaState::Fetching => None,
+    }
 }
 
 #[cfg(test)]

@@ -16,6 +16,7 @@ pub fn deletable<'a>(
         .filter(|replica| replica.state != ReplicaState::Deleting);
     copies.filter_map(|replica| {
         let node = nodes.node(&replica.node)?;
-        (node.is_removed() || node.serves_reads()).then_some((&replica.node, !node.is_removed()))
+        (node.is_removed() || node.serves_reads() && !node.disk.may_be_foreign(chunk.created_at))
+            .then_some((&replica.node, !node.is_removed()))
     })
 }

@@ -5,6 +5,9 @@ use crate::id::NodeId;
 use crate::row::{ChunkRow, DesiredState, NodeRow, ObservedState, ReplicaState, TaskReason};
 use crate::units::{Millis, Timestamp};
 
+/// Nodes that must fail to fetch a chunk that was never confirmed, before its upload counts as abandoned.
+const MAX_FAILED_TARGETS: usize = 2;
+
 /// Repair settings of the operator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RepairPolicy {
@@ -38,7 +41,7 @@ pub struct ChunkHealth {
     pub draining: Vec<NodeId>,
     /// Reason for the copies to make.
     pub reason: TaskReason,
-    /// At least one reachable node has the chunk or was assigned it.
+    /// At least one reachable node has the chunk, or may have it.
     pub has_source: bool,
     /// Time since when there are fewer healthy copies than wanted; `None` if there are enough.
     pub lacking_since: Option<Timestamp>,
@@ -50,7 +53,8 @@ pub struct ChunkHealth {
 #[derive(Default)]
 struct Reachable {
     stored: usize,
-    assigned: usize,
+    /// Copies that are worth a try if none is stored.
+    possible: usize,
     on_draining: usize,
     /// Stored replicas that justify the deletion of others.
     proven: usize,
@@ -75,8 +79,8 @@ pub fn judge(
         sure: Vec::new(),
         proven: Vec::new(),
         draining: Vec::new(),
-        reason: policy.reason(&reachable),
-        has_source: reachable.stored + reachable.assigned > 0,
+        reason: policy.reason(&reachable, chunk),
+        has_source: reachable.stored + reachable.possible > 0,
         lacking_since: None,
         waits_until: None,
     };
@@ -84,12 +88,34 @@ pub fn judge(
         return health;
     }
     let mut lost = Vec::new();
+    let only_http = drains_verifiable_copy(chunk, nodes);
     let is_old = now.since(chunk.created_at) >= delay;
     for replica in &chunk.replicas {
         if replica.state == ReplicaState::Deleting {
             continue;
         }
         let node = nodes.node(&replica.node);
+        if only_http && node.is_some_and(|node| !node.exchanges_over_http()) {
+            continue;
+        }
+        if let Some(node) = node.filter(|_| replica.state == ReplicaState::Missing) {
+            // The disk may only be mounted late.
+            let lost_since = node.disk.lost_since().filter(|_| node.keeps_replicas());
+            lost.push(node.disk.since.max(node.disk.listed_at).max(chunk.created_at));
+            if let Some(until) = lost_since
+                .map(|since| since.plus(delay.min(policy.delay_few)))
+                .filter(|until| now < *until)
+            {
+                health.kept.push(replica.node.clone());
+                health.waits_until = Timestamp::earlier(health.waits_until, Some(until));
+            }
+            // A later drain has to know what is on a disk that is away.
+            let is_remembered = node.disk_fault().is_some() && node.drain().is_none() && !node.is_removed();
+            if reachable.proven >= policy.wanted.max(1) && !is_remembered {
+                health.forgettable.push(replica.node.clone());
+            }
+            continue;
+        }
         if node.is_none_or(|node| is_counted(replica.state, node, now, delay)) {
             health.kept.push(replica.node.clone());
         }
@@ -109,27 +135,48 @@ pub fn judge(
         }
         let is_enough = reachable.proven >= policy.wanted.max(1);
         let is_lost = node.is_removed() || node.drain().is_some() && !node.serves_reads();
-        if is_enough && (is_lost || replica.state == ReplicaState::Assigned && is_old) {
+        // Until the drain ends, the copy explains a chunk that the node reports.
+        let is_presumed =
+            node.drain().is_some() && !node.is_drained() && node.may_serve(chunk, replica.state);
+        if is_enough && (is_lost || replica.state.is_expected() && is_old && !is_presumed) {
             health.forgettable.push(replica.node.clone());
         }
-        let is_undelivered = replica.state == ReplicaState::Assigned && is_old && reachable.stored > 0;
-        if is_undelivered && node.accepts_replicas() {
+        let is_undelivered = replica.state.is_expected() && is_old && reachable.stored > 0;
+        if is_undelivered && node.accepts_replicas() && !node.is_unreachable() {
             health.undelivered.push(replica.node.clone());
         }
     }
-    // Without a source, no copy can be made.
-    if health.has_source {
+    let is_abandoned =
+        !chunk.was_stored() && chunk.nodes_in(ReplicaState::Missing).count() >= MAX_FAILED_TARGETS;
+    if health.has_source && !is_abandoned {
         health.missing = policy.wanted.saturating_sub(health.kept.len());
     }
     health.lacking_since = lacking_since(chunk, policy.wanted, health.sure.len(), lost);
     health
 }
 
+/// Returns true if a draining node has a copy that others can verify. Only such copies can replace it.
+pub(crate) fn drains_verifiable_copy(chunk: &ChunkRow, nodes: &impl NodeLookup) -> bool {
+    let holders = chunk
+        .nodes_in(ReplicaState::Stored)
+        .chain(chunk.nodes_in(ReplicaState::Missing));
+    holders
+        .filter_map(|id| nodes.node(id))
+        .any(|node| node.drain().is_some() && node.exchanges_over_http())
+}
+
+/// Returns the time since when nobody can read from a node.
+fn away_since(node: &NodeRow) -> Option<Timestamp> {
+    let silent = match node.observed {
+        ObservedState::Inactive { since, .. } => Some(since),
+        ObservedState::Active => None,
+    };
+    Timestamp::earlier(silent, node.disk.reach.unreachable_since)
+}
+
 /// End of the repair delay for a silent node; `None` if the node is active or repair does not wait for it.
 fn waits_until(node: &NodeRow, delay: Millis) -> Option<Timestamp> {
-    let ObservedState::Inactive { since, .. } = node.observed else {
-        return None;
-    };
+    let since = away_since(node)?;
     match node.desired {
         DesiredState::InService => Some(since.plus(delay)),
         // After the end of its maintenance, the normal delay applies.
@@ -139,15 +186,11 @@ fn waits_until(node: &NodeRow, delay: Millis) -> Option<Timestamp> {
 }
 
 /// Time at which a stored copy on the node stopped being healthy; `None` if it is healthy.
-const fn lost_at(node: &NodeRow) -> Option<Timestamp> {
-    match (&node.desired, node.observed) {
-        (DesiredState::Removed { at, .. }, _) => Some(*at),
-        (DesiredState::Draining(drain), _) => Some(drain.since),
-        (
-            DesiredState::InService | DesiredState::Maintenance { .. },
-            ObservedState::Inactive { since, .. },
-        ) => Some(since),
-        (DesiredState::InService | DesiredState::Maintenance { .. }, ObservedState::Active) => None,
+fn lost_at(node: &NodeRow) -> Option<Timestamp> {
+    match &node.desired {
+        DesiredState::Removed { at, .. } => Some(*at),
+        DesiredState::Draining(drain) => Some(drain.since),
+        DesiredState::InService | DesiredState::Maintenance { .. } => away_since(node),
     }
 }
 
@@ -168,19 +211,10 @@ fn lacking_since(
 /// Returns true if a replica counts toward the replication factor: it is stored, or assigned and can still arrive, or
 /// on a silent node within the repair delay.
 fn is_counted(state: ReplicaState, node: &NodeRow, now: Timestamp, delay: Millis) -> bool {
-    if state == ReplicaState::Assigned {
-        return node.accepts_replicas();
+    if state.is_expected() {
+        return node.accepts_replicas() && !node.is_unreachable();
     }
-    match (&node.desired, node.observed) {
-        (DesiredState::InService, ObservedState::Inactive { since, .. }) => now < since.plus(delay),
-        (
-            DesiredState::InService
-            | DesiredState::Maintenance { .. }
-            | DesiredState::Draining(_)
-            | DesiredState::Removed { .. },
-            ObservedState::Active | ObservedState::Inactive { .. },
-        ) => node.keeps_replicas(),
-    }
+    node.keeps_replicas() || waits_until(node, delay).is_some_and(|until| now < until)
 }
 
 impl Reachable {
@@ -191,13 +225,13 @@ impl Reachable {
                 continue;
             };
             match replica.state {
+                ReplicaState::Stored if node.is_unreachable() => reachable.possible += 1,
                 ReplicaState::Stored => {
                     reachable.stored += 1;
                     reachable.proven += usize::from(node.proves_copy(chunk.created_at));
                     reachable.on_draining += usize::from(node.drain().is_some());
                 }
-                ReplicaState::Assigned => reachable.assigned += 1,
-                ReplicaState::Deleting => {}
+                state => reachable.possible += usize::from(node.may_serve(chunk, state)),
             }
         }
         reachable
@@ -215,11 +249,11 @@ impl RepairPolicy {
         }
     }
 
-    const fn reason(&self, reachable: &Reachable) -> TaskReason {
+    fn reason(&self, reachable: &Reachable, chunk: &ChunkRow) -> TaskReason {
         let stored = reachable.stored;
-        if stored == 0 {
+        if stored == 0 && !chunk.was_stored() {
             TaskReason::Unconfirmed
-        } else if stored == 1 && self.wanted > 1 {
+        } else if stored == 0 || stored == 1 && self.wanted > 1 {
             TaskReason::LastCopy
         } else if stored * 2 <= self.wanted {
             TaskReason::FewCopies

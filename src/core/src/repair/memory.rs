@@ -88,6 +88,11 @@ impl RepairMemory {
         }
     }
 
+    /// Returns true if a chunk had surplus copies, or moves.
+    pub fn has_surplus(&self, chunk: &ChunkId) -> bool {
+        !self.surplus.is_empty() && self.surplus.contains_key(&digest(chunk))
+    }
+
     /// Removes the entry of a chunk without surplus copies.
     pub fn clear_surplus(&mut self, chunk: &ChunkId) {
         if !self.surplus.is_empty() {

@@ -13,8 +13,10 @@
 
 mod brake;
 mod budget;
+mod census;
 mod chunk_counts;
 mod class;
+mod condition;
 mod copy_count;
 mod drain;
 mod garbage;
@@ -28,21 +30,26 @@ mod rebalance;
 mod successors;
 #[cfg(test)]
 mod tests;
+mod verification;
 mod workload;
 
 pub use brake::{Brake, BrakePolicy, brake};
 pub use budget::{BandwidthBudget, CopyRates};
-pub use chunk_counts::{ChunkCounts, PendingWork};
+pub use census::Census;
+pub use chunk_counts::{ChunkCounts, ChunkSummary, PendingWork};
 pub use class::TaskClass;
+pub use condition::Condition;
 pub use copy_count::CopyCount;
-pub use drain::{DrainProgress, Shortfall, check_room, progress};
+pub use drain::{DrainProgress, Hold, Shortfall, check_room, hold, progress};
 pub use garbage::deletable;
+pub(crate) use judge::drains_verifiable_copy;
 pub use judge::{ChunkHealth, RepairPolicy, judge};
 pub use memory::RepairMemory;
 pub use node_liveness::NodeLiveness;
 pub use pace::CongestionWindow;
-pub use plan::{RepairPlan, RepairRound, has_lost_disk, plan};
+pub use plan::{Finding, RepairPlan, RepairRound, awaits_upload, has_lost_disk, is_settled, plan};
 pub use rebalance::Imbalance;
+pub use verification::{address_sharers, choose_verifier, holders_to_verify};
 pub use workload::{TaskLimits, Workload};
 
 use crate::id::NodeId;
@@ -58,6 +65,21 @@ pub trait NodeLookup {
     /// Returns true if the heartbeats of a node are overdue. It may be lost, so nothing is copied from or to it for
     /// now.
     fn is_late(&self, id: &NodeId) -> bool;
+
+    /// Returns the registered nodes that can verify copies, also silent ones. Without any, reports of nodes are trusted.
+    fn verifiers(&self) -> &[NodeId] {
+        &[]
+    }
+}
+
+impl NodeLookup for crate::View {
+    fn node(&self, id: &NodeId) -> Option<&NodeRow> {
+        self.nodes.get(id).map(AsRef::as_ref)
+    }
+
+    fn is_late(&self, _: &NodeId) -> bool {
+        false
+    }
 }
 
 impl NodeLookup for std::collections::BTreeMap<NodeId, NodeRow> {

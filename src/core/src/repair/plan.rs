@@ -1,7 +1,7 @@
 //! Plans the repair of a page of chunks.
 //!
 //! Each chunk is assessed on its own. Then nodes are chosen for the missing copies, most urgent first, within the
-//! limits on tasks and bandwidth. Copies that cannot be planned now are found again by the next pass.
+//! limits on tasks and bandwidth. A [`Finding`] tells the caller when to plan a chunk again.
 
 mod targets;
 mod trim;
@@ -9,12 +9,13 @@ mod trim;
 use std::collections::BTreeMap;
 
 use super::{
-    ChunkCounts, ChunkHealth, Imbalance, NodeLookup, RepairMemory, RepairPolicy, TaskClass, Workload, judge,
+    ChunkHealth, ChunkSummary, Condition, Imbalance, NodeLookup, RepairMemory, RepairPolicy, TaskClass,
+    Workload, drains_verifiable_copy, judge,
 };
-use crate::command::{CopyPlan, TrimPlan};
+use crate::command::{CopyPlan, TrimPlan, VerificationPlan};
 use crate::id::{ChunkId, NodeId};
 use crate::placement::{self, Topology};
-use crate::row::{ChunkRow, NodeRow, ReplicaState, TaskReason};
+use crate::row::{ChunkRow, NodeRow, Replica, ReplicaState, TaskReason};
 use crate::units::{ByteSize, Millis, Timestamp};
 
 /// Input for planning a page.
@@ -44,18 +45,72 @@ pub struct RepairPlan {
     pub copies: Vec<CopyPlan>,
     /// Target node and size of each entry in `copies`.
     pub promises: Vec<(NodeId, ByteSize)>,
-    /// Surplus copies to drop.
+    /// Surplus copies to drop, where no node can verify the others.
     pub trims: Vec<TrimPlan>,
+    /// Copies to drop after a verification of the others.
+    pub verifications: Vec<VerificationPlan>,
     /// Copies that nodes have lost together with their disks.
     pub lost: Vec<(NodeId, ChunkId)>,
     /// Replicas to forget: lost for good or never delivered, and replaced by others.
     pub forgettable: Vec<(ChunkId, NodeId)>,
-    /// Some work could not be planned now.
-    pub has_unplanned_work: bool,
+    /// One finding for each chunk of the page, in the same order.
+    pub findings: Vec<Finding>,
+}
+
+impl RepairPlan {
+    /// Returns the chunks for which there is something to propose.
+    pub fn chunks(&self) -> impl Iterator<Item = &ChunkId> {
+        let copies = self.copies.iter().map(|copy| &copy.chunk);
+        copies
+            .chain(self.trims.iter().map(|trim| &trim.chunk))
+            .chain(self.verifications.iter().map(|verification| &verification.chunk))
+            .chain(self.lost.iter().map(|(_, chunk)| chunk))
+            .chain(self.forgettable.iter().map(|(chunk, _)| chunk))
+    }
+}
+
+/// State of a chunk. Without `has_work` and `due_at`, it holds until the chunk, its tasks or its nodes change.
+#[derive(Debug, Clone, Copy)]
+pub struct Finding {
+    /// Contribution to the counts, if the chunk belongs to a file.
+    pub summary: ChunkSummary,
+    /// Priority for planning the chunk again.
+    pub class: TaskClass,
+    /// Work is due. This includes planned work, since a command may skip it.
+    pub has_work: bool,
     /// Earliest time at which further work becomes due.
     pub due_at: Option<Timestamp>,
-    /// Statistics of the page.
-    pub tally: ChunkCounts,
+}
+
+impl Finding {
+    const NONE: Self = Self {
+        summary: ChunkSummary::UNCONFIRMED,
+        class: TaskClass::Garbage,
+        has_work: false,
+        due_at: None,
+    };
+}
+
+/// Returns true if a new chunk with these replicas is certainly [`ChunkSummary::UNCONFIRMED`] and needs no [`plan`].
+pub fn awaits_upload(replicas: &[Replica], nodes: &impl NodeLookup, wanted: usize) -> bool {
+    replicas.len() == wanted && are_on_working_nodes(replicas, ReplicaState::Assigned, nodes)
+}
+
+/// Returns true if a chunk with these replicas is certainly healthy and needs no [`plan`].
+pub fn is_settled(replicas: &[Replica], nodes: &impl NodeLookup, topology: &Topology, wanted: usize) -> bool {
+    let holders = || -> Vec<_> { replicas.iter().map(|replica| replica.node.clone()).collect() };
+    replicas.len() == wanted
+        && are_on_working_nodes(replicas, ReplicaState::Stored, nodes)
+        && topology.misplaced(&holders()).is_none()
+}
+
+fn are_on_working_nodes(replicas: &[Replica], state: ReplicaState, nodes: &impl NodeLookup) -> bool {
+    let works = |node: &NodeRow| {
+        node.accepts_replicas() && !node.is_unreachable() && node.disk.lost_since().is_none()
+    };
+    replicas
+        .iter()
+        .all(|replica| replica.state == state && nodes.node(&replica.node).is_some_and(works))
 }
 
 /// Returns true if a node's disk has been lost for at least `delay`. Before that it may only be mounted late.
@@ -92,10 +147,17 @@ pub fn plan<N: NodeLookup>(
         memory,
         imbalance,
         plan: RepairPlan::default(),
+        finding: Finding::NONE,
     };
     let mut to_copy: Vec<ChunkToCopy<'_>> = Vec::new();
     for (id, row) in page {
-        to_copy.extend(planner.plan_chunk(id, row));
+        planner.finding = Finding::NONE;
+        if let Some(chunk) = planner.plan_chunk(id, row) {
+            planner.finding.has_work = true;
+            planner.finding.class = queue_class(chunk.reason);
+            to_copy.push(chunk);
+        }
+        planner.plan.findings.push(planner.finding);
     }
     to_copy.sort_by_key(|chunk| (TaskClass::from(chunk.reason), chunk.reason, chunk.over_http));
     for alike in to_copy.chunk_by(|one, other| (one.reason, one.over_http) == (other.reason, other.over_http))
@@ -105,12 +167,22 @@ pub fn plan<N: NodeLookup>(
     planner.plan
 }
 
+/// There may be millions of abandoned uploads. They must not delay other chunks.
+fn queue_class(reason: TaskReason) -> TaskClass {
+    match reason {
+        TaskReason::Unconfirmed => TaskClass::Garbage,
+        reason => reason.into(),
+    }
+}
+
 struct Planner<'a, N> {
     round: &'a RepairRound<'a, N>,
     workload: &'a mut Workload,
     memory: &'a mut RepairMemory,
     imbalance: &'a mut Imbalance,
     plan: RepairPlan,
+    /// Finding for the current chunk.
+    finding: Finding,
 }
 
 impl<N: NodeLookup> Planner<'_, N> {
@@ -120,16 +192,29 @@ impl<N: NodeLookup> Planner<'_, N> {
             return None;
         }
         let health = judge(row, self.round.nodes, self.round.now, self.round.policy);
-        self.record_counts(id, row, &health);
+        self.summarize(id, row, &health);
+        self.schedule(row, &health);
         if self.find_lost_copies(id, row) {
-            // The next pass repairs the chunk.
-            self.plan.has_unplanned_work = true;
+            // The next round repairs the chunk.
+            self.finding.has_work = true;
             return None;
         }
-        self.note_due(health.waits_until);
         for node in &health.forgettable {
             // A copy with a fetch task is not forgotten: it either arrives, or the task is abandoned.
-            if self.workload.copy_reason(node, id).is_none() {
+            if self.workload.copy_reason(node, id).is_some() {
+                continue;
+            }
+            // The end of a drain destroys the copy like a deletion.
+            let is_drain = self
+                .round
+                .nodes
+                .node(node)
+                .is_some_and(|node| node.drain().is_some())
+                && !row.state_on(node).is_some_and(ReplicaState::is_expected);
+            if is_drain && self.needs_verification(row) {
+                self.drop_copy(id, row, node, TaskReason::Draining);
+            } else {
+                self.finding.has_work = true;
                 self.plan.forgettable.push((id.clone(), node.clone()));
             }
         }
@@ -138,6 +223,7 @@ impl<N: NodeLookup> Planner<'_, N> {
             self.trim(id, row, &health);
         } else {
             for target in &health.undelivered {
+                self.finding.has_work |= self.workload.copy_reason(target, id).is_none();
                 self.plan_copy(id, row, target, health.reason, None);
             }
         }
@@ -149,7 +235,7 @@ impl<N: NodeLookup> Planner<'_, N> {
                 kept: health.kept,
                 missing: health.missing,
                 replaces: None,
-                over_http: self.is_served_over_http(row),
+                over_http: self.is_served_over_http(row) || drains_verifiable_copy(row, self.round.nodes),
             });
         }
         let is_exact =
@@ -188,7 +274,9 @@ impl<N: NodeLookup> Planner<'_, N> {
             None
         };
         let (from, reason) = if let Some(from) = misplaced {
-            self.plan.tally.add_pending(TaskClass::Misplaced, row.size, None);
+            self.finding
+                .summary
+                .set_pending(TaskClass::Misplaced, row.size, None);
             (from, TaskReason::Misplaced)
         } else if self.imbalance.is_even() {
             return None;
@@ -203,8 +291,8 @@ impl<N: NodeLookup> Planner<'_, N> {
             reason,
             kept: sure.into_iter().filter(|node| *node != from).collect(),
             missing: 1,
+            over_http: self.is_verifiable(&from),
             replaces: Some(from),
-            over_http: self.is_served_over_http(row),
         })
     }
 
@@ -219,10 +307,7 @@ impl<N: NodeLookup> Planner<'_, N> {
             let Some(node) = self.round.nodes.node(&replica.node) else {
                 continue;
             };
-            if node.disk.lost_since().is_none()
-                || node.disk.proves_copy(row.created_at)
-                || node.drain().is_some()
-            {
+            if !node.disk.has_lost_copy(row.created_at) {
                 continue;
             }
             let delay = self.round.policy.delay_few;
@@ -235,36 +320,57 @@ impl<N: NodeLookup> Planner<'_, N> {
         self.plan.lost.len() > before
     }
 
-    fn record_counts(&mut self, id: &ChunkId, row: &ChunkRow, health: &ChunkHealth) {
-        let tally = &mut self.plan.tally;
-        tally.add_chunk(health.sure.len());
-        let Some(since) = health.lacking_since else {
-            return;
+    /// Sets the priority of a chunk, and the time at which its health changes without an event.
+    fn schedule(&mut self, row: &ChunkRow, health: &ChunkHealth) {
+        let RepairRound {
+            nodes, policy, now, ..
+        } = *self.round;
+        self.finding.class = if health.sure.len() < policy.wanted {
+            queue_class(health.reason)
+        } else if health.draining.is_empty() {
+            TaskClass::Trim
+        } else {
+            TaskClass::Drain
         };
-        let is_under_way = || {
-            row.replicas.iter().any(|replica| {
-                replica.state == ReplicaState::Assigned
-                    && self.workload.copy_reason(&replica.node, id).is_some()
-            })
-        };
-        let was_stored = row
+        // Such a node registered after the caller read the nodes.
+        self.finding.has_work = row
             .replicas
             .iter()
-            .any(|replica| replica.state == ReplicaState::Stored);
-        if !was_stored {
-            tally.unconfirmed += 1;
-        } else if health.missing > 0 || is_under_way() {
+            .any(|replica| nodes.node(&replica.node).is_none());
+        self.note_due(health.waits_until);
+        if row.was_stored() && row.replicas.iter().any(|replica| replica.state.is_expected()) {
+            // The client has one of these delays to deliver the other copies.
+            for delay in [policy.delay_last, policy.delay_few, policy.delay] {
+                self.note_due(Some(row.created_at.plus(delay)).filter(|at| now < *at));
+            }
+        }
+    }
+
+    fn summarize(&mut self, id: &ChunkId, row: &ChunkRow, health: &ChunkHealth) {
+        let summary = &mut self.finding.summary;
+        let condition = Condition::of(row, self.round.nodes, self.round.policy.wanted);
+        *summary = ChunkSummary::new(health.sure.len(), condition);
+        if !row.was_stored() {
+            return;
+        }
+        let mut expected = row.replicas.iter().filter(|replica| replica.state.is_expected());
+        let under_way = expected.find_map(|replica| self.workload.copy_reason(&replica.node, id));
+        let Some(since) = health.lacking_since else {
+            if let Some(reason @ (TaskReason::Misplaced | TaskReason::Rebalance)) = under_way {
+                summary.set_pending(reason.into(), row.size, None);
+            }
+            return;
+        };
+        if health.missing > 0 || under_way.is_some() {
             let copies = (self.round.policy.wanted - health.sure.len()) as u64;
             let bytes = ByteSize::new(row.size.get().saturating_mul(copies));
-            tally.add_pending(health.reason.into(), bytes, Some(since));
+            summary.set_pending(health.reason.into(), bytes, Some(since));
         } else if health.waits_until.is_some() {
-            tally.awaiting_nodes += 1;
-        } else if !health.has_source {
-            tally.without_source += 1;
+            summary.awaits_node = true;
         }
     }
 
     fn note_due(&mut self, at: Option<Timestamp>) {
-        self.plan.due_at = Timestamp::earlier(self.plan.due_at, at);
+        self.finding.due_at = Timestamp::earlier(self.finding.due_at, at);
     }
 }

@@ -3,7 +3,7 @@
 //! A task that fails occupies its slot for minutes, and there can be any number of less urgent tasks. So each class
 //! reserves a part of every limit that less urgent classes cannot use. Deletions have their own slots.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::TaskClass;
 use crate::id::{ChunkId, NodeId};
@@ -53,7 +53,7 @@ impl Load {
     fn add(&mut self, kind: TaskKind, reason: TaskReason) {
         match kind {
             TaskKind::Replicate => self.copies += 1,
-            TaskKind::Delete => self.deletions += 1,
+            TaskKind::Delete | TaskKind::Verify => self.deletions += 1,
         }
         self.unconfirmed += usize::from(reason == TaskReason::Unconfirmed);
     }
@@ -89,6 +89,8 @@ pub struct Workload {
     /// of a slow disk, and a few stuck nodes would block all others.
     recent: Load,
     copies: BTreeMap<(NodeId, ChunkId), TaskReason>,
+    /// Chunks whose copies are being verified.
+    verifying: BTreeSet<ChunkId>,
 }
 
 impl Workload {
@@ -115,10 +117,18 @@ impl Workload {
         if task.kind == TaskKind::Replicate {
             self.record_copy(node, chunk, task.reason);
         }
+        if task.kind == TaskKind::Verify && task.source.is_some() {
+            self.verifying.insert(chunk.clone());
+        }
         self.take_slots(node, domain, task.kind, task.reason, task.source.as_ref());
         if is_reachable && task.attempt <= 1 {
             self.recent.add(task.kind, task.reason);
         }
+    }
+
+    /// Returns true if a node verifies the copies of a chunk, so that one can be given up.
+    pub fn is_verifying(&self, chunk: &ChunkId) -> bool {
+        self.verifying.contains(chunk)
     }
 
     /// Counts a new task.

@@ -28,6 +28,9 @@ pub struct ChunkRow {
     pub unreferenced_since: Option<Timestamp>,
     /// Existing and planned copies, in the order in which they were assigned. There is at most one per node.
     pub replicas: Vec<Replica>,
+    /// The chunk was stored, but no stored copy is left.
+    #[serde(default, rename = "is_lost@7")]
+    pub is_lost: bool,
 }
 
 /// A copy of a chunk on a node.
@@ -42,19 +45,36 @@ pub struct Replica {
 /// State of a copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ReplicaState {
-    /// The node should store the copy but has not confirmed it.
+    /// A client should upload the copy. A node that does not confirm uploads may have it already.
     Assigned,
     /// The node has confirmed the copy.
     Stored,
     /// The node must delete the copy. The copy no longer counts, and the node cannot get a new one until it is deleted.
     Deleting,
+    /// The node has a task to fetch the copy from another one.
+    #[serde(rename = "Fetching@7")]
+    Fetching,
+    /// The copy was looked for and not found. It may return with a disk.
+    #[serde(rename = "Missing@7")]
+    Missing,
 }
 
 impl ReplicaState {
-    /// Returns the name that operators see.
+    /// Returns true if the copy is on its way, from a client or from another node.
+    pub const fn is_expected(self) -> bool {
+        matches!(self, Self::Assigned | Self::Fetching)
+    }
+
+    /// Returns true if the copy is stored or on its way.
+    pub const fn counts(self) -> bool {
+        self.is_expected() || matches!(self, Self::Stored)
+    }
+
+    /// Returns the name that clients see.
     pub const fn as_str(self) -> &'static str {
         match self {
-            Self::Assigned => "assigned",
+            Self::Assigned | Self::Fetching => "assigned",
+            Self::Missing => "missing",
             Self::Stored => "stored",
             Self::Deleting => "deleting",
         }
@@ -86,21 +106,50 @@ impl ChunkRow {
         self.replicas.iter().find(|replica| replica.node == *node)
     }
 
-    /// Returns the number of existing and planned copies, without those that are being deleted.
-    pub fn copies(&self) -> usize {
-        let kept = |replica: &&Replica| replica.state != ReplicaState::Deleting;
-        self.replicas.iter().filter(kept).count()
+    /// Returns the state of the copy on a node, if there is one.
+    pub fn state_on(&self, node: &NodeId) -> Option<ReplicaState> {
+        self.replica_on(node).map(|replica| replica.state)
     }
 
-    /// Returns the nodes that may provide the chunk: those with a stored copy first, then those with an assigned one.
+    /// Changes or adds the copy on a node.
+    pub(crate) fn set_state(&mut self, node: &NodeId, state: ReplicaState) {
+        match self.replicas.iter_mut().find(|replica| replica.node == *node) {
+            Some(replica) => replica.state = state,
+            None => self.replicas.push(Replica {
+                node: node.clone(),
+                state,
+            }),
+        }
+    }
+
+    /// Returns the nodes whose copies are in a state.
+    pub fn nodes_in(&self, state: ReplicaState) -> impl Iterator<Item = &NodeId> {
+        self.replicas
+            .iter()
+            .filter(move |replica| replica.state == state)
+            .map(|replica| &replica.node)
+    }
+
+    /// Returns true if a node has ever confirmed a copy, so that a client may rely on the chunk.
+    pub fn was_stored(&self) -> bool {
+        self.is_lost || self.nodes_in(ReplicaState::Stored).next().is_some()
+    }
+
+    /// Returns the number of stored and expected copies.
+    pub fn copies(&self) -> usize {
+        self.replicas
+            .iter()
+            .filter(|replica| replica.state.counts())
+            .count()
+    }
+
+    /// Returns the nodes that may provide the chunk: those with a stored copy first, then those with an expected one.
+    /// Without a stored copy, the missing ones follow: a node serves a read-only disk, but does not list it.
     pub fn nodes_stored_first(&self) -> impl Iterator<Item = &NodeId> {
-        let in_state = |state| {
-            self.replicas
-                .iter()
-                .filter(move |replica| replica.state == state)
-                .map(|replica| &replica.node)
-        };
-        in_state(ReplicaState::Stored).chain(in_state(ReplicaState::Assigned))
+        let expected = self.replicas.iter().filter(|replica| replica.state.is_expected());
+        self.nodes_in(ReplicaState::Stored)
+            .chain(expected.map(|replica| &replica.node))
+            .chain(self.nodes_in(ReplicaState::Missing).filter(|_| self.is_lost))
     }
 
     /// Returns true if the chunk has this hash and size.

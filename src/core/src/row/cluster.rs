@@ -7,6 +7,10 @@ use crate::units::{Millis, Timestamp};
 
 /// A longer pause is an interruption: the cluster was down, or a clock jumped.
 const MAX_PAUSE: Millis = Millis::new(12_000);
+/// A longer pause may hide an update that a rollback has undone.
+const MIN_GAP: Millis = Millis::new(5_000);
+/// Number of pauses that are remembered.
+const MAX_GAPS: usize = 16;
 
 /// State of the whole cluster that decides about deletions. The leader updates it every few seconds.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,6 +34,21 @@ pub struct ClusterRow {
     pub unknown_kept_until: Timestamp,
     /// Last decision of an operator about unknown chunks.
     pub decided_at: Timestamp,
+    /// Values of `supervised_at` before and after the latest pauses. A node that saw one in between proves a rollback.
+    #[serde(default, rename = "gaps@7")]
+    pub gaps: Vec<(Timestamp, Timestamp)>,
+    /// Limits of an operator on repair.
+    #[serde(default, rename = "repair@7")]
+    pub repair: RepairControl,
+}
+
+/// Limits of an operator on repair.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RepairControl {
+    /// Nodes get no tasks.
+    pub is_paused: bool,
+    /// Limit for all copies together in bytes per second, instead of the configured one.
+    pub rate: Option<u64>,
 }
 
 /// Settings that decide how many copies exist and when copies are deleted.
@@ -74,6 +93,23 @@ impl ClusterRow {
         }
     }
 
+    /// Remembers the pause before a supervision at `now`, if there was one.
+    pub(crate) fn record_gap(&mut self, now: Timestamp) {
+        if now.since(self.supervised_at) > MIN_GAP {
+            self.gaps.push((self.supervised_at, now));
+            self.gaps.drain(..self.gaps.len().saturating_sub(MAX_GAPS));
+        }
+    }
+
+    /// Returns true if `supervised_at` never had this value in the history of this state.
+    pub fn never_had(&self, seen: Timestamp) -> bool {
+        seen > self.supervised_at
+            || self
+                .gaps
+                .iter()
+                .any(|(before, after)| *before < seen && seen < *after)
+    }
+
     /// Returns true if the cluster was supervised without a long pause from before `since` until `now`.
     pub fn is_supervised_since_before(&self, since: Timestamp, now: Timestamp) -> bool {
         !self.was_restored && self.supervised_since < since && now.since(self.supervised_at) <= MAX_PAUSE
@@ -107,11 +143,11 @@ impl ClusterRow {
     /// Returns true if a node of this cluster may be told about a deletion that was planned at `planned_at`. One that comes
     /// from a restored state may be outdated, so it waits for an operator.
     pub fn may_tell_deletion(&self, cluster_id: &str, planned_at: Timestamp) -> bool {
-        let is_certain = planned_at > self.restored_at || !self.needs_operator();
+        let is_certain = planned_at > self.restored_at || self.unknown_deletable_until >= self.restored_at;
         self.cluster_id == cluster_id && !self.was_restored && is_certain
     }
 
-    /// Returns true if an operator has to decide about unknown chunks, even if they are few.
+    /// Returns true if an operator has to decide for the first time since the state was restored.
     pub fn needs_operator(&self) -> bool {
         self.restored_at > self.decided_at
     }
@@ -218,6 +254,7 @@ mod tests {
             sharers: 0,
             unreferenced_since: Some(at(since)),
             replicas: Vec::new(),
+            is_lost: false,
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::HeartbeatRow;
+use super::{HeartbeatRow, Reach};
 use crate::units::{Millis, Timestamp};
 
 /// A lower uptime than in the previous heartbeat shows a restart, unless the difference is at most this many seconds: some
@@ -36,6 +36,21 @@ pub struct DiskState {
     pub shared_at: Option<Timestamp>,
     /// Time of the start before the last one, by the uptime that the node reported.
     pub previous_start: Option<Timestamp>,
+    /// Sequence number of the latest report of a removal. Reports of the current process up to this one are outdated.
+    #[serde(default, rename = "last_removal@7")]
+    pub last_removal: u64,
+    /// Start of the last complete inventory.
+    #[serde(default, rename = "listed_at@7")]
+    pub listed_at: Timestamp,
+    /// The node is told to register again, which makes it send an inventory.
+    #[serde(default, rename = "needs_inventory@7")]
+    pub needs_inventory: bool,
+    /// Time at which the node came from another cluster, until an operator approves deletions.
+    #[serde(default, rename = "foreign_since@7")]
+    pub foreign_since: Option<Timestamp>,
+    /// Whether others can read from the node.
+    #[serde(default, rename = "reach@7")]
+    pub reach: Reach,
 }
 
 /// Evidence for the copies that a node confirmed before its last start.
@@ -71,8 +86,7 @@ impl DiskState {
             },
             chunks_before,
             written_off: false,
-            shared_at: self.shared_at,
-            previous_start: self.previous_start,
+            ..self
         }
     }
 
@@ -101,9 +115,13 @@ impl DiskState {
         match self.evidence {
             DiskEvidence::Restored => Self {
                 evidence: DiskEvidence::Missing,
+                foreign_since: None,
                 ..self
             },
-            _ => self,
+            _ => Self {
+                foreign_since: None,
+                ..self
+            },
         }
     }
 
@@ -166,6 +184,18 @@ impl DiskState {
     pub fn proves_copy(&self, registered_at: Timestamp) -> bool {
         let is_confirmed = self.evidence == DiskEvidence::Confirmed || registered_at > self.since;
         is_confirmed && self.shared_at.is_none()
+    }
+
+    /// Returns true if another cluster may need the copy of a chunk that was registered here at `registered_at`.
+    pub fn may_be_foreign(&self, registered_at: Timestamp) -> bool {
+        self.foreign_since.is_some_and(|since| registered_at <= since)
+    }
+
+    /// Returns true if a copy of a chunk that was registered at `registered_at` is gone with the disk. After an inventory,
+    /// the states of the copies tell instead.
+    pub fn has_lost_copy(&self, registered_at: Timestamp) -> bool {
+        self.lost_since()
+            .is_some_and(|since| registered_at <= since && self.listed_at < since)
     }
 
     /// Returns the time since when the copies on the node are lost; `None` if they are not.

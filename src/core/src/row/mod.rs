@@ -11,6 +11,7 @@ mod disk;
 mod drain;
 mod file;
 mod node;
+mod reach;
 mod release;
 mod request;
 mod task;
@@ -22,12 +23,15 @@ use serde::{Deserialize, Serialize};
 pub use crate::status::{NodeStatus, ParseStatusError};
 pub use beat::{HeartbeatRow, NodeStats};
 pub use chunk::{ChunkRow, Replica, ReplicaState};
-pub use cluster::{ClusterRow, DataSettings};
+pub use cluster::{ClusterRow, DataSettings, RepairControl};
 pub use contact::Contact;
 pub use disk::{DiskEvidence, DiskState};
 pub use drain::{AfterDrain, Drain};
 pub use file::{FileChunk, FileRow};
-pub use node::{CHUNKS_HTTP, DesiredState, NodeRow, ObservedState};
+pub use node::{
+    CHUNKS_HTTP, DISK_FAULT, DesiredState, INCARNATION, NodeRow, ObservedState, READ_ONLY, VERIFIES,
+};
+pub use reach::Reach;
 pub use release::ReleaseRow;
 pub use request::{Fingerprint, RequestRow};
 pub use task::{TaskKind, TaskReason, TaskRow};

@@ -4,12 +4,20 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Contact, DiskState, Drain};
+use super::{ChunkRow, Contact, DiskState, Drain, ReplicaState};
 use crate::status::NodeStatus;
 use crate::units::{ByteSize, Millis, Timestamp};
 
 /// Capability of nodes that serve chunks over HTTP, and fetch them from each other that way.
 pub const CHUNKS_HTTP: &str = "chunks-http";
+/// Capability of nodes that execute tasks to verify copies.
+pub const VERIFIES: &str = "verifies";
+/// Capability with a random id of the node's process.
+pub const INCARNATION: &str = "incarnation";
+/// Capability of a node with a disk that its inventories leave out.
+pub const DISK_FAULT: &str = "disk-fault";
+/// Value of [`DISK_FAULT`] if the node still serves the chunks of that disk.
+pub const READ_ONLY: &str = "read-only";
 
 /// A registered storage node. An unregistered node keeps its row as a tombstone and must register again.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -102,7 +110,7 @@ impl NodeRow {
         matches!(
             (&self.desired, self.observed),
             (DesiredState::InService, ObservedState::Active) | (DesiredState::Maintenance { .. }, _)
-        )
+        ) && !self.is_unreachable()
     }
 
     /// Returns the current drain, if the node is draining.
@@ -152,6 +160,7 @@ impl NodeRow {
             (&self.desired, self.observed),
             (DesiredState::InService, ObservedState::Active)
         ) && self.disk.proves_copy(registered_at)
+            && !self.is_unreachable()
     }
 
     /// Returns the row of a silent node after a heartbeat at `now`; `None` if the node was not silent. A node counts as
@@ -170,6 +179,51 @@ impl NodeRow {
     /// Returns true if the node exchanges chunks with others over HTTP. Other nodes cannot fetch its chunks.
     pub fn exchanges_over_http(&self) -> bool {
         self.capabilities.contains_key(CHUNKS_HTTP)
+    }
+
+    /// Returns true if the node can verify copies on other nodes.
+    pub fn verifies(&self) -> bool {
+        self.exchanges_over_http() && self.capabilities.contains_key(VERIFIES)
+    }
+
+    /// Returns true if others cannot read from the node at its address.
+    pub const fn is_unreachable(&self) -> bool {
+        self.disk.reach.unreachable_since.is_some()
+    }
+
+    /// Returns the id of the registered process; empty if the node does not name it.
+    pub fn incarnation(&self) -> &str {
+        self.capabilities.get(INCARNATION).map_or("", String::as_str)
+    }
+
+    /// Returns what is wrong with a disk, as the node says.
+    pub fn disk_fault(&self) -> Option<&str> {
+        self.capabilities.get(DISK_FAULT).map(String::as_str)
+    }
+
+    /// Returns true if the node may provide a chunk although its copy is not stored.
+    pub fn may_serve(&self, chunk: &ChunkRow, state: ReplicaState) -> bool {
+        match state {
+            // Nodes with this capability confirm each upload.
+            ReplicaState::Assigned => !self.exchanges_over_http(),
+            // Older nodes do not tell that a disk is read-only, so a drain tries.
+            ReplicaState::Missing => {
+                chunk.was_stored()
+                    && (self.disk_fault() == Some(READ_ONLY)
+                        || self.drain().is_some() && self.exchanges_over_http() && !self.verifies())
+            }
+            ReplicaState::Stored | ReplicaState::Fetching | ReplicaState::Deleting => false,
+        }
+    }
+
+    /// Returns the first address in a form that can be compared with others.
+    pub fn endpoint(&self) -> String {
+        let address = self.first_address();
+        address
+            .split_once("://")
+            .map_or(address, |(_, rest)| rest)
+            .trim_end_matches('/')
+            .to_ascii_lowercase()
     }
 
     /// Returns true if the row is the tombstone of an unregistered node.

@@ -1,4 +1,4 @@
-//! Tasks of storage nodes: copying or deleting chunks.
+//! Tasks of storage nodes: copying, verifying or deleting chunks.
 
 use serde::{Deserialize, Serialize};
 
@@ -25,7 +25,8 @@ pub struct TaskRow {
     pub deadline: Timestamp,
     /// Number of attempts: 1 at first, and 1 more with each renewal.
     pub attempt: u32,
-    /// Preferred source of the chunk. The copy counts towards this node's repair limits.
+    /// For a copy: the preferred source, towards whose repair limits it counts. For a verification: the node that then gives up
+    /// its copy. For a deletion: the node that verified the other copies.
     pub source: Option<NodeId>,
     /// Size of the chunk.
     pub size: ByteSize,
@@ -41,6 +42,9 @@ pub enum TaskKind {
     Replicate,
     /// Delete the node's copy.
     Delete,
+    /// Read the copies on other nodes, and check their hashes.
+    #[serde(rename = "Verify@7")]
+    Verify,
 }
 
 /// A node is expected to copy at least this many bytes per second.
@@ -51,12 +55,17 @@ impl TaskRow {
     #[must_use]
     pub fn time_for(kind: TaskKind, size: ByteSize, time: Millis) -> Millis {
         match kind {
-            TaskKind::Replicate => {
+            TaskKind::Replicate | TaskKind::Verify => {
                 let transfer = Millis::from_seconds(size.get() / MIN_COPY_RATE);
                 Millis::new(time.get().saturating_add(transfer.get()))
             }
             TaskKind::Delete => time,
         }
+    }
+
+    /// Returns true if this is a deletion whose verification is valid only until the deadline.
+    pub const fn is_verified_deletion(&self) -> bool {
+        matches!(self.kind, TaskKind::Delete) && self.source.is_some()
     }
 
     /// Returns true if the node must delete a copy of a referenced chunk because there are enough others.
@@ -74,7 +83,7 @@ impl TaskRow {
 }
 
 impl TaskKind {
-    /// All kinds, in the order in which they are counted.
+    /// Kinds that change disks, in the order in which they are counted.
     pub const ALL: [Self; 2] = [Self::Replicate, Self::Delete];
 
     /// Returns the name that nodes and operators see.
@@ -82,6 +91,7 @@ impl TaskKind {
         match self {
             Self::Replicate => "replicate",
             Self::Delete => "delete",
+            Self::Verify => "verify",
         }
     }
 }
@@ -109,6 +119,9 @@ pub enum TaskReason {
     Surplus,
     /// A node is much fuller than the others.
     Rebalance,
+    /// A sample shows whether nodes have the copies that they confirmed.
+    #[serde(rename = "Audit@7")]
+    Audit,
 }
 
 impl TaskReason {
@@ -125,6 +138,7 @@ impl TaskReason {
             Self::Misplaced => "copies share a failure domain though another is free",
             Self::Surplus => "more copies than wanted",
             Self::Rebalance => "a node with a copy is much fuller than others",
+            Self::Audit => "a sample of the copies is checked",
         }
     }
 }

@@ -1,11 +1,12 @@
 //! Encodings of log entries and responses.
 
 use zephyrfs_core::command::{
-    AbandonTasks, AssignReplicas, ChangeToken, ChunkPlan, CopyPlan, DeleteCopies, DeleteFile, DeleteFileIf,
-    ExpireNodes, FinishDrains, ForgetExpired, ForgetReplicas, Heartbeat, HeldChunk, LocationChange,
-    NodeStateChange, RecordHeartbeats, RecordInventory, RegisterFile, RegisterNode, ReleaseChunks,
-    RenewTasks, ReviewDisks, SetNodeState, StartDeletions, TaskRef, TokenChange, TrimCopies, TrimPlan,
-    UnregisterNode, UpdateChunkLocations, UpdateCluster, WriteOffNodes,
+    AbandonTasks, AssignReplicas, AssignVerifications, ChangeToken, ChunkPlan, CopyPlan, DeleteCopies,
+    DeleteFile, DeleteFileIf, ExpireNodes, FinishDrains, ForgetExpired, ForgetReplicas, Heartbeat, HeldChunk,
+    LocationChange, NodeStateChange, RecordHeartbeats, RecordInventory, RecordVerifications, RegisterFile,
+    RegisterNode, ReleaseChunks, RenewTasks, ReportOrder, ReviewDisks, RevokeDeletions, SetNodeState,
+    StartDeletions, TaskRef, TokenChange, TrimCopies, TrimPlan, UnregisterNode, UpdateChunkLocations,
+    UpdateCluster, Verification, VerificationPlan, WriteOffNodes,
 };
 use zephyrfs_core::row::{AfterDrain, DataSettings, Fingerprint, NodeStatus, TaskKind, TaskReason};
 use zephyrfs_core::units::{ByteSize, Millis};
@@ -34,6 +35,8 @@ golden!(commands, "command", Command {
         capabilities: [("zone".to_owned(), "eu-1".to_owned())].into(),
         peers: vec!["10.0.0.2:7000".to_owned()],
         inactive_after: Millis::new(60_000),
+        resumes: false,
+        is_foreign: false,
     }),
     Command::UnregisterNode(_) => Command::UnregisterNode(UnregisterNode {
         node: node("node-1"),
@@ -134,6 +137,8 @@ golden!(commands, "command", Command {
         missing: vec!["second".into()],
         quarantine: Millis::from_seconds(86_400),
         max_replicas: 10,
+        removed: Vec::new(),
+        order: None,
     }),
     Command::WriteOffNodes(_) => Command::WriteOffNodes(WriteOffNodes { nodes: vec![node("node-1")] }),
     Command::ReviewDisks(_) => Command::ReviewDisks(ReviewDisks {
@@ -142,6 +147,7 @@ golden!(commands, "command", Command {
         emptied: vec![node("node-5")],
         restored: vec![node("node-3")],
         trusted: vec![node("node-4")],
+        ..ReviewDisks::default()
     }),
     Command::UpdateCluster(_) => Command::UpdateCluster(UpdateCluster::Supervise {
         cluster_id: "cluster".to_owned(),
@@ -170,6 +176,29 @@ golden!(commands, "command", Command {
         deletion: DeleteFile { file: file_id() },
         hash: "9f86d081".into(),
     }),
+    Command::AssignVerifications(_) => Command::AssignVerifications(AssignVerifications {
+        plans: vec![VerificationPlan {
+            chunk: chunk_id(),
+            verifier: node("node-1"),
+            leaving: Some(node("node-2")),
+            reason: TaskReason::Surplus,
+        }],
+        time: Millis::new(40_000),
+    }),
+    Command::RecordVerifications(_) => Command::RecordVerifications(RecordVerifications {
+        node: node("node-1"),
+        results: vec![Verification {
+            chunk: chunk_id(),
+            task: task_name().id,
+            deadline: 1_800_000_040,
+            good: vec![node("node-2")],
+            bad: vec![node("node-3")],
+            unreachable: vec![node("node-4")],
+        }],
+        wanted: 3,
+        time: Millis::new(40_000),
+    }),
+    Command::RevokeDeletions(_) => Command::RevokeDeletions(RevokeDeletions { tasks: vec![task_name()], needs_inventory: true }),
     #[cfg(feature = "next-version")] Command::ForgetRequest(_),
 });
 
@@ -233,6 +262,7 @@ golden!(responses, "response", Response {
     Response::ClusterUpdated => Response::ClusterUpdated,
     Response::DeletionsStarted { .. } => Response::DeletionsStarted { started: 1, cancelled: 2 },
     Response::TokenChanged => Response::TokenChanged,
+    Response::NodeInUse => Response::NodeInUse,
 });
 
 golden!(rejections, "rejection", Rejection {
@@ -260,4 +290,50 @@ golden!(rejections, "rejection", Rejection {
     Rejection::FileChanged { .. } => Rejection::FileChanged { file: file_id(), hash: Some("h".into()) },
     Rejection::TokenNotFound { .. } => Rejection::TokenNotFound { token: "t".to_owned() },
     Rejection::TokenNotForNode { .. } => Rejection::TokenNotForNode { token: "t".to_owned(), node: node("node-1") },
+    Rejection::NodeInUse { .. } => Rejection::NodeInUse { node: node("node-1") },
+    Rejection::OutdatedReport { .. } => Rejection::OutdatedReport { node: node("node-1") },
+    Rejection::InventoryNeeded { .. } => Rejection::InventoryNeeded { node: node("node-1") },
 });
+
+#[test]
+fn commands_with_content_of_version_7() {
+    let commands = [
+        Command::RegisterNode(RegisterNode {
+            node: node("node-1"),
+            addresses: Vec::new(),
+            capacity: ByteSize::new(1),
+            capabilities: [].into(),
+            peers: Vec::new(),
+            inactive_after: Millis::new(2),
+            resumes: true,
+            is_foreign: false,
+        }),
+        Command::RecordInventory(RecordInventory {
+            node: node("node-1"),
+            held: Vec::new(),
+            missing: Vec::new(),
+            quarantine: Millis::new(1),
+            max_replicas: 2,
+            removed: vec![chunk_id()],
+            order: Some(ReportOrder {
+                incarnation: "process".to_owned(),
+                sequence: 4,
+                last_removal: 3,
+            }),
+        }),
+        Command::ReviewDisks(ReviewDisks {
+            by_inventory: true,
+            to_list: vec![node("node-1")],
+            sharing: vec![(node("node-2"), true)],
+            pardoned: vec![node("node-3")],
+            ..ReviewDisks::default()
+        }),
+        Command::UpdateCluster(UpdateCluster::RolledBack { seen: time(1) }),
+        Command::UpdateCluster(UpdateCluster::PauseRepair(true)),
+        Command::UpdateCluster(UpdateCluster::ThrottleRepair(Some(300))),
+    ];
+    crate::fixture::compare(
+        include_str!("command_7.hex"),
+        &commands.map(|command| (command.name().to_owned(), command)),
+    );
+}

@@ -1,8 +1,9 @@
 //! Encodings of stored rows and dumps.
 
 use zephyrfs_core::row::{
-    AfterDrain, ChunkRow, DesiredState, FileRow, Fingerprint, HeartbeatRow, NodeStatus, ObservedState,
-    ReleaseRow, Replica, ReplicaState, RequestRow, Row, TaskKind, TaskReason, TokenRow,
+    AfterDrain, ChunkRow, ClusterRow, DesiredState, DiskState, FileRow, Fingerprint, HeartbeatRow,
+    NodeStatus, ObservedState, Reach, ReleaseRow, RepairControl, Replica, ReplicaState, RequestRow, Row,
+    TaskKind, TaskReason, TokenRow,
 };
 use zephyrfs_core::units::ByteSize;
 use zephyrfs_core::{Response, Totals, Usage};
@@ -32,6 +33,7 @@ golden!(rows, "row", Row {
             Replica { node: node("node-1"), state: ReplicaState::Stored },
             Replica { node: node("node-2"), state: ReplicaState::Assigned },
         ],
+        is_lost: false,
     }),
     Row::Sharer(..) => Row::Sharer(chunk_id(), "other".into(), 300),
     Row::Release(..) => Row::Release(request(), ReleaseRow {
@@ -75,11 +77,14 @@ golden!(replica_states, "replica_state", ReplicaState {
     ReplicaState::Assigned => ReplicaState::Assigned,
     ReplicaState::Stored => ReplicaState::Stored,
     ReplicaState::Deleting => ReplicaState::Deleting,
+    ReplicaState::Fetching => ReplicaState::Fetching,
+    ReplicaState::Missing => ReplicaState::Missing,
 });
 
 golden!(task_kinds, "task_kind", TaskKind {
     TaskKind::Replicate => TaskKind::Replicate,
     TaskKind::Delete => TaskKind::Delete,
+    TaskKind::Verify => TaskKind::Verify,
 });
 
 golden!(task_reasons, "task_reason", TaskReason {
@@ -93,6 +98,7 @@ golden!(task_reasons, "task_reason", TaskReason {
     TaskReason::Misplaced => TaskReason::Misplaced,
     TaskReason::Surplus => TaskReason::Surplus,
     TaskReason::Rebalance => TaskReason::Rebalance,
+    TaskReason::Audit => TaskReason::Audit,
 });
 
 golden!(totals, "totals", Totals {
@@ -114,4 +120,37 @@ golden!(after_drains, "after_drain", AfterDrain {
 
 golden!(usages, "usage", Usage {
     Usage { .. } => Usage { copies: 70_000, bytes: ByteSize::new(1 << 36) },
+});
+
+golden!(lost_chunks, "lost_chunk", ChunkRow {
+    ChunkRow { .. } => ChunkRow {
+        hash: "9f86d081".into(),
+        size: ByteSize::new(1),
+        created_at: time(2),
+        home: Some(file_id()),
+        index: 3,
+        sharers: 0,
+        unreferenced_since: None,
+        replicas: vec![Replica { node: node("node-1"), state: ReplicaState::Missing }],
+        is_lost: true,
+    },
+});
+
+golden!(disk_states, "disk_state", DiskState {
+    DiskState { .. } => DiskState {
+        last_removal: 300,
+        listed_at: time(1),
+        needs_inventory: true,
+        foreign_since: Some(time(2)),
+        reach: Reach { failures: 3, failed_at: time(3), witness: 4, shares_address: true, unreachable_since: Some(time(5)) },
+        ..DiskState::default()
+    },
+});
+
+golden!(cluster_rows, "cluster_row", ClusterRow {
+    ClusterRow { .. } => ClusterRow {
+        gaps: vec![(time(1), time(2))],
+        repair: RepairControl { is_paused: true, rate: Some(300) },
+        ..ClusterRow::default()
+    },
 });

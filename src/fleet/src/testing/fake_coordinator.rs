@@ -216,6 +216,11 @@ serve! {
         get_drain_status(GetDrainStatusRequest) -> GetDrainStatusResponse;
         get_repair_status(GetRepairStatusRequest) -> GetRepairStatusResponse;
         release_repair(ReleaseRepairRequest) -> ReleaseRepairResponse;
+        check_files(ListFilesRequest) -> CheckFilesResponse;
+        check_stop(CheckStopRequest) -> CheckStopResponse;
+        pause_repair(PauseRepairRequest) -> RepairControlResponse;
+        resume_repair(ResumeRepairRequest) -> RepairControlResponse;
+        throttle_repair(ThrottleRepairRequest) -> RepairControlResponse;
         why(WhyRequest) -> WhyResponse;
         report_chunks(ReportChunksRequest) -> ReportChunksResponse;
         check_ticket(CheckTicketRequest) -> CheckTicketResponse;

@@ -33,13 +33,18 @@ impl TextEnum for ReplicaState {
         (Self::Assigned, "assigned"),
         (Self::Stored, "stored"),
         (Self::Deleting, "deleting"),
+        (Self::Fetching, "fetching"),
+        (Self::Missing, "missing"),
     ];
 }
 
 impl TextEnum for TaskKind {
     const DESCRIPTION: &'static str = "kind of task";
-    const NAMES: &'static [(Self, &'static str)] =
-        &[(Self::Replicate, "replicate"), (Self::Delete, "delete")];
+    const NAMES: &'static [(Self, &'static str)] = &[
+        (Self::Replicate, "replicate"),
+        (Self::Delete, "delete"),
+        (Self::Verify, "verify"),
+    ];
 }
 
 impl TextEnum for TaskReason {
@@ -55,6 +60,7 @@ impl TextEnum for TaskReason {
         (Self::Misplaced, "misplaced"),
         (Self::Surplus, "surplus"),
         (Self::Rebalance, "rebalance"),
+        (Self::Audit, "audit"),
     ];
 }
 

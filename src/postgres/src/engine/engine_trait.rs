@@ -16,6 +16,7 @@ use zephyrfs_core::units::{AppliedIndex, Timestamp};
 use zephyrfs_core::{Proposal, ReadSet, Response, Totals, View};
 
 use super::errors::not_applied;
+use super::node_chunks::chunks_on;
 use super::reads::{
     all_nodes, chunks_after, due, dump_all, files_after, last_sequence, nodes_by_id, releases_after,
     requests_after, storage, tasks_after, tokens_after, view,
@@ -168,6 +169,17 @@ impl Engine for PostgresEngine {
         let Page { items, next } = self.read("scan_chunks", query).await?;
         let next = next.map(|id| ScanCursor::new(id.as_str().as_bytes().to_vec()));
         Ok(ChunkScan { items, next })
+    }
+
+    async fn chunks_on(
+        &self,
+        node: &NodeId,
+        cursor: Option<ScanCursor>,
+        limit: usize,
+    ) -> Result<ChunkScan, EngineError> {
+        let query =
+            async |connection: &mut Session| chunks_on(connection, node, cursor.as_ref(), limit).await;
+        self.read("chunks_on", query).await
     }
 
     async fn tasks(

@@ -11,6 +11,7 @@ mod events;
 mod execute;
 mod instances;
 mod lease;
+mod node_chunks;
 mod own_writes;
 mod poller;
 mod pool;
@@ -26,6 +27,8 @@ mod versions;
 mod write_gate;
 
 pub(crate) use instances::OFFLINE_AFTER_SECONDS;
+#[cfg(test)]
+pub(crate) use node_chunks::chunks_on;
 #[cfg(test)]
 pub(crate) use sequencing::{SearchScope, assign_sequence_numbers};
 pub(crate) use start::new_service_id;

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use sqlx::query_scalar;
 use tokio::sync::watch;
+use tokio::task::JoinSet;
 
 use super::clock::LeaderClock;
 use super::lease::{Candidate, release};
@@ -49,6 +50,8 @@ pub(super) struct PollerState {
     pub(super) leader_clock: Option<LeaderClock>,
     /// Last time that a write of this instance failed because the disk was full.
     pub(super) disk_full: Option<Instant>,
+    /// Background task that alters the tables, if any.
+    pub(super) altering: JoinSet<()>,
 }
 
 impl PollerState {
@@ -157,6 +160,7 @@ impl PostgresEngine {
                     clock: None,
                     leader_clock: None,
                     disk_full: None,
+                    altering: JoinSet::new(),
                 })
             }
         };

@@ -1,6 +1,6 @@
 //! The data version of the service. It rises when all instances support a newer one.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use zephyrfs_core::Proposal;
 use zephyrfs_core::encoding::{Version, encode};
@@ -10,8 +10,13 @@ use zephyrfs_core::upgrade::{ReplicaVersion, UpgradeStep};
 use super::poller::PollerState;
 use super::service_state::PollResult;
 use super::start::PostgresEngine;
+use crate::alterations;
 use crate::error::StoreError;
 use crate::schema;
+
+/// Pauses after a table was locked, and after other failures to alter it.
+const LOCKED_PAUSE: Duration = Duration::from_secs(3);
+const FAILED_PAUSE: Duration = Duration::from_secs(60);
 
 impl PollResult {
     /// The version that instances may write. An old instance may start while the version rises; then the others wait
@@ -69,13 +74,33 @@ impl PostgresEngine {
         state: &mut PollerState,
         epoch: u64,
     ) -> Result<(), StoreError> {
+        let is_prepared = alterations::allows_new_values(&mut state.connection).await?;
+        if !is_prepared || !alterations::has_node_index(&mut state.connection).await? {
+            self.start_altering(state);
+        }
         let step = self.upgrade_step(&self.last_poll.borrow());
         if let UpgradeStep::RaiseTo(version) = step
+            && is_prepared
             && schema::raise_version(&mut state.connection, version, epoch).await?
         {
             tracing::info!(%version, "The data version of the cluster has risen; older programs cannot join any more");
         }
         Ok(())
+    }
+
+    fn start_altering(&self, state: &mut PollerState) {
+        // A panic of the task was already logged.
+        let _ended = state.altering.try_join_next();
+        if !state.altering.is_empty() {
+            return;
+        }
+        let connector = self.connector.clone();
+        state.altering.spawn(async move {
+if let Err(error) = alterations::alter_used_tables(&connector).await {
+tracing::warn!(%error, "Cannot alter the tables for this release; retrying (see docs/upgrading.md)");
+let is_locked = matches!(error, StoreError::Conflict(_));
+tokio::time::sleep(if is_locked { LOCKED_PAUSE } else { FAILED_PAUSE }).await;
+}});
     }
 
     /// Returns an error if the cluster cannot store the content of a command yet.

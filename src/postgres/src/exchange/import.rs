@@ -11,6 +11,7 @@ use zephyrfs_core::units::{AppliedIndex, Timestamp};
 
 use super::batch::RowBatch;
 use super::{Access, ExchangeError};
+use crate::alterations;
 use crate::columns::to_bigint;
 use crate::dump::dump;
 use crate::engine::{OFFLINE_AFTER_SECONDS, new_service_id};
@@ -79,6 +80,7 @@ impl Import {
                 .execute("INSERT INTO imports (only_row, began_at) VALUES (true, clock_timestamp())")
                 .await?;
         }
+        alterations::allow_new_values(&mut transaction).await?;
         transaction.commit().await?;
         commit_asynchronously(&mut connection).await?;
         Ok(Self {

@@ -61,17 +61,20 @@ pub(crate) fn read(row: &PgRow) -> Result<StoredChunk, StoreError> {
             state: ReplicaState::from_text(&state)?,
         })
     });
+    let sharers: i64 = row.try_get("sharers")?;
+    let is_lost = sharers < 0;
     let chunk = ChunkRow {
         hash: ContentHash::new(row.try_get::<&str, _>("hash")?),
         size: size(row.try_get("size_bytes")?)?,
         created_at: row.try_get::<Time, _>("created_at")?.0,
         home: row.try_get::<Option<&str>, _>("home_file_id")?.map(FileId::new),
         index: u32_from_bigint(row.try_get("chunk_index")?)?,
-        sharers: u32_from_bigint(row.try_get("sharers")?)?,
+        sharers: u32_from_bigint(if is_lost { -1 - sharers } else { sharers })?,
         unreferenced_since: row
             .try_get::<Option<Time>, _>("unreferenced_since")?
             .map(|time| time.0),
         replicas: replicas.collect::<Result<_, StoreError>>()?,
+        is_lost,
     };
     Ok(StoredChunk {
         id: ChunkId::new(row.try_get::<&str, _>("chunk_id")?),
@@ -101,7 +104,12 @@ pub(crate) fn put(
             .collect::<Vec<_>>(),
     )?;
     statement.bind(each().map(|row| i64::from(row.index)).collect::<Vec<_>>())?;
-    statement.bind(each().map(|row| i64::from(row.sharers)).collect::<Vec<_>>())?;
+    // The number is negative for a lost chunk: adding a column would lock the table.
+    let sharers = |row: &ChunkRow| {
+        let sharers = i64::from(row.sharers);
+        if row.is_lost { -1 - sharers } else { sharers }
+    };
+    statement.bind(each().map(sharers).collect::<Vec<_>>())?;
     let last = statement.bind(
         each()
             .map(|row| row.unreferenced_since.map(Time))

@@ -8,12 +8,14 @@ use tokio::runtime::Runtime;
 use zephyrfs_core::conformance::{StoreUnderTest, check, run};
 use zephyrfs_core::encoding::Version;
 use zephyrfs_core::event::Change;
-use zephyrfs_core::row::Row;
+use zephyrfs_core::id::{ChunkId, NodeId};
+use zephyrfs_core::row::{ChunkRow, Row};
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
 use zephyrfs_core::{Context, Envelope, ReadSet, Rejection, Response, Totals, View, decide};
 
 use super::support::database;
 use crate::dump::dump;
+use crate::engine::chunks_on;
 use crate::error::StoreError;
 use crate::load::{LoadMode, load};
 use crate::schema;
@@ -133,6 +135,20 @@ impl StoreUnderTest for Tables {
 
     fn changes(&self) -> Vec<Change> {
         self.changes.clone()
+    }
+
+    fn chunks_on(&self, node: &NodeId) -> Option<Vec<(ChunkId, ChunkRow)>> {
+        let (mut chunks, mut cursor) = (Vec::new(), None);
+        loop {
+            let limit = 2 + chunks.len();
+            let page = self
+                .run(async |connection| chunks_on(connection, node, cursor.as_ref(), limit).await.unwrap());
+            chunks.extend(page.items);
+            cursor = page.next;
+            if cursor.is_none() {
+                return Some(chunks);
+            }
+        }
     }
 
     fn view(&self, reads: &ReadSet) -> Option<View> {

@@ -184,6 +184,12 @@ async fn statements_read_few_rows_of_large_tables() {
     .await;
     engine.stop().await;
     fill(&server);
+    let fullest = server
+        .sql(
+            NAME,
+            "SELECT mode() WITHIN GROUP (ORDER BY node_id) FROM chunk_replicas",
+        )
+        .unwrap();
     explain(&server);
 
     let engine = start_with(options(&url, "one")).await;
@@ -193,6 +199,9 @@ async fn statements_read_few_rows_of_large_tables() {
         .filter(|(name, _)| *name != "dump")
     {
         assert_eq!(operation.await, Ok(()), "{name}");
+    }
+    for node in [fullest.as_str(), "unknown"] {
+        engine.chunks_on(&node.into(), None, 100).await.unwrap();
     }
     random_commands(&engine, &mut runner).await;
     engine.stop().await;

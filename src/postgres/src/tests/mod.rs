@@ -1,5 +1,6 @@
 //! Tests with a PostgreSQL server.
 
+mod alterations;
 mod backlog;
 mod clock;
 mod concurrent_writes;

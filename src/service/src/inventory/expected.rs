@@ -47,6 +47,11 @@ impl ExpectedChunks {
         is_lost.then(|| (self.reported.len() - reported) as u64)
     }
 
+    /// Returns true if a chunk is in the list.
+    pub(super) fn contains(&self, chunk: &ChunkId) -> bool {
+        self.digests.binary_search(&digest(chunk)).is_ok()
+    }
+
     /// Returns true if all expected chunks were reported.
     pub(super) fn is_complete(&self) -> bool {
         self.reported.iter().all(|reported| *reported)

@@ -1,7 +1,7 @@
 //! Inventories: a node reports all chunks on its disks, page by page, and the coordinator records the differences.
 //!
-//! Reported chunks are compared as the pages arrive. Missing chunks are only known at the end and are found with one
-//! scan of this replica's chunks. A chunk can only be missing if it was stored on the node when the inventory began: a
+//! Reported chunks are compared as the pages arrive. Missing chunks are only known at the end and are found among
+//! the chunks of the node. A chunk can only be missing if it was stored on the node when the inventory began: a
 //! node reads its disks for minutes, and a chunk that is stored in the meantime may be in a part that it has already
 //! read.
 //!
@@ -9,16 +9,18 @@
 //! chunks have the same digest, one of them may not be recognized as missing.
 
 mod expected;
-mod revived;
+
 mod slots;
 
 use std::sync::Arc;
 
 use tokio_util::sync::WaitForCancellationFutureOwned;
-use zephyrfs_core::command::{HeldChunk, PAGE, RecordInventory, ReviewDisks};
-use zephyrfs_core::engine::{At, ChunkScan, Freshness, KnownNode, ScanCursor};
+use zephyrfs_core::command::{
+    HeldChunk, PAGE, RecordInventory, ReportOrder, ReviewDisks, RevokeDeletions, TaskRef,
+};
+use zephyrfs_core::engine::{At, ChunkScan, Freshness, ScanCursor};
 use zephyrfs_core::id::{ChunkId, NodeId, digest};
-use zephyrfs_core::row::{DiskEvidence, ReplicaState};
+use zephyrfs_core::row::{ReplicaState, TaskKind};
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
 use zephyrfs_core::{Command, ReadSet, Rejection, Response, View};
 
@@ -27,7 +29,7 @@ use crate::engine_error::unexpected_response;
 use crate::error::{InvalidField, ServiceError};
 use crate::request::ChunkDescription;
 use crate::state::Service;
-use crate::validate;
+use crate::{NodeProcess, validate};
 use expected::{ExpectedChunks, MAX_CHUNKS};
 use slots::InventorySlot;
 pub(crate) use slots::InventorySlots;
@@ -36,7 +38,11 @@ pub(crate) use slots::InventorySlots;
 pub struct Inventory {
     service: Arc<Service>,
     slot: InventorySlot,
+    /// Chunks by the state of their copy when the inventory began: stored, missing, and being deleted.
     expected: ExpectedChunks,
+    absent: ExpectedChunks,
+    leaving: ExpectedChunks,
+    order: Option<ReportOrder>,
     /// Time at which the inventory began, by the engine's clock.
     began: Timestamp,
     taken: InventoryResult,
@@ -56,7 +62,7 @@ pub struct InventoryResult {
     pub found: u64,
     /// Copies that are recorded but missing on the node, or have different content there.
     pub missing: u64,
-    /// Copies of unknown chunks. They are kept for a while and then deleted.
+    /// Copies of unknown chunks. They are kept until an operator decides.
     pub quarantined: u64,
     /// Further copies of unknown chunks above the limit of an inventory; they were not recorded.
     pub left_out: u64,
@@ -69,9 +75,23 @@ impl Service {
     /// [`ServiceError`]; `Rejected` if the node does not exist or was unregistered, `Overloaded` if too many
     /// inventories are in progress.
     pub async fn begin_inventory(self: &Arc<Self>, node_id: String) -> Result<Inventory, ServiceError> {
+        self.begin_ordered_inventory(node_id, None).await
+    }
+
+    /// Begins an inventory that must not override later reports of a process.
+    ///
+    /// # Errors
+    /// As for [`Self::begin_inventory`]; also `Rejected` if another process has registered under the id.
+    pub async fn begin_ordered_inventory(
+        self: &Arc<Self>,
+        node_id: String,
+        process: Option<&NodeProcess>,
+    ) -> Result<Inventory, ServiceError> {
+        let order = self.order_of(process)?;
         let node: NodeId = validate::id(&self.limits, "node_id", node_id)?;
         let reads = ReadSet {
             nodes: vec![node.clone()],
+            cluster: true,
             ..ReadSet::default()
         };
         let view = self.engine.view(reads, Freshness::default());
@@ -79,6 +99,13 @@ impl Service {
         let rejection = match value.nodes.get(&node) {
             None => Some(Rejection::NodeNotFound { node: node.clone() }),
             Some(row) if row.is_removed() => Some(Rejection::NodeRemoved { node: node.clone() }),
+            Some(row)
+                if order
+                    .as_ref()
+                    .is_some_and(|order| order.incarnation != row.incarnation()) =>
+            {
+                Some(Rejection::NodeInUse { node: node.clone() })
+            }
             Some(_) => None,
         };
         if let Some(rejection) = rejection {
@@ -92,10 +119,21 @@ impl Service {
                     "this replica has reached its inventory limit; use another replica or retry in a minute"
                         .to_owned(),
             })?;
+        // This replica's clock may be behind the one that recorded the registration.
+        let began = value
+            .nodes
+            .values()
+            .map(|row| row.disk.since)
+            .fold(self.engine.now(), Timestamp::max);
+        self.revoke_restored_deletions(&slot.node, &value).await?;
+        let [expected, absent, leaving] = self.chunks_by_state(&slot.node).await?;
         Ok(Inventory {
             service: Arc::clone(self),
-            began: self.engine.now(),
-            expected: self.expected_chunks(&slot.node).await?,
+            began,
+            expected,
+            absent,
+            leaving,
+            order,
             slot,
             taken: InventoryResult::default(),
             wrong_size: Vec::new(),
@@ -104,34 +142,90 @@ impl Service {
         })
     }
 
-    async fn expected_chunks(&self, node: &NodeId) -> Result<ExpectedChunks, ServiceError> {
-        let mut digests = Vec::new();
+    /// Ends deletions that come from a restored state, so that the inventory shows whether the copies exist.
+    async fn revoke_restored_deletions(&self, node: &NodeId, view: &View) -> Result<(), ServiceError> {
+        let Some(cluster) = view
+            .cluster
+            .as_ref()
+            .filter(|_| self.rules_context().tracks_copies())
+        else {
+            return Ok(());
+        };
+        let (cluster_id, mut after) = (self.engine.status().cluster_id, None);
+        loop {
+            let page = self
+                .engine
+                .tasks(Some(node.clone()), after, PAGE, Freshness::default());
+            let page = self.read("the tasks of a node", None, page).await?.value;
+            let outdated = page.items.into_iter().filter(|(_, task)| {
+                task.kind == TaskKind::Delete && !cluster.may_tell_deletion(&cluster_id, task.created_at)
+            });
+            let tasks: Vec<_> = outdated
+                .map(|((node, chunk), task)| TaskRef {
+                    node,
+                    chunk,
+                    id: task.id,
+                })
+                .collect();
+            if !tasks.is_empty() {
+                let index = self
+                    .propose(
+                        Command::RevokeDeletions(RevokeDeletions {
+                            tasks,
+                            needs_inventory: false,
+                        }),
+                        None,
+                        None,
+                    )
+                    .await?
+                    .index;
+                self.read(
+                    "the state",
+                    None,
+                    self.engine.view(ReadSet::default(), local_at(index)),
+                )
+                .await?;
+            }
+            after = page.next;
+            if after.is_none() {
+                return Ok(());
+            }
+        }
+    }
+
+    async fn chunks_by_state(&self, node: &NodeId) -> Result<[ExpectedChunks; 3], ServiceError> {
+        let mut lists = [
+            ReplicaState::Stored,
+            ReplicaState::Missing,
+            ReplicaState::Deleting,
+        ]
+        .map(|state| (state, Vec::new()));
         let mut cursor = None;
         loop {
-            let (stored, next) = self.stored_chunks(node, cursor).await?;
-            let stored = stored.iter().map(|chunk| digest(&chunk.public()));
-            digests.extend(stored.take(MAX_CHUNKS - digests.len()));
-            match next {
-                Some(next) if digests.len() < MAX_CHUNKS => cursor = Some(next),
-                Some(_) | None => return Ok(ExpectedChunks::new(digests)),
+            let ChunkScan { items, next } = self.page_of(node, cursor).await?;
+            for (state, digests) in &mut lists {
+                let matching = items.iter().filter(|(_, row)| row.state_on(node) == Some(*state));
+                digests.extend(
+                    matching
+                        .map(|(id, _)| digest(&id.public()))
+                        .take(MAX_CHUNKS - digests.len()),
+                );
+            }
+            cursor = next;
+            if cursor.is_none() {
+                return Ok(lists.map(|(_, digests)| ExpectedChunks::new(digests)));
             }
             tokio::task::yield_now().await;
         }
     }
 
-    /// Reads the next page of all chunks. Returns those that are stored on a node, and the start of the following page.
-    async fn stored_chunks(
-        &self,
-        node: &NodeId,
-        cursor: Option<ScanCursor>,
-    ) -> Result<(Vec<ChunkId>, Option<ScanCursor>), ServiceError> {
-        let scan = self.engine.scan_chunks(cursor, PAGE);
-        let ChunkScan { items, next } = self.read("the chunks", None, scan).await?;
-        let stored = items.into_iter().filter(|(_, row)| {
-            let replica = row.replica_on(node);
-            replica.is_some_and(|replica| replica.state == ReplicaState::Stored)
-        });
-        Ok((stored.map(|(id, _)| id).collect(), next))
+    async fn page_of(&self, node: &NodeId, cursor: Option<ScanCursor>) -> Result<ChunkScan, ServiceError> {
+        self.read(
+            "the chunks of a node",
+            None,
+            self.engine.chunks_on(node, cursor, PAGE),
+        )
+        .await
     }
 }
 
@@ -165,8 +259,9 @@ impl Inventory {
         for held in held.chunks(PAGE) {
             for held in held {
                 self.expected.mark_reported(&held.chunk);
+                self.absent.mark_reported(&held.chunk);
             }
-            self.forget_restored_deletions(held).await?;
+
             let changed = self.changed_chunks(held).await?;
             if !changed.is_empty() {
                 self.record(changed, Vec::new()).await?;
@@ -180,14 +275,40 @@ impl Inventory {
     /// # Errors
     /// [`ServiceError`]; differences that were already recorded remain.
     pub async fn finish(mut self) -> Result<At<InventoryResult>, ServiceError> {
-        if let Some(missing) = self.expected.missing_disk() {
-            self.record_missing_disk(missing).await?;
-        } else {
-            if !self.expected.is_complete() {
-                self.find_missing().await?;
-            }
-            self.confirm_disk().await?;
+        let by_inventory = self.service.rules_context().tracks_copies();
+        let node = self
+            .service
+            .view_of_node(self.node(), local_at(self.index), None)
+            .await?
+            .value
+            .nodes
+            .into_values()
+            .next();
+        let was_lost = node.is_some_and(|node| node.disk.lost_since().is_some());
+        let missing_disk = self
+            .expected
+            .missing_disk()
+            .or_else(|| self.absent.missing_disk().filter(|_| was_lost));
+        let mut review = ReviewDisks::default();
+        if let Some(missing) = missing_disk {
+            tracing::warn!(node_id = %self.node(), missing, "Node has lost nearly all of its chunks; is its disk mounted?");
+            // This comes first, so that repair waits for the disk, or stops if many are missing.
+            review.emptied.push(self.node().clone());
+            self.review(review.clone()).await?;
+        } else if !self.expected.is_truncated() {
+            review.compared.push((self.node().clone(), self.began));
         }
+        match missing_disk {
+            // Without a state for missing copies, repair records them after its delay.
+            Some(missing) if !by_inventory => self.taken.missing += missing,
+            _ if self.expected.is_complete() && self.absent.is_complete() => {}
+            _ => self.find_missing().await?,
+        }
+        self.review(ReviewDisks {
+            by_inventory,
+            ..review
+        })
+        .await?;
         let InventoryResult {
             chunks,
             found,
@@ -203,36 +324,15 @@ impl Inventory {
         })
     }
 
-    /// Records that the disk is lost or not mounted. The copies are recorded as missing only after a delay, and not while many
-    /// nodes miss their disks.
-    async fn record_missing_disk(&mut self, missing: u64) -> Result<(), ServiceError> {
-        self.taken.missing += missing;
-        let node = self.slot.node.clone();
-        tracing::warn!(node_id = %node, missing, "Node has lost nearly all of its chunks; is its disk mounted?");
-        let command = Command::ReviewDisks(ReviewDisks {
-            emptied: vec![node],
-            ..ReviewDisks::default()
-        });
-        let reviewed = self.service.propose(command, None, None).await?;
-        self.index = self.index.max(reviewed.index);
-        Ok(())
-    }
-
-    /// Confirms the recorded copies of a node that started again, since all of them were compared with its disk.
-    async fn confirm_disk(&mut self) -> Result<(), ServiceError> {
-        let node = self.slot.node.clone();
-        let known = self.service.engine.known_nodes(std::slice::from_ref(&node));
-        let known = self.service.read("the node", None, known).await?.value;
-        let is_confirmed = |known: &KnownNode| known.row.disk.evidence == DiskEvidence::Confirmed;
-        if self.expected.is_truncated() || known.into_iter().flatten().all(|known| is_confirmed(&known)) {
-            return Ok(());
+    async fn review(&mut self, review: ReviewDisks) -> Result<(), ServiceError> {
+        if self.service.rules_context().requires_proof() {
+            self.index = self.index.max(
+                self.service
+                    .propose(Command::ReviewDisks(review), None, None)
+                    .await?
+                    .index,
+            );
         }
-        let command = Command::ReviewDisks(ReviewDisks {
-            compared: vec![(node, self.began)],
-            ..ReviewDisks::default()
-        });
-        let reviewed = self.service.propose(command, None, None).await?;
-        self.index = self.index.max(reviewed.index);
         Ok(())
     }
 
@@ -243,12 +343,17 @@ impl Inventory {
         let mut missing = Vec::new();
         let mut cursor = None;
         loop {
-            let (stored, next) = self.service.stored_chunks(&self.slot.node, cursor).await?;
-            missing.extend(
-                stored
-                    .into_iter()
-                    .filter(|chunk| self.expected.is_missing(&chunk.public())),
-            );
+            let ChunkScan { items, next } = self.service.page_of(self.node(), cursor).await?;
+            let unlisted = items
+                .into_iter()
+                .filter(|(id, row)| match row.state_on(self.node()) {
+                    Some(ReplicaState::Stored) => self.expected.is_missing(&id.public()),
+                    Some(ReplicaState::Missing) => {
+                        !row.is_referenced() && self.absent.is_missing(&id.public())
+                    }
+                    _ => false,
+                });
+            missing.extend(unlisted.map(|(id, _)| id));
             if missing.len() >= PAGE || next.is_none() {
                 for missing in std::mem::take(&mut missing).chunks(PAGE) {
                     self.record(Vec::new(), missing.to_vec()).await?;
@@ -279,6 +384,17 @@ impl Inventory {
         );
         let mut changed = command.news(&view, &self.service.rules_context());
         changed.retain(|held| {
+            // The copy has gone since the inventory began, so the page may be older than that news.
+            let counts = |id: &ChunkId| {
+                view.chunks
+                    .get(id)
+                    .and_then(|row| row.state_on(&self.slot.node))
+                    .is_some_and(ReplicaState::counts)
+            };
+            let was_there = self.expected.contains(&held.chunk) || self.leaving.contains(&held.chunk);
+            if was_there && !counts(&held.chunk) && !counts(&held.chunk.previous()) {
+                return false;
+            }
             if view.chunks.contains_key(&held.chunk) {
                 return true;
             }
@@ -296,6 +412,8 @@ impl Inventory {
             node: self.slot.node.clone(),
             held,
             missing,
+            removed: Vec::new(),
+            order: self.order.clone(),
             quarantine: policy.quarantine.into(),
             max_replicas: policy.max_nodes_per_chunk,
         }

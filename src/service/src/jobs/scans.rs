@@ -77,7 +77,7 @@ pub struct RestartedNodes {
 impl RestartedNodes {
     /// Creates a job that checks for restarted nodes every second.
     pub fn new(service: Arc<Service>) -> Self {
-        // It reads all rows while a node is in doubt, which can take long.
+        // It reads the chunks of a node again and again while it is in doubt, which can take long.
         let pause = Pause::new(100);
         Self { service, pause }
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use zephyrfs_core::command::{DeleteCopies, PAGE, UpdateCluster};
+use zephyrfs_core::command::{DeleteCopies, PAGE};
 use zephyrfs_core::engine::Page;
 use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::repair::{TaskLimits, deletable};
@@ -22,9 +22,6 @@ use crate::node_map::NodeMap;
 
 /// Pages of unreferenced chunks processed per round.
 const PAGES_PER_ROUND: usize = 10;
-
-/// If more than one in this many chunks is unknown, an operator has to allow their deletion.
-const MAX_UNKNOWN_SHARE: u64 = 10;
 
 /// Unknown chunks that were found in the current pass, and whose deletion is not allowed yet.
 #[derive(Debug, Default)]
@@ -64,13 +61,12 @@ impl Repairer<'_> {
     ) -> Result<(), ServiceError> {
         let pause =
             (self.service.policy().gc_grace / 10).clamp(Duration::from_millis(500), Duration::from_secs(30));
-        let now = (clock::now(), self.service.engine.now());
-        if !schedule.is_due(pause, self.service.engine.registry_version(), now) {
+        if !schedule.is_due(pause, self.service.engine.registry_version(), clock::now()) {
             return Ok(());
         }
         if schedule.cursor().is_none() {
             *unknown = UnknownChunks {
-                since: now.1,
+                since: self.service.engine.now(),
                 ..UnknownChunks::default()
             };
         }
@@ -78,35 +74,13 @@ impl Repairer<'_> {
             let Page { items, next } = self.unreferenced_after(schedule.cursor()).await?;
             unknown.count(&items, self.service.cluster_state.get().as_ref());
             if !self.delete_page(items, node_map, open).await? {
-                schedule.note(true, None);
+                schedule.note_unplanned_work();
             }
             if !schedule.advance(next, clock::now()) {
-                return self.allow_deletions(unknown).await;
+                self.findings.set_waiting_deletions(unknown.found.copies);
+                return Ok(());
             }
             tokio::task::yield_now().await;
-        }
-        Ok(())
-    }
-
-    /// After a pass, allows the deletion of unknown chunks if there are few. Otherwise the state is probably wrong, so an
-    /// operator has to decide.
-    async fn allow_deletions(&self, unknown: &UnknownChunks) -> Result<(), ServiceError> {
-        let found = unknown.found.copies;
-        let all = self.service.engine.totals().value.chunks.saturating_add(found);
-        let is_restored = self
-            .service
-            .cluster_state
-            .get()
-            .is_some_and(|cluster| cluster.needs_operator());
-        let needs_decision = found > 0 && (is_restored || found.saturating_mul(MAX_UNKNOWN_SHARE) > all);
-        self.findings
-            .set_waiting_deletions(if needs_decision { found } else { 0 });
-        if found > 0 && !needs_decision {
-            let update = UpdateCluster::DeleteUnknown {
-                until: unknown.since,
-                by_operator: false,
-            };
-            self.service.update_cluster_state(update).await?;
         }
         Ok(())
     }
@@ -115,7 +89,13 @@ impl Repairer<'_> {
     /// repair is stopped because very many nodes fell silent together.
     pub(crate) async fn delete_all_unreferenced(&self) -> Result<Option<DeletionCounts>, ServiceError> {
         let node_map = self.service.cached_node_map(None).await?;
-        if node_map.brake.is_some() {
+        if node_map.brake.is_some()
+            || self
+                .service
+                .cluster_state
+                .get()
+                .is_some_and(|cluster| cluster.repair.is_paused)
+        {
             return Ok(None);
         }
         let mut open = self.open_tasks(&node_map, TaskLimits::default()).await?;

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use zephyrfs_core::command::{PAGE, RecordInventory, ReviewDisks};
 use zephyrfs_core::id::{ChunkId, NodeId};
-use zephyrfs_core::repair::{CopyCount, has_lost_disk};
-use zephyrfs_core::row::{DiskEvidence, DiskState, Row};
+use zephyrfs_core::repair::{CopyCount, NodeLookup, has_lost_disk};
+use zephyrfs_core::row::{DiskEvidence, DiskState, TaskKind};
 use zephyrfs_core::units::Timestamp;
 use zephyrfs_core::{Command, ReadSet, Response};
 
@@ -85,56 +85,76 @@ impl Repairer<'_> {
         Ok(())
     }
 
-    /// Reads all rows if a node is in doubt.
+    /// Reads the chunks of each node that is in doubt.
     pub(super) async fn confirm_restarted_nodes(&self) -> Result<(), ServiceError> {
         let nodes = self.service.engine.nodes(local());
-        let nodes = self.service.read("the nodes", None, nodes).await?.value;
-        let rows = nodes.iter();
-        let mut count = CopyCount::new(rows.map(|(id, (node, beat))| (id, &**node, beat.as_ref())));
-        if count.is_empty() {
-            return Ok(());
-        }
-        let mut take = |row| {
-            if let Row::Chunk(_, chunk) = &row {
-                count.add(chunk);
+        for (node, (row, beat)) in self.service.read("the nodes", None, nodes).await?.value {
+            if CopyCount::new(&node, &row, beat.as_ref()).is_some()
+                && let Some(at) = self.count_copies(&node).await?
+            {
+                self.propose_review(Vec::new(), vec![(node.clone(), at)]).await?;
+                tracing::info!(node_id = %node, "Node still has its chunks after its restart");
             }
-            true
-        };
-        self.service
-            .read(
-                "the copies of restarted nodes",
-                None,
-                self.service.engine.dump(&mut take),
-            )
-            .await?;
-        let complete = count.complete_nodes();
-        if complete.is_empty() {
-            return Ok(());
-        }
-        let names: Vec<NodeId> = complete.iter().map(|(node, _)| node.clone()).collect();
-        self.propose_review(Vec::new(), complete).await?;
-        for node in names {
-            tracing::info!(node_id = %node, "Node still has its chunks after its restart");
         }
         Ok(())
     }
 
-    /// Ends the search for lost copies after a pass over all chunks that began at `began`.
-    pub(super) async fn confirm_disks(
+    /// Returns the time of a node's last heartbeat if that reported all its copies.
+    async fn count_copies(&self, node: &NodeId) -> Result<Option<Timestamp>, ServiceError> {
+        let (engine, what) = (&self.service.engine, "the copies of a restarted node");
+        // Counting the previous nodes may have taken long, so the heartbeat is read again.
+        let known = engine.known_nodes(std::slice::from_ref(node));
+        let known = self.service.read(what, None, known).await?.value.pop().flatten();
+        let Some(mut count) = known.and_then(|known| CopyCount::new(node, &known.row, known.beat.as_ref()))
+        else {
+            return Ok(None);
+        };
+        let mut after = None;
+        loop {
+            let page = engine.tasks(Some(node.clone()), after, PAGE, local());
+            let page = self.service.read(what, None, page).await?.value;
+            let deletions = page
+                .items
+                .into_iter()
+                .filter(|(_, task)| task.kind == TaskKind::Delete);
+            deletions.for_each(|((_, chunk), _)| count.add_deletion(chunk));
+            after = page.next;
+            if after.is_none() {
+                break;
+            }
+        }
+        let mut cursor = None;
+        loop {
+            let page = self
+                .service
+                .read(what, None, engine.chunks_on(node, cursor, PAGE))
+                .await?;
+            page.items.iter().for_each(|(id, row)| count.add(id, row));
+            cursor = page.next;
+            if cursor.is_none() || count.complete_at().is_none() {
+                return Ok(count.complete_at());
+            }
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// Ends the search for lost copies after a scan of a node's chunks that began at `began`.
+    pub(super) async fn confirm_disk(
         &self,
         node_map: &NodeMap,
+        node: &NodeId,
         began: Timestamp,
     ) -> Result<(), ServiceError> {
         let delay = self.service.policy().repair().delay_few;
-        // A draining node keeps its copies until there are others.
-        let searched = node_map
-            .nodes()
-            .filter(|node| has_lost_disk(node.row, began, delay) && node.row.drain().is_none());
-        let searched: Vec<_> = searched.map(|node| (node.id.clone(), began)).collect();
-        if searched.is_empty() {
-            return Ok(());
+        // The row may have changed during the scan.
+        if node_map
+            .node(node)
+            .is_some_and(|row| has_lost_disk(row, began, delay) && row.drain().is_none())
+        {
+            self.propose_review(Vec::new(), vec![(node.clone(), began)])
+                .await?;
         }
-        self.propose_review(Vec::new(), searched).await
+        Ok(())
     }
 
     async fn propose_review(
@@ -178,6 +198,8 @@ impl Repairer<'_> {
                     missing: missing.to_vec(),
                     quarantine: self.service.policy().quarantine.into(),
                     max_replicas: self.service.policy().max_nodes_per_chunk,
+                    order: None,
+                    removed: Vec::new(),
                 });
                 let Response::InventoryRecorded { missing, .. } =
                     self.service.propose_internal(command).await?

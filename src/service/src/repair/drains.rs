@@ -1,17 +1,42 @@
 //! Completion of a drain once the node is empty.
 
-use zephyrfs_core::command::{FinishDrains, PAGE};
+use zephyrfs_core::command::{FinishDrains, PAGE, ReviewDisks};
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::row::AfterDrain;
 use zephyrfs_core::{Command, ReadSet, Response};
 
 use super::Repairer;
+use crate::drain_obstacle::Obstacle;
 use crate::engine::local;
 use crate::engine_error::unexpected_response;
 use crate::error::ServiceError;
 use crate::node_map::NodeMap;
 
 impl Repairer<'_> {
+    /// Returns those nodes without stored copies that are not needed for anything else.
+    async fn without_obstacles(
+        &self,
+        nodes: Vec<NodeId>,
+        node_map: &NodeMap,
+    ) -> Result<Vec<NodeId>, ServiceError> {
+        let mut free = Vec::new();
+        for node in nodes {
+            match self.service.drain_obstacle(&node, node_map, None).await? {
+                None => free.push(node),
+                Some(Obstacle::Inventory { was_asked: false }) => {
+                    self.service
+                        .propose_internal(Command::ReviewDisks(ReviewDisks {
+                            to_list: vec![node],
+                            ..ReviewDisks::default()
+                        }))
+                        .await?;
+                }
+                Some(_) => {}
+            }
+        }
+        Ok(free)
+    }
+
     /// Completes the drains of nodes that have no copies left.
     pub(super) async fn finish_drains(&self, node_map: &NodeMap) -> Result<(), ServiceError> {
         let draining: Vec<NodeId> = node_map
@@ -38,7 +63,9 @@ impl Repairer<'_> {
             let (empty, others): (Vec<_>, Vec<_>) =
                 usage.into_iter().partition(|(_, usage)| usage.is_empty());
             left.extend(others);
-            let empty: Vec<NodeId> = empty.into_iter().map(|(node, _)| node).collect();
+            let empty = self
+                .without_obstacles(empty.into_iter().map(|(node, _)| node).collect(), node_map)
+                .await?;
             if empty.is_empty() {
                 continue;
             }

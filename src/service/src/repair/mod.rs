@@ -1,24 +1,28 @@
-//! Repair, run by the leader: scans all chunks and proposes missing copies, deletes unneeded copies, completes drains,
+//! Repair, run by the leader: follows changes and proposes missing copies, deletes unneeded copies, completes drains,
 //! and renews or abandons due tasks.
 //!
 //! The planners in the core decide what to do; this module reads their input, proposes the commands and reports
 //! progress. Its state is expendable: a new leader starts at the first chunk and finds the same work again. Each
 //! command checks its own preconditions, so a replica that wrongly considers itself leader does no harm.
 
+mod audits;
+mod backlog;
 mod deletions;
 mod disks;
 mod drains;
+mod node_scans;
 mod pass_schedule;
 mod patrol;
+mod queues;
 mod report;
 mod tasks;
 
 use std::time::Duration;
 
 use zephyrfs_core::ReadSet;
-use zephyrfs_core::engine::{Freshness, ScanCursor};
+use zephyrfs_core::engine::Freshness;
 use zephyrfs_core::id::ChunkId;
-use zephyrfs_core::repair::{BandwidthBudget, CongestionWindow, RepairMemory, TaskLimits};
+use zephyrfs_core::repair::{BandwidthBudget, CongestionWindow, RepairMemory, TaskClass, TaskLimits};
 use zephyrfs_core::units::{Millis, Timestamp};
 use zephyrfs_runtime::clock;
 
@@ -26,10 +30,11 @@ use crate::engine_error::translate;
 use crate::error::ServiceError;
 use crate::node_map::NodeMap;
 use crate::state::Service;
+use backlog::Backlog;
 use deletions::UnknownChunks;
 use disks::ReviewedDisks;
 use pass_schedule::PassSchedule;
-use patrol::CurrentPass;
+use queues::Queue;
 
 pub(crate) use report::RepairState;
 pub use report::{PassReport, RepairReport, RepairStatistics, RunningPass};
@@ -49,11 +54,11 @@ pub struct Repair {
     /// Start of the supervision without a long pause.
     supervised_since: Option<Timestamp>,
     pace: CongestionWindow,
-    chunks: PassSchedule<ScanCursor>,
-    pass: CurrentPass,
+    backlog: Option<Backlog>,
     unreferenced: PassSchedule<ChunkId>,
     unknown: UnknownChunks,
     reviewed: ReviewedDisks,
+    audits: audits::Audits,
     /// There was no leader for so long that the known node states are outdated. `None` until the first node map.
     had_leader_gap: Option<bool>,
 }
@@ -81,7 +86,7 @@ impl Service {
         self.repairer().confirm_restarted_nodes().await
     }
 
-    /// Runs one round, which covers a bounded part of all chunks. `led_for` is the time for which this replica has been
+    /// Runs one round, which covers a bounded part of the work. `led_for` is the time for which this replica has been
     /// leader without interruption.
     ///
     /// # Errors
@@ -109,22 +114,43 @@ impl Repairer<'_> {
         if repair.supervised_since != supervised_since {
             repair.supervised_since = supervised_since;
             repair.memory.restart_surplus();
+            if let Some(backlog) = &mut repair.backlog {
+                backlog.queues.mark_changed(Queue::Delayed(TaskClass::Trim));
+            }
         }
         let node_map = self.service.cached_node_map(None).await?;
         self.findings.set_brake(term, node_map.brake.as_ref());
         self.findings.set_window(repair.pace.window());
         self.review_disks(&node_map, &mut repair.reviewed).await?;
-        if node_map.brake.is_some() {
-            return Ok(());
-        }
+        let control = self
+            .service
+            .cluster_state
+            .get()
+            .map(|row| row.repair)
+            .unwrap_or_default();
+        let is_stopped = node_map.brake.is_some() || control.is_paused;
+        let rate = control.rate.or(self.service.policy().repair_rates.overall);
+        repair.memory.budget.set_overall_rate(rate);
+        let backlog = self
+            .follow_changes(&mut repair.backlog, &node_map, &mut repair.memory)
+            .await?;
         repair
             .memory
             .tidy(self.service.engine.now(), self.service.policy().task_time());
-        let limits = TaskLimits {
+        let mut limits = TaskLimits {
             window: repair.pace.window(),
             ..TaskLimits::default()
         };
+        if is_stopped {
+            // Without task slots, the planner only counts: it reserves neither space nor bandwidth.
+            limits.overall = 0;
+        }
         let mut open = self.open_tasks(&node_map, limits).await?;
+        if is_stopped {
+            return self
+                .patrol(backlog, &mut open.workload, &mut repair.memory, true)
+                .await;
+        }
         repair.pace.under_way(open.workload.under_way());
         let had_leader_gap = *repair
             .had_leader_gap
@@ -134,7 +160,8 @@ impl Repairer<'_> {
         {
             self.handle_due_tasks(&node_map, &open, &mut repair.memory)
                 .await?;
-            self.patrol(&node_map, &mut open, repair).await?;
+            self.patrol(backlog, &mut open.workload, &mut repair.memory, false)
+                .await?;
         }
         self.delete_unreferenced(
             &node_map,
@@ -143,6 +170,7 @@ impl Repairer<'_> {
             &mut repair.unknown,
         )
         .await?;
+        self.audit(&node_map, &mut repair.audits).await?;
         self.finish_drains(&node_map).await
     }
 

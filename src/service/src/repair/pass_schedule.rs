@@ -2,8 +2,6 @@
 
 use std::time::{Duration, Instant};
 
-use zephyrfs_core::units::Timestamp;
-
 /// Position in the current pass, and the conditions for the next one.
 #[derive(Debug)]
 pub(super) struct PassSchedule<C> {
@@ -12,10 +10,6 @@ pub(super) struct PassSchedule<C> {
     paused_since: Option<Instant>,
     /// Some work was left for the next pass.
     has_unplanned_work: bool,
-    /// Earliest time at which further work becomes due.
-    due_at: Option<Timestamp>,
-    /// The pass was triggered by a change or by due work, or is the first one.
-    is_urgent: bool,
     /// Version of the node registry at the start of the pass. If it has changed since, the next pass starts
     /// immediately.
     registry_version: u64,
@@ -27,8 +21,6 @@ impl<C> Default for PassSchedule<C> {
             cursor: None,
             paused_since: None,
             has_unplanned_work: false,
-            due_at: None,
-            is_urgent: true,
             registry_version: 0,
         }
     }
@@ -36,19 +28,10 @@ impl<C> Default for PassSchedule<C> {
 
 impl<C: Clone> PassSchedule<C> {
     /// Returns true if the next part should be processed. After a pass there is a `pause`. It is reduced to a tenth if
-    /// some work was left, and skipped if nodes have changed or work has become due. `now` is the time of this process
-    /// and of the engine.
-    pub(super) fn is_due(
-        &mut self,
-        pause: Duration,
-        registry_version: u64,
-        (instant, now): (Instant, Timestamp),
-    ) -> bool {
-        let is_triggered =
-            self.registry_version != registry_version || self.due_at.is_some_and(|due| due <= now);
+    /// some work was left, and skipped if nodes have changed.
+    pub(super) fn is_due(&mut self, pause: Duration, registry_version: u64, now: Instant) -> bool {
+        let is_triggered = self.registry_version != registry_version;
         let Some(since) = self.paused_since else {
-            // The next pass handles changes that happen during this one, so this one has to finish quickly.
-            self.is_urgent |= is_triggered;
             return true;
         };
         let pause = if self.has_unplanned_work {
@@ -56,11 +39,10 @@ impl<C: Clone> PassSchedule<C> {
         } else {
             pause
         };
-        let is_pause_over = instant.saturating_duration_since(since) >= pause;
+        let is_pause_over = now.saturating_duration_since(since) >= pause;
         if is_pause_over || is_triggered {
             *self = Self {
                 registry_version,
-                is_urgent: is_triggered,
                 ..Self::default()
             };
             return true;
@@ -68,21 +50,14 @@ impl<C: Clone> PassSchedule<C> {
         false
     }
 
-    /// Returns true if a change or due work triggered the pass.
-    pub(super) const fn is_urgent(&self) -> bool {
-        self.is_urgent
-    }
-
     /// Returns the start of the next part; `None` is the beginning. It does not move until [`Self::advance`] is called.
     pub(super) fn cursor(&self) -> Option<C> {
         self.cursor.clone()
     }
 
-    /// Records the result of a part: some work was left and should be tried again soon, and the time at which further
-    /// work becomes due.
-    pub(super) fn note(&mut self, has_unplanned_work: bool, due_at: Option<Timestamp>) {
-        self.has_unplanned_work |= has_unplanned_work;
-        self.due_at = Timestamp::earlier(self.due_at, due_at);
+    /// Records that some work was left and should be tried again soon.
+    pub(super) const fn note_unplanned_work(&mut self) {
+        self.has_unplanned_work = true;
     }
 
     /// Moves on after a completed part. Returns false at the end of the pass.
@@ -99,40 +74,31 @@ impl<C: Clone> PassSchedule<C> {
 mod tests {
     use std::time::{Duration, Instant};
 
-    use zephyrfs_core::units::Timestamp;
-
     use super::PassSchedule;
 
-    const NEVER: Timestamp = Timestamp::EPOCH;
     const PAUSE: Duration = Duration::from_secs(30);
 
     #[test]
     fn pass_is_followed_by_a_pause_unless_nodes_change_or_work_is_left() {
         let now = Instant::now();
         let mut schedule = PassSchedule::default();
-        assert!(schedule.is_due(PAUSE, 1, (now, NEVER)));
+        assert!(schedule.is_due(PAUSE, 1, now));
         assert!(schedule.advance(Some(5), now));
-        assert!(
-            schedule.is_due(PAUSE, 1, (now, NEVER)),
-            "the pass is not complete"
-        );
+        assert!(schedule.is_due(PAUSE, 1, now), "the pass is not complete");
         assert_eq!(schedule.cursor(), Some(5));
         assert_eq!(schedule.cursor(), Some(5), "the part was not completed");
         assert!(!schedule.advance(None, now));
         // The first pass started before the registry version was known.
-        assert!(schedule.is_due(PAUSE, 1, (now, NEVER)));
+        assert!(schedule.is_due(PAUSE, 1, now));
         assert!(!schedule.advance(None, now));
-        assert!(!schedule.is_due(PAUSE, 1, (now, NEVER)));
-        assert!(schedule.is_due(PAUSE, 2, (now, NEVER)), "a node registered");
-        schedule.note(true, None);
+        assert!(!schedule.is_due(PAUSE, 1, now));
+        assert!(schedule.is_due(PAUSE, 2, now), "a node registered");
+        schedule.note_unplanned_work();
         schedule.advance(None, now);
-        assert!(!schedule.is_due(PAUSE, 2, (now, NEVER)));
-        assert!(
-            schedule.is_due(PAUSE, 2, (now + PAUSE / 10, NEVER)),
-            "some work was left"
-        );
+        assert!(!schedule.is_due(PAUSE, 2, now));
+        assert!(schedule.is_due(PAUSE, 2, now + PAUSE / 10), "some work was left");
         schedule.advance(None, now);
-        assert!(!schedule.is_due(PAUSE, 2, (now + PAUSE / 10, NEVER)));
-        assert!(schedule.is_due(PAUSE, 2, (now + PAUSE, NEVER)));
+        assert!(!schedule.is_due(PAUSE, 2, now + PAUSE / 10));
+        assert!(schedule.is_due(PAUSE, 2, now + PAUSE));
     }
 }

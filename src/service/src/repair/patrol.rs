@@ -1,29 +1,33 @@
-//! The patrol: scans all chunks page by page, lets the planner decide on each page, and proposes the result.
+//! The patrol: reads the chunks of the backlog page by page, most urgent first, lets the planner decide on each page, and
+//! proposes the result.
 
-use std::time::{Duration, Instant};
+use std::collections::BTreeSet;
+use std::time::Duration;
 
 use zephyrfs_core::command::{AssignReplicas, ForgetReplicas, PAGE, TrimCopies};
 use zephyrfs_core::engine::ChunkScan;
 use zephyrfs_core::id::ChunkId;
-use zephyrfs_core::repair::{ChunkCounts, Imbalance, RepairPlan, RepairRound, TaskClass, plan};
+use zephyrfs_core::repair::{RepairMemory, RepairPlan, RepairRound, TaskClass, Workload, plan};
 use zephyrfs_core::row::ChunkRow;
 use zephyrfs_core::units::{Millis, Timestamp};
-use zephyrfs_core::{Command, Response};
+use zephyrfs_core::{Command, ReadSet, Response};
 use zephyrfs_runtime::clock;
 
-use super::tasks::OpenTasks;
-use super::{PassReport, Repair, Repairer};
+use super::backlog::{Backlog, PassReason, ScanReason};
+use super::queues::{CAPACITY, Queue};
+use super::{PassReport, Repairer};
+use crate::engine::local;
 use crate::engine_error::unexpected_response;
 use crate::error::ServiceError;
-use crate::node_map::NodeMap;
 
 /// Chunks per page: few enough that neither planning a page nor the resulting command delays clients.
 const CHUNKS_PER_PAGE: usize = 200;
 
-/// Scan time per round: without urgent work, if the last pass found chunks with missing copies, and after a change.
-const IDLE_TIME: Duration = Duration::from_millis(25);
-const BACKLOG_TIME: Duration = Duration::from_millis(50);
-const URGENT_TIME: Duration = Duration::from_millis(200);
+/// Time per round for all work. After that, each source of work still gets one page.
+const ROUND_TIME: Duration = Duration::from_millis(200);
+
+/// A blocked queue is tried completely within this many rounds, so that chunks without a suitable node do not hide others.
+const ROUNDS_PER_ROTATION: usize = 10;
 
 /// Time for which a decision to remove copies is valid, since it depends on recent heartbeats.
 const PLAN_VALIDITY: Millis = Millis::from_seconds(5);
@@ -56,119 +60,246 @@ impl Drop for RoundCounts {
     }
 }
 
+/// Source of chunks to plan.
+#[derive(Debug, Clone, Copy)]
+enum Source {
+    Queue(Queue),
+    Nodes(ScanReason),
+    Pass,
+}
+
+impl Source {
+    /// Returns all sources, most urgent first. Any change may reveal last copies.
+    fn all() -> impl Iterator<Item = Self> {
+        let of_class = |class| {
+            [
+                Self::Queue(Queue::Delayed(class)),
+                Self::Queue(Queue::Blocked(class)),
+                Self::Nodes(ScanReason::Refill(class)),
+            ]
+        };
+        let [last_copy, others @ ..] = TaskClass::ALL;
+        of_class(last_copy)
+            .into_iter()
+            .chain([Self::Queue(Queue::Changed)])
+            .chain([ScanReason::Failed, ScanReason::LostDisk, ScanReason::Changed].map(Self::Nodes))
+            .chain(others.into_iter().flat_map(of_class))
+            .chain([Self::Pass])
+    }
+
+    /// Returns the time per round after which no further page is read.
+    fn time(self, backlog: &Backlog) -> Duration {
+        match self {
+            Self::Nodes(ScanReason::Failed | ScanReason::LostDisk) => ROUND_TIME,
+            Self::Queue(Queue::Changed | Queue::Delayed(_)) | Self::Nodes(ScanReason::Changed) => {
+                ROUND_TIME / 2
+            }
+            Self::Queue(Queue::Blocked(class)) if class.is_under_replicated() => ROUND_TIME / 2,
+            Self::Nodes(ScanReason::Refill(class))
+                if backlog.queues.len(Queue::Blocked(class)) > CAPACITY / 2 =>
+            {
+                Duration::ZERO
+            }
+            Self::Queue(Queue::Blocked(_)) | Self::Nodes(ScanReason::Refill(_)) => ROUND_TIME / 4,
+            Self::Pass => match backlog.pass.as_ref().map(|pass| pass.reason) {
+                Some(PassReason::First) => ROUND_TIME,
+                Some(PassReason::MissedEvents | PassReason::Spread) => ROUND_TIME / 4,
+                Some(PassReason::Recount) => ROUND_TIME / 8,
+                Some(PassReason::Audit) | None => ROUND_TIME / 40,
+            },
+        }
+    }
+}
+
+/// State of one round.
+struct Round<'r> {
+    backlog: &'r mut Backlog,
+    workload: &'r mut Workload,
+    memory: &'r mut RepairMemory,
+    now: Timestamp,
+    is_stopped: bool,
+    /// Chunks with a proposal. The workload does not know all their new tasks, so they wait for the next round.
+    proposed: BTreeSet<ChunkId>,
+    counts: RoundCounts,
+}
+
 impl Repairer<'_> {
-    /// Scans the next chunks.
+    /// Works on the backlog for a limited time, and publishes the counts. While repair `is_stopped`, it proposes nothing.
     pub(super) async fn patrol(
         &self,
-        node_map: &NodeMap,
-        open: &mut OpenTasks,
-        repair: &mut Repair,
+        backlog: &mut Backlog,
+        workload: &mut Workload,
+        memory: &mut RepairMemory,
+        is_stopped: bool,
     ) -> Result<(), ServiceError> {
-        let shortest = self
-            .service
-            .policy()
-            .repair_delay_last
-            .min(self.service.policy().repair_delay_few);
-        let pause = (shortest / 2).clamp(Duration::from_millis(500), Duration::from_secs(30));
-        let now = self.service.engine.now();
-        if !repair
-            .chunks
-            .is_due(pause, self.service.engine.registry_version(), (clock::now(), now))
-        {
-            return Ok(());
-        }
-        let round_began = clock::now();
-        let began = *repair.pass.began.get_or_insert_with(|| {
-            repair.pass.imbalance =
-                self.imbalance(node_map, repair.memory.rebalances, repair.pass.has_missing_copies);
-            repair.memory.rebalances = !repair.pass.imbalance.is_even();
-            repair.pass.began_at = Some(now);
-            round_began
-        });
-        let time = if repair.chunks.is_urgent() {
-            URGENT_TIME
-        } else if repair.pass.has_missing_copies {
-            BACKLOG_TIME
-        } else {
-            IDLE_TIME
+        let (now, last_pass) = (self.service.engine.now(), backlog.last_pass);
+        backlog.start_due_work(now, memory, is_stopped);
+        let round = Round {
+            backlog,
+            workload,
+            memory,
+            now,
+            is_stopped,
+            proposed: BTreeSet::new(),
+            counts: RoundCounts::default(),
         };
-        let mut counts = RoundCounts::default();
-        loop {
-            let scan = self
-                .service
-                .engine
-                .scan_chunks(repair.chunks.cursor(), CHUNKS_PER_PAGE);
-            let ChunkScan { items, next } = self.service.read("a page of chunks", None, scan).await?;
-            let plan = self.plan_page(&items, node_map, open, repair);
-            self.propose_plan(&plan, &mut counts).await?;
-            // Counted after the proposal succeeded: a page whose plan could not be proposed is scanned again.
-            repair.pass.tally.add(&plan.tally);
-            repair.chunks.note(plan.has_unplanned_work, plan.due_at);
-            let looked_at = repair.pass.tally.chunks;
-            let rebalances = repair.memory.rebalances;
-            self.findings.set_pass_progress(began, looked_at, rebalances);
-            if !repair.chunks.advance(next, clock::now()) {
-                if let Some(began) = repair.pass.began_at {
-                    self.confirm_disks(node_map, began).await?;
+        let result = self.read_sources(round).await;
+        let (began, chunks) = backlog
+            .pass
+            .as_ref()
+            .map(|pass| (pass.began, pass.chunks))
+            .unzip();
+        self.findings
+            .set_pass_progress(began, chunks.unwrap_or(0), memory.rebalances);
+        if let Some((_, took)) = backlog.last_pass {
+            let report = PassReport {
+                tally: backlog.census.counts(backlog.total),
+                took,
+                ended: now,
+            };
+            let is_complete = backlog.is_current() || backlog.last_pass != last_pass;
+            self.findings.set_counts(report, is_complete && result.is_ok());
+        }
+        result
+    }
+
+    async fn read_sources(&self, mut round: Round<'_>) -> Result<(), ServiceError> {
+        let round_began = clock::now();
+        for source in Source::all() {
+            let (began, mut futile_pages) = (clock::now(), 0);
+            loop {
+                let proposed = round.proposed.len();
+                let has_more = match source {
+                    Source::Nodes(ScanReason::LostDisk | ScanReason::Refill(_)) if round.is_stopped => false,
+                    Source::Nodes(reason) => self.read_node(reason, &mut round).await?,
+                    Source::Queue(queue) => self.read_queue(queue, &mut round).await?,
+                    Source::Pass => self.continue_pass(&mut round).await?,
+                };
+                futile_pages += usize::from(round.proposed.len() == proposed);
+                let is_blocked = matches!(source, Source::Queue(queue @ Queue::Blocked(_))
+                    if futile_pages * CHUNKS_PER_PAGE * ROUNDS_PER_ROTATION >= round.backlog.queues.len(queue));
+                if !has_more
+                    || is_blocked
+                    || clock::since(began) >= source.time(round.backlog)
+                    || clock::since(round_began) >= ROUND_TIME
+                {
+                    break;
                 }
-                self.end_pass(repair, began, now);
-                return Ok(());
+                // Let other tasks of this thread run.
+                tokio::task::yield_now().await;
             }
-            if clock::since(round_began) >= time {
-                return Ok(());
-            }
-            // Let other tasks of this thread run.
-            tokio::task::yield_now().await;
         }
+        Ok(())
     }
 
-    fn imbalance(&self, node_map: &NodeMap, rebalances: bool, has_missing_copies: bool) -> Imbalance {
-        if has_missing_copies || !self.service.policy().rebalance {
-            return Imbalance::default();
+    /// Handles a page of a queue. Returns true if there may be another.
+    async fn read_queue(&self, queue: Queue, round: &mut Round<'_>) -> Result<bool, ServiceError> {
+        let chunks = round.backlog.queues.ready(queue, CHUNKS_PER_PAGE);
+        if chunks.is_empty() {
+            return Ok(false);
         }
-        Imbalance::of(&node_map.candidates, rebalances)
+        let reads = ReadSet {
+            chunks: chunks.clone(),
+            ..ReadSet::default()
+        };
+        let view = self.service.engine.view(reads, local());
+        let rows = self
+            .service
+            .read("the queued chunks", None, view)
+            .await?
+            .value
+            .chunks;
+        for deleted in chunks.iter().filter(|id| !rows.contains_key(*id)) {
+            round.backlog.forget(deleted);
+        }
+        self.handle_page(rows.into_iter().collect(), false, round).await?;
+        Ok(chunks.len() == CHUNKS_PER_PAGE)
     }
 
-    fn end_pass(&self, repair: &mut Repair, began: Instant, now: Timestamp) {
-        repair.memory.end_pass();
-        let pass = std::mem::take(&mut repair.pass);
-        repair.pass.has_missing_copies = pass.tally.has_missing_copies();
-        self.findings.finish_pass(PassReport {
-            tally: pass.tally,
-            took: clock::since(began),
-            ended: now,
-        });
+    /// Handles a page of a node's chunks. Returns true if there is another.
+    async fn read_node(&self, reason: ScanReason, round: &mut Round<'_>) -> Result<bool, ServiceError> {
+        let Some(scan) = round
+            .backlog
+            .scans
+            .get(&reason)
+            .and_then(|scans| scans.current().cloned())
+        else {
+            return Ok(false);
+        };
+        let page = self
+            .service
+            .engine
+            .chunks_on(&scan.node, scan.cursor, CHUNKS_PER_PAGE);
+        let ChunkScan { items, next } = self.service.read("the chunks of a node", None, page).await?;
+        self.handle_page(items, false, round).await?;
+        if next.is_none() && reason == ScanReason::LostDisk {
+            self.confirm_disk(&round.backlog.nodes, &scan.node, scan.began)
+                .await?;
+        }
+        round.backlog.scans.entry(reason).or_default().advance(next);
+        Ok(round.backlog.is_scanning(reason))
+    }
+
+    /// Handles a page of the pass over all chunks. Returns true if there is another.
+    async fn continue_pass(&self, round: &mut Round<'_>) -> Result<bool, ServiceError> {
+        let Some(mut pass) = round.backlog.pass.clone() else {
+            return Ok(false);
+        };
+        let page = self.service.engine.scan_chunks(pass.cursor, CHUNKS_PER_PAGE);
+        let ChunkScan { items, next } = self.service.read("a page of chunks", None, page).await?;
+        pass.chunks += items.iter().filter(|(_, row)| row.is_referenced()).count() as u64;
+        pass.cursor = next;
+        self.handle_page(items, true, round).await?;
+        if pass.cursor.is_none() {
+            round.memory.end_pass();
+            round.backlog.census.end_pass(pass.generation);
+            round.backlog.last_pass = Some((clock::now(), clock::since(pass.began)));
+        }
+        round.backlog.pass = pass.cursor.is_some().then_some(pass);
+        Ok(round.backlog.pass.is_some())
+    }
+
+    async fn handle_page(
+        &self,
+        mut page: Vec<(ChunkId, ChunkRow)>,
+        is_pass: bool,
+        round: &mut Round<'_>,
+    ) -> Result<(), ServiceError> {
+        page.retain(|(id, _)| !round.proposed.contains(id));
+        let plan = self.plan_page(&page, round);
+        if !round.is_stopped {
+            self.propose_plan(&plan, &mut round.counts).await?;
+            round.proposed.extend(plan.chunks().cloned());
+        }
+        // Recorded after the proposal succeeded: a page whose plan could not be proposed is read again.
+        for ((id, row), finding) in page.iter().zip(&plan.findings) {
+            round.backlog.record(id, row, finding, is_pass);
+        }
+        Ok(())
     }
 
     /// Plans a page and reserves the space on the selected nodes.
-    fn plan_page(
-        &self,
-        page: &[(ChunkId, ChunkRow)],
-        node_map: &NodeMap,
-        open: &mut OpenTasks,
-        repair: &mut Repair,
-    ) -> RepairPlan {
-        let policy = self.service.policy().repair();
+    fn plan_page(&self, page: &[(ChunkId, ChunkRow)], round: &mut Round<'_>) -> RepairPlan {
+        let Backlog {
+            nodes,
+            policy,
+            imbalance,
+            ..
+        } = round.backlog;
         let mut ledger = self.service.reservations.lock();
-        let round = RepairRound {
-            nodes: node_map,
-            topology: &node_map.topology,
-            policy: &policy,
-            placement: self.service.policy().placement(),
-            trim_after: self.service.policy().trim_after.into(),
-            now: self.service.engine.now(),
+        let input = RepairRound {
+            nodes: &**nodes,
+            topology: &nodes.topology,
+            policy: &policy.repair(),
+            placement: policy.placement(),
+            trim_after: policy.trim_after.into(),
+            now: round.now,
             seed: self.service.ids.seed(),
             promised: ledger.since_node_map(),
         };
-        let plan = plan(
-            page,
-            &round,
-            &mut open.workload,
-            &mut repair.memory,
-            &mut repair.pass.imbalance,
-        );
+        let plan = plan(page, &input, round.workload, round.memory, imbalance);
         for (node, bytes) in &plan.promises {
-            ledger.reserve(node, *bytes, node_map.last_beat(node));
+            ledger.reserve(node, *bytes, nodes.last_beat(node));
         }
         plan
     }
@@ -178,6 +309,7 @@ impl Repairer<'_> {
         let time = self.service.policy().task_time();
         self.record_lost(&plan.lost).await?;
         self.propose_copies(plan, counts).await?;
+        self.propose_verifications(&plan.verifications).await?;
         for copies in plan.trims.chunks(PAGE) {
             let command = Command::TrimCopies(TrimCopies {
                 copies: copies.to_vec(),
@@ -236,17 +368,4 @@ impl Repairer<'_> {
         }
         Ok(())
     }
-}
-
-/// State of the current pass.
-#[derive(Debug, Default)]
-pub(super) struct CurrentPass {
-    pub(super) began: Option<Instant>,
-    /// The same by the engine's clock.
-    pub(super) began_at: Option<Timestamp>,
-    pub(super) tally: ChunkCounts,
-    /// Copies to move between nodes in this pass.
-    pub(super) imbalance: Imbalance,
-    /// The previous pass found chunks with missing copies, so no copies are moved for balance.
-    pub(super) has_missing_copies: bool,
 }

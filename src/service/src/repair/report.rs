@@ -16,9 +16,9 @@ use zephyrfs_runtime::clock;
 pub struct RepairReport {
     /// Set while repair is stopped.
     pub brake: Option<Arc<Brake>>,
-    /// Last complete pass over all chunks on this replica.
+    /// Counts of all chunks; `None` before the first pass has ended.
     pub last_pass: Option<Arc<PassReport>>,
-    /// End of the last pass; before, start of the first round in this term. `None` before that round.
+    /// Last time at which the counts were complete; before, start of the first round in this term. `None` before that round.
     pub since: Option<Instant>,
     /// Copies that remain on draining nodes.
     pub drains: Vec<(NodeId, Usage)>,
@@ -38,15 +38,15 @@ pub struct RepairReport {
     pub window: usize,
 }
 
-/// Result of a complete pass over all chunks.
+/// Counts of all chunks. A pass establishes them, and each round updates them.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct PassReport {
     /// Findings.
     pub tally: ChunkCounts,
-    /// Duration.
+    /// Duration of the last pass.
     pub took: Duration,
-    /// End of the pass.
+    /// Last time at which the counts were complete.
     pub ended: Timestamp,
 }
 
@@ -109,20 +109,21 @@ impl RepairState {
     }
 
     /// Stores the progress of the current pass.
-    pub(super) fn set_pass_progress(&self, began: Instant, chunks: u64, rebalances: bool) {
+    pub(super) fn set_pass_progress(&self, began: Option<Instant>, chunks: u64, rebalances: bool) {
         let report = &mut self.lock().report;
-        report.pass_began = Some(began);
+        report.pass_began = began;
         report.looked_at = chunks;
         report.rebalances = rebalances;
     }
 
-    /// Stores the result of a completed pass.
-    pub(super) fn finish_pass(&self, pass: PassReport) {
+    /// Stores the counts. Their age keeps growing unless they are complete.
+    pub(super) fn set_counts(&self, mut pass: PassReport, is_complete: bool) {
         let report = &mut self.lock().report;
+        match &report.last_pass {
+            Some(last) if !is_complete => pass.ended = last.ended,
+            _ => report.since = Some(clock::now()),
+        }
         report.last_pass = Some(Arc::new(pass));
-        report.since = Some(clock::now());
-        report.pass_began = None;
-        report.looked_at = 0;
     }
 
     /// Adds bytes that nodes were assigned to copy.
@@ -188,7 +189,7 @@ fn log_repair_resumed() {
 fn log_deletions_stopped(chunks: u64) {
     tracing::error!(
         chunks,
-        "Nodes have very many chunks that the coordinator does not know. They are kept: its state may be lost or too old. \
+        "Nodes have chunks that the coordinator does not know. They are kept: its state may be lost or too old. \
          See `coordinator deletions status`, then run `coordinator deletions approve` or `keep`"
     );
 }
@@ -197,12 +198,14 @@ fn log_deletions_stopped(chunks: u64) {
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RepairStatistics {
-    /// Last complete pass over all chunks; `None` before the first.
+    /// Counts of all chunks; `None` before the first pass has ended.
     pub last_pass: Option<PassReport>,
     /// Current pass; `None` between passes.
     pub running_pass: Option<RunningPass>,
     /// Copies are being moved from full nodes to emptier ones.
     pub rebalances: bool,
+    /// Unknown chunks that are kept until an operator decides.
+    pub waiting_deletions: u64,
 }
 
 /// A pass that has not finished.
@@ -220,10 +223,11 @@ impl From<RepairReport> for RepairStatistics {
         Self {
             last_pass: report.last_pass.as_deref().cloned(),
             running_pass: report.pass_began.map(|began| RunningPass {
-                elapsed: began.elapsed(),
+                elapsed: clock::since(began),
                 chunks: report.looked_at,
             }),
             rebalances: report.rebalances,
+            waiting_deletions: report.waiting_deletions,
         }
     }
 }

@@ -2,12 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use zephyrfs_core::command::{AbandonTasks, PAGE, RenewTasks, TaskRef, UNREGISTERED_TASK_LIFETIME};
+use zephyrfs_core::command::{
+    AbandonTasks, PAGE, RenewTasks, RevokeDeletions, TaskRef, UNREGISTERED_TASK_LIFETIME,
+};
 use zephyrfs_core::engine::{At, Page, TaskKey};
 use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::repair::{NodeLookup, RepairMemory, TaskLimits, Workload};
 use zephyrfs_core::row::{ChunkRow, DesiredState, NodeRow, ReplicaState, TaskKind, TaskReason, TaskRow};
-use zephyrfs_core::units::Timestamp;
+use zephyrfs_core::units::{Millis, Timestamp};
 use zephyrfs_core::{Command, ReadSet, Response};
 
 use super::Repairer;
@@ -60,7 +62,14 @@ impl Repairer<'_> {
                 let domain = node_map.topology.failure_domain(node);
                 let is_reachable = node_map.node(node).is_some_and(NodeRow::serves_reads);
                 open.workload.add(node, chunk, domain, &task, is_reachable);
-                let action = task_action(&task, node_map.node(node), now);
+                let action = match task_action(&task, node_map.node(node), now) {
+                    TaskAction::Renew
+                        if task.kind == TaskKind::Replicate && node_map.is_full(node, task.size) =>
+                    {
+                        TaskAction::Abandon
+                    }
+                    action => action,
+                };
                 if action != TaskAction::Keep && open.due.len() < MAX_DUE_TASKS {
                     open.due.push((key, task, action));
                 }
@@ -107,6 +116,18 @@ impl Repairer<'_> {
             tracing::info!(
                 abandoned,
                 "Tasks abandoned because their nodes did not finish them"
+            );
+        }
+        for tasks in names(TaskAction::Revoke).chunks(PAGE) {
+            self.service
+                .propose_internal(Command::RevokeDeletions(RevokeDeletions {
+                    tasks: tasks.to_vec(),
+                    needs_inventory: true,
+                }))
+                .await?;
+            tracing::info!(
+                copies = tasks.len(),
+                "Deletions revoked because their nodes did not report them in time"
             );
         }
         for node in failed {
@@ -189,16 +210,27 @@ pub(super) enum TaskAction {
     Keep,
     Renew,
     Abandon,
+    Revoke,
 }
+
+/// A node begins a deletion within this time after it was told, or not at all.
+const DELETION_TIME: Millis = Millis::from_seconds(20);
 
 /// Returns the action for a task. An unknown node has only just registered, so its tasks are kept.
 pub(super) fn task_action(task: &TaskRow, node: Option<&NodeRow>, now: Timestamp) -> TaskAction {
     let Some(node) = node else { return TaskAction::Keep };
+    if task.is_verified_deletion() {
+        return if now < task.deadline.plus(DELETION_TIME) {
+            TaskAction::Keep
+        } else {
+            TaskAction::Revoke
+        };
+    }
     if let DesiredState::Removed { at, .. } = node.desired {
         return match task.kind {
             // The node may return later and only then delete the copy.
             TaskKind::Delete if now.since(at) < UNREGISTERED_TASK_LIFETIME => TaskAction::Keep,
-            TaskKind::Delete | TaskKind::Replicate => TaskAction::Abandon,
+            TaskKind::Delete | TaskKind::Replicate | TaskKind::Verify => TaskAction::Abandon,
         };
     }
     if now < task.deadline {
@@ -208,7 +240,10 @@ pub(super) fn task_action(task: &TaskRow, node: Option<&NodeRow>, now: Timestamp
         // The copy can return with its node at any time, so the deletion stays pending.
         TaskKind::Delete => TaskAction::Renew,
         TaskKind::Replicate if task.attempt < MAX_ATTEMPTS && node.accepts_replicas() => TaskAction::Renew,
-        TaskKind::Replicate => TaskAction::Abandon,
+        TaskKind::Verify if task.attempt < MAX_ATTEMPTS && node.serves_reads() && task.source.is_some() => {
+            TaskAction::Renew
+        }
+        TaskKind::Replicate | TaskKind::Verify => TaskAction::Abandon,
     }
 }
 

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use zephyrfs_core::command::{PAGE, StartDeletions, TaskRef};
 use zephyrfs_core::engine::{At, Freshness, TaskKey};
 use zephyrfs_core::id::{ChunkId, NodeId};
-use zephyrfs_core::repair::{NodeLookup, TaskClass};
+use zephyrfs_core::repair::{NodeLookup, TaskClass, holders_to_verify};
 use zephyrfs_core::row::{ChunkRow, ClusterRow, NodeRow, Replica, ReplicaState, TaskKind, TaskRow};
-use zephyrfs_core::units::AppliedIndex;
+use zephyrfs_core::units::{AppliedIndex, Timestamp};
 use zephyrfs_core::{Command, ReadSet, View};
 use zephyrfs_proto::task::{Source, Task};
 use zephyrfs_runtime::clock;
@@ -84,6 +84,7 @@ impl Service {
         let all = ReadSet {
             node_tasks: nodes.iter().map(|node| (node.clone(), MAX_TASKS_READ)).collect(),
             replica_nodes: true,
+            cluster: true,
             ..ReadSet::default()
         };
         let latest = clock::now() + LEADER_TIMEOUT;
@@ -94,11 +95,18 @@ impl Service {
         }
         let view = self.engine.view(all.clone(), Freshness::default());
         let At { index, value: view } = self.read("the nodes' tasks", deadline, view).await?;
+        if view
+            .cluster
+            .as_ref()
+            .is_some_and(|cluster| cluster.repair.is_paused)
+        {
+            return Ok(None);
+        }
         let mut delivery = Delivery {
             view,
             node_map,
             wanted: self.policy().replication_factor as usize,
-            cluster: self.cluster_state.get(),
+            now: self.engine.now(),
             cluster_id: self.engine.status().cluster_id,
         };
         if let Some(index) = self.start_deletions(&delivery, index, deadline).await? {
@@ -150,8 +158,7 @@ struct Delivery {
     node_map: Arc<NodeMap>,
     /// Desired copies of each chunk.
     wanted: usize,
-    /// State of the cluster that decides about deletions, and the id of the cluster.
-    cluster: Option<ClusterRow>,
+    now: Timestamp,
     cluster_id: String,
 }
 
@@ -194,14 +201,16 @@ impl Delivery {
             .collect()
     }
 
-    /// Returns true unless the task is a deletion that a restored state does not justify.
+    /// Returns true unless the task is a deletion that a restored state does not justify, or whose verification is too old.
     fn may_tell(&self, node: &NodeId, chunk: &ChunkId, task: &TaskRow) -> bool {
         let is_blind = |node: &Arc<NodeRow>| task.may_delete_unknown_content(chunk, node);
-        if self.view.nodes.get(node).is_some_and(is_blind) {
+        if self.view.nodes.get(node).is_some_and(is_blind)
+            || task.is_verified_deletion() && self.now >= task.deadline
+        {
             return false;
         }
         let may_delete = |cluster: &ClusterRow| cluster.may_tell_deletion(&self.cluster_id, task.created_at);
-        task.kind != TaskKind::Delete || self.cluster.as_ref().is_none_or(may_delete)
+        task.kind != TaskKind::Delete || self.view.cluster.as_ref().is_none_or(may_delete)
     }
 
     /// Returns true if a task can still be delivered. A copy that was surplus when the task was planned may be needed
@@ -257,6 +266,12 @@ fn task_message(node: &NodeId, chunk: &ChunkId, task: &TaskRow, view: &View) -> 
     let row = view.chunks.get(chunk)?;
     let sources = match task.kind {
         TaskKind::Delete => Vec::new(),
+        TaskKind::Verify => {
+            let others = holders_to_verify(row, view).filter(|id| Some(*id) != task.source.as_ref());
+            others
+                .filter_map(|id| Some(source((id, view.nodes.get(id)?))))
+                .collect()
+        }
         TaskKind::Replicate => {
             let sources = sources(node, row, task, view);
             if sources.is_empty() || !row.is_referenced() {
@@ -276,17 +291,22 @@ fn task_message(node: &NodeId, chunk: &ChunkId, task: &TaskRow, view: &View) -> 
     })
 }
 
-/// Returns the nodes to fetch a chunk from: those that confirmed a copy, or if there are none, those to which clients
-/// should upload it. The list starts with the source of the task, and with the next node at each further attempt.
-fn sources<'a>(to: &NodeId, row: &'a ChunkRow, task: &TaskRow, view: &'a View) -> Vec<Source> {
-    let others = || view.readable_nodes(row).filter(|(id, _)| *id != to);
-    let is_stored = |id: &NodeId| {
-        row.replica_on(id)
-            .is_some_and(|replica| replica.state == ReplicaState::Stored)
+/// Returns the nodes to fetch a chunk from: those that confirmed a copy, or if there are none, those that
+/// may have one. The list starts with the source of the task, and with the next node at each further attempt.
+fn sources(to: &NodeId, row: &ChunkRow, task: &TaskRow, view: &View) -> Vec<Source> {
+    let matching = |filter: &dyn Fn(&NodeRow, ReplicaState) -> bool| -> Vec<(&NodeId, &NodeRow)> {
+        row.replicas
+            .iter()
+            .filter_map(|replica| {
+                let node = view.node(&replica.node)?;
+                (replica.node != *to && node.serves_reads() && filter(node, replica.state))
+                    .then_some((&replica.node, node))
+            })
+            .collect()
     };
-    let mut sources: Vec<_> = others().filter(|(id, _)| is_stored(id)).collect();
+    let mut sources = matching(&|node, state| state == ReplicaState::Stored && !node.is_unreachable());
     if sources.is_empty() {
-        sources = others().collect();
+        sources = matching(&|node, state| state == ReplicaState::Stored || node.may_serve(row, state));
     }
     let first = sources
         .iter()
@@ -295,11 +315,15 @@ fn sources<'a>(to: &NodeId, row: &'a ChunkRow, task: &TaskRow, view: &'a View) -
     if let Some(count) = std::num::NonZeroUsize::new(sources.len()) {
         sources.rotate_left((first.unwrap_or_default() + passed_over) % count);
     }
-    let source = |(id, node): (&'a NodeId, &'a NodeRow)| Source {
+
+    sources.into_iter().map(source).take(MAX_SOURCES).collect()
+}
+
+fn source((id, node): (&NodeId, &NodeRow)) -> Source {
+    Source {
         node_id: id.as_str().to_owned(),
         address: node.first_address().to_owned(),
-    };
-    sources.into_iter().map(source).take(MAX_SOURCES).collect()
+    }
 }
 
 #[cfg(test)]

@@ -1,12 +1,13 @@
 //! Validation of chunk reports from nodes.
 
-use zephyrfs_core::command::{HeldChunk, LocationChange, PAGE};
+use zephyrfs_core::command::{HeldChunk, LocationChange, PAGE, Verification};
 use zephyrfs_core::id::{ChunkId, ContentHash, NodeId};
 
 use super::nodes::node_ids;
 use super::number::byte_size;
 use super::text::{id, optional_id, plain_text, quoted};
 use super::{at_most, invalid};
+use crate::VerificationReport;
 use crate::error::ServiceError;
 use crate::limits::Limits;
 use crate::request::{ChunkDescription, LocationUpdate};
@@ -79,6 +80,34 @@ pub(crate) fn held_chunks(
         })
     };
     chunks.into_iter().enumerate().map(check).collect()
+}
+
+/// Validates the ids of chunks that a node no longer has.
+pub(crate) fn removed_chunks(limits: &Limits, ids: Vec<String>) -> Result<Vec<ChunkId>, ServiceError> {
+    at_most("removed", "chunks", ids.len(), PAGE)?;
+    ids.into_iter().map(|text| id(limits, "removed", text)).collect()
+}
+
+/// Validates the results of tasks to verify copies.
+pub(crate) fn verifications(
+    limits: &Limits,
+    reports: Vec<VerificationReport>,
+) -> Result<Vec<Verification>, ServiceError> {
+    at_most("verifications", "results", reports.len(), PAGE)?;
+    let check = |report: VerificationReport| {
+        Ok(Verification {
+            chunk: id(limits, "verifications.chunk_id", report.chunk_id)?,
+            task: report
+                .task_id
+                .parse()
+                .or_else(|_| invalid("verifications.task_id", "must be the id of a task"))?,
+            deadline: report.deadline,
+            good: node_ids(limits, "verifications.good", report.good)?,
+            bad: node_ids(limits, "verifications.bad", report.bad)?,
+            unreachable: node_ids(limits, "verifications.unreachable", report.unreachable)?,
+        })
+    };
+    reports.into_iter().map(check).collect()
 }
 
 #[cfg(test)]

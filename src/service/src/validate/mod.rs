@@ -18,7 +18,9 @@ use std::fmt;
 
 use crate::error::{InvalidField, ServiceError};
 
-pub(crate) use chunks::{ValidLocationUpdate, held_chunks, location_update, stored_chunks};
+pub(crate) use chunks::{
+    ValidLocationUpdate, held_chunks, location_update, removed_chunks, stored_chunks, verifications,
+};
 pub(crate) use cluster::replicas;
 pub(crate) use files::{ValidFile, batch_key, file, file_count};
 pub(crate) use nodes::{ValidRegistration, node_ids, node_state, registration, status};

@@ -5,7 +5,7 @@ use std::time::Instant;
 use zephyrfs_core::engine::{At, TaskKey};
 use zephyrfs_core::id::{ChunkId, FileId, NodeId};
 use zephyrfs_core::repair::{ChunkHealth, NodeLookup as _, TaskClass, judge};
-use zephyrfs_core::row::{ChunkRow, NodeStatus, Replica, ReplicaState, TaskRow};
+use zephyrfs_core::row::{ChunkRow, NodeRow, NodeStatus, Replica, ReplicaState, TaskRow};
 use zephyrfs_core::units::{ByteSize, Millis, Timestamp};
 use zephyrfs_core::{ReadSet, Rejection};
 
@@ -87,11 +87,14 @@ impl Service {
         let in_quarantine = row.unreferenced_since.is_some_and(|until| now < until);
         let mut obstacles = Vec::new();
         match row.unreferenced_since {
-            Some(_) if !in_quarantine && is_waiting(row, self.cluster_state.get().as_ref()) => obstacles.push(
+            Some(_) if is_waiting(row, self.cluster_state.get().as_ref()) => obstacles.push(
                 "no known file contains it, but the coordinator's state may be incomplete: its copies are kept until an \
                  operator decides, see `coordinator deletions status`"
                     .to_owned(),
             ),
+            Some(_) if self.cluster_state.get().is_some_and(|cluster| cluster.is_kept(row)) => {
+                obstacles.push("no known file contains it: an operator decided to keep it".to_owned());
+            }
             Some(until) if in_quarantine => obstacles.push(format!(
                 "a node reported it and no known file contains it: it is kept until {}",
                 rfc3339(until)
@@ -120,7 +123,7 @@ impl Service {
                     node: replica.node.clone(),
                     state: replica.state,
                     node_status: node_map.node(&replica.node).map(|node| node.status()),
-                    counts: counts(row, replica, &health),
+                    counts: counts(row, replica, node_map.node(&replica.node), &health),
                 })
                 .collect(),
             wanted,
@@ -135,12 +138,13 @@ impl Service {
 }
 
 /// Explains how a copy counts for repair.
-fn counts(row: &ChunkRow, replica: &Replica, health: &ChunkHealth) -> &'static str {
+fn counts(row: &ChunkRow, replica: &Replica, node: Option<&NodeRow>, health: &ChunkHealth) -> &'static str {
     let is_among = |nodes: &[NodeId]| nodes.contains(&replica.node);
     match replica.state {
         ReplicaState::Deleting => "not counted: its node was told to delete it",
-        ReplicaState::Assigned | ReplicaState::Stored if !row.is_referenced() => {
-            "not counted: no file contains the chunk"
+        _ if !row.is_referenced() => "not counted: no file contains the chunk",
+        ReplicaState::Stored if node.is_some_and(NodeRow::is_unreachable) => {
+            "not available: its node fails verification, or shares its address"
         }
         ReplicaState::Stored if is_among(&health.proven) => "counted: stored on an available node",
         ReplicaState::Stored if is_among(&health.sure) => {
@@ -152,7 +156,13 @@ fn counts(row: &ChunkRow, replica: &Replica, health: &ChunkHealth) -> &'static s
         ReplicaState::Stored if is_among(&health.kept) => "expected: its silent node may return",
         ReplicaState::Stored => "not counted: its node is gone, or silent for too long",
         ReplicaState::Assigned if is_among(&health.kept) => "expected: the copy is not confirmed yet",
-        ReplicaState::Assigned => "not counted: its node takes no copies now",
+        ReplicaState::Fetching if is_among(&health.kept) => "expected: its node has a task to fetch it",
+        ReplicaState::Assigned | ReplicaState::Fetching => "not counted: its node takes no copies now",
+        ReplicaState::Missing if is_among(&health.kept) => "expected: its disk may be mounted late",
+        ReplicaState::Missing if node.and_then(NodeRow::disk_fault).is_some() => {
+            "not counted: it may be on a failed or read-only disk"
+        }
+        ReplicaState::Missing => "not counted: it was not found on its node, or was damaged",
     }
 }
 
@@ -216,7 +226,7 @@ pub struct ChunkFacts {
 pub struct WhyReplica {
     /// Node id.
     pub node: NodeId,
-    /// State of the replica: assigned, stored or deleting.
+    /// State of the replica.
     pub state: ReplicaState,
     /// Status of the node; `None` if it does not exist.
     pub node_status: Option<NodeStatus>,

@@ -1,9 +1,10 @@
-//! Explanations of the state of a chunk, a node or a task: its current state, the obstacles, and its recent changes.
+//! Explanations of the state of a file, chunk, node or task: its current state, the obstacles, and its recent changes.
 //!
 //! The assessment comes from the same planners in the core that repair uses. Limits on concurrent work and pauses for
 //! failing nodes are only known to the leader; work that waits for them is reported as "queued for repair".
 
 mod chunk;
+mod file;
 mod node;
 mod task;
 
@@ -30,13 +31,13 @@ const MAX_TASKS: usize = 100;
 pub struct Why {
     /// Summary in one sentence.
     pub summary: String,
-    /// `chunk`, `node` or `task`.
+    /// `file`, `chunk`, `node` or `task`.
     pub kind: &'static str,
     /// Id of the object.
     pub id: String,
     /// Reasons why the object is not in its desired state, and conditions that it waits for.
     pub obstacles: Vec<String>,
-    /// Set for a chunk, and for the chunk of a task.
+    /// Set for a chunk, for the chunk of a task, and for an unhealthy file's worst chunk.
     pub chunk: Option<ChunkFacts>,
     /// Set for a node, and for the node of a task.
     pub node: Option<NodeFacts>,
@@ -49,7 +50,7 @@ pub struct Why {
 }
 
 impl Service {
-    /// Explains the state of a `chunk`, a `node` or a `task`.
+    /// Explains the state of a `file`, a `chunk`, a `node` or a `task`.
     ///
     /// # Errors
     /// [`ServiceError`]; `Rejected` or `NoSuchTask` if it does not exist, and `Invalid` for any other kind.
@@ -60,12 +61,13 @@ impl Service {
         context: RequestContext,
     ) -> Result<At<Why>, ServiceError> {
         match kind {
+            "file" => self.why_file(id, &context).await,
             "chunk" => self.why_chunk(id, &context).await,
             "node" => self.why_node(id, context).await,
             "task" => self.why_task(id, &context).await,
             other => Err(ServiceError::Invalid(InvalidField::new(
                 "kind",
-                format!("must be chunk, node or task, got {:?}", quoted(other)),
+                format!("must be file, chunk, node or task, got {:?}", quoted(other)),
             ))),
         }
     }

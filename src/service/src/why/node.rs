@@ -9,7 +9,7 @@ use zephyrfs_core::id::NodeId;
 use zephyrfs_core::placement::{Exclusion, Purpose};
 use zephyrfs_core::repair::{NodeLookup as _, TaskClass, progress};
 use zephyrfs_core::row::{
-    DesiredState, DiskEvidence, DiskState, NodeStatus, ObservedState, TaskKind, TaskRow, Usage,
+    DesiredState, DiskEvidence, DiskState, NodeRow, NodeStatus, ObservedState, TaskKind, TaskRow, Usage,
 };
 use zephyrfs_core::units::{AppliedIndex, ByteSize, Timestamp};
 
@@ -51,7 +51,7 @@ impl Service {
         let tasks = self.task_details(tasks, &context, local_at(index)).await?;
         let id = details.id;
         let RecentChanges { changes, after } = self.recent_changes(&["node", "task"], id.as_str()).await?;
-        let mut obstacles = obstacles(&details.node.desired, &facts, &node_map);
+        let mut obstacles = obstacles(&details.node, &facts, &node_map);
         obstacles.extend(disk_doubts(&details.node.disk));
         let value = Why {
             summary: summary(&id, &facts, &obstacles),
@@ -101,6 +101,11 @@ impl Service {
             ObservedState::Active => (None, false),
             ObservedState::Inactive { since, written_off } => (Some(since), written_off),
         };
+        let obstacle = if usage.is_empty() && node.drain().is_some() && !node.is_drained() {
+            self.drain_obstacle(id, node_map, deadline).await?
+        } else {
+            None
+        };
         let facts = NodeFacts {
             status: details.status(),
             wanted: match node.desired {
@@ -124,6 +129,7 @@ impl Service {
             usage,
             tasks,
             drain: node.drain().map(|drain| DrainStatus {
+                obstacle: obstacle.map(|obstacle| obstacle.to_string()),
                 node: id.clone(),
                 status: details.status(),
                 drain: *drain,
@@ -194,15 +200,22 @@ fn disk_doubts(disk: &DiskState) -> Option<String> {
     }
 }
 
-fn obstacles(desired: &DesiredState, facts: &NodeFacts, node_map: &NodeMap) -> Vec<String> {
+fn obstacles(node: &NodeRow, facts: &NodeFacts, node_map: &NodeMap) -> Vec<String> {
     let mut obstacles = Vec::new();
-    match desired {
+    match &node.desired {
         DesiredState::InService => {}
         DesiredState::Maintenance { until } => {
             obstacles.push(format!("it is in maintenance until {}", rfc3339(*until)))
         }
         DesiredState::Draining(drain) => obstacles.push(match (drain.done_at, &facts.drain) {
             (Some(at), _) => format!("it was drained at {} and can be switched off", rfc3339(at)),
+            (
+                None,
+                Some(DrainStatus {
+                    obstacle: Some(obstacle),
+                    ..
+                }),
+            ) => format!("its drain cannot finish: {obstacle}"),
             (None, Some(DrainStatus { progress, .. })) => format!(
                 "it is draining: {}.{} % done, {} copies are left",
                 progress.done_permille / 10,
@@ -234,6 +247,29 @@ fn obstacles(desired: &DesiredState, facts: &NodeFacts, node_map: &NodeMap) -> V
         obstacles.push(format!(
             "it is flapping: it returned {returns} times in a row and did not stay; held down until {}",
             rfc3339(until)
+        ));
+    }
+    if node.disk.reach.shares_address {
+        obstacles.push(format!(
+            "another node advertises {} too, so its copies do not count; give it its own address",
+            node.first_address()
+        ));
+    } else if let Some(since) = node.disk.reach.unreachable_since {
+        obstacles.push(format!(
+            "its copies at {} fail verification since {}, so they do not count",
+            node.first_address(),
+            rfc3339(since)
+        ));
+    }
+    if let Some(fault) = node.disk_fault() {
+        obstacles.push(format!(
+            "it reports a disk fault ({fault}); copies on that disk do not count"
+        ));
+    }
+    if let Some(since) = node.disk.foreign_since {
+        obstacles.push(format!(
+            "it came from another cluster at {}; see `coordinator deletions status`",
+            rfc3339(since)
         ));
     }
     if let Some(reason) = &facts.not_for_new_chunks {

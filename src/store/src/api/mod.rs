@@ -10,10 +10,11 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::{Request, State};
-use axum::http::Method;
+use axum::http::{Method, StatusCode};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
 use axum::routing::get;
+use percent_encoding::percent_decode_str;
 use zephyrfs_tls::ClientInfo;
 
 use crate::node::Node;
@@ -41,7 +42,7 @@ pub(crate) fn router(node: Arc<Node>, gate: Gate) -> Router {
         .with_state(state)
 }
 
-/// Rejects requests without the permission that their method needs.
+/// Rejects requests without the permission that their method needs, and those for another node.
 async fn authorize(
     State(state): State<ApiState>,
     request: Request,
@@ -55,5 +56,16 @@ async fn authorize(
     let (parts, body) = request.into_parts();
     let client = parts.extensions.get::<ClientInfo>();
     state.gate.check(client, &parts.headers, needed).await?;
+    let named = parts
+        .uri
+        .query()
+        .and_then(|query| query.split('&').find_map(|pair| pair.strip_prefix("node=")));
+    let own = state.node.disks().node_id().unwrap_or_default();
+    if named.is_some_and(|named| !percent_decode_str(named).eq(own.bytes())) {
+        return Err(ApiError::new(
+            StatusCode::MISDIRECTED_REQUEST,
+            &format!("this is node {own}; another node advertises its address"),
+        ));
+    }
     Ok(next.run(Request::from_parts(parts, body)).await)
 }

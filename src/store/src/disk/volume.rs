@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, MutexGuard};
 use rand::RngExt as _;
+use zephyrfs_client::agent::SeenState;
 use zephyrfs_runtime::Random;
 
 use super::error::DiskError;
@@ -19,6 +20,8 @@ pub(super) const DAMAGED: &str = "damaged";
 
 /// An operator creates this file to accept a directory that looks like a missing disk.
 const NEW_DISK: &str = "new-disk";
+/// File with the newest state of the cluster that the node has seen.
+const SEEN: &str = "seen";
 
 /// A data directory. Disks come and go behind it.
 #[derive(Debug)]
@@ -88,6 +91,35 @@ impl Volume {
             }
             Some(_) | None => Ok(()),
         }
+    }
+
+    /// Reads the file [`SEEN`]; `None` if it is missing, damaged or about another cluster.
+    pub(crate) fn seen(&self, cluster_id: &str) -> Option<SeenState> {
+        let mut line = seen_line(cluster_id, SeenState::default()).into_bytes();
+        self.files
+            .open(&self.root.join(SEEN))
+            .ok()?
+            .read_exact_at(&mut line, 0)
+            .ok()?;
+        let mut numbers = str::from_utf8(&line)
+            .ok()?
+            .split(' ')
+            .map(|text| text.parse().ok());
+        let seen = SeenState {
+            time: numbers.next()??,
+            index: numbers.next()??,
+        };
+        (seen_line(cluster_id, seen).as_bytes() == line).then_some(seen)
+    }
+
+    /// Overwrites the file in place, which also works on a full disk.
+    pub(crate) fn save_seen(&self, cluster_id: &str, seen: SeenState) -> Result<(), DiskError> {
+        if !self.is_present() {
+            return Err(self.missing());
+        }
+        let file = self.files.create(&self.root.join(SEEN));
+        file.and_then(|file| file.write_all_at(seen_line(cluster_id, seen).as_bytes(), 0))
+            .map_err(self.error())
     }
 
     /// Returns true if the directory leads to the attached disk right now.
@@ -306,4 +338,10 @@ impl Volume {
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock()
     }
+}
+
+/// Returns a line of fixed length. Its checksum covers the cluster too.
+fn seen_line(cluster_id: &str, SeenState { time, index }: SeenState) -> String {
+    let checksum = blake3::hash(format!("{cluster_id} {time} {index}").as_bytes()).to_hex();
+    format!("{time:020} {index:020} {checksum:.16}\n")
 }

@@ -50,6 +50,7 @@ struct Offer {
     /// In bytes. With 0, the coordinator goes by the heartbeats.
     capacity: u64,
     mounts: Mounts,
+    disk_fault: Option<&'static str>,
 }
 
 /// The latest registration.
@@ -76,7 +77,7 @@ pub(crate) async fn take_part(node: Arc<Node>, registration: Registration) -> Re
         tasks: Tasks::new(Arc::clone(&node)),
         started: Instant::now(),
     };
-    let Offer { capacity, mounts } = until_accepted(|| async {
+    let Offer { capacity, mounts, .. } = until_accepted(|| async {
         match member.former_offer().await {
             // A join token allows nothing but the first registration.
             Err(error) if error.code() == Code::PermissionDenied => Ok(Offer::default()),
@@ -103,6 +104,10 @@ async fn prepare(node: &Node, capacity: u64) -> Session {
             None => sleep(DISK_INTERVAL).await,
         }
     };
+    let cluster = cluster_id.clone();
+    if let Ok(Some(seen)) = node.on_disks(move |disks| disks.seen(&cluster)).await {
+        node.process.recall(seen);
+    }
     let counting = node.on_disks(|disks| {
         disks
             .directories()
@@ -113,7 +118,11 @@ async fn prepare(node: &Node, capacity: u64) -> Session {
     let _is_counted = timeout(COUNT_TIMEOUT, counting).await;
     let mounts = Mounts::default();
     Session {
-        offer: Offer { capacity, mounts },
+        offer: Offer {
+            capacity,
+            mounts,
+            disk_fault: None,
+        },
         cluster_id,
         registered: Instant::now(),
         log_throttle: Throttle::new(LOG_INTERVAL),
@@ -175,6 +184,13 @@ impl Member {
         } = self;
         let mut capabilities = registration.capabilities.clone();
         capabilities.extend(offer.mounts.capabilities());
+        capabilities.insert("verifies".to_owned(), "1".to_owned());
+        capabilities.insert("incarnation".to_owned(), node.process.incarnation().to_string());
+        capabilities.extend(
+            offer
+                .disk_fault
+                .map(|fault| ("disk-fault".to_owned(), fault.to_owned())),
+        );
         if !cluster_id.is_empty() {
             capabilities.insert("cluster_id".to_owned(), cluster_id.to_owned());
         }
@@ -185,9 +201,15 @@ impl Member {
             capabilities,
         };
         let links = node.links();
-        let registered = links.coordinators.call(request, async |mut client, request| {
-            client.register_node(request).await
-        });
+        let registered = links
+            .coordinators
+            .call(request, |mut client, request| async move {
+                let response = client.register_node(node.process.sign(request)).await?;
+                if response.get_ref().success {
+                    node.process.registered(&response);
+                }
+                Ok(response)
+            });
         let response = registered.await?;
         if !response.success {
             return Err(Status::aborted(response.message));
@@ -225,6 +247,7 @@ impl agent::Node for Member {
         let offer = &mut session.offer;
         offer.capacity = self.usage().await.map_or(offer.capacity, |usage| usage.capacity);
         offer.mounts = self.node.disks.mounts();
+        offer.disk_fault = self.node.disks.fault();
         session.cluster_id = until_accepted(|| self.send_offer(&session.offer, &session.cluster_id)).await;
         (session.registered, session.log_throttle) = (Instant::now(), Throttle::new(LOG_INTERVAL));
         // The first inventory covers them.
@@ -242,6 +265,7 @@ impl agent::Node for Member {
         let (node, offer, usage) = (&self.node, &session.offer, self.usage().await);
         let is_settled = session.registered.elapsed() / CAPACITY_INTERVALS >= *node.heartbeat.borrow();
         if node.disks.mounts() != offer.mounts
+            || node.disks.fault() != offer.disk_fault
             || (is_settled && usage.is_some_and(|usage| differs(usage.capacity, offer.capacity)))
         {
             return Heartbeat::MustRegister;
@@ -316,8 +340,12 @@ async fn send_heartbeat(
         stats,
     };
     let links = node.links();
-    let sent = links.coordinators.call(beat, async |mut client, request| {
-        client.node_heartbeat(request).await
+    let sent = links.coordinators.call(beat, |mut client, request| async move {
+        let response = client.node_heartbeat(node.process.sign(request)).await?;
+        if response.get_ref().success {
+            node.process.observe(&response);
+        }
+        Ok(response)
     });
     sent.await
 }

@@ -12,10 +12,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
+use rand::RngExt;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tonic::Status;
-use zephyrfs_client::agent::{Confirmations, Links, SharedLinks, Storage, Unconfirmed};
+use zephyrfs_client::agent::{Confirmations, Links, Process, SharedLinks, Storage, Unconfirmed};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::panics::{self, Panicked};
 
@@ -41,6 +42,7 @@ pub(crate) struct Node {
     disks: Arc<Disks>,
     links: SharedLinks,
     confirmations: Confirmations,
+    process: Arc<Process>,
     locks: ChunkLocks,
     metrics: Metrics,
     /// Chunks that could not be read, and were not examined yet.
@@ -93,8 +95,11 @@ impl Node {
     ) -> (Arc<Self>, impl Future<Output = ()>) {
         let named = Arc::clone(&disks);
         let node_id = move || named.node_id().unwrap_or_default().to_owned();
-        let (confirmations, confirming) = Confirmations::new(node_id, links.clone());
+        let process = Arc::new(Process::new(disks.random.draw(|rng| rng.random())));
+        let (confirmations, confirming) =
+            Confirmations::of_process(node_id, links.clone(), Some(Arc::clone(&process)));
         let node = Self {
+            process,
             confirmations,
             locks: ChunkLocks::default(),
             suspects: watch::Sender::default(),
@@ -184,6 +189,7 @@ impl Node {
 
     /// Deletes a chunk for the coordinator. After `deadline`, the coordinator may have changed its mind.
     async fn delete(&self, id: ChunkId, deadline: Instant) -> Result<(), NodeError> {
+        let _permit = self.process.permit_deletion().await;
         let _lock = self.locks.lock(id).await;
         if Instant::now() >= deadline {
             return Err(NodeError::Expired);
@@ -240,30 +246,30 @@ impl Node {
     /// Waits until the coordinator has recorded that the node has a chunk.
     async fn report(&self, id: ChunkId, size: u64) -> Result<(), NodeError> {
         let confirmed = self.confirmations.confirm(held(id, size)).await;
-        confirmed.map_err(|unconfirmed| match unconfirmed {
+        self.recorded(confirmed, NodeError::Unrecorded)
+    }
+
+    fn recorded(
+        &self,
+        result: Result<(), Unconfirmed>,
+        unavailable: fn(String) -> NodeError,
+    ) -> Result<(), NodeError> {
+        result.map_err(|unconfirmed| match unconfirmed {
             Unconfirmed::Rejected => NodeError::Rejected,
-            Unconfirmed::Unavailable(reason) => NodeError::Unrecorded(reason),
+            Unconfirmed::Unavailable(reason) => {
+                // An inventory is repeated until it arrives.
+                self.needs_inventory.notify_one();
+                unavailable(reason)
+            }
         })
     }
 
     /// Tells the coordinator that the node no longer has a chunk. Repeating it is harmless.
     async fn report_removal(&self, id: ChunkId) -> Result<(), NodeError> {
-        let update = wire::UpdateChunkLocationsRequest {
-            chunk_id: id.to_string(),
-            node_ids: vec![self.id()],
-            operation: "remove".to_owned(),
-            hash: String::new(),
-        };
-        let links = self.links();
-        let reported = links.coordinators.call(update, async |mut client, request| {
-            client.update_chunk_locations(request).await
-        });
-        // If the coordinator does not know the chunk, nothing is left to record.
-        reported.await.map(drop).map_err(|error| {
-            // An inventory is repeated until it arrives.
-            self.needs_inventory.notify_one();
-            unanswered(&error)
-        })
+        self.recorded(
+            self.confirmations.removed(id.to_string()).await,
+            NodeError::Unanswered,
+        )
     }
 }
 
@@ -280,6 +286,10 @@ impl Storage for Node {
     async fn scan(&self, prefix: u8) -> Option<Vec<wire::HeldChunk>> {
         let found = self.on_disks(move |disks| disks.scan(prefix)).await.ok()?.ok()?;
         Some(found.iter().map(|chunk| held(chunk.id, chunk.size)).collect())
+    }
+
+    fn process(&self) -> Option<&Process> {
+        Some(&self.process)
     }
 
     fn on_wrong_size(&self, chunk_id: &str) {

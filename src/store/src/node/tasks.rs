@@ -1,14 +1,18 @@
-//! Tasks of the coordinator: copy a chunk from another node, or delete one.
+//! Tasks of the coordinator: copy a chunk from another node, verify its copies there, or delete one.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::http::StatusCode;
+use futures::future::join_all;
 use futures::stream::try_unfold;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
+use zephyrfs_client::NodeClient;
 use zephyrfs_client::NodeError as TransferError;
 use zephyrfs_client::agent::Storage as _;
-use zephyrfs_proto::task::{DELETE, REPLICATE, Source, Task};
+use zephyrfs_proto::coordinator as wire;
+use zephyrfs_proto::task::{DELETE, REPLICATE, Source, Task, VERIFY};
 use zephyrfs_runtime::panics;
 
 use super::{Node, NodeError};
@@ -21,8 +25,12 @@ const MAX_COPIES: usize = 8;
 /// Deletions at the same time.
 const MAX_DELETIONS: usize = 16;
 
-/// Deletions begin within this time, or not at all: the coordinator repeats those that are still necessary.
+/// Deletions and verifications begin within this time, or not at all: the coordinator repeats those that are still necessary.
 const DELETION_TIME: Duration = Duration::from_secs(15);
+
+/// Time to read a copy, and the rate in bytes per second by which it grows. Another node must not keep a task open.
+const READ_TIME: Duration = Duration::from_secs(20);
+const MIN_READ_RATE: u64 = 32 << 10;
 
 /// Failure of a task.
 #[derive(Debug, thiserror::Error)]
@@ -35,6 +43,8 @@ enum TaskError {
     NoSource(String),
     #[error("the type is unknown; is this node older than the coordinator?")]
     Unknown,
+    #[error("not all copies could be read")]
+    Unverified,
 }
 
 /// Executes tasks.
@@ -42,6 +52,7 @@ pub(super) struct Tasks {
     node: Arc<Node>,
     copies: Semaphore,
     deletions: Semaphore,
+    verifications: Semaphore,
 }
 
 impl Tasks {
@@ -50,6 +61,7 @@ impl Tasks {
             node,
             copies: Semaphore::new(MAX_COPIES),
             deletions: Semaphore::new(MAX_DELETIONS),
+            verifications: Semaphore::new(MAX_COPIES),
         }
     }
 
@@ -59,6 +71,7 @@ impl Tasks {
             match task.kind.as_str() {
                 REPLICATE => self.copy(task).await,
                 DELETE => self.delete(task, received + DELETION_TIME).await,
+                VERIFY => self.verify(task, received + DELETION_TIME).await,
                 _ => Err(TaskError::Unknown),
             }
         });
@@ -76,6 +89,71 @@ impl Tasks {
     async fn delete(&self, task: &Task, deadline: Instant) -> Result<(), TaskError> {
         let _turn = self.deletions.acquire().await;
         Ok(self.node.delete(task.chunk_id.parse()?, deadline).await?)
+    }
+
+    async fn verify(&self, task: &Task, begin_by: Instant) -> Result<(), TaskError> {
+        let _turn = self.verifications.acquire().await;
+        if Instant::now() >= begin_by {
+            return Err(NodeError::Expired.into());
+        }
+        let mut result = wire::Verification {
+            task_id: task.id.clone(),
+            chunk_id: task.chunk_id.clone(),
+            deadline: task.deadline,
+            ..Default::default()
+        };
+        let (id, limit) = (
+            task.chunk_id.parse()?,
+            READ_TIME + Duration::from_secs(task.size / MIN_READ_RATE),
+        );
+        let reads = join_all(
+            task.sources
+                .iter()
+                .map(|source| tokio::time::timeout(limit, self.has_content(source, id))),
+        )
+        .await;
+        for (source, read) in task.sources.iter().zip(reads) {
+            let list = match read {
+                Ok(Ok(true)) => &mut result.good,
+                Ok(
+                    Ok(false)
+                    | Err(TransferError::Refused {
+                        status: StatusCode::NOT_FOUND,
+                        ..
+                    }),
+                ) => &mut result.bad,
+                failure => {
+                    tracing::debug!(?failure, node_id = source.node_id, "Cannot read a copy");
+                    &mut result.unreachable
+                }
+            };
+            list.push(source.node_id.clone());
+        }
+        let is_good = result.good.len() == task.sources.len();
+        // Without a result, the coordinator repeats the task.
+        let is_reported = self.node.confirmations.verified(result).await.is_ok();
+        if is_good && is_reported {
+            Ok(())
+        } else {
+            Err(TaskError::Unverified)
+        }
+    }
+
+    async fn has_content(&self, source: &Source, id: ChunkId) -> Result<bool, TransferError> {
+        let mut download = self
+            .node
+            .links()
+            .nodes
+            .get(
+                &source.address,
+                &NodeClient::on_node(&id.to_string(), &source.node_id),
+            )
+            .await?;
+        let mut hasher = blake3::Hasher::new();
+        while let Some(part) = download.next().await? {
+            hasher.update(&part);
+        }
+        Ok(id.is_hash(&hasher.finalize()))
     }
 
     async fn copy(&self, task: &Task) -> Result<(), TaskError> {

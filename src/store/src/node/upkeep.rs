@@ -39,7 +39,12 @@ async fn watch(node: &Node, directory: &Arc<Directory>) {
     let mut heartbeat = node.heartbeat.subscribe();
     loop {
         let directory = Arc::clone(directory);
-        let checked = node.on_disks(move |disks| disks.check(&directory).and_then(|()| directory.patrol()));
+        let process = Arc::clone(&node.process);
+        let checked = node.on_disks(move |disks| {
+            disks.check(&directory)?;
+            disks.save_seen(&directory, || process.seen());
+            directory.patrol()
+        });
         let delay = match checked.await {
             Ok(Ok(())) => DEFAULT_HEARTBEAT.min(*heartbeat.borrow()),
             Ok(Err(_)) | Err(_) => RETRY_DELAY,

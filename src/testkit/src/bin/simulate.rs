@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::thread;
 
-use clap::{Parser, ValueEnum as _};
+use clap::Parser;
 use tracing_subscriber::EnvFilter;
 use zephyrfs_testkit::simulation::{EVENTS, shrink, simulate};
 use zephyrfs_testkit::story::{Kind, Plan};
@@ -21,7 +21,7 @@ struct Arguments {
     /// Number of seeds; with 1, the story is printed
     #[arg(long, default_value_t = 1)]
     count: u64,
-    /// Also draw the kinds of events that are known to fail
+    /// Draw all kinds of events; this is the default
     #[arg(long, conflicts_with = "only")]
     all: bool,
     /// Draw only these kinds, besides put and get
@@ -36,8 +36,7 @@ impl Arguments {
     /// Returns false if the story fails.
     fn play(&self, seed: u64) -> bool {
         let kinds = match (self.all, &self.only[..]) {
-            (true, _) => Kind::value_variants().to_vec(),
-            (false, []) => Kind::passing(),
+            (true, _) | (false, []) => Kind::all(),
             (false, only) => only.to_vec(),
         };
         let mut plan = Plan::random(seed, &kinds, EVENTS);

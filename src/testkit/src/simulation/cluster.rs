@@ -36,7 +36,7 @@ impl Cluster {
     /// Creates a cluster that does not run yet.
     pub(super) fn new(name: &'static str, policy: Policy, network: &Arc<Network>, random: &Random) -> Self {
         let mut shared = Shared::default();
-        name.clone_into(&mut shared.stored.cluster_id);
+        shared.stored.cluster_id = cluster_id(name);
         Self {
             name,
             policy,
@@ -102,4 +102,9 @@ impl Cluster {
                 service.flush_heartbeats_until(stop).await;
             })
     }
+}
+
+/// Returns an id in the form that real engines generate.
+pub(super) fn cluster_id(name: &str) -> String {
+    crate::story::hash(name.as_bytes())[..32].to_owned()
 }

@@ -1,6 +1,6 @@
 //! An engine in memory. Its replicas share one state, so it behaves like correct consensus without lag.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,6 +14,7 @@ use zephyrfs_core::engine::{
     At, ChunkScan, ClusterChange, ClusterError, ClusterVersion, EngineError, EngineStatus, Events,
     EventsError, Freshness, KnownNode, Member, NodeWithHeartbeat, Page, ScanCursor, StorageReport, TaskKey,
 };
+use zephyrfs_core::event::EventGroup;
 use zephyrfs_core::id::{ChunkId, FileId, NodeId, RequestId};
 use zephyrfs_core::model::Model;
 use zephyrfs_core::row::{ChunkRow, FileRow, Row, TaskRow, TokenRow};
@@ -26,6 +27,8 @@ const LATENCY: Duration = Duration::from_millis(2);
 const START: u64 = 1_800_000_000_000;
 /// Pages of a scan are short, so that a pass has several.
 const SCAN_PAGE: usize = 25;
+/// Few commands keep their events, so that repair sometimes misses some.
+const EVENT_GROUPS: usize = 100;
 
 /// What a backup contains.
 #[derive(Debug, Clone, Default)]
@@ -34,6 +37,9 @@ pub(super) struct Stored {
     pub(super) model: Model,
     /// The commands that led to the model.
     pub(super) log: Vec<Envelope>,
+    /// All changes after `discarded_through`.
+    events: VecDeque<Arc<EventGroup>>,
+    discarded_through: AppliedIndex,
 }
 
 #[derive(Debug, Default)]
@@ -88,6 +94,15 @@ impl MemoryEngine {
             tracing::debug!(command = envelope.proposal.command.name(), ?change);
         }
         *registry_version += u64::from(nodes != *stored.model.nodes());
+        if !stored.model.changes().is_empty() {
+            let (at, changes) = (stored.model.now(), stored.model.changes().into());
+            stored
+                .events
+                .push_back(Arc::new(EventGroup { index, at, changes }));
+        }
+        if stored.events.len() > EVENT_GROUPS {
+            stored.discarded_through = stored.events.pop_front().unwrap().index;
+        }
         stored.log.push(envelope);
         result
             .map(|value| At { index, value })
@@ -246,8 +261,21 @@ impl Engine for MemoryEngine {
             .collect())
     }
 
-    async fn events(&self, _: AppliedIndex, _: usize, _: Duration) -> Result<Events, EventsError> {
-        Err(not_simulated().into())
+    async fn events(&self, after: AppliedIndex, _: usize, timeout: Duration) -> Result<Events, EventsError> {
+        if self.totals().index <= after {
+            sleep(timeout).await;
+        }
+        let stored = &self.shared.lock().stored;
+        if after < stored.discarded_through {
+            return Err(EventsError::TooOld {
+                oldest: stored.discarded_through,
+            });
+        }
+        let first = stored.events.partition_point(|group| group.index <= after);
+        Ok(Events {
+            groups: stored.events.range(first..).cloned().collect(),
+            through: after.max(AppliedIndex::new(stored.log.len() as u64)),
+        })
     }
 
     fn totals(&self) -> At<Totals> {
@@ -339,6 +367,6 @@ impl Engine for MemoryEngine {
 
 fn not_simulated() -> EngineError {
     EngineError::Unsupported {
-        reason: "the simulation has no watches, membership changes or storage statistics".to_owned(),
+        reason: "the simulation has no membership changes or storage statistics".to_owned(),
     }
 }

@@ -149,7 +149,10 @@ impl ForeignNode {
 
     async fn stay_registered(&self, started: Instant, beat: Duration) -> Result<(), Failure> {
         let is_old = self.kind == Kind::OldNode;
-        let node = json!({"node_id": if is_old { "" } else { &self.id }, "addresses": [self.id], "storage_capacity": SIZE, "capabilities": {"zone": self.zone}});
+        let mut node = json!({"node_id": if is_old { "" } else { &self.id }, "addresses": [self.id], "storage_capacity": SIZE, "capabilities": {"zone": self.zone}});
+        if self.kind == Kind::FalseClaims {
+            node["capabilities"]["chunks-http"] = "1".into();
+        }
         let registered = self.links.post(&["nodes", "register"], node).await?;
         // An old node gets another id at each start.
         while !is_old || started.elapsed().as_secs() % 200 < 190 {

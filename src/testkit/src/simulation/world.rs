@@ -15,7 +15,7 @@ use zephyrfs_runtime::Random;
 use zephyrfs_service::Policy;
 use zephyrfs_store::Settings;
 
-use super::cluster::Cluster;
+use super::cluster::{Cluster, cluster_id};
 use super::engine::Stored;
 use super::foreign::{Foreign, ForeignNode};
 use super::network::{Network, OPERATOR, Process};
@@ -226,7 +226,7 @@ impl Simulation {
 
     async fn replace_state(&mut self, mut stored: Stored, keeps_id: bool) {
         if !keeps_id {
-            stored.cluster_id = format!("restored{}", self.logs.len());
+            stored.cluster_id = cluster_id(&format!("restored{}", self.logs.len()));
         }
         self.with_stopped_cluster(|world| {
             world

@@ -19,7 +19,7 @@ use zephyrfs_service::Policy;
 
 use clients::Clients;
 use ledger::{Ledger, count_copies};
-pub use plan::{Dice, Event, KNOWN_TO_FAIL, Kind, Plan};
+pub use plan::{Dice, Event, Kind, Plan};
 
 /// Size of each chunk in bytes.
 pub const CHUNK: usize = 256;

@@ -11,36 +11,6 @@ use zephyrfs_service::Policy;
 /// A generator that gives the same numbers on all platforms.
 pub type Dice = Xoshiro256PlusPlus;
 
-/// Kinds of events that expose faults of the product which are not corrected yet. [`Kind::passing`] leaves them out.
-pub const KNOWN_TO_FAIL: &[Kind] = &[
-    // Copies are deleted without a check of those that remain.
-    Kind::BitRot,
-    Kind::VanishedChunks,
-    Kind::EmptyChunks,
-    Kind::OldDisk,
-    Kind::WrongAddress,
-    Kind::FalseClaims,
-    // Drains ignore a disk that is away, and inventories revive deleted copies.
-    Kind::ReadOnlyDisk,
-    Kind::UnmountedDisk,
-    Kind::LateMount,
-    Kind::SlowInventories,
-    // A lost copy looks like an expected upload.
-    Kind::FailedDisk,
-    Kind::ReplacedDisk,
-    Kind::AbandonedPut,
-    Kind::KeepLostFiles,
-    // Two processes with one id or address are not told apart.
-    Kind::MovedDisk,
-    Kind::ClonedNode,
-    Kind::SharedAddress,
-    // Unknown chunks are deleted without approval.
-    Kind::OtherCluster,
-    Kind::EmptyState,
-    Kind::Restore,
-    Kind::Rollback,
-];
-
 /// Kind of an event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub enum Kind {
@@ -147,13 +117,9 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// Returns all kinds except [`KNOWN_TO_FAIL`].
-    pub fn passing() -> Vec<Self> {
-        Self::value_variants()
-            .iter()
-            .copied()
-            .filter(|kind| !KNOWN_TO_FAIL.contains(kind))
-            .collect()
+    /// Returns all kinds.
+    pub fn all() -> Vec<Self> {
+        Self::value_variants().to_vec()
     }
 
     /// Returns true if no other event of such a kind can affect the same node until this one ends.

@@ -7,6 +7,7 @@ use rand::SeedableRng as _;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 use zephyrfs_client::{ClientError, Request};
+use zephyrfs_core::row::TaskReason;
 
 use super::ledger::count_copies;
 use super::{Dice, Finding, Kind, Property, SCRUB, Story, TIMEOUT, World};
@@ -227,6 +228,29 @@ impl<W: World> Story<'_, W> {
                 format!("{} are lost, but {pass}", lost.len()),
             );
         }
+        for file in self.list("fsck").await? {
+            let Some(versions) = self.ledger.files.get(text(&file["file_id"])) else {
+                continue;
+            };
+            let fewest = versions[0]
+                .chunks
+                .iter()
+                .map(|chunk| holders(chunk).len())
+                .min()
+                .unwrap();
+            let is_true = match text(&file["health"]) {
+                "healthy" => fewest >= self.factor(),
+                "degraded" => (1..self.factor()).contains(&fewest),
+                "unavailable" | "lost" => fewest == 0,
+                _ => false,
+            };
+            if !is_true {
+                return Property::Honest.fails(
+                    "the health of a file is wrong",
+                    format!("{fewest} copies, but {file}"),
+                );
+            }
+        }
         for (chunk, id) in &chunks {
             let explained = self.ask(&["chunks", id, "explain"]).await?;
             let counted = items(&explained["replicas"])
@@ -245,7 +269,7 @@ impl<W: World> Story<'_, W> {
 
     /// Checks that the disks have what the files need, well spread, and nothing else.
     async fn check_tidy(&mut self) -> Result<(), Finding> {
-        if self.ask(&["deletions"]).await?["waiting"]["chunks"] != 0 {
+        if self.ask(&["deletions"]).await?["waiting"]["chunks"] != 0 || !self.draining.is_empty() {
             self.approve().await;
         }
         self.check_redundancy().await?;
@@ -308,6 +332,8 @@ impl<W: World> Story<'_, W> {
         self.list("tasks")
             .await?
             .iter()
+            // Audits never end.
+            .filter(|task| task["reason"] != TaskReason::Audit.as_str())
             .find(is_work)
             .map_or(Ok(()), |task| Property::Quiet.fails("tasks do not stop", task))
     }

@@ -89,6 +89,7 @@ impl FromRequestParts<RestState> for ReadContext {
             freshness: freshness_in(parts.uri.query().unwrap_or_default())?,
             deadline: Some(deadline),
             scope: parts.extensions.get::<Scope>().cloned().unwrap_or_default(),
+            process: None,
         }))
     }
 }
@@ -116,6 +117,7 @@ impl FromRequestParts<RestState> for WriteContext {
             freshness: Freshness::default(),
             deadline: Some(deadline),
             scope: parts.extensions.get::<Scope>().cloned().unwrap_or_default(),
+            process: None,
         }))
     }
 }

@@ -2,11 +2,13 @@
 
 use axum::extract::State;
 use utoipa_axum::{router::OpenApiRouter, routes};
-use zephyrfs_service::DeletionDecision;
+use zephyrfs_core::units::Timestamp;
+use zephyrfs_service::{DeletionDecision, Limits};
 
 use crate::convert::Convert;
-use crate::rest::dto::{DeletionRecord, Success};
-use crate::rest::request::{FreshnessParams, ReadContext, WriteContext};
+use crate::rest::api_error::ApiError;
+use crate::rest::dto::{Count, DeletionRecord, Success};
+use crate::rest::request::{FreshnessParams, FromQuery, Query, QueryPairs, ReadContext, WriteContext};
 use crate::rest::response::{ApiResult, respond};
 use crate::rest::state::RestState;
 
@@ -32,18 +34,30 @@ pub(in crate::rest) async fn status(
     )
 }
 
+impl FromQuery for DeletionDecision {
+    fn from_query(pairs: &QueryPairs<'_>, _: &Limits) -> Result<Self, ApiError> {
+        Ok(match pairs.number("as_of", 0..=i64::MAX)? {
+            Some(as_of) => Self::ApproveAsOf(Timestamp::from_millis(as_of.unsigned_abs())),
+            None => Self::Approve,
+        })
+    }
+}
+
 /// Delete the unknown chunks, and trust the restored state
 ///
-/// Applies to the chunks that nodes have reported so far. Requests are idempotent without an idempotency key.
+/// Applies to the chunks that nodes have reported so far, and adopts nodes from another cluster. Nothing is approved
+/// unless all chunks are counted in time. Requests are idempotent without an idempotency key.
 #[utoipa::path(
     post, path = "/api/v1/deletions/approve", operation_id = "approve_deletions", tag = "repair",
+    params(("as_of" = Option<Count>, Query, description = "Approve only what the status with this `as_of` showed.")),
     responses((status = 200, description = "The chunks will be deleted after their quarantine.", body = Success)),
 )]
 pub(in crate::rest) async fn approve(
     State(state): State<RestState>,
+    Query(approval): Query<DeletionDecision>,
     WriteContext(context): WriteContext,
 ) -> ApiResult<Success> {
-    let decided = state.service.decide_deletions(DeletionDecision::Approve, context);
+    let decided = state.service.decide_deletions(approval, context);
     respond(decided.await, Success::new)
 }
 

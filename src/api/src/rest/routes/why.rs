@@ -1,4 +1,4 @@
-//! Routes that explain the state of a chunk, a node or a task.
+//! Routes that explain the state of a file, a chunk, a node or a task.
 
 use axum::extract::State;
 use utoipa_axum::{router::OpenApiRouter, routes};
@@ -12,9 +12,27 @@ use crate::rest::state::RestState;
 
 pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
     OpenApiRouter::default()
+        .routes(routes!(file))
         .routes(routes!(chunk))
         .routes(routes!(node))
         .routes(routes!(task))
+}
+
+/// Explain the health of a file
+#[utoipa::path(
+    get, path = "/api/v1/why/file/{id}", operation_id = "why_file", tag = "why",
+    params(("id" = Id, Path, description = "Id of the file"), FreshnessParams),
+    responses(
+        (status = 200, description = "Health, the worst chunks and recent changes", body = WhyAnswer),
+        (status = 404, description = "The file is unknown.", body = ErrorBody),
+    ),
+)]
+async fn file(
+    State(state): State<RestState>,
+    PathId(id): PathId,
+    ReadContext(context): ReadContext,
+) -> ApiResult<WhyAnswer> {
+    why(&state, "file", id, context).await
 }
 
 /// Explain the state of a chunk and its replicas

@@ -76,6 +76,9 @@ impl Uploads {
                 .collect();
             while let Some((node, result)) = sending.next().await {
                 match result {
+                    Ok(()) if holders.iter().any(|holder: &Node| holder.address == node.address) => {
+                        failures.push(format!("{}: several nodes have this address", node.address))
+                    }
                     Ok(()) => holders.push(node),
                     Err(NodeError::Refused {
                         status: StatusCode::BAD_REQUEST,
@@ -116,16 +119,13 @@ impl Uploads {
 
     async fn send(&self, node: Node, chunk: &LocalChunk, content: Bytes) -> (Node, Result<(), NodeError>) {
         let nodes = &self.transfer.files.nodes;
+        let name = crate::NodeClient::on_node(&chunk.hash, &node.id);
         // If the answer is an error, the node may still take the chunk.
-        let has_chunk = chunk.size >= LARGE
-            && nodes
-                .confirm(&node.address, &chunk.hash)
-                .await
-                .unwrap_or_default();
+        let has_chunk = chunk.size >= LARGE && nodes.confirm(&node.address, &name).await.unwrap_or_default();
         if has_chunk {
             return (node, Ok(()));
         }
-        let sent = nodes.put(&node.address, &chunk.hash, content).await;
+        let sent = nodes.put(&node.address, &name, content).await;
         if sent.is_ok() {
             self.sent.fetch_add(chunk.size, Ordering::Relaxed);
         }

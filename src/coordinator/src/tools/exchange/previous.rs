@@ -216,6 +216,7 @@ impl Converter {
                     sharers: 0,
                     unreferenced_since: None,
                     replicas: Vec::new(),
+                    is_lost: false,
                 });
             }
             Entry::Occupied(mut known) => {

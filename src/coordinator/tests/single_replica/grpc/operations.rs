@@ -1,7 +1,7 @@
 //! Drains, the repair brake and explanations over gRPC.
 
 use tonic::Code;
-use zephyrfs_coordinator::service::RequestContext;
+use zephyrfs_coordinator::service::{Repair, RequestContext};
 use zephyrfs_proto::coordinator as wire;
 
 use crate::support::file;
@@ -171,7 +171,7 @@ async fn stopped_repair_is_reported_explained_and_released() {
     assert_eq!(malformed.code(), Code::InvalidArgument);
     assert_eq!(
         malformed.message(),
-        "kind: must be chunk, node or task, got \"disk\""
+        "kind: must be file, chunk, node or task, got \"disk\""
     );
     let oversized = client.why(why(&"x".repeat(100_000), "x")).await.unwrap_err();
     assert_eq!(oversized.code(), Code::InvalidArgument);
@@ -190,4 +190,46 @@ async fn stopped_repair_is_reported_explained_and_released() {
         client.release_repair(release()).await.unwrap().into_inner().nodes,
         0
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn files_and_stops_are_checked_and_repair_is_controlled() {
+    let replica = start().await;
+    let mut client = replica.client();
+    let files = client.check_files(wire::ListFilesRequest::default()).await;
+    assert_eq!(files.unwrap().get_ref().items[0].health, "healthy");
+    for (ids, ok, files) in [("a b", true, 0), ("a b c", false, 1), ("unknown", false, 0)] {
+        let request = wire::CheckStopRequest {
+            node_ids: ids.split(' ').map(str::to_owned).collect(),
+            zone: String::new(),
+        };
+        let check = client.check_stop(request).await.unwrap().into_inner();
+        assert_eq!((check.ok, check.files.len()), (ok, files), "{check:?}");
+    }
+    let service = &replica.replica.service;
+    service
+        .repair(&mut Repair::default(), std::time::Duration::ZERO)
+        .await
+        .unwrap();
+    client.pause_repair(wire::PauseRepairRequest {}).await.unwrap();
+    client
+        .throttle_repair(wire::ThrottleRepairRequest { bytes_per_second: 7 })
+        .await
+        .unwrap();
+    let status = client
+        .get_repair_status(wire::GetRepairStatusRequest {})
+        .await
+        .unwrap()
+        .into_inner();
+    assert_eq!((status.paused, status.throttle_bytes_per_second), (true, 7));
+    assert!(
+        status
+            .problems
+            .iter()
+            .any(|problem| problem.kind == "repair_paused")
+    );
+    client.resume_repair(wire::ResumeRepairRequest {}).await.unwrap();
+    let status = client.get_repair_status(wire::GetRepairStatusRequest {}).await;
+    assert!(!status.unwrap().get_ref().paused);
+    replica.stop().await.unwrap();
 }

@@ -1,5 +1,6 @@
 //! Tasks of storage nodes, from planning to confirmation.
 
+mod backlog;
 mod copies;
 mod deletions;
 mod list;

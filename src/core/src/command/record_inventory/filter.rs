@@ -78,6 +78,8 @@ mod tests {
                         missing: Vec::new(),
                         quarantine: Millis::new(1),
                         max_replicas,
+                        order: None,
+                        removed: Vec::new(),
                     };
                     let view = world.model().view(&command.reads());
                     let changes = command.decide(&view, &context).unwrap().mutations;

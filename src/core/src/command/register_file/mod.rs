@@ -269,6 +269,7 @@ impl RegisterFile {
             sharers: 0,
             unreferenced_since: None,
             replicas: Vec::new(),
+            is_lost: false,
         }
     }
 

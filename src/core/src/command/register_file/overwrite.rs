@@ -146,7 +146,7 @@ fn without_copies_of(
     let mut rest = row.clone();
     rest.replicas.retain(|replica| {
         let is_kept = replica.state == ReplicaState::Deleting || earlier.replica_on(&replica.node).is_none();
-        if !is_kept && replica.state == ReplicaState::Assigned {
+        if !is_kept && replica.state.is_expected() {
             mutations.push(Mutation::DeleteTask(replica.node.clone(), id.clone()));
         }
         is_kept
@@ -161,10 +161,7 @@ fn confirm_deletions(id: &ChunkId, row: &ChunkRow, deletion: &NewTask<'_>, mutat
 
 /// Deletes the tasks to copy a content that is no longer current.
 fn cancel_copying(id: &ChunkId, row: &ChunkRow, mutations: &mut Vec<Mutation>) {
-    let assigned = row
-        .replicas
-        .iter()
-        .filter(|replica| replica.state == ReplicaState::Assigned);
+    let assigned = row.replicas.iter().filter(|replica| replica.state.is_expected());
     mutations.extend(assigned.map(|replica| Mutation::DeleteTask(replica.node.clone(), id.clone())));
 }
 
@@ -183,7 +180,7 @@ fn delete_earlier_copies(
         if newer.replica_on(&replica.node).is_none() && !has_newer(&replica.node) {
             newer.replicas.push(replica.clone());
             nodes.insert(&replica.node);
-        } else if replica.state == ReplicaState::Assigned {
+        } else if replica.state.is_expected() {
             mutations.push(Mutation::DeleteTask(replica.node.clone(), id.clone()));
         }
     }

@@ -19,11 +19,11 @@ pub(super) fn delete_old_copies(
     for replica in &old.replicas {
         match (replica.state, row.replica_on(&replica.node)) {
             (ReplicaState::Deleting, _) => {}
-            (ReplicaState::Assigned | ReplicaState::Stored, None) => outdated.push(Replica::clone(replica)),
-            (ReplicaState::Assigned, Some(_)) => {
+            (_, None) => outdated.push(Replica::clone(replica)),
+            (ReplicaState::Assigned | ReplicaState::Fetching, Some(_)) => {
                 mutations.push(Mutation::DeleteTask(replica.node.clone(), id.clone()));
             }
-            (ReplicaState::Stored, Some(_)) => {}
+            (ReplicaState::Stored | ReplicaState::Missing, Some(_)) => {}
         }
     }
     let outdated_nodes: Vec<_> = outdated.iter().map(|replica| replica.node.clone()).collect();

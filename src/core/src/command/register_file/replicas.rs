@@ -38,7 +38,7 @@ pub(super) fn assign(
         };
         let must_delete = is_deleting(row) || old.is_some_and(is_deleting);
         deleting |= must_delete;
-        if !accepts_replicas || must_delete || replica.is_some() {
+        if !accepts_replicas || must_delete || replica.is_some_and(|replica| replica.state.counts()) {
             continue;
         }
         let on_removed = |node| mutations.push(Mutation::DeleteTask(node, plan.id.clone()));
@@ -48,10 +48,7 @@ pub(super) fn assign(
         if at_limit && !is_lost {
             break;
         }
-        row.replicas.push(Replica {
-            node: NodeId::clone(id),
-            state: ReplicaState::Assigned,
-        });
+        row.set_state(id, ReplicaState::Assigned);
         available += 1;
     }
     if available > 0 {
@@ -117,7 +114,7 @@ fn by_old_copies<'c>(
 
 /// Returns the nodes of a chunk for the client, the same ones as a lookup of the chunk would return.
 pub(super) fn placement(plan: &ChunkPlan, row: &ChunkRow, view: &View) -> Placement {
-    let copies = |replica: &&Replica| replica.state != ReplicaState::Deleting;
+    let copies = |replica: &&Replica| replica.state.counts();
     let nodes = row.replicas.iter().filter(copies).map(|replica| &replica.node);
     Placement {
         chunk: plan.id.clone(),

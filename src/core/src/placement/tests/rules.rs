@@ -240,6 +240,7 @@ fn explain_returns_the_reason_of_each_filter() {
             node: "holder".into(),
             state: ReplicaState::Stored,
         }],
+        is_lost: false,
     };
     let too_full = Exclusion::TooFull {
         used_permille: 950,

@@ -198,6 +198,7 @@ fn explain_names_the_shared_failure_domain() {
                 state: ReplicaState::Stored,
             })
             .collect(),
+        is_lost: false,
     };
     let explained = |nodes: &[&str]| -> BTreeMap<String, Result<(), Exclusion>> {
         let all = explain(&on(nodes), &candidates, &topology, SPREAD, Purpose::New);

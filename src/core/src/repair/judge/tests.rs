@@ -73,6 +73,7 @@ fn health_of(copies: &[(ReplicaState, DesiredState, ObservedState)]) -> ChunkHea
         sharers: 0,
         unreferenced_since: None,
         replicas,
+        is_lost: false,
     };
     judge(&chunk, &nodes, NOW, &POLICY)
 }

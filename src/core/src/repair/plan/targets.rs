@@ -17,7 +17,6 @@ impl<N: NodeLookup> Planner<'_, N> {
             return;
         };
         if !self.workload.has_room(reason) {
-            self.plan.has_unplanned_work = true;
             return;
         }
         let requests: Vec<CopyRequest> = to_copy.iter().map(copy_request).collect();
@@ -47,7 +46,6 @@ impl<N: NodeLookup> Planner<'_, N> {
             &is_eligible,
         );
         for (chunk, targets) in to_copy.iter().zip(plans) {
-            self.plan.has_unplanned_work |= targets.len() < chunk.missing;
             for target in targets {
                 self.use_target(chunk, &target);
             }
@@ -71,9 +69,6 @@ impl<N: NodeLookup> Planner<'_, N> {
         if is_worth_it && self.plan_copy(chunk.id, chunk.row, target, chunk.reason, Some(from)) {
             self.memory.expect_surplus(chunk.id, from);
             if chunk.reason == TaskReason::Rebalance {
-                self.plan
-                    .tally
-                    .add_pending(TaskClass::Rebalance, chunk.row.size, None);
                 self.imbalance.record_move(from, target, chunk.row.size);
             }
         }
@@ -97,7 +92,6 @@ impl<N: NodeLookup> Planner<'_, N> {
         let has_room = self.workload.target_has_room(target, domain, reason)
             && self.memory.budget.allows_target(target, reason, now);
         let Some(source) = self.source_of(row, target, reason).filter(|_| has_room) else {
-            self.plan.has_unplanned_work = true;
             return false;
         };
         self.memory.budget.spend(target, source.as_ref(), row.size, now);
@@ -116,8 +110,7 @@ impl<N: NodeLookup> Planner<'_, N> {
     }
 
     /// Returns the source of a copy: the node with the fewest outgoing copies among those that store the chunk.
-    /// `Some(None)` if no stored copy is reachable and the reason is `Unconfirmed`: the target then asks the nodes that
-    /// were assigned one. `None` if there is no usable source now.
+    /// `Some(None)` if no stored copy is reachable, but others are worth a try. `None` if there is no usable source now.
     fn source_of(&self, row: &ChunkRow, target: &NodeId, reason: TaskReason) -> Option<Option<NodeId>> {
         let now = self.round.now;
         let can_be_asked = |replica: &&Replica| {
@@ -128,11 +121,19 @@ impl<N: NodeLookup> Planner<'_, N> {
                     .round
                     .nodes
                     .node(&replica.node)
-                    .is_some_and(|node| node.serves_reads())
+                    .is_some_and(|node| node.serves_reads() && !node.is_unreachable())
         };
         let mut sources = row.replicas.iter().filter(can_be_asked).peekable();
         if sources.peek().is_none() {
-            return (reason == TaskReason::Unconfirmed).then_some(None);
+            let is_possible = |replica: &Replica| {
+                replica.node != *target
+                    && self.round.nodes.node(&replica.node).is_some_and(|node| {
+                        node.serves_reads()
+                            && (node.may_serve(row, replica.state)
+                                || node.is_unreachable() && replica.state == ReplicaState::Stored)
+                    })
+            };
+            return row.replicas.iter().any(is_possible).then_some(None);
         }
         let has_room = |replica: &&Replica| {
             self.workload.source_has_room(&replica.node, reason)
@@ -150,6 +151,8 @@ impl<N: NodeLookup> Planner<'_, N> {
 
 fn copy_request(chunk: &ChunkToCopy<'_>) -> CopyRequest {
     let is_kept = |node: &NodeId| chunk.kept.contains(node);
+    // Without a stored copy, a node that misses its own is a possible source, or has failed to fetch it.
+    let has_stored = chunk.row.nodes_in(ReplicaState::Stored).next().is_some();
     CopyRequest {
         size: chunk.row.size,
         kept: chunk.kept.clone(),
@@ -159,6 +162,7 @@ fn copy_request(chunk: &ChunkToCopy<'_>) -> CopyRequest {
             .replicas
             .iter()
             .filter(|replica| replica.state == ReplicaState::Deleting || !is_kept(&replica.node))
+            .filter(|replica| replica.state != ReplicaState::Missing || !has_stored)
             .map(|replica| replica.node.clone())
             .collect(),
         missing: chunk.missing,

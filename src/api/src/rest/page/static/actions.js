@@ -124,14 +124,16 @@ export const releaseRepair = () => ({
   typed: "release",
 });
 
-/** @returns {Action} */
-export const approveDeletions = () => ({
-  ...ofCluster(["deletions", "approve"], "deletions approve", "the unknown chunks will be deleted"),
+/** @param {number} as_of of the status that is shown @returns {Action} */
+export const approveDeletions = (as_of) => ({
+  ...ofCluster([], `deletions approve --as-of ${as_of}`, "the unknown chunks will be deleted"),
+  write: () => ({ method: "POST", path: ["deletions", "approve"], query: { as_of } }),
   title: "Delete the unknown chunks?",
   button: "Approve the deletion",
   effects: [
-    "The unknown chunks that nodes have reported so far are deleted after their quarantine. This cannot be undone.",
+    "The unknown chunks shown, also the kept ones, are deleted after their quarantine. This cannot be undone.",
     "The restored state of the coordinator is trusted. If it is older than some files, their data is lost.",
+    "Nodes from another cluster belong to this one from now on.",
   ],
   typed: "approve",
 });

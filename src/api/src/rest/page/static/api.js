@@ -87,6 +87,7 @@ export async function readVersion() {
  * @typedef {object} Write
  * @property {"POST" | "DELETE"} method
  * @property {string[]} path
+ * @property {Record<string, number>} [query]
  * @property {object} [body]
  * @property {string} [key] idempotency key
  */
@@ -96,12 +97,12 @@ export async function readVersion() {
  * @param {Write} write
  * @returns {Promise<any>}
  */
-export async function change({ method, path, body, key }) {
+export async function change({ method, path, query, body, key }) {
   const headers = credentials();
   if (key) headers["Idempotency-Key"] = key;
   if (body) headers["Content-Type"] = "application/json";
   const init = { method, headers, ...(body && { body: JSON.stringify(body) }) };
-  const { body: result } = await send(address(path), init, WRITE_TIMEOUT);
+  const { body: result } = await send(address(path, query), init, WRITE_TIMEOUT);
   // Some rejections have status 200.
   if (result?.success === false) throw new ApiError(escaped(result.message), 200, "rejected");
   return result;

@@ -1,6 +1,6 @@
 // Finds what needs the attention of an operator, the most urgent first.
 
-import { counted, duration, escaped, moment, percent } from "./format.js";
+import { counted, duration, escaped, percent } from "./format.js";
 import { isStalled, state } from "./state.js";
 
 /**
@@ -11,12 +11,25 @@ import { isStalled, state } from "./state.js";
  * @property {string} [link] anchor on the page
  */
 
+/** Section with the details of a kind of problem. @type {Record<string, string>} */
+const SECTIONS = {
+  nodes_dead: "#nodes",
+  nodes_unreachable: "#nodes",
+  shared_address: "#nodes",
+  shared_id: "#nodes",
+  disk_fault: "#nodes",
+  disk_lost: "#nodes",
+  foreign_nodes: "#deletions",
+  state_restored: "#deletions",
+  unknown_chunks: "#deletions",
+};
+
 /** Share of a node's storage above which it counts as nearly full. */
 export const NEARLY_FULL = 90;
 
 /** @returns {Problem[]} */
 export function problems() {
-  const found = [...ofReplicas(), ...ofNodes(), ...ofRepair()];
+  const found = [...ofReplicas(), ...ofServer(), ...ofNodes()];
   const levels = ["critical", "warning", "notice"];
   return found.sort((a, b) => levels.indexOf(a.level) - levels.indexOf(b.level));
 }
@@ -100,18 +113,9 @@ export function tolerance(replicas) {
 /** @returns {Problem[]} */
 function ofNodes() {
   const nodes = state.nodes ?? [];
-  const silent = nodes.filter((node) => node.status === "inactive" && !node.removed);
   const full = nodes.filter(isNearlyFull);
   /** @type {Problem[]} */
   const found = [];
-  if (silent.length > 0) {
-    found.push({
-      level: "warning",
-      title: `${counted(silent.length, "storage node is", "storage nodes are")} silent`,
-      advice: `${names(silent.map((node) => node.node_id))}. Repair copies their chunks elsewhere if they do not return.`,
-      link: "#nodes",
-    });
-  }
   if (full.length > 0) {
     found.push({
       level: "warning",
@@ -128,46 +132,22 @@ export function isNearlyFull({ stats, removed, storage_capacity }) {
   return !removed && percent(stats?.storage_used ?? 0, storage_capacity) >= NEARLY_FULL;
 }
 
-/** @returns {Problem[]} */
-function ofRepair() {
-  const { repair, deletions } = state;
+/**
+ * The problems that `coordinator status` shows too.
+ * @returns {Problem[]}
+ */
+function ofServer() {
+  const listed = state.repair?.problems;
+  const failure = state.failures.get("repair");
   /** @type {Problem[]} */
-  const found = [];
-  if (repair?.brake) {
-    const { silent, of, since, domains } = repair.brake;
-    const lost = domains.length > 0 ? ` All nodes of ${names(domains)} are silent.` : "";
-    found.push({
-      level: "critical",
-      title: `Repair is stopped: ${silent.length} of ${of} nodes fell silent together`,
-      advice: `Since ${moment(since)}.${lost} Wait for these nodes to return, or release repair.`,
-      link: "#repair",
-    });
-  }
-  const unavailable = repair?.report?.last_pass?.without_source ?? 0;
-  if (unavailable > 0) {
-    found.push({
-      level: "critical",
-      title: `${counted(unavailable, "chunk has", "chunks have")} no available replica`,
-      advice: "They return with the nodes that store them.",
-      link: "#repair",
-    });
-  }
-  if (deletions && deletions.waiting.chunks > 0) {
-    found.push({
-      level: "warning",
-      title: `${counted(deletions.waiting.chunks, "unknown chunk waits", "unknown chunks wait")} for a decision`,
-      advice: "No known file contains them. Keep or delete them.",
-      link: "#deletions",
-    });
-  }
-  if (deletions && deletions.unconfirmed_nodes.length > 0) {
-    const count = deletions.unconfirmed_nodes.length;
-    found.push({
-      level: "warning",
-      title: `${counted(count, "node has", "nodes have")} not sent an inventory since the state was restored`,
-      advice: "Their copies prove nothing until then.",
-      link: "#deletions",
-    });
+  const found = (listed ?? []).map(({ kind, severity, summary, advice }) => ({
+    level: severity === "critical" || severity === "notice" ? severity : "warning",
+    title: escaped(summary),
+    advice: escaped(advice),
+    link: SECTIONS[kind] ?? "#repair",
+  }));
+  if (!listed || failure) {
+    found.push({ level: "warning", title: "The health of the files is not known yet", advice: failure ?? "" });
   }
   return found;
 }

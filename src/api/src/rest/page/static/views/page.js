@@ -64,8 +64,8 @@ function verdict() {
   const found = problems();
   const urgent = found.filter(({ level }) => level !== "notice").length;
   const worst = found[0]?.level ?? "good";
-  const title =
-    urgent > 0 ? `${counted(urgent, "problem needs", "problems need")} attention` : "The cluster is healthy";
+  const quiet = state.repair?.problems?.length ? "Nothing needs attention yet" : "The cluster is healthy";
+  const title = urgent > 0 ? `${counted(urgent, "problem needs", "problems need")} attention` : quiet;
   return html`<section class="verdict ${urgent > 0 ? worst : "good"}" aria-label="State of the cluster">
     <h2 role="status">${badge(urgent > 0 ? worst : "good", title)}</h2>
     ${

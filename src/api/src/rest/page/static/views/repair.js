@@ -25,6 +25,8 @@ export function repair() {
     <h2 id="repair-title">Repair</h2>
     ${failure(failures.get("repair"))}
     ${status?.brake ? stopped(status.brake) : nothing}
+    ${status?.paused ? html`<p>${badge("warning", "Paused")} by an operator.</p>` : nothing}
+    ${status?.throttle_bytes_per_second ? html`<p>Throttled to ${size(status.throttle_bytes_per_second)}/s.</p>` : nothing}
     ${status?.report ? report(status.report) : nothing}
     ${status && !status.report ? html`<p class="empty">No statistics were received from the leader.</p>` : nothing}
   </section>`;
@@ -101,6 +103,9 @@ export function drainProgress(drain) {
   if (drain.drained) {
     return html`<p>${badge("good", "Drained")} since ${moment(drain.drained_at)}; it can be switched off.</p>`;
   }
+  if (drain.obstacle) {
+    return html`<p>${badge("warning", "Cannot finish")} ${escaped(drain.obstacle)}. Keep the node running.</p>`;
+  }
   return html`${bar(drain.progress_percent)}
     <p>${drain.progress_percent.toFixed(1)} % done, ${count(drain.copies_left)} of ${count(drain.copies_at_start)} copies left
       (${size(drain.bytes_left)}), remaining time: ${drain.eta_seconds === null ? "unknown" : duration(drain.eta_seconds)}.
@@ -117,8 +122,9 @@ export function drainProgress(drain) {
 
 export function deletions() {
   const { deletions: status, failures } = state;
+  const foreign = status?.foreign_nodes ?? [];
   const isQuiet =
-    !status || (status.waiting.chunks === 0 && status.kept.chunks === 0 && status.unconfirmed_nodes.length === 0);
+    !status || status.waiting.chunks + status.kept.chunks + status.unconfirmed_nodes.length + foreign.length === 0;
   if (isQuiet && !failures.has("deletions")) return nothing;
   return html`<section id="deletions" aria-labelledby="deletions-title">
     <h2 id="deletions-title">Deletions</h2>
@@ -134,7 +140,12 @@ export function deletions() {
         ${names(status.unconfirmed_nodes)}.</p>`
           : nothing
       }
-      <div class="buttons">${actionButton("Keep them", keepChunks())}${actionButton("Approve the deletion", approveDeletions())}</div>`
+      ${foreign.length > 0 ? html`<p>Nodes from another cluster: ${names(foreign)}.</p>` : nothing}
+      <div class="buttons">${actionButton("Keep them", keepChunks())}${
+        typeof status.as_of === "number"
+          ? actionButton("Approve the deletion", approveDeletions(status.as_of))
+          : html`<p>The count is incomplete.</p>`
+      }</div>`
         : nothing
     }
   </section>`;

@@ -1,0 +1,80 @@
+//! Routes that check if files can be read, now or after nodes stop.
+
+use axum::extract::State;
+use utoipa::IntoParams;
+use utoipa_axum::{router::OpenApiRouter, routes};
+use zephyrfs_service::{FileListQuery, Limits};
+
+use super::lists::PageParams;
+use crate::response_message::ResponseMessage;
+use crate::rest::api_error::ApiError;
+use crate::rest::dto::{self, CheckStopResponse, ErrorBody, FileHealth, Id, List, OptionalId};
+use crate::rest::request::{FreshnessParams, FromQuery, Query, QueryPairs, ReadContext};
+use crate::rest::response::{ApiResult, respond};
+use crate::rest::state::RestState;
+
+pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
+    OpenApiRouter::default()
+        .routes(routes!(fsck))
+        .routes(routes!(ok_to_stop))
+}
+
+/// List files with their health
+///
+/// Pages of large files have fewer items than the limit. Continue until `next_page_token` is null.
+#[utoipa::path(
+    get, path = "/api/v1/fsck", operation_id = "check_files", tag = "files",
+    params(
+        ("prefix" = Option<OptionalId>, Query, description = "Check only files whose ids start with this text."),
+        PageParams, FreshnessParams,
+    ),
+    responses((status = 200, description = "A page of files", body = List<FileHealth>)),
+)]
+async fn fsck(
+    State(state): State<RestState>,
+    Query(query): Query<FileListQuery>,
+    ReadContext(context): ReadContext,
+) -> ApiResult<List<FileHealth>> {
+    respond(state.service.check_files(query, context).await, dto::list_page)
+}
+
+/// Nodes that would stop together.
+#[derive(IntoParams)]
+#[into_params(parameter_in = Query)]
+struct StopParams {
+    /// Id of a node; can be repeated. Required without `zone`.
+    #[param(value_type = Option<Vec<Id>>)]
+    node_ids: Vec<String>,
+    /// Adds all nodes of this zone. A zone without nodes is an error.
+    zone: Option<String>,
+}
+
+impl FromQuery for StopParams {
+    fn from_query(pairs: &QueryPairs<'_>, _: &Limits) -> Result<Self, ApiError> {
+        Ok(Self {
+            node_ids: pairs.all("node_ids")?,
+            zone: pairs.not_empty("zone")?,
+        })
+    }
+}
+
+/// Check that all data stays readable if nodes stop together
+///
+/// Any doubt makes `ok` false, also a check that does not finish before the timeout.
+#[utoipa::path(
+    get, path = "/api/v1/ok-to-stop", operation_id = "check_stop", tag = "nodes", params(StopParams, FreshnessParams),
+    responses(
+        (status = 200, description = "The answer, with the reasons and the files at risk", body = CheckStopResponse),
+        (status = 404, description = "A node is unknown.", body = ErrorBody),
+    ),
+)]
+async fn ok_to_stop(
+    State(state): State<RestState>,
+    Query(StopParams { node_ids, zone }): Query<StopParams>,
+    ReadContext(context): ReadContext,
+) -> ApiResult<CheckStopResponse> {
+    let checked = state
+        .service
+        .check_stop(node_ids, zone.unwrap_or_default(), context);
+    respond(checked.await, ResponseMessage::success)
+}

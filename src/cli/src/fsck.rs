@@ -1,0 +1,102 @@
+//! `coordinator fsck`: lists files with their health.
+
+use std::collections::BTreeMap;
+
+use clap::Args;
+use serde::Serialize;
+use zephyrfs_client::Request;
+use zephyrfs_proto::rest::{FileHealth, List};
+
+use crate::arguments::ClientArgs;
+use crate::display;
+use crate::exit::CliError;
+use crate::list::MAX_PAGE_SIZE;
+use crate::session::Session;
+use crate::table::{self, Align};
+
+/// List files as healthy, degraded, unconfirmed, unavailable or lost; exit code 2 if any is unavailable or lost
+#[derive(Debug, Args)]
+pub(crate) struct FsckCommand {
+    #[command(flatten)]
+    pub(crate) client: ClientArgs,
+    /// Check only files whose ids start with this text
+    prefix: Option<String>,
+    /// Count healthy files, but do not list them
+    #[arg(long)]
+    unhealthy: bool,
+}
+
+#[derive(Default, Serialize)]
+struct Report {
+    items: Vec<FileHealth>,
+    /// Number of files by health.
+    counts: BTreeMap<String, u64>,
+}
+
+impl FsckCommand {
+    /// Checks all pages of files.
+    ///
+    /// # Errors
+    /// `Rejected` if a file cannot be read; any [`CliError`] of a read.
+    pub(crate) async fn run(self, session: &mut Session<'_>) -> Result<(), CliError> {
+        let (mut report, mut token) = (Report::default(), String::new());
+        loop {
+            let request = Request::get(["fsck"])
+                .query("prefix", self.prefix.as_deref().unwrap_or_default())
+                .query("limit", MAX_PAGE_SIZE.to_string())
+                .query("page_token", token.as_str());
+            let page: List<FileHealth> = session.send(&request).await?.read()?;
+            for file in page.items {
+                *report.counts.entry(file.health.clone()).or_default() += 1;
+                if !self.unhealthy || file.health != "healthy" {
+                    report.items.push(file);
+                }
+            }
+            match page.next_page_token.filter(|next| !next.is_empty()) {
+                Some(next) if next == token => {
+                    return Err(CliError::Local(
+                        "the check is incomplete: a page refers to itself".to_owned(),
+                    ));
+                }
+                Some(next) => token = next,
+                None => break,
+            }
+        }
+        // A closed pipe must not hide the verdict.
+        let printed = session.output.result(&report, render);
+        let unreadable = ["unavailable", "lost"]
+            .into_iter()
+            .filter_map(|health| report.counts.get(health));
+        match unreadable.sum::<u64>() {
+            0 => printed,
+            files => Err(CliError::Rejected(format!(
+                "unreadable files: {files}; `coordinator why file ID` shows the reason"
+            ))),
+        }
+    }
+}
+
+fn render(Report { items, counts }: &Report) -> String {
+    let header = [
+        ("FILE", Align::Left),
+        ("HEALTH", Align::Left),
+        ("AFFECTED CHUNKS", Align::Right),
+    ];
+    let rows = items.iter().map(|file| {
+        vec![
+            display::text(&file.file_id),
+            display::text(&file.health),
+            format!("{} of {}", file.affected_chunks, file.chunks),
+        ]
+    });
+    let mut text = if items.is_empty() {
+        String::new()
+    } else {
+        table::rows(&header, rows) + "\n"
+    };
+    text.push_str(&format!("Files checked: {}", counts.values().sum::<u64>()));
+    for (health, files) in counts {
+        text.push_str(&format!(", {files} {}", display::text(health)));
+    }
+    text + "\n"
+}

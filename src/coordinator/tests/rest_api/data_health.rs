@@ -1,0 +1,237 @@
+//! Health of files, the check before nodes stop, problems, and an operator's decisions.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use zephyrfs_coordinator::service::{ChunkDescription, Repair, RequestContext};
+
+use crate::operations::{add, repair_until, text, with_nodes};
+use crate::server::Server;
+
+fn column<'v>(items: &'v Value, field: &str) -> Vec<&'v str> {
+    items
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|item| text(&item[field]))
+        .collect()
+}
+
+async fn until_problems(server: &Server, repair: &mut Repair, kinds: &[&str]) {
+    repair_until(server, repair, "/api/v1/repair", |_, body| {
+        column(&body["problems"], "kind") == kinds
+    })
+    .await;
+}
+
+async fn report(server: &Server, node: &str, chunk: &str) {
+    let chunk = ChunkDescription {
+        chunk_id: chunk.to_owned(),
+        hash: format!("hash of {chunk}"),
+        size: 1_000,
+        index: 0,
+    };
+    let reported = server
+        .service
+        .report_chunks(node.to_owned(), vec![chunk], RequestContext::default());
+    reported.await.unwrap();
+}
+
+async fn register(server: &Server, id: &str, address: &str, capabilities: Value) {
+    let body = json!({"node_id": id, "addresses": [address], "storage_capacity": 1_000_000_000, "capabilities": capabilities});
+    assert_eq!(server.post("/api/v1/nodes/register", body).await.status, 200);
+}
+
+/// Asserts that nodes cannot be stopped, and returns the files at risk.
+async fn refused(server: &Server, query: &str, reason: &str) -> Value {
+    let check = server.get(&format!("/api/v1/ok-to-stop?{query}")).await.body;
+    assert!(
+        check["ok"] == false && check["reasons"].to_string().contains(reason),
+        "{check}"
+    );
+    check["files"].clone()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn fsck_and_why_name_each_condition() {
+    let (server, _) = with_nodes(3).await;
+    assert_eq!(
+        server.get("/api/v1/fsck").await.body["items"][0]["health"],
+        "healthy"
+    );
+    let conditions = ["degraded", "lost", "unavailable", "unconfirmed"];
+    for name in conditions {
+        server.register_file(&format!("x-{name}"), &["c", name]).await;
+    }
+    add(&server, "degraded", &["n2".to_owned()]).await;
+    for (chunk, removed) in [
+        ("lost", json!(["n1", "n2", "n3"])),
+        ("unavailable", json!(["n2", "n3"])),
+    ] {
+        add(&server, chunk, &["n1", "n2", "n3"].map(str::to_owned)).await;
+        let body = json!({"node_ids": removed, "operation": "remove"});
+        server
+            .put(&format!("/api/v1/chunks/{chunk}/locations"), body)
+            .await;
+    }
+    server.expire("n1").await;
+    let page = server.get("/api/v1/fsck?prefix=x-").await.body;
+    assert_eq!(column(&page["items"], "health"), conditions);
+    for name in conditions {
+        let why = server.get(&format!("/api/v1/why/file/x-{name}")).await.body;
+        assert!(
+            text(&why["summary"]).starts_with(&format!("File x-{name} is {name}")),
+            "{why}"
+        );
+    }
+    server.get("/api/v1/why/file/y").await.assert_error(404, "file y");
+    let kinds = [
+        "files_lost",
+        "files_unavailable",
+        "nodes_dead",
+        "files_degraded",
+        "files_unconfirmed",
+    ];
+    until_problems(&server, &mut Repair::default(), &kinds).await;
+    let metrics = server.metrics().await;
+    for line in [
+        r#"coordinator_problems{kind="files_lost",severity="critical"} 1"#,
+        r#"coordinator_files_at_risk{health="lost"} 1"#,
+        "coordinator_chunks_without_source 2",
+    ] {
+        assert!(metrics.contains(line), "{line}: {metrics}");
+    }
+    server.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn fsck_page_ends_after_a_large_file() {
+    let (server, _) = with_nodes(1).await;
+    let chunks: Vec<_> = (0..5_000).map(|number| number.to_string()).collect();
+    server
+        .register_file("big", &chunks.iter().map(String::as_str).collect::<Vec<_>>())
+        .await;
+    let first = server.get("/api/v1/fsck").await.body;
+    assert_eq!(column(&first["items"], "file_id"), ["big"]);
+    let path = format!("/api/v1/fsck?page_token={}", text(&first["next_page_token"]));
+    let last = server.get(&path).await.body;
+    assert_eq!(column(&last["items"], "file_id"), ["f"]);
+    assert!(last["next_page_token"].is_null());
+    server.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn maintenance_of_the_last_copy_warns_and_all_its_files_are_listed() {
+    let (server, _) = with_nodes(3).await;
+    server.register_file("same", &["c"]).await;
+    for (node, warns) in [("n1", false), ("n2", false), ("n3", true)] {
+        let set = server
+            .post(&format!("/api/v1/nodes/{node}/maintenance"), json!({"for": "1h"}))
+            .await;
+        assert_eq!(
+            text(&set.body["message"]).contains("unreadable"),
+            warns,
+            "{set:?}"
+        );
+    }
+    assert_eq!(
+        refused(&server, "node_ids=n3", "in maintenance").await,
+        json!(["f", "same"])
+    );
+    server.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn any_doubt_forbids_a_stop() {
+    let server = Server::start().await;
+    register(&server, "a", "host:1", json!({"zone": "east"})).await;
+    register(&server, "twin", "http://HOST:1/", json!({})).await;
+    register(&server, "b", "host:2", json!({})).await;
+    server.register_file("f", &["c"]).await;
+    assert_eq!(
+        refused(&server, "zone=east", "never confirmed").await,
+        json!(["f"])
+    );
+    add(&server, "c", &["a", "twin"].map(str::to_owned)).await;
+    refused(&server, "node_ids=a", "same address").await;
+    add(&server, "c", &["b".to_owned()]).await;
+    assert_eq!(server.get("/api/v1/ok-to-stop?zone=east").await.body["ok"], true);
+    report(&server, "a", "stray").await;
+    assert_eq!(refused(&server, "node_ids=a", "unknown chunks").await, json!([]));
+    register(&server, "b", "host:2", json!({})).await;
+    refused(&server, "zone=east&node_ids=twin", "unproven").await;
+    server.expire("b").await;
+    refused(&server, "zone=east&node_ids=twin", "inactive").await;
+    for (query, status, details) in [
+        ("", 400, "node_ids"),
+        ("zone=eats", 400, "zone"),
+        ("node_ids=x", 404, "node x"),
+    ] {
+        server
+            .get(&format!("/api/v1/ok-to-stop?{query}"))
+            .await
+            .assert_error(status, details);
+    }
+    server.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pause_and_disk_fault_are_problems() {
+    let (server, _) = with_nodes(3).await;
+    let mut repair = Repair::default();
+    until_problems(&server, &mut repair, &[]).await;
+    server.post_nothing("/api/v1/repair/pause").await;
+    register(&server, "n4", "n4:1", json!({"disk-fault": "read-only"})).await;
+    until_problems(&server, &mut repair, &["repair_paused", "disk_fault"]).await;
+    let why = server.get("/api/v1/why/node/n4").await.body;
+    assert!(text(&why["summary"]).contains("read-only"), "{why}");
+    server.post_nothing("/api/v1/repair/resume").await;
+    until_problems(&server, &mut repair, &["disk_fault"]).await;
+    for (rate, status, shown) in [(9, 200, 9), (-1, 400, 9), (0, 200, 0)] {
+        let set = server
+            .post("/api/v1/repair/throttle", json!({"bytes_per_second": rate}))
+            .await;
+        assert_eq!(set.status, status);
+        assert_eq!(
+            server.get("/api/v1/repair").await.body["throttle_bytes_per_second"],
+            shown
+        );
+    }
+    server.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn under_replication_is_a_warning_after_the_repair_delay() {
+    let server = Server::start_with(|settings| settings.policy.repair_delay = Duration::from_millis(1)).await;
+    server.register_node("n1").await;
+    server.register_file("f", &["c"]).await;
+    add(&server, "c", &["n1".to_owned()]).await;
+    until_problems(&server, &mut Repair::default(), &["under_replicated"]).await;
+    server.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn approval_covers_only_the_chunks_shown() {
+    let (server, _) = with_nodes(3).await;
+    until_problems(&server, &mut Repair::default(), &[]).await;
+    report(&server, "n1", "shown").await;
+    let shown = server.get("/api/v1/deletions").await.body;
+    report(&server, "n1", "later").await;
+    // A time in the future does not approve chunks in advance either.
+    for (as_of, waiting) in [(&shown["as_of"], 1), (&json!(i64::MAX), 0)] {
+        let approved = server
+            .post_nothing(&format!("/api/v1/deletions/approve?as_of={as_of}"))
+            .await;
+        assert!(
+            text(&approved.body["message"]).starts_with("1 unknown"),
+            "{approved:?}"
+        );
+        assert_eq!(
+            server.get("/api/v1/deletions").await.body["waiting"]["chunks"],
+            waiting
+        );
+    }
+    report(&server, "n1", "last").await;
+    assert_eq!(server.get("/api/v1/deletions").await.body["waiting"]["chunks"], 1);
+    server.end().await;
+}

@@ -1,0 +1,227 @@
+//! Records what a node could read, and starts the deletions that this justifies.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::copies::{NewTask, has_counterpart};
+use crate::context::Context;
+use crate::effects::{Effects, Mutation};
+use crate::id::{ChunkId, NodeId, RequestId, TaskId};
+use crate::response::Response;
+use crate::row::{ChunkRow, NodeRow, ReplicaState, TaskKind, TaskRow};
+use crate::units::Millis;
+use crate::view::{ReadSet, View};
+
+/// Ends tasks to verify copies.
+///
+/// A copy is given up only if enough others were just read and are still stored. Check and change are one command, so two nodes
+/// that verified each other cannot both delete.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecordVerifications {
+    /// Node that read the copies.
+    pub node: NodeId,
+    /// Results. Those without a task, and late ones, are skipped.
+    pub results: Vec<Verification>,
+    /// Target number of replicas per chunk.
+    pub wanted: u32,
+    /// Time for which a result justifies a deletion.
+    pub time: Millis,
+}
+
+/// Result of a task to verify copies.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Verification {
+    /// Id of the chunk.
+    pub chunk: ChunkId,
+    /// Id of the task.
+    pub task: TaskId,
+    /// Deadline that the node was told, in Unix seconds. It limits the age of the result even if the task was renewed.
+    pub deadline: i64,
+    /// Nodes that sent the right content.
+    pub good: Vec<NodeId>,
+    /// Nodes that do not have the chunk, or sent other content.
+    pub bad: Vec<NodeId>,
+    /// Nodes that gave no answer about the chunk.
+    pub unreachable: Vec<NodeId>,
+}
+
+/// What the results show about a node with copies.
+#[derive(Default)]
+struct Findings {
+    has_passed: bool,
+    has_failed: bool,
+    has_lost_copy: bool,
+}
+
+impl RecordVerifications {
+    pub(super) fn reads(&self) -> ReadSet {
+        let ids = || {
+            self.results
+                .iter()
+                .flat_map(|result| [result.chunk.clone(), result.chunk.previous()])
+        };
+        ReadSet {
+            chunks: ids().collect(),
+            tasks: ids().map(|id| (self.node.clone(), id)).collect(),
+            replica_nodes: true,
+            ..ReadSet::default()
+        }
+    }
+
+    pub(super) fn decide(&self, request: RequestId, view: &View, context: &Context) -> Effects {
+        let (mut mutations, mut findings) = (Vec::new(), BTreeMap::new());
+        let (mut started, mut cancelled) = (0, 0);
+        let results: BTreeMap<_, _> = self.results.iter().map(|result| (result.task, result)).collect();
+        for ((_, id), task) in view
+            .tasks
+            .iter()
+            .filter(|((node, _), task)| *node == self.node && task.kind == TaskKind::Verify)
+        {
+            let is_fresh = |result: &&&Verification| {
+                context.now.as_unix_seconds() <= result.deadline.min(task.deadline.as_unix_seconds())
+            };
+            let Some(result) = results.get(&task.id).filter(is_fresh) else {
+                continue;
+            };
+            let mut end = Some(Mutation::DeleteTask(self.node.clone(), id.clone()));
+            // A newer row has other content than the node has read.
+            if let Some(known) = view
+                .referenced_chunk(id)
+                .filter(|row| row.created_at <= task.created_at)
+            {
+                let mut row = without_bad_copies(known, result, task, view, &mut findings);
+                match task
+                    .source
+                    .as_ref()
+                    .and_then(|leaving| view.nodes.get_key_value(leaving))
+                {
+                    Some((leaving, node))
+                        if self.can_spare(&row, (leaving, node), result, view)
+                            && !has_counterpart(id, leaving, view) =>
+                    {
+                        started += 1;
+                        end.take_if(|_| *leaving == self.node);
+                        if node.serves_reads() && row.state_on(leaving) != Some(ReplicaState::Missing) {
+                            row.set_state(leaving, ReplicaState::Deleting);
+                            let deletion = NewTask {
+                                request,
+                                reason: task.reason,
+                                time: self.time,
+                                context,
+                            };
+                            mutations.push(deletion.of(
+                                TaskKind::Delete,
+                                (leaving, id, row.size),
+                                Some(self.node.clone()),
+                            ));
+                        } else {
+                            row.replicas.retain(|replica| replica.node != *leaving);
+                            mutations.push(Mutation::DeleteTask(leaving.clone(), id.clone()));
+                        }
+                    }
+                    Some(_) => cancelled += 1,
+                    None => {}
+                }
+                if row != *known {
+                    mutations.push(Mutation::PutChunk(id.clone(), row));
+                }
+            }
+            mutations.extend(end);
+        }
+        self.record_findings(&findings, view, context, &mut mutations);
+        Effects {
+            mutations,
+            response: Response::DeletionsStarted { started, cancelled },
+        }
+    }
+
+    fn can_spare(
+        &self,
+        row: &ChunkRow,
+        (id, leaving): (&NodeId, &NodeRow),
+        result: &Verification,
+        view: &View,
+    ) -> bool {
+        // Nodes behind one address count once, and not at all if it is the address of the copy to give up.
+        let mut addresses = BTreeSet::from_iter(leaving.serves_reads().then(|| leaving.endpoint()));
+        let others = row
+            .nodes_in(ReplicaState::Stored)
+            .filter(|other| *other != id)
+            .filter_map(|other| view.nodes.get_key_value(other));
+        let good = others.filter(|(other, node)| {
+            node.proves_copy(row.created_at)
+                && if node.exchanges_over_http() {
+                    result.good.contains(other) && addresses.insert(node.endpoint())
+                } else {
+                    !leaving.exchanges_over_http()
+                }
+        });
+        good.count() >= (self.wanted as usize).max(1)
+            && row
+                .state_on(id)
+                .is_some_and(|state| state != ReplicaState::Deleting)
+            && (leaving.serves_reads() || leaving.drain().is_some())
+            && !leaving.disk.may_be_foreign(row.created_at)
+    }
+
+    fn record_findings(
+        &self,
+        findings: &BTreeMap<NodeId, Findings>,
+        view: &View,
+        context: &Context,
+        mutations: &mut Vec<Mutation>,
+    ) {
+        let has_read_others = findings.values().any(|found| found.has_passed);
+        // A node is no witness of its own address.
+        for (id, found) in findings {
+            let Some(node) = view.nodes.get(id) else { continue };
+            let mut disk = node.disk;
+            disk.needs_inventory |= found.has_lost_copy;
+            // A node that is down fails too, but has its own delays.
+            let is_up = view
+                .beats
+                .get(id)
+                .is_some_and(|beat| beat.at > disk.reach.failed_at);
+            if *id != self.node && found.has_passed && !found.has_lost_copy {
+                disk.reach = disk.reach.cleared();
+            } else if *id != self.node && found.has_failed && is_up {
+                disk.reach = disk.reach.failed(&self.node, has_read_others, context.now);
+            }
+            if disk != node.disk {
+                mutations.push(Mutation::PutNode(
+                    id.clone(),
+                    Box::new(NodeRow {
+                        disk,
+                        ..NodeRow::clone(node)
+                    }),
+                ));
+            }
+        }
+    }
+}
+
+/// Returns the chunk in which the copies that failed are missing, and adds to the findings about their nodes.
+fn without_bad_copies(
+    known: &ChunkRow,
+    result: &Verification,
+    task: &TaskRow,
+    view: &View,
+    findings: &mut BTreeMap<NodeId, Findings>,
+) -> ChunkRow {
+    let mut row = known.clone();
+    for id in known.nodes_in(ReplicaState::Stored) {
+        let Some(node) = view.nodes.get(id).filter(|node| node.exchanges_over_http()) else {
+            continue;
+        };
+        let (found, is_bad) = (findings.entry(id.clone()).or_default(), result.bad.contains(id));
+        found.has_passed |= result.good.contains(id);
+        found.has_failed |= is_bad || result.unreachable.contains(id);
+        // The answer may come from another machine, and an inventory may be newer than it.
+        if is_bad && !node.is_unreachable() && node.disk.listed_at < task.created_at {
+            found.has_lost_copy = true;
+            row.set_state(id, ReplicaState::Missing);
+        }
+    }
+    row
+}

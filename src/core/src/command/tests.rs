@@ -1,0 +1,280 @@
+//! The life of a copy across several commands.
+
+use super::{
+    AssignVerifications, Command, HeldChunk, LocationChange, RecordInventory, RecordVerifications,
+    RegisterNode, ReportOrder, RevokeDeletions, TaskRef, UpdateCluster, Verification, VerificationPlan,
+};
+use crate::id::NodeId;
+use crate::repair::{Condition, Hold, hold};
+use crate::row::ReplicaState::{self, Deleting, Missing, Stored};
+use crate::row::{CHUNKS_HTTP, INCARNATION, TaskReason, VERIFIES};
+use crate::testing::{
+    DRAIN, INACTIVE_AFTER, NewFile, TASK_TIME, World, locations, mark_inactive, register, set_state,
+};
+use crate::units::Millis;
+use crate::{ReadSet, Rejection, Response, View};
+
+const NODES: [&str; 3] = ["n1", "n2", "n3"];
+
+fn process(node: &str, incarnation: &str, change: impl FnOnce(&mut RegisterNode)) -> Command {
+    let Command::RegisterNode(mut command) = register(node) else {
+        unreachable!()
+    };
+    command.addresses = vec![node.to_owned()];
+    command.capabilities = [CHUNKS_HTTP, VERIFIES, INCARNATION]
+        .map(|key| (key.to_owned(), incarnation.to_owned()))
+        .into();
+    change(&mut command);
+    Command::RegisterNode(command)
+}
+
+/// Three nodes store the chunk `a`. `change` applies to `n3`.
+fn world_with(change: impl FnOnce(&mut RegisterNode)) -> World {
+    let mut world = World::with_nodes([]);
+    for command in [
+        process("n1", "1", |_| ()),
+        process("n2", "1", |_| ()),
+        process("n3", "1", change),
+    ] {
+        world.apply(command).unwrap();
+    }
+    world.advance(Millis::new(1));
+    world.apply(NewFile::new("f", ["a"]).on(NODES)).unwrap();
+    world.apply(locations("a", LocationChange::Add, NODES)).unwrap();
+    world
+}
+
+fn world() -> World {
+    world_with(|_| ())
+}
+
+fn states(world: &World) -> Vec<ReplicaState> {
+    world
+        .chunk("a")
+        .unwrap()
+        .replicas
+        .iter()
+        .map(|replica| replica.state)
+        .collect()
+}
+
+fn view(world: &World) -> View {
+    world.model().view(&ReadSet {
+        nodes: NODES.map(NodeId::from).into(),
+        ..ReadSet::default()
+    })
+}
+
+/// Has a node verify the others to give up its copy, and returns its report.
+fn verify(world: &mut World, node: &str, good: &[&str], bad: &[&str]) -> Command {
+    let plan = VerificationPlan {
+        chunk: "a".into(),
+        verifier: node.into(),
+        leaving: Some(node.into()),
+        reason: TaskReason::Surplus,
+    };
+    world
+        .apply(Command::AssignVerifications(AssignVerifications {
+            plans: vec![plan],
+            time: TASK_TIME,
+        }))
+        .unwrap();
+    let (task, ids) = (world.task(node, "a").unwrap(), |nodes: &[&str]| {
+        nodes.iter().copied().map(NodeId::from).collect()
+    });
+    let result = Verification {
+        chunk: "a".into(),
+        task: task.id,
+        deadline: task.deadline.as_unix_seconds(),
+        good: ids(good),
+        bad: ids(bad),
+        unreachable: Vec::new(),
+    };
+    Command::RecordVerifications(RecordVerifications {
+        node: node.into(),
+        results: vec![result],
+        wanted: 2,
+        time: TASK_TIME,
+    })
+}
+
+fn after_verification(mut world: World, good: &[&str], bad: &[&str]) -> World {
+    let report = verify(&mut world, "n1", good, bad);
+    world.apply(report).unwrap();
+    world
+}
+
+/// A report of the first process of `n1`.
+fn report(world: &mut World, sequence: u64, last_removal: u64) -> Result<Response, Rejection> {
+    let (row, is_removal) = (world.chunk("a").unwrap(), sequence == last_removal);
+    world.apply(Command::RecordInventory(RecordInventory {
+        node: "n1".into(),
+        held: Vec::from_iter((!is_removal).then(|| HeldChunk {
+            chunk: "a".into(),
+            hash: row.hash,
+            size: row.size,
+        })),
+        removed: Vec::from_iter(is_removal.then(|| "a".into())),
+        missing: Vec::new(),
+        quarantine: TASK_TIME,
+        max_replicas: 10,
+        order: Some(ReportOrder {
+            incarnation: "1".to_owned(),
+            sequence,
+            last_removal,
+        }),
+    }))
+}
+
+#[test]
+fn copy_is_deleted_only_if_enough_others_were_read() {
+    assert_eq!(
+        states(&after_verification(world(), &["n2", "n3"], &[])),
+        [Deleting, Stored, Stored]
+    );
+    assert_eq!(
+        states(&after_verification(world(), &["n1", "n2", "n2"], &[])),
+        [Stored; 3]
+    );
+    assert_eq!(
+        states(&after_verification(world(), &["n2"], &["n3"])),
+        [Stored, Stored, Missing]
+    );
+}
+
+#[test]
+fn nodes_that_verified_each_other_do_not_both_delete() {
+    let mut world = world();
+    for report in [
+        verify(&mut world, "n1", &["n2", "n3"], &[]),
+        verify(&mut world, "n2", &["n1", "n3"], &[]),
+    ] {
+        world.apply(report).unwrap();
+    }
+    assert_eq!(states(&world), [Deleting, Stored, Stored]);
+}
+
+#[test]
+fn late_verification_deletes_nothing() {
+    let mut world = world();
+    let report = verify(&mut world, "n1", &["n2", "n3"], &[]);
+    world.advance(TASK_TIME.times(2));
+    world.apply(report).unwrap();
+    assert_eq!(states(&world), [Stored; 3]);
+}
+
+#[test]
+fn nodes_at_one_address_count_once() {
+    for address in ["http://N2/", "n1"] {
+        let world = world_with(|node| node.addresses = vec![address.to_owned()]);
+        assert_eq!(
+            states(&after_verification(world, &["n2", "n3"], &[])),
+            [Stored; 3],
+            "{address}"
+        );
+    }
+}
+
+#[test]
+fn verifiable_copy_is_not_given_up_for_a_claimed_one() {
+    let world = world_with(|node| node.capabilities.clear());
+    assert_eq!(
+        states(&after_verification(world, &["n2", "n3"], &[])),
+        [Stored; 3]
+    );
+}
+
+#[test]
+fn revoked_deletion_holds_a_drain_until_the_node_reports() {
+    let mut world = after_verification(world(), &["n2", "n3"], &[]);
+    world.apply(set_state("n1", DRAIN)).unwrap();
+    let tasks = vec![TaskRef {
+        node: "n1".into(),
+        chunk: "a".into(),
+        id: world.task("n1", "a").unwrap().id,
+    }];
+    world
+        .apply(Command::RevokeDeletions(RevokeDeletions {
+            tasks,
+            needs_inventory: true,
+        }))
+        .unwrap();
+    assert!(world.node("n1").disk.needs_inventory);
+    assert_eq!(
+        hold(&world.chunk("a").unwrap(), &"n1".into(), &view(&world), None, 2),
+        Some(Hold::Missing)
+    );
+    report(&mut world, 1, 0).unwrap();
+    assert_eq!(states(&world), [Stored; 3]);
+}
+
+#[test]
+fn old_news_does_not_override_newer_news() {
+    let (mut world, outdated) = (world(), Err(Rejection::OutdatedReport { node: "n1".into() }));
+    report(&mut world, 2, 2).unwrap();
+    assert_eq!(
+        (report(&mut world, 1, 0), states(&world).len()),
+        (outdated.clone(), 2)
+    );
+    report(&mut world, 4, 3).unwrap();
+    assert_eq!((report(&mut world, 3, 3), states(&world).len()), (outdated, 3));
+}
+
+#[test]
+fn newer_process_has_the_id_until_it_falls_silent() {
+    let (mut world, older) = (world(), process("n1", "1", |node| node.resumes = true));
+    world.apply(process("n1", "2", |_| ())).unwrap();
+    assert_eq!(
+        report(&mut world, 1, 1),
+        Err(Rejection::NodeInUse { node: "n1".into() })
+    );
+    assert_eq!(world.apply(older.clone()), Ok(Response::NodeInUse));
+    assert!(world.node("n1").disk.shared_at.is_some());
+    world.advance(INACTIVE_AFTER);
+    world.apply(older).unwrap();
+    report(&mut world, 1, 1).unwrap();
+}
+
+#[test]
+fn chunk_remembers_that_it_was_stored() {
+    let mut world = world();
+    let condition = |world: &World, id| Condition::of(&world.chunk(id).unwrap(), &view(world), 3);
+    assert_eq!(condition(&world, "a"), Condition::Healthy);
+    world.advance(INACTIVE_AFTER);
+    for (command, expected) in [
+        (
+            locations("a", LocationChange::Remove, ["n1", "n2"]),
+            Condition::Degraded,
+        ),
+        (mark_inactive(["n3"]), Condition::Unavailable),
+        (locations("a", LocationChange::Remove, ["n3"]), Condition::Lost),
+        (NewFile::new("g", ["a", "b"]).on(["n1"]).into(), Condition::Lost),
+        (locations("a", LocationChange::Add, ["n1"]), Condition::Degraded),
+    ] {
+        world.apply(command).unwrap();
+        assert_eq!(condition(&world, "a"), expected);
+    }
+    assert_eq!(condition(&world, "b"), Condition::Unconfirmed);
+}
+
+#[test]
+fn state_recognizes_a_time_from_a_lost_future() {
+    let mut world = world();
+    world.supervise();
+    let (before, seen) = (world.now(), world.now().plus(Millis::from_seconds(4)));
+    world.advance(INACTIVE_AFTER);
+    world.supervise();
+    assert_eq!(
+        [before, seen, world.now()].map(|time| world.cluster().unwrap().never_had(time)),
+        [false, true, false]
+    );
+    for is_news in [true, false] {
+        world
+            .apply(Command::UpdateCluster(UpdateCluster::RolledBack { seen }))
+            .unwrap();
+        assert_eq!(world.cluster().unwrap().was_restored, is_news);
+        world
+            .apply(Command::UpdateCluster(UpdateCluster::FinishRestoration))
+            .unwrap();
+    }
+}

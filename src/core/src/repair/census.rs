@@ -1,0 +1,241 @@
+//! Counts of chunks that follow each change, without a pass over all chunks.
+//!
+//! Events do not contain the previous row, so the census remembers how it counted each chunk. Healthy chunks take no
+//! memory: they are the rest of the total.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+
+use super::chunk_counts::adjust;
+use super::{ChunkCounts, ChunkSummary, Condition, TaskClass};
+use crate::id::{ChunkId, FileId};
+use crate::units::Timestamp;
+
+/// Limit for chunks that only wait for their first confirmation. Each takes about 20 bytes.
+const MAX_UNCONFIRMED: usize = 4_000_000;
+/// Limit for the other chunks of each condition. Each takes about 100 bytes.
+const MAX_PER_CONDITION: u64 = 500_000;
+
+/// Current counts of all chunks.
+#[derive(Debug)]
+pub struct Census {
+    healthy: ChunkSummary,
+    max_per_condition: u64,
+    /// Incremented when changes were missed.
+    generation: u32,
+    /// Chunks that are [`ChunkSummary::UNCONFIRMED`], each with its generation.
+    unconfirmed: BTreeMap<u64, u32>,
+    records: BTreeMap<u64, Record>,
+    sums: Sums,
+    /// Chunks beyond the limits, as the last pass found them, and as the current one does.
+    untracked: ChunkCounts,
+    untracked_in_pass: ChunkCounts,
+    has_overflowed: bool,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Record {
+    summary: ChunkSummary,
+    file: u64,
+    generation: u32,
+}
+
+/// Sums of the records.
+#[derive(Debug, Default)]
+struct Sums {
+    counts: ChunkCounts,
+    by_file: BTreeMap<(u64, Condition), u64>,
+    /// Pending work by the second in which it began.
+    by_age: BTreeMap<(TaskClass, u64), u64>,
+}
+
+/// A collision only makes a count too low by one.
+fn key(id: &str) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::new().hash_one(id)
+}
+
+impl Census {
+    /// Starts with all chunks counted as healthy, with `wanted` copies.
+    pub fn new(wanted: usize) -> Self {
+        Self {
+            healthy: ChunkSummary::new(wanted, Condition::Healthy),
+            max_per_condition: MAX_PER_CONDITION,
+            generation: 0,
+            unconfirmed: BTreeMap::new(),
+            records: BTreeMap::new(),
+            sums: Sums::default(),
+            untracked: ChunkCounts::default(),
+            untracked_in_pass: ChunkCounts::default(),
+            has_overflowed: false,
+        }
+    }
+
+    /// Records the state of a chunk of `file`. `is_pass` is true if the pass over all chunks found it.
+    pub fn record(&mut self, chunk: &ChunkId, file: &FileId, summary: ChunkSummary, is_pass: bool) {
+        let (chunk, generation) = (key(chunk.as_str()), self.generation);
+        self.remove(chunk);
+        if summary == self.healthy {
+            return;
+        }
+        let alike = self.sums.counts.by_condition.get(&summary.condition);
+        let is_unconfirmed = summary == ChunkSummary::UNCONFIRMED;
+        if is_unconfirmed && self.unconfirmed.len() < MAX_UNCONFIRMED {
+            self.unconfirmed.insert(chunk, generation);
+        } else if !is_unconfirmed && alike < Some(&self.max_per_condition) {
+            let record = Record {
+                summary,
+                file: key(file.as_str()),
+                generation,
+            };
+            self.sums.count(&record, 1);
+            self.records.insert(chunk, record);
+        } else {
+            self.has_overflowed = true;
+            self.untracked_in_pass.count(&summary, i64::from(is_pass));
+        }
+    }
+
+    /// Records that a chunk is healthy, or belongs to no file.
+    pub fn forget(&mut self, chunk: &ChunkId) {
+        self.remove(key(chunk.as_str()));
+    }
+
+    fn remove(&mut self, chunk: u64) {
+        if let Entry::Occupied(record) = self.records.entry(chunk) {
+            self.sums.count(&record.remove(), -1);
+        } else {
+            self.unconfirmed.remove(&chunk);
+        }
+    }
+
+    /// Records that changes were missed. The next pass removes the chunks that it does not find.
+    pub const fn invalidate(&mut self) {
+        self.generation = self.generation.saturating_add(1);
+    }
+
+    /// Starts a pass over all chunks. Returns the argument for [`Self::end_pass`].
+    pub fn start_pass(&mut self) -> u32 {
+        self.has_overflowed = false;
+        self.untracked_in_pass = ChunkCounts::default();
+        self.generation
+    }
+
+    /// Ends a pass over all chunks.
+    pub fn end_pass(&mut self, generation: u32) {
+        self.untracked = std::mem::take(&mut self.untracked_in_pass);
+        self.unconfirmed.retain(|_, seen| *seen >= generation);
+        self.records.retain(|_, record| {
+            let is_stale = record.generation < generation;
+            if is_stale {
+                self.sums.count(record, -1);
+            }
+            !is_stale
+        });
+    }
+
+    /// Returns true if some chunks exceed the memory limits, so that only passes count them.
+    pub const fn has_overflowed(&self) -> bool {
+        self.has_overflowed || self.untracked.chunks > 0
+    }
+
+    /// Returns the counts, if `total` chunks belong to files.
+    pub fn counts(&self, total: u64) -> ChunkCounts {
+        let mut counts = self.sums.counts.clone();
+        for (class, waiting) in &mut counts.waiting {
+            let oldest = self.sums.by_age.range((*class, 0)..=(*class, u64::MAX)).next();
+            waiting.oldest = oldest.map(|((_, second), _)| Timestamp::from_millis(second * 1_000));
+        }
+        counts.add(&self.untracked);
+        for condition in self
+            .untracked
+            .by_condition
+            .keys()
+            .filter(|condition| affects_file(**condition))
+        {
+            counts.files.entry(*condition).or_insert(1);
+        }
+        counts.count(&ChunkSummary::UNCONFIRMED, self.unconfirmed.len() as i64);
+        counts.count(&self.healthy, total.saturating_sub(counts.chunks).cast_signed());
+        counts
+    }
+}
+
+fn affects_file(condition: Condition) -> bool {
+    condition == Condition::Degraded || condition.is_unreadable()
+}
+
+impl Sums {
+    fn count(&mut self, Record { summary, file, .. }: &Record, change: i64) {
+        self.counts.count(summary, change);
+        if let Some((class, since)) = summary.pending.zip(summary.since) {
+            adjust(&mut self.by_age, (class, since.as_millis() / 1_000), change);
+        }
+        if affects_file(summary.condition) {
+            self.count_file(*file, -1);
+            adjust(&mut self.by_file, (*file, summary.condition), change);
+            self.count_file(*file, 1);
+        }
+    }
+
+    fn count_file(&mut self, file: u64, change: i64) {
+        let mut conditions = self
+            .by_file
+            .range((file, Condition::Healthy)..=(file, Condition::Lost));
+        if let Some(((_, worst), _)) = conditions.next_back() {
+            adjust(&mut self.counts.files, *worst, change);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Condition::{Degraded, Healthy, Lost};
+    use super::{Census, ChunkSummary, Condition};
+
+    fn record(census: &mut Census, chunk: &str, condition: Condition, is_pass: bool) {
+        census.record(
+            &chunk.into(),
+            &"f".into(),
+            ChunkSummary::new(1, condition),
+            is_pass,
+        );
+    }
+
+    #[test]
+    fn file_counts_once_with_its_worst_chunk() {
+        let mut census = Census::new(3);
+        for (chunk, condition) in [("a", Degraded), ("b", Degraded), ("b", Lost)] {
+            record(&mut census, chunk, condition, false);
+        }
+        assert_eq!(
+            census.counts(5).by_condition,
+            [(Healthy, 3), (Degraded, 1), (Lost, 1)].into()
+        );
+        assert_eq!(census.counts(5).files, [(Lost, 1)].into());
+        census.forget(&"b".into());
+        assert_eq!(census.counts(5).files, [(Degraded, 1)].into());
+        census.forget(&"a".into());
+        assert_eq!(census.counts(5), Census::new(3).counts(5));
+    }
+
+    #[test]
+    fn pass_counts_chunks_beyond_the_memory_limit() {
+        let mut census = Census {
+            max_per_condition: 1,
+            ..Census::new(3)
+        };
+        for _ in 0..2 {
+            let pass = census.start_pass();
+            for chunk in ["a", "b", "c"] {
+                record(&mut census, chunk, Lost, true);
+                record(&mut census, chunk, Lost, false);
+            }
+            census.end_pass(pass);
+            assert_eq!((census.records.len(), census.counts(5).without_source), (1, 3));
+        }
+        census.forget(&"a".into());
+        assert!(census.has_overflowed());
+        assert_eq!(census.counts(5).files, [(Lost, 1)].into());
+    }
+}

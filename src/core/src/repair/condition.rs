@@ -1,0 +1,89 @@
+//! Whether a chunk or a file can be read, and how safe it is. All reports about health come from here.
+
+use serde::{Deserialize, Serialize};
+
+use super::NodeLookup;
+use crate::row::{ChunkRow, ObservedState, ReplicaState};
+
+/// Condition of a chunk, from best to worst. A file has that of its worst chunk.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Condition {
+    /// The desired number of confirmed copies can be read.
+    Healthy,
+    /// Fewer can be read, but at least one.
+    Degraded,
+    /// No node has ever confirmed a copy: the upload is incomplete, or the nodes do not confirm.
+    Unconfirmed,
+    /// No copy can be read now, but one may return with its node or disk.
+    Unavailable,
+    /// The chunk was stored, and no copy is expected back.
+    Lost,
+}
+
+impl Condition {
+    /// All conditions, from best to worst.
+    pub const ALL: [Self; 5] = [
+        Self::Healthy,
+        Self::Degraded,
+        Self::Unconfirmed,
+        Self::Unavailable,
+        Self::Lost,
+    ];
+
+    /// Returns the condition of a chunk of which `wanted` copies are desired.
+    pub fn of(chunk: &ChunkRow, nodes: &impl NodeLookup, wanted: usize) -> Self {
+        let (mut readable, mut is_presumed, mut may_be_read, mut may_return) = (0, false, false, false);
+        for replica in &chunk.replicas {
+            let Some(node) = nodes.node(&replica.node) else {
+                // It registered after the caller read the nodes.
+                readable += usize::from(replica.state == ReplicaState::Stored);
+                continue;
+            };
+            let is_up = node.serves_reads() && !node.is_unreachable();
+            let is_expected = !node.is_removed()
+                && !matches!(
+                    node.observed,
+                    ObservedState::Inactive {
+                        written_off: true,
+                        ..
+                    }
+                );
+            match replica.state {
+                ReplicaState::Stored => {
+                    readable += usize::from(is_up && !node.disk.has_lost_copy(chunk.created_at));
+                    may_return |= is_expected;
+                }
+                ReplicaState::Assigned if node.may_serve(chunk, replica.state) => {
+                    is_presumed = true;
+                    may_be_read |= is_up;
+                }
+                ReplicaState::Missing => may_return |= is_expected && node.disk_fault().is_some(),
+                ReplicaState::Assigned | ReplicaState::Fetching | ReplicaState::Deleting => {}
+            }
+        }
+        match readable {
+            1.. if readable >= wanted => Self::Healthy,
+            1.. => Self::Degraded,
+            0 if !chunk.was_stored() && (may_be_read || !is_presumed) => Self::Unconfirmed,
+            0 if may_return || is_presumed => Self::Unavailable,
+            0 => Self::Lost,
+        }
+    }
+
+    /// Returns true if data that clients rely on cannot be read.
+    pub const fn is_unreadable(self) -> bool {
+        matches!(self, Self::Unavailable | Self::Lost)
+    }
+
+    /// Returns the name in the APIs and metrics.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Healthy => "healthy",
+            Self::Degraded => "degraded",
+            Self::Unconfirmed => "unconfirmed",
+            Self::Unavailable => "unavailable",
+            Self::Lost => "lost",
+        }
+    }
+}

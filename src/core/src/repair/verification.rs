@@ -1,0 +1,80 @@
+//! Who verifies which copies, and which nodes cannot be told apart by their address.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{NodeLiveness, NodeLookup};
+use crate::id::NodeId;
+use crate::row::{ChunkRow, ReplicaState};
+
+/// Returns the nodes whose copies can be read to verify them.
+pub fn holders_to_verify<'a>(
+    chunk: &'a ChunkRow,
+    nodes: &'a impl NodeLookup,
+) -> impl Iterator<Item = &'a NodeId> {
+    chunk.nodes_in(ReplicaState::Stored).filter(|id| {
+        nodes
+            .node(id)
+            .is_some_and(|node| node.exchanges_over_http() && node.serves_reads())
+    })
+}
+
+/// Chooses a node to verify a chunk: `preferred`, or else one without a copy, or else any for which `is_eligible` is true.
+pub fn choose_verifier<'a>(
+    chunk: &ChunkRow,
+    preferred: Option<&'a NodeId>,
+    nodes: &'a impl NodeLookup,
+    seed: u64,
+    is_eligible: impl Fn(&NodeId) -> bool,
+) -> Option<&'a NodeId> {
+    /// Limits the search if nearly all nodes are busy.
+    const MAX_TRIED: usize = 64;
+    let is_able = |id: &&NodeId| {
+        let has_task = matches!(
+            chunk.state_on(id),
+            Some(ReplicaState::Fetching | ReplicaState::Deleting)
+        );
+        !has_task
+            && !nodes.is_late(id)
+            && nodes
+                .node(id)
+                .is_some_and(|node| node.verifies() && node.serves_reads())
+            && is_eligible(id)
+    };
+    let all = nodes.verifiers();
+    let (before, after) = all.split_at(seed.checked_rem(all.len() as u64)? as usize);
+    let others = || after.iter().chain(before).take(MAX_TRIED).filter(is_able);
+    // Sometimes any node takes a turn, because the usual one may be unable to reach the others.
+    let is_usual = !(seed >> 32).is_multiple_of(8);
+    preferred
+        .filter(is_able)
+        .or_else(|| others().find(|id| chunk.replica_on(id).is_none()))
+        .filter(|_| is_usual)
+        .or_else(|| others().next())
+}
+
+/// Returns the running nodes whose address belongs to another one: that with the fewest failures, or the oldest.
+pub fn address_sharers<'a>(nodes: impl Iterator<Item = NodeLiveness<'a>>) -> BTreeSet<&'a NodeId> {
+    let mut by_address = BTreeMap::<_, Vec<_>>::new();
+    for node in nodes.filter(|node| node.row.exchanges_over_http() && node.row.serves_reads()) {
+        by_address.entry(node.row.endpoint()).or_default().push(node);
+    }
+    let mut sharers = BTreeSet::new();
+    for group in by_address.values() {
+        let Some(owner) = group
+            .iter()
+            .min_by_key(|node| (node.row.disk.reach.failures, node.row.registered_at))
+        else {
+            continue;
+        };
+        // Otherwise one machine has replaced the other.
+        let outlived = |one: &NodeLiveness<'_>, other: &NodeLiveness<'_>| {
+            one.last > Some(other.row.registered_at.max(other.row.disk.since))
+        };
+        let shares = |node: &&NodeLiveness<'a>| {
+            node.id != owner.id
+                && (node.row.disk.reach.shares_address || outlived(owner, node) && outlived(node, owner))
+        };
+        sharers.extend(group.iter().filter(shares).map(|node| node.id));
+    }
+    sharers
+}

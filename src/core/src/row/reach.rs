@@ -1,0 +1,109 @@
+//! Whether others can read the copies of a node at its address. Heartbeats show only the other direction.
+
+use serde::{Deserialize, Serialize};
+
+use crate::id::NodeId;
+use crate::units::Timestamp;
+
+/// Consecutive failed verifications after which a node is unreachable.
+const MAX_FAILURES: u32 = 3;
+
+/// What is known about reading from a node.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Reach {
+    /// Consecutive failed verifications.
+    pub failures: u32,
+    /// Time of the last one.
+    pub failed_at: Timestamp,
+    /// Digest of the id of the node that reported it.
+    pub witness: u32,
+    /// Another running node has the same address, and is taken for its owner.
+    pub shares_address: bool,
+    /// Time since when the copies on the node do not count, and it gets no new ones.
+    pub unreachable_since: Option<Timestamp>,
+}
+
+impl Reach {
+    /// Returns the state after `witness` could not read a copy. The fault may be its own, so it does not count twice in a
+    /// row unless it could read from others.
+    #[must_use]
+    pub fn failed(self, witness: &NodeId, has_read_others: bool, now: Timestamp) -> Self {
+        let [a, b, c, d, ..] = *blake3::hash(witness.as_str().as_bytes()).as_bytes();
+        let witness = u32::from_le_bytes([a, b, c, d]);
+        if self.failures >= MAX_FAILURES || witness == self.witness && !has_read_others {
+            return self;
+        }
+        Self {
+            failures: self.failures + 1,
+            failed_at: now,
+            witness,
+            ..self
+        }
+        .judged(now)
+    }
+
+    /// Returns the state without the failures.
+    #[must_use]
+    pub fn cleared(self) -> Self {
+        Self {
+            shares_address: self.shares_address,
+            unreachable_since: self.unreachable_since.filter(|_| self.shares_address),
+            ..Self::default()
+        }
+    }
+
+    /// Returns the state after the addresses of all nodes were compared.
+    #[must_use]
+    pub fn sharing(self, shares_address: bool, now: Timestamp) -> Self {
+        Self {
+            shares_address,
+            ..self
+        }
+        .judged(now)
+    }
+
+    fn judged(self, now: Timestamp) -> Self {
+        let is_unreachable = self.shares_address || self.failures >= MAX_FAILURES;
+        Self {
+            unreachable_since: is_unreachable.then(|| self.unreachable_since.unwrap_or(now)),
+            ..self
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn after(reports: [(&str, bool); 3]) -> Reach {
+        reports
+            .into_iter()
+            .fold(Reach::default(), |reach, (witness, others)| {
+                reach.failed(&witness.into(), others, Timestamp::EPOCH)
+            })
+    }
+
+    #[test]
+    fn isolated_witness_cannot_make_a_node_unreachable() {
+        assert_eq!(after([("a", false); 3]).unreachable_since, None);
+        assert!(after([("a", true); 3]).unreachable_since.is_some());
+        assert!(
+            after([("a", false), ("b", false), ("a", false)])
+                .unreachable_since
+                .is_some()
+        );
+    }
+
+    #[test]
+    fn successful_read_does_not_excuse_a_shared_address() {
+        let failing = after([("a", true); 3]);
+        assert_eq!(failing.cleared(), Reach::default());
+        assert!(
+            failing
+                .sharing(true, Timestamp::EPOCH)
+                .cleared()
+                .unreachable_since
+                .is_some()
+        );
+    }
+}

@@ -1,0 +1,108 @@
+//! Changes of tables that are in use. They wait for old transactions, so the leader makes them in the background. Older
+//! versions work with the changed tables.
+
+use std::time::Duration;
+
+use sqlx::{AssertSqlSafe, Executor as _, query_scalar};
+
+use crate::connect::Connector;
+use crate::error::StoreError;
+use crate::session::Session;
+
+/// Table, column and its values since data version 7.
+const CHECKS: [(&str, &str, &str); 2] = [
+    (
+        "chunk_replicas",
+        "state",
+        "'assigned', 'stored', 'deleting', 'fetching', 'missing'",
+    ),
+    ("tasks", "kind", "'replicate', 'delete', 'verify'"),
+];
+
+/// Key in the index of copies by node. The ids themselves would make registering files much slower.
+pub(crate) const COPY_KEY: &str = "((hashtext(node_id)::bigint << 32) + 2147483648 + hashtext(chunk_id))";
+const NODE_INDEX: &str = "chunk_replicas_by_node ON chunk_replicas";
+
+/// Alters tables that the current transaction has created.
+pub(crate) async fn alter_new_tables(transaction: &mut Session) -> Result<(), StoreError> {
+    allow_new_values(transaction).await?;
+    // Compatible databases may lack the function, and work without the index.
+    let can_hash = query_scalar::<_, bool>(
+        "SELECT EXISTS (SELECT 1 FROM pg_catalog.pg_proc WHERE proname = 'hashtext')",
+    );
+    if can_hash.fetch_one(&mut *transaction).await? {
+        let statement = format!("CREATE INDEX {NODE_INDEX} ({COPY_KEY})");
+        transaction.execute(AssertSqlSafe(statement)).await?;
+    }
+    Ok(())
+}
+
+/// Makes the missing changes on a connection of its own.
+pub(crate) async fn alter_used_tables(connector: &Connector) -> Result<(), StoreError> {
+    let connection = &mut connector.connect(Duration::ZERO).await?;
+    // Requests queue behind a statement that waits for its table.
+    connection.set(&[("lock_timeout", "100".to_owned())]).await?;
+    allow_new_values(connection).await?;
+    // The statement of a previous leader may still be running.
+    let is_building: bool = query_scalar(
+        "SELECT EXISTS (SELECT 1 FROM pg_catalog.pg_stat_progress_create_index \
+         WHERE datname = current_database() AND relid = to_regclass('chunk_replicas'))",
+    )
+    .fetch_one(&mut *connection)
+    .await?;
+    if is_building || has_node_index(connection).await? {
+        return Ok(());
+    }
+    tracing::info!("Building the index of copies by node");
+    connection.set(&[("lock_timeout", "0".to_owned())]).await?;
+    // An interrupted build leaves an invalid index.
+    connection
+        .execute_outside_transaction("DROP INDEX CONCURRENTLY IF EXISTS chunk_replicas_by_node")
+        .await?;
+    connection
+        .execute_outside_transaction(&format!("CREATE INDEX CONCURRENTLY {NODE_INDEX} ({COPY_KEY})"))
+        .await?;
+    tracing::info!("Built the index of copies by node");
+    Ok(())
+}
+
+/// Replaces the constraints of the first version. Existing rows satisfy the new ones and are not read.
+pub(crate) async fn allow_new_values(connection: &mut Session) -> Result<(), StoreError> {
+    for (table, column, values) in CHECKS {
+        if !has_new_check(connection, table).await? {
+            let statement = format!(
+                "ALTER TABLE {table} DROP CONSTRAINT {table}_{column}_check, \
+                 ADD CONSTRAINT {table}_values_7 CHECK ({column} IN ({values})) NOT VALID"
+            );
+            connection.execute(AssertSqlSafe(statement)).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns true if the tables accept the values of the newest data version.
+pub(crate) async fn allows_new_values(connection: &mut Session) -> Result<bool, StoreError> {
+    for (table, ..) in CHECKS {
+        if !has_new_check(connection, table).await? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+async fn has_new_check(connection: &mut Session, table: &str) -> Result<bool, StoreError> {
+    let exists = query_scalar(
+        "SELECT EXISTS (SELECT 1 FROM pg_catalog.pg_constraint \
+         WHERE conrelid = to_regclass($1) AND conname = $1 || '_values_7')",
+    );
+    Ok(exists.bind(table).fetch_one(connection).await?)
+}
+
+/// Returns true if the index of copies by node is complete.
+pub(crate) async fn has_node_index(connection: &mut Session) -> Result<bool, StoreError> {
+    let exists = query_scalar(
+        "SELECT EXISTS (SELECT 1 FROM pg_catalog.pg_index \
+         WHERE indexrelid = to_regclass('chunk_replicas_by_node') AND indisvalid)",
+    );
+    Ok(exists.fetch_one(connection).await?)
+}

@@ -1,0 +1,113 @@
+//! What else a draining node may hold once it has no stored copy.
+
+use std::fmt;
+use std::time::Instant;
+
+use zephyrfs_core::command::PAGE;
+use zephyrfs_core::id::{ChunkId, NodeId};
+use zephyrfs_core::repair::{Hold, NodeLiveness, NodeLookup, hold};
+use zephyrfs_core::row::DiskEvidence;
+use zephyrfs_core::{ReadSet, Usage};
+
+use crate::engine::local;
+use crate::node_map::NodeMap;
+use crate::{Service, ServiceError};
+
+/// Reason why a node without stored copies cannot be switched off.
+#[derive(Debug)]
+pub(crate) enum Obstacle {
+    Chunk(ChunkId, Hold),
+    Inventory { was_asked: bool },
+    Unlisted { reported: u64, known: u64 },
+    Restored,
+}
+
+impl fmt::Display for Obstacle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+Self::Chunk(id, Hold::Stored | Hold::Deleting) => write!(f, "the node has not deleted chunk {id} yet"),
+Self::Chunk(id, Hold::Unconfirmed) => write!(f, "the node may have chunk {id} without having confirmed it, and too few other nodes have confirmed a copy; see `coordinator why chunk {id}`"),
+Self::Chunk(id, Hold::Missing) => write!(f, "chunk {id} may be on a disk of the node that is away or read-only, and too few other copies are verified; see `coordinator why chunk {id}`"),
+Self::Chunk(id, Hold::Unknown) => write!(f, "the node has unknown chunks, such as {id}; see `coordinator deletions status`"),
+Self::Inventory { .. } => f.write_str("waiting for an inventory of the node"),
+Self::Unlisted { reported, known } => write!(f, "the node reports {reported} chunks, but only {known} are known; have it send an inventory, or unregister it to give them up"),
+Self::Restored => f.write_str("the node has not listed all its disks since the state was restored; see `coordinator deletions status`"), }
+    }
+}
+
+impl Service {
+    pub(crate) async fn usage_of(&self, node: &NodeId) -> Result<Usage, ServiceError> {
+        let view = self.engine.view(
+            ReadSet {
+                usage: vec![node.clone()],
+                ..ReadSet::default()
+            },
+            local(),
+        );
+        Ok(self
+            .read("the usage of a node", None, view)
+            .await?
+            .value
+            .usage
+            .remove(node)
+            .unwrap_or_default())
+    }
+
+    /// Returns the first reason why the drain of a node cannot end.
+    pub(crate) async fn drain_obstacle(
+        &self,
+        id: &NodeId,
+        node_map: &NodeMap,
+        deadline: Option<Instant>,
+    ) -> Result<Option<Obstacle>, ServiceError> {
+        let Some((node, drain)) = node_map.node(id).and_then(|node| Some((node, node.drain()?))) else {
+            return Ok(None);
+        };
+        let (disk, beat) = (&node.disk, node_map.last_beat(id));
+        let is_listed = disk.listed_at >= drain.since.max(disk.since);
+        let is_empty = NodeLiveness::new(id, node, beat.as_ref()).has_chunks == Some(false)
+            && beat.is_some_and(|beat| beat.at > drain.since);
+        let (cluster, wanted) = (
+            self.cluster_state.get(),
+            self.policy().replication_factor as usize,
+        );
+        let (mut cursor, mut known) = (None, 0);
+        loop {
+            let page = self
+                .read(
+                    "the chunks of a node",
+                    deadline,
+                    self.engine.chunks_on(id, cursor, PAGE),
+                )
+                .await?;
+            known += page.items.len() as u64;
+            for (chunk, row) in page.items {
+                match hold(&row, id, node_map, cluster.as_ref(), wanted) {
+                    Some(Hold::Unconfirmed) if is_listed || is_empty => {}
+                    Some(hold) => return Ok(Some(Obstacle::Chunk(chunk.public(), hold))),
+                    None => {}
+                }
+            }
+            cursor = page.next;
+            if cursor.is_none() {
+                break;
+            }
+        }
+        let reported = beat.map_or(0, |beat| beat.stats.chunks_stored);
+        if disk.evidence == DiskEvidence::Restored && (reported > 0 || node.disk_fault().is_some()) {
+            return Ok(Some(Obstacle::Restored));
+        }
+        // The last number of a silent node includes the copies that were replaced since.
+        if is_listed || !node.serves_reads() || drain.done_at.is_some() {
+            return Ok(None);
+        }
+        let can_be_asked = node.exchanges_over_http() && self.rules_context().tracks_copies();
+        Ok(if can_be_asked && (node.verifies() || reported > known) {
+            Some(Obstacle::Inventory {
+                was_asked: disk.needs_inventory || disk.since > drain.since,
+            })
+        } else {
+            (reported > known).then_some(Obstacle::Unlisted { reported, known })
+        })
+    }
+}

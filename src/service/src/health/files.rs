@@ -1,0 +1,101 @@
+//! Health of single files.
+
+use zephyrfs_core::engine::At;
+use zephyrfs_core::id::{ChunkId, FileId};
+use zephyrfs_core::repair::Condition;
+use zephyrfs_core::row::{ChunkRow, FileRow};
+use zephyrfs_core::{ReadSet, View};
+
+use crate::engine::local_at;
+use crate::engine_error::inconsistent_state;
+use crate::error::ServiceError;
+use crate::node_map::NodeMap;
+use crate::page::{ListPage, encode_token};
+use crate::request::{FileListQuery, RequestContext};
+use crate::state::Service;
+
+/// A page ends with the file that reaches this number of chunks.
+const CHUNKS_PER_PAGE: usize = 5_000;
+
+/// Health of a file.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FileHealth {
+    /// File id.
+    pub id: FileId,
+    /// Condition of its worst chunk.
+    pub condition: Condition,
+    /// Number of chunks.
+    pub chunks: usize,
+    /// Number of chunks that are not healthy.
+    pub affected: usize,
+}
+
+impl Service {
+    /// Returns the health of a page of files, ordered by id. Pages of large files are shorter than the limit.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    pub async fn check_files(
+        &self,
+        query: FileListQuery,
+        context: RequestContext,
+    ) -> Result<At<ListPage<FileHealth>>, ServiceError> {
+        let (deadline, is_first) = (context.deadline, query.page.token.is_empty());
+        let At { index, value: page } = self.list_files(query, context).await?;
+        // Otherwise each page would read all nodes.
+        let node_map = if is_first {
+            self.fresh_node_map(local_at(index), deadline).await?
+        } else {
+            self.cached_node_map(deadline).await?
+        };
+        let (mut reads, mut chunks, mut next_page_token) = (ReadSet::default(), 0, page.next_page_token);
+        for item in page.items {
+            if chunks >= CHUNKS_PER_PAGE {
+                next_page_token = reads.file_chunks.last().map(|(id, _)| encode_token(id.as_str()));
+                break;
+            }
+            chunks += item.file.chunks.len();
+            reads.file_chunks.push((item.id, usize::MAX));
+        }
+        let view = self.engine.view(reads, local_at(index));
+        let At { index, value: view } = self.read("the files' chunks", deadline, view).await?;
+        let mut items = Vec::new();
+        for (id, file) in &view.files {
+            let affected = self.affected_chunks(file, &view, &node_map)?;
+            items.push(FileHealth {
+                id: id.clone(),
+                condition: affected.first().map_or(Condition::Healthy, |(worst, ..)| *worst),
+                chunks: file.chunks.len(),
+                affected: affected.len(),
+            });
+        }
+        let value = ListPage {
+            items,
+            next_page_token,
+        };
+        Ok(At { index, value })
+    }
+
+    /// Returns the chunks of a file that are not healthy, the worst first.
+    pub(crate) fn affected_chunks<'v>(
+        &self,
+        file: &FileRow,
+        view: &'v View,
+        node_map: &NodeMap,
+    ) -> Result<Vec<(Condition, &'v ChunkId, &'v ChunkRow)>, ServiceError> {
+        let wanted = self.policy().replication_factor as usize;
+        let mut affected = Vec::new();
+        for entry in file.chunks.iter() {
+            let (id, row) = view
+                .chunks
+                .get_key_value(&entry.id)
+                .ok_or_else(|| inconsistent_state(&format!("chunk {} of a file does not exist", entry.id)))?;
+            match Condition::of(row, node_map, wanted) {
+                Condition::Healthy => {}
+                condition => affected.push((condition, id, row)),
+            }
+        }
+        affected.sort_by_key(|(condition, ..)| std::cmp::Reverse(*condition));
+        Ok(affected)
+    }
+}

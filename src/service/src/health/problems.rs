@@ -1,0 +1,225 @@
+//! Conditions that need an operator. `status`, the status page, metrics and alerts all show this list.
+
+use std::collections::BTreeMap;
+
+use zephyrfs_core::repair::{ChunkCounts, Condition};
+use zephyrfs_core::row::{ClusterRow, DiskEvidence, NodeRow, NodeStatus};
+use zephyrfs_core::units::Millis;
+
+use super::first_names;
+use crate::node_map::NodeMap;
+use crate::repair::RepairStatistics;
+use crate::state::Service;
+
+/// Older counts may miss a failure: repair is stuck, or is still reading the chunks of a failed node.
+const MAX_COUNT_AGE: Millis = Millis::from_seconds(30);
+
+/// Urgency of a problem.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Severity {
+    /// Data cannot be read, or is not being repaired.
+    Critical,
+    /// An operator should act.
+    Warning,
+    /// Usually ends without an operator.
+    Notice,
+}
+
+impl Severity {
+    /// Returns the name in the APIs and metrics.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Critical => "critical",
+            Self::Warning => "warning",
+            Self::Notice => "notice",
+        }
+    }
+}
+
+macro_rules! problem_kinds {
+    ($($kind:ident, $name:literal, $severity:ident, $title:literal, $advice:literal;)*) => {
+        /// Kind of a problem, the most urgent first.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum ProblemKind {
+            $(#[doc = $title] $kind,)*
+        }
+
+        impl ProblemKind {
+            /// All kinds.
+            pub const ALL: &[Self] = &[$(Self::$kind),*];
+
+            /// Returns the name in the APIs and metrics.
+            pub const fn as_str(self) -> &'static str {
+                match self { $(Self::$kind => $name,)* }
+            }
+
+            /// Returns the urgency.
+            pub const fn severity(self) -> Severity {
+                match self { $(Self::$kind => Severity::$severity,)* }
+            }
+
+            /// Returns the next step for an operator.
+            pub const fn advice(self) -> &'static str {
+                match self { $(Self::$kind => $advice,)* }
+            }
+
+            const fn title(self) -> &'static str {
+                match self { $(Self::$kind => $title,)* }
+            }
+        }
+    };
+}
+
+problem_kinds! {
+    FilesLost, "files_lost", Critical, "Chunks of files are lost",
+        "List the files with `coordinator fsck --unhealthy`. Upload them again, or delete them.";
+    FilesUnavailable, "files_unavailable", Critical, "Chunks of files cannot be read",
+        "They return with their nodes or disks. List the files with `coordinator fsck --unhealthy`.";
+    RepairStopped, "repair_stopped", Critical, "Repair is stopped, because many nodes failed together",
+        "Bring the nodes back. If they are lost, run `coordinator repair release`.";
+    HealthUnknown, "health_unknown", Warning, "The health of the files is not known yet",
+        "The leader has no current counts. `coordinator fsck` checks the files directly.";
+    UnderReplicated, "under_replicated", Warning, "Chunks stay under-replicated",
+        "See `coordinator fsck --unhealthy` and `coordinator why file ID`.";
+    RepairPaused, "repair_paused", Warning, "Repair is paused",
+        "Lost copies are not replaced until you run `coordinator repair resume`.";
+    NodesDead, "nodes_dead", Warning, "Storage nodes are inactive",
+        "Start the node, or remove it with `coordinator node decommission ID`.";
+    NodesUnreachable, "nodes_unreachable", Warning, "Copies on storage nodes fail verification",
+        "Check the node's advertised address, firewall and disks.";
+    SharedAddress, "shared_address", Warning, "Storage nodes advertise the address of another node",
+        "Give each node its own address.";
+    SharedId, "shared_id", Warning, "Several processes use one node id",
+        "Stop one of them, or give it its own id.";
+    DiskFault, "disk_fault", Warning, "Storage nodes have a failed or read-only disk",
+        "The node's log names the disk. Repair or replace it.";
+    DiskLost, "disk_lost", Warning, "Storage nodes have lost their chunks",
+        "Check that the node's disks are mounted.";
+    ForeignNodes, "foreign_nodes", Warning, "Storage nodes come from another cluster",
+        "Check the node's coordinator address, then see `coordinator deletions status`.";
+    StateRestored, "state_restored", Warning, "The state was restored, and nodes have not sent an inventory since",
+        "Newer files may be missing. See `coordinator deletions status`.";
+    UnknownChunks, "unknown_chunks", Warning, "Unknown chunks wait for a decision",
+        "No known file contains them. See `coordinator deletions status`.";
+    FilesDegraded, "files_degraded", Notice, "Chunks of files have too few copies",
+        "The files can be read. `coordinator repair status` shows the progress.";
+    FilesUnconfirmed, "files_unconfirmed", Notice, "Chunks of files have no confirmed copy",
+        "Uploads are incomplete, or the nodes do not confirm them.";
+}
+
+/// A condition that needs an operator.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Problem {
+    /// Kind; a list has at most one problem of each.
+    pub kind: ProblemKind,
+    /// Number of affected chunks or nodes; 1 if there is nothing to count.
+    pub count: u64,
+    /// Description in one line.
+    pub summary: String,
+}
+
+impl Problem {
+    fn new(kind: ProblemKind, count: u64, details: &str) -> Self {
+        let separator = if details.is_empty() { "" } else { ": " };
+        let summary = format!("{}{separator}{details}", kind.title());
+        Self { kind, count, summary }
+    }
+}
+
+/// Returns the problems of a node. A removed or drained node has none: it may be switched off.
+fn node_problems(node: &NodeRow) -> impl Iterator<Item = ProblemKind> {
+    let (disk, is_up) = (&node.disk, node.serves_reads());
+    let is_needed = !node.is_removed() && !node.is_drained();
+    [
+        (ProblemKind::NodesDead, node.status() == NodeStatus::Inactive),
+        (
+            ProblemKind::NodesUnreachable,
+            is_up && node.is_unreachable() && !disk.reach.shares_address,
+        ),
+        (ProblemKind::SharedAddress, is_up && disk.reach.shares_address),
+        (ProblemKind::SharedId, is_up && disk.shared_at.is_some()),
+        (ProblemKind::DiskFault, node.disk_fault().is_some()),
+        (ProblemKind::DiskLost, disk.lost_since().is_some()),
+        (ProblemKind::ForeignNodes, disk.foreign_since.is_some()),
+        (
+            ProblemKind::StateRestored,
+            disk.evidence == DiskEvidence::Restored,
+        ),
+    ]
+    .into_iter()
+    .filter_map(move |(kind, applies)| (is_needed && applies).then_some(kind))
+}
+
+impl Service {
+    /// Returns the problems from memory, for metrics. Only the leader keeps that state current.
+    pub fn known_problems(&self) -> Option<Vec<Problem>> {
+        let node_map = self.node_map_cache.latest()?;
+        let statistics = self.repair_state.statistics(&*self.engine);
+        Some(self.problems(&node_map, self.cluster_state.get().as_ref(), statistics.as_ref()))
+    }
+
+    /// Returns all problems, the most urgent first.
+    pub(crate) fn problems(
+        &self,
+        node_map: &NodeMap,
+        cluster: Option<&ClusterRow>,
+        statistics: Option<&RepairStatistics>,
+    ) -> Vec<Problem> {
+        let pass = statistics.and_then(|statistics| statistics.last_pass.as_ref());
+        let mut found = pass.map_or_else(Vec::new, |pass| self.chunk_problems(&pass.tally));
+        // A leader of an earlier version does not count conditions.
+        let counted = pass.filter(|pass| pass.tally.chunks == 0 || !pass.tally.by_condition.is_empty());
+        if counted.is_none_or(|pass| self.engine.now().since(pass.ended) > MAX_COUNT_AGE) {
+            found.push(Problem::new(ProblemKind::HealthUnknown, 1, ""));
+        }
+        let mut nodes = BTreeMap::<_, Vec<_>>::new();
+        for node in node_map.nodes() {
+            for kind in node_problems(node.row) {
+                nodes.entry(kind).or_default().push(node.id);
+            }
+        }
+        if let Some(brake) = &node_map.brake {
+            nodes.insert(ProblemKind::RepairStopped, brake.silent.iter().collect());
+        }
+        for (kind, nodes) in nodes {
+            found.push(Problem::new(kind, nodes.len() as u64, &first_names(&nodes)));
+        }
+        if cluster.is_some_and(|cluster| cluster.repair.is_paused) {
+            found.push(Problem::new(ProblemKind::RepairPaused, 1, ""));
+        }
+        let unknown = statistics.map_or(0, |statistics| statistics.waiting_deletions);
+        found.push(Problem::new(
+            ProblemKind::UnknownChunks,
+            unknown,
+            &unknown.to_string(),
+        ));
+        found.retain(|problem| problem.count > 0);
+        found.sort_by_key(|problem| problem.kind);
+        found
+    }
+
+    fn chunk_problems(&self, counts: &ChunkCounts) -> Vec<Problem> {
+        // A busy cluster always has chunks whose last copies are being uploaded, so the age decides.
+        let overdue = self.engine.now().minus(Millis::from(self.policy().repair_delay));
+        let is_lasting = counts.waiting.iter().any(|(class, work)| {
+            class.is_under_replicated() && work.oldest.is_some_and(|oldest| oldest <= overdue)
+        });
+        let problems = counts.by_condition.iter().filter_map(|(condition, &chunks)| {
+            let kind = match condition {
+                Condition::Healthy => return None,
+                Condition::Degraded if is_lasting => ProblemKind::UnderReplicated,
+                Condition::Degraded => ProblemKind::FilesDegraded,
+                Condition::Unconfirmed => ProblemKind::FilesUnconfirmed,
+                Condition::Unavailable => ProblemKind::FilesUnavailable,
+                Condition::Lost => ProblemKind::FilesLost,
+            };
+            let details = match counts.files.get(condition) {
+                None | Some(0) => chunks.to_string(),
+                Some(1) => format!("{chunks} in at least 1 file"),
+                Some(files) => format!("{chunks} in at least {files} files"),
+            };
+            Some(Problem::new(kind, chunks, &details))
+        });
+        problems.collect()
+    }
+}

@@ -1,0 +1,158 @@
+//! Finds nodes whose copies cannot be read: by samples that other nodes verify, and by their addresses.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use zephyrfs_core::Command;
+use zephyrfs_core::command::{AssignVerifications, PAGE, ReviewDisks, VerificationPlan};
+use zephyrfs_core::engine::ScanCursor;
+use zephyrfs_core::id::NodeId;
+use zephyrfs_core::repair::{NodeLiveness, NodeLookup, address_sharers, choose_verifier};
+use zephyrfs_core::row::{DiskEvidence, ReplicaState, TaskReason};
+use zephyrfs_core::units::{Millis, Timestamp};
+use zephyrfs_runtime::clock;
+
+use super::Repairer;
+use crate::ServiceError;
+use crate::node_map::NodeMap;
+
+/// Heartbeat intervals between two audits of a node, and the same while it is in doubt.
+const USUAL_PAUSE: u32 = 30;
+const SHORT_PAUSE: u32 = 2;
+/// Maximum number of audits in one heartbeat interval.
+const MAX_AUDITS: usize = 50;
+/// Chunks among which one is chosen. The next audit continues after them.
+const SAMPLE: usize = 32;
+/// Longest time that an inventory may take.
+const INVENTORY_TIME: Millis = Millis::from_seconds(3_600);
+
+/// Progress of the audits.
+#[derive(Debug, Default)]
+pub(super) struct Audits {
+    last_round: Option<Instant>,
+    nodes: BTreeMap<NodeId, Progress>,
+}
+
+#[derive(Debug, Default)]
+struct Progress {
+    at: Timestamp,
+    /// The last attempt found a copy to verify.
+    had_copy: bool,
+    cursor: Option<ScanCursor>,
+}
+
+impl Repairer<'_> {
+    /// Starts the audits that are due, once in each heartbeat interval.
+    pub(super) async fn audit(&self, node_map: &NodeMap, audits: &mut Audits) -> Result<(), ServiceError> {
+        let beat = self.service.policy().heartbeat_interval;
+        if audits.last_round.is_some_and(|last| clock::since(last) < beat)
+            || !self.service.rules_context().tracks_copies()
+        {
+            return Ok(());
+        }
+        audits.last_round = Some(clock::now());
+        let (now, beat) = (self.service.engine.now(), Millis::from(beat));
+        let mut review = review_of(node_map, now);
+        audits
+            .nodes
+            .retain(|id, _| node_map.node(id).is_some_and(|node| !node.is_removed()));
+        let due_at = |node: &NodeLiveness<'_>| {
+            audits.nodes.get(node.id).map_or(Timestamp::EPOCH, |last| {
+                let is_in_doubt =
+                    !last.had_copy || node.row.disk.reach.failures > 0 || last.at < node.row.disk.since;
+                last.at
+                    .plus(beat.times(if is_in_doubt { SHORT_PAUSE } else { USUAL_PAUSE }))
+            })
+        };
+        let can_verify = !node_map.verifiers().is_empty();
+        let mut due: Vec<_> = node_map
+            .nodes()
+            .filter(|node| {
+                node.row.exchanges_over_http()
+                    && node.row.serves_reads()
+                    && (can_verify || node.row.disk.reach.failures > 0)
+                    && due_at(node) <= now
+            })
+            .collect();
+        due.sort_by_cached_key(due_at);
+        let mut plans = Vec::new();
+        for node in due.into_iter().take(MAX_AUDITS) {
+            let progress = audits.nodes.entry(node.id.clone()).or_default();
+            let plan = self.plan_audit(node.id, node_map, &mut progress.cursor).await?;
+            (progress.at, progress.had_copy) = (now, plan.is_some());
+            let reach = node.row.disk.reach;
+            if plan.is_none()
+                && reach.failures > 0
+                && now.since(reach.failed_at) > beat.times(USUAL_PAUSE)
+                && (!can_verify || self.service.usage_of(node.id).await?.is_empty())
+            {
+                review.pardoned.push(node.id.clone());
+            }
+            plans.extend(plan);
+        }
+        if review != ReviewDisks::default() {
+            self.service
+                .propose_internal(Command::ReviewDisks(review))
+                .await?;
+        }
+        self.propose_verifications(&plans).await
+    }
+
+    async fn plan_audit(
+        &self,
+        node: &NodeId,
+        node_map: &NodeMap,
+        cursor: &mut Option<ScanCursor>,
+    ) -> Result<Option<VerificationPlan>, ServiceError> {
+        let page = self.service.engine.chunks_on(node, cursor.take(), SAMPLE);
+        let mut page = self.service.read("the chunks of a node", None, page).await?;
+        *cursor = page.next;
+        page.items
+            .retain(|(_, row)| row.is_referenced() && row.state_on(node) == Some(ReplicaState::Stored));
+        let Some(position) = self.service.ids.seed().checked_rem(page.items.len() as u64) else {
+            return Ok(None);
+        };
+        let (chunk, row) = page.items.swap_remove(position as usize);
+        let verifier = choose_verifier(&row, None, node_map, self.service.ids.seed(), |other| {
+            other != node
+        });
+        Ok(verifier.map(|verifier| VerificationPlan {
+            chunk,
+            verifier: verifier.clone(),
+            leaving: None,
+            reason: TaskReason::Audit,
+        }))
+    }
+
+    pub(super) async fn propose_verifications(&self, plans: &[VerificationPlan]) -> Result<(), ServiceError> {
+        for plans in plans.chunks(PAGE) {
+            self.service
+                .propose_internal(Command::AssignVerifications(AssignVerifications {
+                    plans: plans.to_vec(),
+                    time: self.service.policy().task_time(),
+                }))
+                .await?;
+        }
+        Ok(())
+    }
+}
+
+/// Finds changes of shared addresses, and nodes in doubt from which no inventory is on its way.
+fn review_of(node_map: &NodeMap, now: Timestamp) -> ReviewDisks {
+    let (mut review, sharers) = (ReviewDisks::default(), address_sharers(node_map.nodes()));
+    for NodeLiveness { id, row, .. } in node_map.nodes().filter(|node| node.row.serves_reads()) {
+        let (disk, shares) = (&row.disk, sharers.contains(id));
+        if shares != disk.reach.shares_address && review.sharing.len() < PAGE {
+            if shares {
+                tracing::warn!(node_id = %id, address = row.first_address(), "Another node has the same address. They count as one until each has its own");
+            }
+            review.sharing.push((id.clone(), shares));
+        }
+        let is_stuck = disk.evidence == DiskEvidence::Missing
+            && (disk.listed_at >= disk.since || now.since(disk.since) > INVENTORY_TIME);
+        if is_stuck && row.verifies() && !disk.needs_inventory && review.to_list.len() < PAGE {
+            review.to_list.push(id.clone());
+        }
+    }
+    review
+}

@@ -1,0 +1,379 @@
+//! Turns changes of chunks, tasks and nodes into work for the patrol.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use zephyrfs_core::engine::{EventsError, ScanCursor};
+use zephyrfs_core::event::{Change, ChunkChanged, TaskChanged};
+use zephyrfs_core::id::{ChunkId, NodeId};
+use zephyrfs_core::repair::{
+    Census, ChunkSummary, Finding, Imbalance, NodeLookup, RepairMemory, TaskClass, awaits_upload,
+    has_lost_disk, is_settled,
+};
+use zephyrfs_core::row::{ChunkRow, DiskState, NodeRow, Reach};
+use zephyrfs_core::units::{AppliedIndex, Timestamp};
+use zephyrfs_runtime::clock;
+
+use super::Repairer;
+use super::node_scans::NodeScans;
+use super::queues::{Queue, Queues};
+use crate::Policy;
+use crate::error::ServiceError;
+use crate::node_map::NodeMap;
+
+const EVENTS_PER_PAGE: usize = 1_000;
+
+/// No further events are read while this many changed chunks wait. If the engine then discards events, a pass follows.
+const MAX_CHANGED: usize = 100_000;
+
+/// Pause between passes that only audit, and between those that count chunks beyond the memory limit of the census.
+const AUDIT_PAUSE: Duration = Duration::from_hours(1);
+const RECOUNT_PAUSE: Duration = Duration::from_secs(30);
+
+/// Reason to scan the chunks of a node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum ScanReason {
+    /// Its copies have become unreadable.
+    Failed,
+    /// Its copies have to be recorded as lost.
+    LostDisk,
+    /// Its row has changed in another way.
+    Changed,
+    /// It has chunks with work of this class that are in no queue.
+    Refill(TaskClass),
+}
+
+/// Reason for a pass over all chunks, least urgent first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum PassReason {
+    Audit,
+    /// The census has overflowed.
+    Recount,
+    /// There is a further failure domain to spread copies over.
+    Spread,
+    MissedEvents,
+    /// The leader, the settings or the state are new.
+    First,
+}
+
+/// A running pass over all chunks.
+#[derive(Debug, Clone)]
+pub(super) struct Pass {
+    pub(super) reason: PassReason,
+    pub(super) cursor: Option<ScanCursor>,
+    pub(super) began: Instant,
+    pub(super) chunks: u64,
+    pub(super) generation: u32,
+}
+
+/// Known work, and the counts of all chunks.
+pub(super) struct Backlog {
+    pub(super) policy: Arc<Policy>,
+    restored_at: Option<Timestamp>,
+    /// The nodes with which this round plans. The next round compares its own with them.
+    pub(super) nodes: Arc<NodeMap>,
+    /// Index of the last event that was read.
+    followed: AppliedIndex,
+    /// Chunks that belonged to files when the events were read.
+    pub(super) total: u64,
+    pub(super) census: Census,
+    pub(super) queues: Queues,
+    /// A task has ended, a node has changed or repair was stopped since blocked chunks were last woken.
+    may_be_unblocked: bool,
+    pub(super) scans: BTreeMap<ScanReason, NodeScans>,
+    pub(super) pass: Option<Pass>,
+    next_pass: Option<PassReason>,
+    /// End and duration of the last pass.
+    pub(super) last_pass: Option<(Instant, Duration)>,
+    /// Copies to move between nodes.
+    pub(super) imbalance: Imbalance,
+    next_balance: Timestamp,
+}
+
+impl Repairer<'_> {
+    /// Adds the changes since the last round to the backlog. The tasks must be read afterwards: otherwise a chunk could
+    /// wait for a task whose end has already been handled.
+    pub(super) async fn follow_changes<'b>(
+        &self,
+        backlog: &'b mut Option<Backlog>,
+        nodes: &Arc<NodeMap>,
+        memory: &mut RepairMemory,
+    ) -> Result<&'b mut Backlog, ServiceError> {
+        let (policy, totals) = (self.service.policy(), self.service.engine.totals());
+        let restored_at = self.service.cluster_state.get().map(|row| row.restored_at);
+        backlog.take_if(|backlog| backlog.policy != policy || backlog.restored_at != restored_at);
+        let is_new = backlog.is_none();
+        let backlog = backlog.get_or_insert_with(|| Backlog {
+            census: Census::new(policy.repair().wanted),
+            policy,
+            restored_at,
+            nodes: Arc::clone(nodes),
+            followed: totals.index,
+            total: 0,
+            queues: Queues::default(),
+            may_be_unblocked: false,
+            scans: BTreeMap::new(),
+            pass: None,
+            next_pass: Some(PassReason::First),
+            last_pass: None,
+            imbalance: Imbalance::default(),
+            next_balance: Timestamp::EPOCH,
+        });
+        if is_new {
+            // Their chunks must not wait for the first pass.
+            for node in nodes
+                .nodes()
+                .filter(|node| !is_readable(node.row) && !node.row.is_decommissioned())
+            {
+                backlog.request_scan(ScanReason::Failed, node.id);
+            }
+        }
+        backlog.compare_nodes(nodes);
+        while backlog.followed < totals.index && backlog.queues.len(Queue::Changed) < MAX_CHANGED {
+            let events = async {
+                match self
+                    .service
+                    .engine
+                    .events(backlog.followed, EVENTS_PER_PAGE, Duration::ZERO)
+                    .await
+                {
+                    Ok(events) => Ok(Some(events)),
+                    Err(EventsError::TooOld { .. }) => Ok(None),
+                    Err(EventsError::Engine(error)) => Err(error),
+                }
+            };
+            let Some(events) = self.service.read("the changes", None, events).await? else {
+                tracing::debug!("Repair missed changes; checking all chunks");
+                backlog.followed = totals.index;
+                backlog.may_be_unblocked = true;
+                backlog.census.invalidate();
+                backlog.request_pass(PassReason::MissedEvents);
+                break;
+            };
+            if events.through <= backlog.followed {
+                break;
+            }
+            for change in events.groups.iter().flat_map(|group| &group.changes) {
+                backlog.apply(change, memory);
+            }
+            backlog.followed = events.through;
+            if backlog.followed < totals.index {
+                tokio::task::yield_now().await;
+            }
+        }
+        backlog.total = totals.value.chunks;
+        Ok(backlog)
+    }
+}
+
+impl Backlog {
+    /// Handles an event. Those of a normal upload need no read of the chunk.
+    fn apply(&mut self, change: &Change, memory: &mut RepairMemory) {
+        let (nodes, wanted) = (&*self.nodes, self.policy.replication_factor as usize);
+        match change {
+            Change::Chunk(
+                id,
+                ChunkChanged::Created {
+                    file: Some(file),
+                    replicas,
+                    ..
+                },
+            ) if awaits_upload(replicas, nodes, wanted) => {
+                self.census.record(id, file, ChunkSummary::UNCONFIRMED, false);
+            }
+            Change::Chunk(id, ChunkChanged::Replicas { replicas })
+                if is_settled(replicas, nodes, &nodes.topology, wanted) && !memory.has_surplus(id) =>
+            {
+                self.forget(id)
+            }
+            Change::Chunk(
+                id,
+                ChunkChanged::Created { file: None, .. } | ChunkChanged::Released | ChunkChanged::Deleted,
+            ) => {
+                memory.clear_surplus(id);
+                self.forget(id);
+            }
+            Change::Chunk(id, _)
+            | Change::Task(_, id, TaskChanged::Made { .. } | TaskChanged::Ended { .. }) => {
+                self.may_be_unblocked |= matches!(change, Change::Task(_, _, TaskChanged::Ended { .. }));
+                self.queues.push(id, Queue::Changed, None);
+            }
+            Change::Task(..) | Change::Cluster(_) | Change::Node(..) | Change::File(..) => {}
+        }
+    }
+
+    /// Compares rows, because changes of a node's disk have no events.
+    fn compare_nodes(&mut self, nodes: &Arc<NodeMap>) {
+        if Arc::ptr_eq(&self.nodes, nodes) {
+            return;
+        }
+        let before = std::mem::replace(&mut self.nodes, Arc::clone(nodes));
+        for node in nodes.nodes() {
+            match before.node(node.id) {
+                Some(old) if !affects_chunks(old, node.row) => continue,
+                Some(old) if is_readable(old) && !is_readable(node.row) => {
+                    self.request_scan(ScanReason::Failed, node.id)
+                }
+                Some(_) => self.request_scan(ScanReason::Changed, node.id),
+                // The planner has left chunks on unknown nodes in the queues.
+                None => {}
+            }
+            self.may_be_unblocked = true;
+            self.next_balance = Timestamp::EPOCH;
+        }
+        if self.policy.placement().geographic_spread
+            && nodes
+                .topology
+                .spreads_wider_than(&before.topology, self.policy.repair().wanted)
+        {
+            self.request_pass(PassReason::Spread);
+        }
+    }
+
+    fn request_scan(&mut self, reason: ScanReason, node: &NodeId) {
+        self.scans
+            .entry(reason)
+            .or_default()
+            .request(node, Timestamp::EPOCH);
+    }
+
+    /// A running pass is not restarted, or it might never end. It speeds up, and the next one follows.
+    fn request_pass(&mut self, reason: PassReason) {
+        self.next_pass = self.next_pass.max(Some(reason));
+        self.pass.take_if(|pass| pass.reason == PassReason::Audit);
+        if let Some(pass) = &mut self.pass {
+            pass.reason = pass.reason.max(reason);
+        }
+    }
+
+    pub(super) fn is_scanning(&self, reason: ScanReason) -> bool {
+        self.scans.get(&reason).and_then(NodeScans::current).is_some()
+    }
+
+    /// Starts the work that is due at the beginning of a round.
+    pub(super) fn start_due_work(&mut self, now: Timestamp, memory: &mut RepairMemory, is_stopped: bool) {
+        self.queues.wake(now, self.may_be_unblocked && !is_stopped);
+        self.may_be_unblocked = is_stopped;
+        if !self.is_scanning(ScanReason::LostDisk) {
+            let delay = self.policy.repair().delay_few;
+            for node in Arc::clone(&self.nodes).nodes() {
+                // A draining node keeps its copies until there are others.
+                if has_lost_disk(node.row, now, delay) && node.row.drain().is_none() {
+                    self.request_scan(ScanReason::LostDisk, node.id);
+                }
+            }
+        }
+        if let Some((ended, _)) = self.last_pass {
+            self.balance(now, memory);
+            let (reason, pause) = if self.census.has_overflowed() {
+                (PassReason::Recount, RECOUNT_PAUSE)
+            } else {
+                (PassReason::Audit, AUDIT_PAUSE)
+            };
+            if clock::since(ended) >= pause && self.pass.as_ref().is_none_or(|pass| pass.reason < reason) {
+                self.request_pass(reason);
+            }
+        }
+        self.scans.values_mut().for_each(|scans| scans.start(now));
+        if self.pass.is_none() {
+            self.pass = self.next_pass.take().map(|reason| Pass {
+                reason,
+                cursor: None,
+                began: clock::now(),
+                chunks: 0,
+                generation: self.census.start_pass(),
+            });
+        }
+    }
+
+    /// Compares the fill levels of the nodes from time to time, and scans the full ones.
+    fn balance(&mut self, now: Timestamp, memory: &mut RepairMemory) {
+        if !self.policy.rebalance || self.census.counts(self.total).has_missing_copies() {
+            self.imbalance = Imbalance::default();
+            memory.rebalances = false;
+        } else if now >= self.next_balance {
+            let shortest = self.policy.repair_delay_last.min(self.policy.repair_delay_few);
+            let pause = (shortest / 2).clamp(Duration::from_millis(500), Duration::from_secs(30));
+            self.next_balance = now.plus(pause.into());
+            self.imbalance = Imbalance::of(&self.nodes.candidates, memory.rebalances);
+            memory.rebalances = !self.imbalance.is_even();
+            let scans = self
+                .scans
+                .entry(ScanReason::Refill(TaskClass::Rebalance))
+                .or_default();
+            self.imbalance
+                .excess
+                .keys()
+                .for_each(|node| scans.request(node, now));
+        }
+        if self.imbalance.is_even() {
+            self.scans.remove(&ScanReason::Refill(TaskClass::Rebalance));
+        }
+    }
+
+    /// Removes a chunk that is healthy or belongs to no file.
+    pub(super) fn forget(&mut self, id: &ChunkId) {
+        self.census.forget(id);
+        self.queues.remove(id);
+    }
+
+    /// Counts a chunk that the planner has seen, and queues it if work is left.
+    pub(super) fn record(&mut self, id: &ChunkId, row: &ChunkRow, finding: &Finding, is_pass: bool) {
+        let Some(file) = &row.home else {
+            return self.forget(id);
+        };
+        self.census.record(id, file, finding.summary, is_pass);
+        let (queue, due_at) = match finding.due_at {
+            _ if finding.has_work => (Queue::Blocked(finding.class), None),
+            Some(at) => (Queue::Delayed(finding.class), Some(at)),
+            None => return self.queues.remove(id),
+        };
+        if self.queues.push(id, queue, due_at) || finding.class == TaskClass::Rebalance {
+            return;
+        }
+        // Any of its nodes leads to the chunk again. One that has failed probably has the other such chunks too.
+        let scans = self.scans.entry(ScanReason::Refill(finding.class)).or_default();
+        let is_available = |node| self.nodes.node(node).is_some_and(NodeRow::has_available_copies);
+        let holders = row.replicas.iter().map(|replica| &replica.node);
+        if let Some(node) = holders.min_by_key(|node| (!scans.is_requested(node), is_available(*node))) {
+            scans.request(node, due_at.unwrap_or(Timestamp::EPOCH));
+        }
+    }
+
+    /// Returns true unless chunks may be in a worse condition than the counts say.
+    pub(super) fn is_current(&self) -> bool {
+        let reason = self.next_pass.max(self.pass.as_ref().map(|pass| pass.reason));
+        reason < Some(PassReason::MissedEvents)
+            && !self.census.has_overflowed()
+            && !self.is_scanning(ScanReason::Failed)
+    }
+}
+
+fn is_readable(node: &NodeRow) -> bool {
+    node.serves_reads() && !node.is_unreachable() && node.disk.lost_since().is_none()
+}
+
+/// Returns true if the planner may judge a node's copies differently after a change of its row.
+fn affects_chunks(old: &NodeRow, new: &NodeRow) -> bool {
+    let disk = |row: &NodeRow| DiskState {
+        last_removal: 0,
+        needs_inventory: false,
+        reach: Reach {
+            unreachable_since: row.disk.reach.unreachable_since,
+            ..Reach::default()
+        },
+        ..row.disk
+    };
+    !std::ptr::eq(old, new)
+        && (&old.desired, old.observed, &old.capabilities, disk(old))
+            != (&new.desired, new.observed, &new.capabilities, disk(new))
+}
+
+impl std::fmt::Debug for Backlog {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Backlog")
+            .field("followed", &self.followed)
+            .finish_non_exhaustive()
+    }
+}

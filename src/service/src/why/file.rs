@@ -1,0 +1,68 @@
+//! Explanation of a file's health.
+
+use zephyrfs_core::engine::At;
+use zephyrfs_core::id::FileId;
+use zephyrfs_core::{ReadSet, Rejection};
+
+use super::Why;
+use crate::engine::local_at;
+use crate::error::ServiceError;
+use crate::request::RequestContext;
+use crate::state::Service;
+use crate::validate;
+use crate::watch::RecentChanges;
+
+/// Maximum number of chunks to explain. Each explanation checks all nodes.
+const MAX_CHUNKS: usize = 10;
+
+impl Service {
+    /// Explains the health of a file by its worst chunks.
+    pub(super) async fn why_file(
+        &self,
+        id: String,
+        context: &RequestContext,
+    ) -> Result<At<Why>, ServiceError> {
+        let id: FileId = validate::id(&self.limits, "id", id)?;
+        let reads = ReadSet {
+            file_chunks: vec![(id.clone(), usize::MAX)],
+            ..ReadSet::default()
+        };
+        let view = self.engine.view(reads, context.freshness);
+        let At { index, value: view } = self.read("the file", context.deadline, view).await?;
+        let Some(file) = view.files.get(&id) else {
+            let rejection = Rejection::FileNotFound { file: id };
+            return Err(ServiceError::Rejected { rejection, index });
+        };
+        let node_map = self.fresh_node_map(local_at(index), context.deadline).await?;
+        let affected = self.affected_chunks(file, &view, &node_map)?;
+        let (mut worst, mut obstacles) = (None, Vec::new());
+        for (condition, chunk, row) in affected.iter().take(MAX_CHUNKS) {
+            let (facts, mut reasons) = self.chunk_facts(chunk, row, &node_map, context.deadline).await?;
+            reasons.insert(0, format!("chunk {chunk} is {}", condition.as_str()));
+            obstacles.push(reasons.join(": "));
+            worst.get_or_insert(facts);
+        }
+        let summary = match affected.first().zip(obstacles.first()) {
+            None => format!("File {id} is healthy: each of its chunks has enough copies."),
+            Some(((condition, ..), obstacle)) => format!(
+                "File {id} is {}: {} of its {} chunks lack copies; {obstacle}.",
+                condition.as_str(),
+                affected.len(),
+                file.chunks.len()
+            ),
+        };
+        let RecentChanges { changes, after } = self.recent_changes(&["file"], id.as_str()).await?;
+        let value = Why {
+            summary,
+            kind: "file",
+            id: id.into(),
+            obstacles,
+            chunk: worst,
+            node: None,
+            tasks: Vec::new(),
+            events: changes,
+            events_after: after,
+        };
+        Ok(At { index, value })
+    }
+}
