@@ -20,6 +20,8 @@ pub(crate) enum Obstacle {
     Inventory { was_asked: bool },
     Unlisted { reported: u64, known: u64 },
     Restored,
+    Stopped,
+    NoVerifier,
 }
 
 impl fmt::Display for Obstacle {
@@ -29,7 +31,8 @@ Self::Chunk(id, Hold::Stored | Hold::Deleting) => write!(f, "the node has not de
 Self::Chunk(id, Hold::Unconfirmed) => write!(f, "the node may have chunk {id} without having confirmed it, and too few other nodes have confirmed a copy; see `coordinator why chunk {id}`"),
 Self::Chunk(id, Hold::Missing) => write!(f, "chunk {id} may be on a disk of the node that is away or read-only, and too few other copies are verified; see `coordinator why chunk {id}`"),
 Self::Chunk(id, Hold::Unknown) => write!(f, "the node has unknown chunks, such as {id}; see `coordinator deletions status`"),
-Self::Inventory { .. } => f.write_str("waiting for an inventory of the node"),
+Self::Stopped => f.write_str("repair is paused or stopped; see `coordinator repair status`"),
+Self::NoVerifier => f.write_str("no node that can verify copies is running; start one, or decommission those that will not return"), Self::Inventory { .. } => f.write_str("waiting for an inventory of the node"),
 Self::Unlisted { reported, known } => write!(f, "the node reports {reported} chunks, but only {known} are known; have it send an inventory, or unregister it to give them up"),
 Self::Restored => f.write_str("the node has not listed all its disks since the state was restored; see `coordinator deletions status`"), }
     }
@@ -51,6 +54,25 @@ impl Service {
             .usage
             .remove(node)
             .unwrap_or_default())
+    }
+
+    /// Returns the reason why no drain makes progress.
+    pub(crate) fn repair_obstacle(&self, node_map: &NodeMap) -> Option<Obstacle> {
+        if node_map.brake.is_some()
+            || self
+                .cluster_state
+                .get()
+                .is_some_and(|cluster| cluster.repair.is_paused)
+        {
+            return Some(Obstacle::Stopped);
+        }
+        let is_any_running = node_map
+            .verifiers()
+            .iter()
+            .filter_map(|id| node_map.node(id))
+            .map(|node| node.serves_reads())
+            .max();
+        (is_any_running == Some(false)).then_some(Obstacle::NoVerifier)
     }
 
     /// Returns the first reason why the drain of a node cannot end.
@@ -83,7 +105,7 @@ impl Service {
             known += page.items.len() as u64;
             for (chunk, row) in page.items {
                 match hold(&row, id, node_map, cluster.as_ref(), wanted) {
-                    Some(Hold::Unconfirmed) if is_listed || is_empty => {}
+                    Some(Hold::Unconfirmed) if is_listed || is_empty && !node.exchanges_over_http() => {}
                     Some(hold) => return Ok(Some(Obstacle::Chunk(chunk.public(), hold))),
                     None => {}
                 }

@@ -40,7 +40,7 @@ pub struct DrainStatus {
     pub progress: DrainProgress,
     /// Some of the remaining chunks, with the reason for each.
     pub left: Vec<LeftChunk>,
-    /// Reason why the drain does not end although no stored copy is left.
+    /// Reason why the drain does not end, unless only single chunks wait.
     pub obstacle: Option<String>,
 }
 
@@ -126,13 +126,13 @@ impl Service {
         } else {
             Vec::new()
         };
-        let obstacle = if usage.is_empty() && drain.done_at.is_none() {
-            let node_map = self.cached_node_map(context.deadline).await?;
-            self.drain_obstacle(&node, &node_map, context.deadline).await?
-        } else {
-            None
+        let node_map = self.cached_node_map(context.deadline).await?;
+        let obstacle = match self.repair_obstacle(&node_map) {
+            _ if drain.done_at.is_some() => None,
+            None if usage.is_empty() => self.drain_obstacle(&node, &node_map, context.deadline).await?,
+            obstacle => obstacle,
         };
-        let value = DrainStatus {
+        let mut value = DrainStatus {
             obstacle: obstacle.map(|obstacle| obstacle.to_string()),
             progress: progress(&drain, usage, self.engine.now()),
             node,
@@ -140,6 +140,10 @@ impl Service {
             drain,
             left,
         };
+        if value.obstacle.is_some() {
+            (value.progress.eta, value.progress.done_permille) =
+                (None, value.progress.done_permille.min(999));
+        }
         Ok(At { index, value })
     }
 

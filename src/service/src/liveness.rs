@@ -6,11 +6,12 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use zephyrfs_core::command::ReviewDisks;
 use zephyrfs_core::engine::{At, Freshness, KnownNode};
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::row::{HeartbeatRow, NodeRow, NodeStats, ObservedState};
 use zephyrfs_core::units::AppliedIndex;
-use zephyrfs_core::{ReadSet, Rejection, View};
+use zephyrfs_core::{Command, ReadSet, Rejection, View};
 use zephyrfs_runtime::clock;
 
 use crate::deadline::wait_until;
@@ -48,6 +49,22 @@ impl Service {
             .await?
         {
             return Err(ServiceError::Rejected { rejection, index });
+        }
+        if context
+            .process
+            .as_ref()
+            .is_some_and(|process| process.is_stopping)
+            && self.rules_context().tracks_copies()
+        {
+            // Until it has started again, other nodes must not be stopped because of its copies.
+            let command = Command::ReviewDisks(ReviewDisks {
+                to_list: vec![id],
+                ..ReviewDisks::default()
+            });
+            return Ok(At {
+                index: self.propose(command, None, context.deadline).await?.index,
+                value: Vec::new(),
+            });
         }
         let beat = ReceivedBeat {
             received,

@@ -83,6 +83,14 @@ impl NodeMap {
             && self.node(id).is_some_and(NodeRow::exchanges_over_http)
     }
 
+    /// Returns the candidates without reserved space.
+    pub(crate) fn as_reported(&self) -> Vec<Candidate> {
+        self.nodes
+            .iter()
+            .map(|(id, (row, beat))| Candidate::new(id.clone(), row, beat.as_ref(), ByteSize::ZERO, self.now))
+            .collect()
+    }
+
     /// Returns true if a node has a capability.
     pub(crate) fn has_capability(&self, id: &NodeId, capability: &str) -> bool {
         self.find(id)
@@ -109,6 +117,22 @@ impl NodeMap {
         policy: &BrakePolicy,
     ) -> Result<Arc<Self>, EngineError> {
         let nodes = engine.nodes(local()).await?.value;
+        // Chunks may have arrived after the last heartbeat of a node that seems empty.
+        let seem_empty = nodes.iter().filter(|(id, (row, beat))| {
+            !row.serves_reads()
+                && !row.is_removed()
+                && row.exchanges_over_http()
+                && NodeLiveness::new(id, row, beat.as_ref()).has_chunks == Some(false)
+        });
+        let reads = ReadSet {
+            usage: seem_empty.map(|(id, _)| id.clone()).collect(),
+            ..ReadSet::default()
+        };
+        let usage = if reads.usage.is_empty() {
+            Default::default()
+        } else {
+            engine.view(reads, local()).await?.value.usage
+        };
         let is_small = nodes.len() <= SMALL_NETWORK;
         let (built_at, now) = (clock::now(), engine.now());
         let ledger = {
@@ -121,11 +145,21 @@ impl NodeMap {
         let build_map = move || {
             let mut node_map = Self::of(nodes, &ledger, registry_version, (built_at, now));
             node_map.late_after = policy.late_after;
-            let verifiers = node_map
-                .nodes()
-                .filter(|node| can_verify && node.row.verifies() && !node.row.is_removed());
+            let verifiers = node_map.nodes().filter(|node| {
+                can_verify
+                    && node.row.verifies()
+                    && !node.row.is_removed()
+                    && (node.row.serves_reads() || node.row.drain().is_none())
+            });
             node_map.verifiers = verifiers.map(|node| node.id.clone()).collect();
-            node_map.brake = brake(node_map.nodes(), now, &policy);
+            let nodes = node_map.nodes().map(|node| NodeLiveness {
+                has_chunks: usage
+                    .get(node.id)
+                    .map(|usage| !usage.is_empty())
+                    .or(node.has_chunks),
+                ..node
+            });
+            node_map.brake = brake(nodes, now, &policy);
             Arc::new(node_map)
         };
         if is_small {

@@ -17,6 +17,8 @@ pub struct NodeProcess {
     pub order: ReportOrder,
     /// It was registered before.
     pub resumes: bool,
+    /// This is its last heartbeat.
+    pub is_stopping: bool,
     /// Highest applied index that the node has seen.
     pub seen_index: u64,
     /// Highest [`Service::state_time`] that it has seen.

@@ -91,7 +91,7 @@ pub fn embed(
     random: Random,
 ) -> Result<(Router, impl Future<Output = Error> + Send + 'static + use<>), Error> {
     let links = SharedLinks::new(Links::over(coordinators, transport).map_err(StartError::Links)?);
-    let (app, working, confirming) = assemble(settings, &files, links, random, Access::Everybody, false)?;
+    let (_, app, working, confirming) = assemble(settings, &files, links, random, Access::Everybody, false)?;
     Ok((app, Box::pin(beside(async { working.await.into() }, confirming))))
 }
 
@@ -104,7 +104,7 @@ async fn beside<T>(work: impl Future<Output = T>, background: impl Future<Output
     }
 }
 
-/// Returns the HTTP API of a node, its background work, and the job that confirms chunks.
+/// Returns a node, its HTTP API, its background work, and the job that confirms chunks.
 fn assemble(
     settings: Settings,
     files: &Arc<dyn FileSystem>,
@@ -114,6 +114,7 @@ fn assemble(
     reports_load: bool,
 ) -> Result<
     (
+        Arc<Node>,
         Router,
         impl Future<Output = StartError> + use<>,
         impl Future<Output = ()> + use<>,
@@ -135,6 +136,7 @@ fn assemble(
         reports_load,
     };
     let app = api::router(Arc::clone(&node), Gate::new(access, Arc::clone(&node)));
+    let assembled = Arc::clone(&node);
     let working = async move {
         let Err(error) = beside(
             Box::pin(take_part(Arc::clone(&node), registration)),
@@ -143,7 +145,7 @@ fn assemble(
         .await;
         error.into()
     };
-    Ok((app, Box::pin(working), confirming))
+    Ok((assembled, app, Box::pin(working), confirming))
 }
 
 /// Runs the storage node until a signal stops it.
@@ -240,7 +242,7 @@ async fn run(args: Args) -> Result<(), StartError> {
         ..ServerOptions::named("chunks")
     };
     let stop = CancellationToken::new();
-    let (app, working, confirming) =
+    let (node, app, working, confirming) =
         assemble(settings, &files, links.clone(), Random::default(), access, true)?;
     // Uploads need confirmations while the node stops.
     tokio::spawn(confirming);
@@ -267,6 +269,7 @@ async fn run(args: Args) -> Result<(), StartError> {
         };
         tracing::info!("Storage node stopping");
         stop.cancel();
+        node::announce_stop(&node).await;
         ended
     };
     tokio::join!(serving, stopping).1

@@ -73,7 +73,7 @@ fn random_stories_with_overwritten_chunks_and_restored_states_are_safe() {
     }
 }
 
-/// Foreign nodes in one zone.
+/// Nodes in one zone.
 struct Scene {
     world: Simulation,
     dice: Dice,
@@ -81,12 +81,16 @@ struct Scene {
 
 impl Scene {
     async fn start(nodes: usize, factor: u32) -> Self {
+        Self::of(nodes, factor, true).await
+    }
+
+    async fn of(nodes: usize, factor: u32, is_foreign: bool) -> Self {
         let world = Simulation::start(&Plan {
             seed: 1,
             nodes,
             zones: 1,
             factor,
-            is_foreign: true,
+            is_foreign,
             has_default_delays: false,
             events: Vec::new(),
         });
@@ -114,6 +118,24 @@ impl Scene {
     async fn post(&self, path: &[&str], body: Value) {
         let request = Request::post(path, &body, RetrySafety::Idempotent).unwrap();
         self.world.operator().send(&request, MINUTE).await.unwrap();
+    }
+
+    async fn get(&self, path: &[&str]) -> Value {
+        self.world
+            .operator()
+            .send(&Request::get(path), MINUTE)
+            .await
+            .unwrap()
+            .body
+    }
+
+    /// Drains a node. Returns the obstacle that is left after some minutes.
+    async fn drain(&self, node: usize) -> Option<String> {
+        let path = ["nodes", &format!("n{node}"), "drain"];
+        self.post(&path, json!({})).await;
+        sleep(MINUTE * 4).await;
+        let status = self.get(&path).await;
+        (status["drained"] != true).then(|| status["obstacle"].to_string())
     }
 
     async fn suffer(&mut self, kind: Kind, node: usize, minutes: u32) {
@@ -285,5 +307,82 @@ fn typed_calls_match_the_api() {
         assert!(client.repair_status().await.unwrap().report.is_some());
         assert_eq!(client.deletion_status().await.unwrap().waiting.chunks, 0);
         assert_eq!(client.cluster_status().await.unwrap().members.len(), 2);
+    });
+}
+
+#[test]
+fn drain_waits_for_the_disk_with_the_only_copy() {
+    in_virtual_time(async {
+        let mut scene = Scene::of(2, 1, false).await;
+        scene.put("f", 1).await;
+        let node = scene.holder();
+        scene.suffer(Kind::UnmountedDisk, node, 1).await;
+        assert!(scene.drain(node).await.unwrap().contains("away or read-only"));
+        scene.world.end(Kind::UnmountedDisk, node).await;
+        assert_eq!(
+            (scene.drain(node).await, scene.holder(), scene.copies()),
+            (None, 1 - node, 1)
+        );
+    });
+}
+
+#[test]
+fn rollback_makes_running_nodes_report_chunks_that_hold_up_a_drain() {
+    in_virtual_time(async {
+        let mut scene = Scene::of(2, 1, false).await;
+        scene.suffer(Kind::Rollback, 0, 1).await;
+        scene.put("f", 1).await;
+        scene.world.end(Kind::Rollback, 0).await;
+        sleep(MINUTE / 2).await;
+        assert_eq!(scene.get(&["deletions"]).await["waiting"]["chunks"], 1);
+        let node = scene.holder();
+        assert!(scene.drain(node).await.unwrap().contains("unknown chunks"));
+        scene.post(&["deletions", "approve"], json!({})).await;
+        assert_eq!(scene.drain(node).await, None);
+    });
+}
+
+#[test]
+fn node_that_reports_more_chunks_than_are_known_is_not_drained() {
+    in_virtual_time(async {
+        let mut scene = Scene::start(2, 1).await;
+        scene.put("f", 1).await;
+        scene.suffer(Kind::EmptyState, 0, 1).await;
+        assert!(
+            scene
+                .drain(scene.holder())
+                .await
+                .unwrap()
+                .contains("only 0 are known")
+        );
+    });
+}
+
+#[test]
+fn audits_replace_the_copies_of_an_unreachable_node_until_it_answers() {
+    in_virtual_time(async {
+        let mut scene = Scene::of(3, 2, false).await;
+        scene.put("f", 1).await;
+        let node = scene.holder();
+        scene.suffer(Kind::Unreachable, node, 10).await;
+        assert_eq!(
+            (scene.copies(), scene.next_pass(["by_copies", "waiting"]).await),
+            (3, json!([{"2": 1}, {}]))
+        );
+        scene.world.end(Kind::Unreachable, node).await;
+        sleep(MINUTE * 4).await;
+        assert_eq!(scene.copies(), 2);
+    });
+}
+
+#[test]
+fn nodes_that_fail_before_reporting_their_first_chunks_stop_repair() {
+    in_virtual_time(async {
+        let mut scene = Scene::of(3, 3, false).await;
+        sleep(Duration::from_secs(3)).await;
+        scene.put("f", 1).await;
+        scene.suffer(Kind::Crash, 0, 0).await;
+        scene.suffer(Kind::Crash, 1, 2).await;
+        assert!(!scene.get(&["repair"]).await["brake"].is_null());
     });
 }

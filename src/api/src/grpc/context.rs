@@ -79,6 +79,7 @@ pub(super) fn process(metadata: &MetadataMap) -> Result<Option<Box<NodeProcess>>
             last_removal: number("last-removal")?,
         },
         resumes: number("resumes")? > 0,
+        is_stopping: number("stopping")? > 0,
         seen_index: number("seen-index")?,
         seen_time: number("seen-time")?,
     })))

@@ -133,7 +133,7 @@ mod tests {
         assert!(!abandon(&mut world, "n2"));
         world.advance(TASK_TIME);
         assert!(abandon(&mut world, "n2"));
-        assert_eq!(world.replicas("a"), ["n1"]);
+        assert!(world.chunk("a").unwrap().nodes_stored_first().eq([&"n1".into()]));
         assert_eq!(world.task("n2", "a"), None);
     }
 

@@ -86,6 +86,11 @@ impl AssignReplicas {
                 continue;
             }
             let row = changed.get(chunk).unwrap_or(known);
+            if context.tracks_copies()
+                && overwrites_last_copy(row, target, view.referenced_chunk(&counterpart))
+            {
+                continue;
+            }
             if let Some(row) = self.with_copy(row, copy, view, context) {
                 let new_task = NewTask {
                     request: id,
@@ -167,6 +172,16 @@ fn overwrites_other_content(chunk: &ChunkId, target: &NodeId, view: &View) -> bo
 fn has_source(row: &ChunkRow, target: &NodeId, states: &[ReplicaState], view: &View) -> bool {
     row.replicas.iter().any(|replica| {
         replica.node != *target && states.contains(&replica.state) && is_readable(&replica.node, view)
+    })
+}
+
+/// Returns true if every other copy of the `other` content is about to be overwritten too.
+fn overwrites_last_copy(row: &ChunkRow, target: &NodeId, other: Option<&ChunkRow>) -> bool {
+    other.is_some_and(|other| {
+        other.replica_on(target).is_some()
+            && other
+                .nodes_in(ReplicaState::Stored)
+                .all(|node| node == target || row.replica_on(node).is_some())
     })
 }
 

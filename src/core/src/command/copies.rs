@@ -234,8 +234,9 @@ pub(super) fn remember_losses(mutations: &mut [Mutation], view: &View) {
             let was_stored = view
                 .referenced_chunk(id)
                 .is_some_and(|old| old.hash == row.hash && old.was_stored());
-            row.is_lost =
-                was_stored && row.is_referenced() && row.nodes_in(ReplicaState::Stored).next().is_none();
+            row.is_lost = (row.is_lost || was_stored)
+                && row.is_referenced()
+                && row.nodes_in(ReplicaState::Stored).next().is_none();
         }
     }
 }

@@ -12,7 +12,7 @@ use crate::effects::{Effects, Mutation};
 use crate::id::{ChunkId, ContentHash, NodeId};
 use crate::rejection::Rejection;
 use crate::response::Response;
-use crate::row::{ChunkRow, NodeRow, Replica, ReplicaState};
+use crate::row::{ChunkRow, ClusterRow, NodeRow, Replica, ReplicaState};
 use crate::units::{ByteSize, Millis};
 use crate::view::{ReadSet, View};
 
@@ -90,6 +90,7 @@ impl RecordInventory {
                 .chain(self.removed.iter().flat_map(|id| [id.clone(), id.previous()]))
                 .collect(),
             replica_nodes: true,
+            cluster: !self.missing.is_empty(),
             ..ReadSet::default()
         }
     }
@@ -125,7 +126,19 @@ impl RecordInventory {
         }
         for chunk in &self.missing {
             if let Some(row) = view.chunks.get(chunk).filter(|_| seen.insert(chunk.clone())) {
-                self.record_missing(chunk, row, node, context, &mut mutations, &mut counts);
+                if context.tracks_copies() && Self::may_be_old_loss(row, &self.node, view.cluster.as_ref()) {
+                    let mut row = ChunkRow {
+                        is_lost: true,
+                        ..row.clone()
+                    };
+                    row.set_state(&self.node, ReplicaState::Missing);
+                    mutations.extend([
+                        Mutation::DeleteTask(self.node.clone(), chunk.clone()),
+                        Mutation::PutChunk(chunk.clone(), row),
+                    ]);
+                } else {
+                    self.record_missing(chunk, row, node, context, &mut mutations, &mut counts);
+                }
             }
         }
         for id in self.removed.iter().flat_map(|id| [id.clone(), id.previous()]) {
@@ -162,6 +175,13 @@ impl RecordInventory {
                 quarantined: counts.quarantined,
             },
         })
+    }
+
+    /// Returns true if an assigned copy may be one that went missing under an earlier data version.
+    pub fn may_be_old_loss(row: &ChunkRow, node: &NodeId, cluster: Option<&ClusterRow>) -> bool {
+        row.is_referenced()
+            && row.state_on(node) == Some(ReplicaState::Assigned)
+            && cluster.is_some_and(|cluster| cluster.predates_tracking(row.created_at))
     }
 
     fn check_order(&self, row: &NodeRow) -> Result<(), Rejection> {
@@ -322,6 +342,7 @@ mod tests {
     use crate::command::{Command, FinishDrains, UpdateCluster};
     use crate::id::ContentHash;
     use crate::rejection::Rejection;
+    use crate::repair::{Hold, hold};
     use crate::response::Response;
     use crate::row::ReplicaState::{self, Assigned, Stored};
     use crate::row::TaskKind;
@@ -399,7 +420,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_copy_stays_assigned_and_can_be_stored_again() {
+    fn missing_copy_can_be_stored_again() {
         for command in [
             inventory("n1", vec![], &["a"]),
             inventory("n1", vec![held("a", "other")], &[]),
@@ -407,7 +428,7 @@ mod tests {
         ] {
             let mut world = world();
             assert_eq!(world.apply(command), recorded(0, 1, 0));
-            assert_eq!(state(&world, "a", "n1"), Some(Assigned));
+            assert_eq!(state(&world, "a", "n1"), Some(ReplicaState::Missing));
             assert_eq!(world.task("n1", "a"), None, "repair creates the task later");
             world.apply(locations("a", Add, ["n1"])).unwrap();
             assert_eq!(state(&world, "a", "n1"), Some(Stored));
@@ -425,16 +446,20 @@ mod tests {
     }
 
     #[test]
-    fn missing_copy_on_a_draining_node_does_not_finish_the_drain() {
+    fn missing_copy_on_a_draining_node_holds_up_the_drain() {
         let mut world = world();
         world.apply(set_state("n1", DRAIN)).unwrap();
-        assert_eq!(world.apply(inventory("n1", vec![], &["a"])), recorded(0, 0, 0));
-        assert_eq!(state(&world, "a", "n1"), Some(Stored));
-        let nodes = vec!["n1".into()];
-        world
-            .apply(Command::FinishDrains(FinishDrains { nodes }))
-            .unwrap();
-        assert!(!world.node("n1").is_drained());
+        let command = inventory("n1", vec![], &["a"]);
+        let reads = command.reads();
+        assert_eq!(world.apply(command), recorded(0, 1, 0));
+        let held = hold(
+            &world.chunk("a").unwrap(),
+            &"n1".into(),
+            &world.model().view(&reads),
+            None,
+            1,
+        );
+        assert_eq!(held, Some(Hold::Missing));
     }
 
     #[test]
@@ -460,7 +485,7 @@ mod tests {
         world.supervise();
         let delete = UpdateCluster::DeleteUnknown {
             until: begun,
-            by_operator: false,
+            by_operator: true,
         };
         world.apply(Command::UpdateCluster(delete)).unwrap();
         world.apply(delete_copies(&["lost"], world.now())).unwrap();

@@ -17,6 +17,8 @@ use crate::view::{ReadSet, View};
 
 /// Capability with the id of the disk, or of the file system. It shows after a restart whether the node has the same disk.
 const DISK: &str = "disk";
+/// Capability that numbers the registrations of a process.
+const REGISTRATION: &str = "registration";
 
 /// Registers a node. A known id keeps its history and its desired state: a node that restarts during a drain must not
 /// cancel the drain.
@@ -54,6 +56,14 @@ impl RegisterNode {
         let known = view.nodes.get(&self.node);
         // A tombstone's history of silences no longer matters.
         let registered = known.filter(|node| !node.is_removed());
+        let response = Response::NodeRegistered {
+            node: self.node.clone(),
+            peers: self.peers.clone(),
+            known: known.is_some(),
+        };
+        if context.tracks_copies() && registered.is_some_and(|node| self.is_late_for(node)) {
+            return Effects::answer(response);
+        }
         if let Some(refusal) = registered.and_then(|node| self.refusal(node, view, context)) {
             return refusal;
         }
@@ -89,11 +99,7 @@ impl RegisterNode {
                 Mutation::PutNode(self.node.clone(), Box::new(node)),
                 Mutation::PutBeat(self.node.clone(), beat),
             ],
-            response: Response::NodeRegistered {
-                node: self.node.clone(),
-                peers: self.peers.clone(),
-                known: known.is_some(),
-            },
+            response,
         }
     }
 }
@@ -101,6 +107,15 @@ impl RegisterNode {
 impl RegisterNode {
     fn is_process_of(&self, node: &NodeRow) -> bool {
         self.capabilities.get(INCARNATION) == node.capabilities.get(INCARNATION)
+    }
+
+    /// Returns true if this registration, or a later one, was recorded. No inventory would follow it.
+    fn is_late_for(&self, node: &NodeRow) -> bool {
+        let number =
+            |capabilities: &BTreeMap<String, String>| capabilities.get(REGISTRATION)?.parse::<u64>().ok();
+        !node.incarnation().is_empty()
+            && self.is_process_of(node)
+            && number(&self.capabilities).is_some_and(|own| Some(own) <= number(&node.capabilities))
     }
 
     /// Refuses a process while the one that replaced it sends heartbeats. So reports and address describe the same disks.

@@ -8,7 +8,7 @@ use crate::context::Context;
 use crate::effects::{Effects, Mutation};
 use crate::id::NodeId;
 use crate::response::Response;
-use crate::row::{DiskEvidence, DiskState, NodeRow};
+use crate::row::{DiskEvidence, DiskState, NodeRow, READ_ONLY};
 use crate::units::Timestamp;
 use crate::view::{ReadSet, View};
 
@@ -148,11 +148,13 @@ impl ReviewDisks {
             let (Some(node), Some(beat)) = (view.nodes.get(*id), view.beats.get(*id)) else {
                 continue;
             };
-            if !Self::is_due(node, Some(beat.at)) || stays_in_doubt(node, context) {
+            // The chunks of a read-only disk are not counted, but they are there.
+            let is_read_only = context.tracks_copies() && node.disk_fault() == Some(READ_ONLY);
+            if !Self::is_due(node, Some(beat.at)) || is_read_only || stays_in_doubt(node, context) {
                 continue;
             }
             let recorded = view.usage.get(*id).copied().unwrap_or_default().copies;
-            let disk = node.disk.reviewed(beat.stats.chunks_stored, recorded);
+            let disk = node.disk.reviewed_in(context, beat.stats.chunks_stored, recorded);
             if disk.evidence != node.disk.evidence {
                 match disk.evidence {
                     DiskEvidence::Confirmed => confirmed.push((*id).clone()),

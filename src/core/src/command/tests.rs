@@ -278,3 +278,51 @@ fn state_recognizes_a_time_from_a_lost_future() {
             .unwrap();
     }
 }
+
+#[test]
+fn late_registration_changes_nothing() {
+    let numbered = |number: &str| {
+        process("n1", "1", |node| {
+            drop(
+                node.capabilities
+                    .insert("registration".to_owned(), number.to_owned()),
+            )
+        })
+    };
+    let mut world = world();
+    world.apply(numbered("2")).unwrap();
+    let before = world.node("n1");
+    world.advance(TASK_TIME);
+    for (number, is_late) in [("1", true), ("2", true), ("3", false)] {
+        world.apply(numbered(number)).unwrap();
+        assert_eq!(world.node("n1") == before, is_late);
+    }
+}
+
+#[test]
+fn assigned_copy_from_an_earlier_version_may_be_a_lost_one() {
+    let mut world = world();
+    world
+        .apply(Command::UpdateCluster(UpdateCluster::FinishRestoration))
+        .unwrap();
+    for chunk in ["older", "newer"] {
+        world.apply(NewFile::new(chunk, [chunk]).on(["n1"])).unwrap();
+        world.advance(TASK_TIME);
+        world.supervise();
+    }
+    world
+        .apply(Command::RecordInventory(RecordInventory {
+            node: "n1".into(),
+            held: Vec::new(),
+            removed: Vec::new(),
+            missing: vec!["older".into(), "newer".into()],
+            quarantine: TASK_TIME,
+            max_replicas: 10,
+            order: None,
+        }))
+        .unwrap();
+    assert_eq!(
+        ["older", "newer"].map(|id| Condition::of(&world.chunk(id).unwrap(), &view(&world), 1)),
+        [Condition::Lost, Condition::Unconfirmed]
+    );
+}

@@ -73,6 +73,11 @@ impl UpdateCluster {
                 }
                 if context.tracks_copies() {
                     row.record_gap(context.now);
+                    row.tracked_since.get_or_insert(if known.is_some() {
+                        context.now
+                    } else {
+                        Timestamp::EPOCH
+                    });
                     // Earlier versions gave this permission without an operator.
                     row.unknown_deletable_until = row.unknown_deletable_until.min(row.decided_at);
                 }
@@ -159,7 +164,11 @@ mod tests {
         let until = Timestamp::from_millis(10);
         let delete = |by_operator| UpdateCluster::DeleteUnknown { until, by_operator };
         let keep = UpdateCluster::KeepUnknown { until };
-        assert_eq!(update(&mut world, delete(false)).unknown_deletable_until, until);
+        assert_eq!(
+            update(&mut world, delete(false)).unknown_deletable_until,
+            Timestamp::EPOCH
+        );
+        assert_eq!(update(&mut world, delete(true)).unknown_deletable_until, until);
         assert_eq!(update(&mut world, keep).unknown_kept_until, until);
         assert_eq!(update(&mut world, delete(false)).unknown_kept_until, until);
         assert_eq!(

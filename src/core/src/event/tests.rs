@@ -178,7 +178,7 @@ fn changes_cover_the_whole_life_of_a_file_and_its_chunks() {
 
 #[test]
 fn task_changes_are_recorded_when_it_is_created_and_when_it_ends() {
-    use ReplicaState::{Assigned, Stored};
+    use ReplicaState::{Fetching, Stored};
 
     let mut world = World::with_nodes(["n1", "n2"]);
     world.apply(NewFile::new("f", ["a"]).on(["n1"])).unwrap();
@@ -193,7 +193,7 @@ fn task_changes_are_recorded_when_it_is_created_and_when_it_ends() {
             chunk(
                 "a",
                 ChunkChanged::Replicas {
-                    replicas: replicas([("n1", Stored), ("n2", Assigned)])
+                    replicas: replicas([("n1", Stored), ("n2", Fetching)])
                 }
             ),
             task_change(TaskChanged::Made {

@@ -65,6 +65,8 @@ impl Condition {
         match readable {
             1.. if readable >= wanted => Self::Healthy,
             1.. => Self::Degraded,
+            // Earlier data versions left only this trace of damaged copies.
+            0 if chunk.replicas.is_empty() => Self::Lost,
             0 if !chunk.was_stored() && (may_be_read || !is_presumed) => Self::Unconfirmed,
             0 if may_return || is_presumed => Self::Unavailable,
             0 => Self::Lost,

@@ -1,6 +1,7 @@
 //! Progress of a drain, and a check that it can finish.
 
 use super::NodeLookup;
+use crate::command::RecordInventory;
 use crate::id::NodeId;
 use crate::placement::{Candidate, Purpose};
 use crate::row::{ChunkRow, ClusterRow, Drain, ReplicaState, Usage};
@@ -134,9 +135,10 @@ pub fn hold(
         .filter(|other| other.proves_copy(chunk.created_at));
     match state {
         ReplicaState::Stored => Some(Hold::Stored),
-        ReplicaState::Assigned => {
-            (node.may_serve(chunk, state) && proven.count() < wanted).then_some(Hold::Unconfirmed)
-        }
+        ReplicaState::Assigned => ((node.may_serve(chunk, state)
+            || RecordInventory::may_be_old_loss(chunk, id, cluster))
+            && proven.count() < wanted)
+            .then_some(Hold::Unconfirmed),
         ReplicaState::Missing => chunk.was_stored().then_some(Hold::Missing),
         ReplicaState::Deleting => {
             (node.exchanges_over_http() && node.serves_reads() && !nodes.verifiers().is_empty())

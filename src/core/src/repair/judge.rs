@@ -165,7 +165,7 @@ pub(crate) fn drains_verifiable_copy(chunk: &ChunkRow, nodes: &impl NodeLookup) 
         .any(|node| node.drain().is_some() && node.exchanges_over_http())
 }
 
-/// Returns the time since when nobody can read from a node.
+/// Returns the time since when a node cannot be read.
 fn away_since(node: &NodeRow) -> Option<Timestamp> {
     let silent = match node.observed {
         ObservedState::Inactive { since, .. } => Some(since),

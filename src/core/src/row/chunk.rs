@@ -144,12 +144,15 @@ impl ChunkRow {
     }
 
     /// Returns the nodes that may provide the chunk: those with a stored copy first, then those with an expected one.
-    /// Without a stored copy, the missing ones follow: a node serves a read-only disk, but does not list it.
+    /// With at most one stored copy, the missing ones follow: a node serves a read-only disk, but does not list it.
     pub fn nodes_stored_first(&self) -> impl Iterator<Item = &NodeId> {
         let expected = self.replicas.iter().filter(|replica| replica.state.is_expected());
         self.nodes_in(ReplicaState::Stored)
             .chain(expected.map(|replica| &replica.node))
-            .chain(self.nodes_in(ReplicaState::Missing).filter(|_| self.is_lost))
+            .chain(
+                self.nodes_in(ReplicaState::Missing)
+                    .filter(|_| self.was_stored() && self.nodes_in(ReplicaState::Stored).nth(1).is_none()),
+            )
     }
 
     /// Returns true if the chunk has this hash and size.

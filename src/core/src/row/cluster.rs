@@ -40,6 +40,9 @@ pub struct ClusterRow {
     /// Limits of an operator on repair.
     #[serde(default, rename = "repair@7")]
     pub repair: RepairControl,
+    /// Start of data version 7. An assigned copy of an older chunk may be one that was stored and went missing.
+    #[serde(default, rename = "tracked_since@7")]
+    pub tracked_since: Option<Timestamp>,
 }
 
 /// Limits of an operator on repair.
@@ -91,6 +94,11 @@ impl ClusterRow {
             restored_at: if has_other_state { now } else { self.restored_at },
             ..self
         }
+    }
+
+    /// Returns true if something happened before missing copies had a state of their own.
+    pub fn predates_tracking(&self, at: Timestamp) -> bool {
+        self.tracked_since.is_none_or(|since| at < since)
     }
 
     /// Remembers the pause before a supervision at `now`, if there was one.

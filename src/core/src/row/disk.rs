@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{HeartbeatRow, Reach};
+use crate::Context;
 use crate::units::{Millis, Timestamp};
 
 /// A lower uptime than in the previous heartbeat shows a restart, unless the difference is at most this many seconds: some
@@ -177,6 +178,19 @@ impl DiskState {
             evidence => evidence,
         };
         Self { evidence, ..self }
+    }
+
+    /// Like [`Self::reviewed`], but chunks that the node has received since its start are not taken for the earlier ones.
+    #[must_use]
+    pub fn reviewed_in(self, context: &Context, reported: u64, recorded: u64) -> Self {
+        let is_comparable =
+            context.tracks_copies() && self.chunks_before > 0 && self.evidence == DiskEvidence::Lost;
+        let new = if is_comparable {
+            recorded.saturating_sub(self.chunks_before)
+        } else {
+            0
+        };
+        self.reviewed(reported.saturating_sub(new), recorded - new)
     }
 
     /// Returns true if a copy that the node confirmed is certainly on its disk. `registered_at` is the time at which the

@@ -72,7 +72,7 @@ macro_rules! problem_kinds {
 
 problem_kinds! {
     FilesLost, "files_lost", Critical, "Chunks of files are lost",
-        "List the files with `coordinator fsck --unhealthy`. Upload them again, or delete them.";
+        "List the files with `coordinator fsck --unhealthy`. If `file get` fails and no disk can return, upload them again or delete them.";
     FilesUnavailable, "files_unavailable", Critical, "Chunks of files cannot be read",
         "They return with their nodes or disks. List the files with `coordinator fsck --unhealthy`.";
     RepairStopped, "repair_stopped", Critical, "Repair is stopped, because many nodes failed together",

@@ -110,6 +110,9 @@ impl<'a, N: NodeLookup> Outage<'a, N> {
             _ if node.is_unreachable() || node.disk.reach.failures > 0 => {
                 "the other copy on an unreachable node"
             }
+            _ if node.disk.needs_inventory => {
+                "the other copy on a node that has stopped or owes an inventory"
+            }
             _ if !node.proves_copy(chunk.created_at) => "the other copy unproven since a restart or restore",
             _ if stopped.exchanges_over_http() && !node.exchanges_over_http() => {
                 "the other copy on a node that cannot be verified"
@@ -122,8 +125,7 @@ impl<'a, N: NodeLookup> Outage<'a, N> {
     fn blind_spot(&self, node: &NodeRow, reported: u64, known: u64) -> Option<&'static str> {
         let disk = &node.disk;
         // Such a node reports each chunk, so a higher number only means that its heartbeat predates a deletion.
-        let is_listed =
-            node.exchanges_over_http() && disk.listed_at > Timestamp::EPOCH && disk.listed_at >= disk.since;
+        let is_listed = node.verifies() && disk.listed_at > Timestamp::EPOCH && disk.listed_at >= disk.since;
         if disk.evidence == DiskEvidence::Restored || self.cluster.is_some_and(|cluster| cluster.was_restored)
         {
             Some("nodes without an inventory since the state was restored")
@@ -261,7 +263,17 @@ impl Service {
                 .nodes
                 .last_beat(id)
                 .map_or(0, |beat| beat.stats.chunks_stored);
-            if let Some(reason) = outage.blind_spot(node, reported, known) {
+            // A drain forgets the copies that it cannot delete.
+            let may_have_last_copies = node.disk_fault().is_some()
+                && node.drain().is_some()
+                && self
+                    .repair_state
+                    .statistics(&*self.engine)
+                    .and_then(|statistics| statistics.last_pass)
+                    .is_none_or(|pass| pass.tally.without_source > 0);
+            let forgotten = may_have_last_copies
+                .then_some("nodes whose faulty disks may have the chunks that are unreadable now");
+            if let Some(reason) = outage.blind_spot(node, reported, known).or(forgotten) {
                 findings.blind_spots.entry(reason).or_default().push(id.clone());
             }
         }

@@ -20,7 +20,7 @@ use zephyrfs_core::command::{
 };
 use zephyrfs_core::engine::{At, ChunkScan, Freshness, ScanCursor};
 use zephyrfs_core::id::{ChunkId, NodeId, digest};
-use zephyrfs_core::row::{ReplicaState, TaskKind};
+use zephyrfs_core::row::{DiskEvidence, NodeRow, READ_ONLY, ReplicaState, TaskKind};
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
 use zephyrfs_core::{Command, ReadSet, Rejection, Response, View};
 
@@ -193,6 +193,16 @@ impl Service {
         }
     }
 
+    /// Returns true if a node is older than data version 7, and its missing copies may still look like expected uploads.
+    pub(crate) fn lacks_first_inventory(&self, node: &NodeRow) -> bool {
+        node.exchanges_over_http()
+            && node.disk.listed_at == Timestamp::EPOCH
+            && self
+                .cluster_state
+                .get()
+                .is_some_and(|cluster| cluster.predates_tracking(node.registered_at))
+    }
+
     async fn chunks_by_state(&self, node: &NodeId) -> Result<[ExpectedChunks; 3], ServiceError> {
         let mut lists = [
             ReplicaState::Stored,
@@ -275,6 +285,7 @@ impl Inventory {
     /// # Errors
     /// [`ServiceError`]; differences that were already recorded remain.
     pub async fn finish(mut self) -> Result<At<InventoryResult>, ServiceError> {
+        self.service.refresh_cluster_state().await?;
         let by_inventory = self.service.rules_context().tracks_copies();
         let node = self
             .service
@@ -284,11 +295,24 @@ impl Inventory {
             .nodes
             .into_values()
             .next();
+        let is_read_only = node
+            .as_ref()
+            .is_some_and(|node| node.disk_fault() == Some(READ_ONLY));
+        let is_first = by_inventory
+            && node
+                .as_ref()
+                .is_some_and(|node| self.service.lacks_first_inventory(node));
+        let is_routine = node.as_ref().is_some_and(|node| {
+            node.disk.evidence == DiskEvidence::Confirmed
+                && node.drain().is_none()
+                && (node.disk.listed_at > node.disk.since || !node.exchanges_over_http())
+        });
         let was_lost = node.is_some_and(|node| node.disk.lost_since().is_some());
         let missing_disk = self
             .expected
             .missing_disk()
-            .or_else(|| self.absent.missing_disk().filter(|_| was_lost));
+            .or_else(|| self.absent.missing_disk().filter(|_| was_lost))
+            .filter(|_| !is_read_only);
         let mut review = ReviewDisks::default();
         if let Some(missing) = missing_disk {
             tracing::warn!(node_id = %self.node(), missing, "Node has lost nearly all of its chunks; is its disk mounted?");
@@ -301,14 +325,16 @@ impl Inventory {
         match missing_disk {
             // Without a state for missing copies, repair records them after its delay.
             Some(missing) if !by_inventory => self.taken.missing += missing,
-            _ if self.expected.is_complete() && self.absent.is_complete() => {}
-            _ => self.find_missing().await?,
+            _ if self.expected.is_complete() && self.absent.is_complete() && !is_first => {}
+            _ => self.find_missing(is_first).await?,
         }
-        self.review(ReviewDisks {
-            by_inventory,
-            ..review
-        })
-        .await?;
+        if !is_routine || missing_disk.is_some() || self.taken.found + self.taken.missing > 0 {
+            self.review(ReviewDisks {
+                by_inventory,
+                ..review
+            })
+            .await?;
+        }
         let InventoryResult {
             chunks,
             found,
@@ -336,11 +362,12 @@ impl Inventory {
         Ok(())
     }
 
-    async fn find_missing(&mut self) -> Result<(), ServiceError> {
+    async fn find_missing(&mut self, is_first: bool) -> Result<(), ServiceError> {
         // The scan reads this replica's state, which must include the recorded differences.
         let own = self.service.engine.view(ReadSet::default(), local_at(self.index));
         self.service.read("the state", None, own).await?;
         let mut missing = Vec::new();
+        let cluster = self.service.cluster_state.get().filter(|_| is_first);
         let mut cursor = None;
         loop {
             let ChunkScan { items, next } = self.service.page_of(self.node(), cursor).await?;
@@ -351,7 +378,7 @@ impl Inventory {
                     Some(ReplicaState::Missing) => {
                         !row.is_referenced() && self.absent.is_missing(&id.public())
                     }
-                    _ => false,
+                    _ => RecordInventory::may_be_old_loss(row, self.node(), cluster.as_ref()),
                 });
             missing.extend(unlisted.map(|(id, _)| id));
             if missing.len() >= PAGE || next.is_none() {

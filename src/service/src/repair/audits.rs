@@ -3,17 +3,18 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use zephyrfs_core::Command;
 use zephyrfs_core::command::{AssignVerifications, PAGE, ReviewDisks, VerificationPlan};
 use zephyrfs_core::engine::ScanCursor;
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::repair::{NodeLiveness, NodeLookup, address_sharers, choose_verifier};
 use zephyrfs_core::row::{DiskEvidence, ReplicaState, TaskReason};
 use zephyrfs_core::units::{Millis, Timestamp};
+use zephyrfs_core::{Command, ReadSet};
 use zephyrfs_runtime::clock;
 
 use super::Repairer;
 use crate::ServiceError;
+use crate::engine::local;
 use crate::node_map::NodeMap;
 
 /// Heartbeat intervals between two audits of a node, and the same while it is in doubt.
@@ -38,6 +39,8 @@ struct Progress {
     at: Timestamp,
     /// The last attempt found a copy to verify.
     had_copy: bool,
+    /// End of the last pause of the supervision after which the number of its chunks was compared.
+    compared_after: Timestamp,
     cursor: Option<ScanCursor>,
 }
 
@@ -56,6 +59,9 @@ impl Repairer<'_> {
         audits
             .nodes
             .retain(|id, _| node_map.node(id).is_some_and(|node| !node.is_removed()));
+        review
+            .to_list
+            .extend(self.outdated_nodes(node_map, audits).await?);
         let due_at = |node: &NodeLiveness<'_>| {
             audits.nodes.get(node.id).map_or(Timestamp::EPOCH, |last| {
                 let is_in_doubt =
@@ -96,6 +102,58 @@ impl Repairer<'_> {
                 .await?;
         }
         self.propose_verifications(&plans).await
+    }
+
+    /// Returns nodes whose disks may differ from the state since an upgrade, or since a rollback that no node revealed.
+    async fn outdated_nodes(
+        &self,
+        node_map: &NodeMap,
+        audits: &mut Audits,
+    ) -> Result<Vec<NodeId>, ServiceError> {
+        let Some(cluster) = self.service.cluster_state.get() else {
+            return Ok(Vec::new());
+        };
+        let resumed_at = cluster.gaps.last().map_or(Timestamp::EPOCH, |(_, after)| *after);
+        let (mut outdated, mut reads) = (Vec::new(), ReadSet::default());
+        for NodeLiveness { id, row, last, .. } in node_map.nodes() {
+            let disk = &row.disk;
+            if !row.exchanges_over_http()
+                || !row.serves_reads()
+                || disk.needs_inventory
+                || outdated.len() + reads.usage.len() >= MAX_AUDITS
+            {
+                continue;
+            }
+            let compared_after = &mut audits.nodes.entry(id.clone()).or_default().compared_after;
+            if self.service.lacks_first_inventory(row) && cluster.predates_tracking(disk.since) {
+                outdated.push(id.clone());
+            } else if disk.listed_at > Timestamp::EPOCH
+                && disk.listed_at.max(disk.since).max(*compared_after) < resumed_at
+                && last > Some(resumed_at)
+            {
+                *compared_after = resumed_at;
+                reads.usage.push(id.clone());
+            }
+        }
+        if !reads.usage.is_empty() {
+            let view = self
+                .service
+                .read(
+                    "the usage of nodes",
+                    None,
+                    self.service.engine.view(reads, local()),
+                )
+                .await?
+                .value;
+            let garbage = self.service.engine.totals().value.unreferenced_chunks;
+            for (id, usage) in view.usage {
+                let reported = node_map.last_beat(&id).map_or(0, |beat| beat.stats.chunks_stored);
+                if !(usage.copies..=usage.copies + garbage).contains(&reported) {
+                    outdated.push(id);
+                }
+            }
+        }
+        Ok(outdated)
     }
 
     async fn plan_audit(

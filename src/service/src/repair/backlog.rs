@@ -297,6 +297,12 @@ impl Backlog {
             let pause = (shortest / 2).clamp(Duration::from_millis(500), Duration::from_secs(30));
             self.next_balance = now.plus(pause.into());
             self.imbalance = Imbalance::of(&self.nodes.candidates, memory.rebalances);
+            // Reservations for uploads that never come must not move data.
+            if !self.imbalance.is_even()
+                && Imbalance::of(&self.nodes.as_reported(), memory.rebalances).is_even()
+            {
+                self.imbalance = Imbalance::default();
+            }
             memory.rebalances = !self.imbalance.is_even();
             let scans = self
                 .scans

@@ -71,7 +71,11 @@ impl Repairer<'_> {
                 let usage = view.usage.get(*id).copied().unwrap_or_default();
                 let (node, beat) = (view.nodes.get(*id), view.beats.get(*id));
                 node.zip(beat).is_some_and(|(node, beat)| {
-                    let disk = node.disk.reviewed(beat.stats.chunks_stored, usage.copies);
+                    let disk = node.disk.reviewed_in(
+                        &self.service.rules_context(),
+                        beat.stats.chunks_stored,
+                        usage.copies,
+                    );
                     // The usage lacks copies that are being deleted, so it does not prove that none was lost.
                     disk != node.disk && disk.evidence != DiskEvidence::Confirmed
                 })

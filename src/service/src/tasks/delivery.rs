@@ -7,8 +7,10 @@ use zephyrfs_core::command::{PAGE, StartDeletions, TaskRef};
 use zephyrfs_core::engine::{At, Freshness, TaskKey};
 use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::repair::{NodeLookup, TaskClass, holders_to_verify};
-use zephyrfs_core::row::{ChunkRow, ClusterRow, NodeRow, Replica, ReplicaState, TaskKind, TaskRow};
-use zephyrfs_core::units::{AppliedIndex, Timestamp};
+use zephyrfs_core::row::{
+    ChunkRow, ClusterRow, DiskEvidence, NodeRow, Replica, ReplicaState, TaskKind, TaskRow,
+};
+use zephyrfs_core::units::{AppliedIndex, Millis, Timestamp};
 use zephyrfs_core::{Command, ReadSet, View};
 use zephyrfs_proto::task::{Source, Task};
 use zephyrfs_runtime::clock;
@@ -28,6 +30,8 @@ const MAX_TASKS_READ: usize = 5_000;
 /// Maximum total size of the tasks in the response to a window of heartbeats.
 const MAX_BYTES: usize = 256 << 10;
 
+/// Time in which the leader notices that a restarted node is empty.
+const REVIEW_TIME: Millis = Millis::from_seconds(30);
 /// Maximum number of sources in a task.
 const MAX_SOURCES: usize = 5;
 
@@ -274,7 +278,7 @@ fn task_message(node: &NodeId, chunk: &ChunkId, task: &TaskRow, view: &View) -> 
         }
         TaskKind::Replicate => {
             let sources = sources(node, row, task, view);
-            if sources.is_empty() || !row.is_referenced() {
+            if sources.is_empty() || !row.is_referenced() || may_be_emptied(node, view) {
                 return None;
             }
             sources
@@ -324,6 +328,19 @@ fn source((id, node): (&NodeId, &NodeRow)) -> Source {
         node_id: id.as_str().to_owned(),
         address: node.first_address().to_owned(),
     }
+}
+
+/// Returns true if all copies on a node without inventories may soon be recorded as lost. That would include a new one.
+fn may_be_emptied(id: &NodeId, view: &View) -> bool {
+    let (Some(node), Some(beat)) = (view.nodes.get(id), view.beats.get(id)) else {
+        return false;
+    };
+    let disk = &node.disk;
+    let is_unreviewed = disk.evidence == DiskEvidence::Missing
+        && disk.chunks_before > 0
+        && (beat.at <= disk.since
+            || beat.stats.chunks_stored == 0 && beat.at.since(disk.since) < REVIEW_TIME);
+    !node.exchanges_over_http() && (is_unreviewed || disk.has_lost_copy(Timestamp::EPOCH))
 }
 
 #[cfg(test)]

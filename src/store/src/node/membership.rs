@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
@@ -22,6 +23,8 @@ use crate::disks::DiskUsage;
 /// Maximum time that the first registration waits until the chunks are counted. Large disks take minutes.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// Maximum delay of a stop by its announcement.
+const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 /// Minimum number of heartbeat intervals before another capacity is registered.
 const CAPACITY_INTERVALS: u32 = 3;
 
@@ -51,6 +54,8 @@ struct Offer {
     capacity: u64,
     mounts: Mounts,
     disk_fault: Option<&'static str>,
+    /// Number of offers so far.
+    number: u64,
 }
 
 /// The latest registration.
@@ -66,6 +71,7 @@ struct Member {
     node: Arc<Node>,
     registration: Registration,
     tasks: Tasks,
+    offers: AtomicU64,
     started: Instant,
 }
 
@@ -76,6 +82,7 @@ pub(crate) async fn take_part(node: Arc<Node>, registration: Registration) -> Re
         registration,
         tasks: Tasks::new(Arc::clone(&node)),
         started: Instant::now(),
+        offers: AtomicU64::new(1),
     };
     let Offer { capacity, mounts, .. } = until_accepted(|| async {
         match member.former_offer().await {
@@ -121,7 +128,7 @@ async fn prepare(node: &Node, capacity: u64) -> Session {
         offer: Offer {
             capacity,
             mounts,
-            disk_fault: None,
+            ..Offer::default()
         },
         cluster_id,
         registered: Instant::now(),
@@ -184,6 +191,7 @@ impl Member {
         } = self;
         let mut capabilities = registration.capabilities.clone();
         capabilities.extend(offer.mounts.capabilities());
+        capabilities.insert("registration".to_owned(), offer.number.to_string());
         capabilities.insert("verifies".to_owned(), "1".to_owned());
         capabilities.insert("incarnation".to_owned(), node.process.incarnation().to_string());
         capabilities.extend(
@@ -247,6 +255,7 @@ impl agent::Node for Member {
         let offer = &mut session.offer;
         offer.capacity = self.usage().await.map_or(offer.capacity, |usage| usage.capacity);
         offer.mounts = self.node.disks.mounts();
+        offer.number = self.offers.fetch_add(1, Ordering::Relaxed);
         offer.disk_fault = self.node.disks.fault();
         session.cluster_id = until_accepted(|| self.send_offer(&session.offer, &session.cluster_id)).await;
         (session.registered, session.log_throttle) = (Instant::now(), Throttle::new(LOG_INTERVAL));
@@ -352,4 +361,27 @@ async fn send_heartbeat(
 
 fn signed(value: u64) -> i64 {
     i64::try_from(value).unwrap_or(i64::MAX)
+}
+
+/// Tells the coordinator that this process ends, so that `ok-to-stop` no longer counts on it.
+pub(crate) async fn announce_stop(node: &Node) {
+    if node.process.seen().is_none() {
+        return;
+    }
+    let (beat, links) = (
+        wire::NodeHeartbeatRequest {
+            node_id: node.id(),
+            stats: None,
+        },
+        node.links(),
+    );
+    let sent = links
+        .coordinators
+        .call(beat, |mut client, mut request| async move {
+            request.metadata_mut().insert("stopping", 1.into());
+            client.node_heartbeat(node.process.sign(request)).await
+        });
+    if !matches!(timeout(STOP_TIMEOUT, sent).await, Ok(Ok(_))) {
+        tracing::warn!("Cannot tell the coordinator that this node stops");
+    }
 }

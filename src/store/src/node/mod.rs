@@ -25,7 +25,7 @@ use crate::disk::{ChunkReader, DiskError, Finding};
 use crate::disks::{Disks, NewChunk};
 use crate::metrics::Metrics;
 use locks::ChunkLocks;
-pub(crate) use membership::{Registration, take_part};
+pub(crate) use membership::{Registration, announce_stop, take_part};
 pub(crate) use upkeep::keep_up;
 
 /// Content is written in parts of about this size, in bytes.

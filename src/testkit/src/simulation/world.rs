@@ -358,11 +358,18 @@ impl World for Simulation {
 
     fn truth(&self) -> Vec<NodeTruth> {
         let look = |node: &Node| {
+            // A coordinator without its state does not remember mounts, so a node may write below one.
+            let below = node
+                .disks
+                .first()
+                .map(|_| node.machine.disk(0))
+                .filter(|_| node.disks[0].is_none() || node.fault.is_some());
             // A copy that can never be read is no good copy, and a moved disk counts at its own node.
             let disks = node
                 .disks
                 .iter()
                 .flatten()
+                .chain(&below)
                 .filter(|_| !matches!(node.origin, Kind::WrongAddress | Kind::MovedDisk));
             let is_astray = matches!(
                 node.fault,

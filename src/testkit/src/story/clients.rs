@@ -54,7 +54,7 @@ impl<W: World> Story<'_, W> {
             .ledger
             .files
             .keys()
-            .filter(|id| self.clients.busy[*id] <= Instant::now())
+            .filter(|id| self.clients.busy[*id] <= Instant::now() && !self.stranded.contains(*id))
             .choose(dice)
             .cloned();
         let earlier = self

@@ -88,6 +88,9 @@ impl Ledger {
 
     /// Records that the coordinator has returned to an earlier state.
     pub(super) fn roll_back(&mut self, earlier: &Self) {
+        // After an earlier rollback, this state may be the newer one.
+        self.orphans
+            .retain(|chunk| !earlier.sent.contains_key(chunk) || earlier.orphans.contains(chunk));
         let is_newer = |chunk: &&String| self.sent[*chunk] && !earlier.sent.contains_key(*chunk);
         let unknown = self
             .files

@@ -130,6 +130,7 @@ pub async fn play(plan: &Plan, world: &mut impl World) -> Report {
         began: Instant::now(),
         ledger: Ledger::default(),
         backups: BTreeMap::new(),
+        stranded: BTreeSet::new(),
         clients: Clients::default(),
         faults: Vec::new(),
         draining: BTreeSet::new(),
@@ -155,8 +156,10 @@ struct Story<'a, W> {
     beat: Duration,
     lowest_factor: u32,
     ledger: Ledger,
-    /// The ledger at the time of each backup.
-    backups: BTreeMap<Kind, Ledger>,
+    /// The ledger and the disks at the time of each backup.
+    backups: BTreeMap<Kind, (Ledger, Vec<NodeTruth>)>,
+    /// Files whose copies moved after the backup that was restored, on nodes without inventories. Nothing can locate them.
+    stranded: BTreeSet<String>,
     clients: Clients,
     /// Faults in progress with their nodes, ordered by their end.
     faults: Vec<(Instant, Kind, usize)>,
@@ -237,7 +240,9 @@ impl<W: World> Story<'_, W> {
         let id = nodes[node].id.as_str();
         Ok(match kind {
             Kind::Drain | Kind::Decommission => {
-                self.draining.insert(node);
+                // A clone has the id of an earlier node.
+                self.draining
+                    .insert(nodes.iter().position(|other| other.id == id).unwrap());
                 self.order(
                     &[
                         "nodes",
@@ -296,7 +301,10 @@ impl<W: World> Story<'_, W> {
         self.ledger.excuse(&before, &count_copies(&self.world.truth()));
         self.note(describe(kind, node));
         match kind {
-            Kind::Restore | Kind::Rollback => drop(self.backups.insert(kind, self.ledger.clone())),
+            Kind::Restore | Kind::Rollback => drop(
+                self.backups
+                    .insert(kind, (self.ledger.clone(), self.world.truth())),
+            ),
             Kind::EmptyState => self.ledger.roll_back(&Ledger::default()),
             _ => {}
         }
@@ -308,9 +316,23 @@ impl<W: World> Story<'_, W> {
     }
 
     async fn end_fault(&mut self, kind: Kind, node: usize) {
-        if let Some(backup) = self.backups.remove(&kind) {
+        if let Some((backup, disks)) = self.backups.remove(&kind) {
             self.finish_uploads().await;
             self.ledger.roll_back(&backup);
+            if self.plan.is_foreign {
+                let now = self.world.truth();
+                let has_moved = |chunk: &String| {
+                    now.iter().enumerate().any(|(at, node)| {
+                        node.chunks.contains(chunk)
+                            != disks.get(at).is_some_and(|then| then.chunks.contains(chunk))
+                    })
+                };
+                let moved = self.ledger.files.iter().filter(|(_, versions)| {
+                    versions.iter().flat_map(|version| &version.chunks).any(has_moved)
+                });
+                self.stranded.extend(moved.map(|(id, _)| id.clone()));
+                self.clients.abandoned.clear();
+            }
         }
         let before = count_copies(&self.world.truth());
         self.world.end(kind, node).await;

@@ -45,6 +45,11 @@ impl<W: World> Story<'_, W> {
         while self.in_service().len() < self.factor() {
             self.world.begin(Kind::NewNode, 0, dice).await;
         }
+        if !self.stranded.is_empty() {
+            // Their copies must still survive repair and trimming.
+            self.wait(REPAIR_TIMEOUT).await?;
+            self.ledger.files.retain(|id, _| !self.stranded.contains(id));
+        }
         for (id, versions) in self.ledger.files.clone() {
             if versions.len() > 1 {
                 self.check_readable(&id).await?;
@@ -79,6 +84,11 @@ impl<W: World> Story<'_, W> {
         }
 
         self.give_up_lost_files();
+        for file in self.list("fsck").await? {
+            if matches!(text(&file["health"]), "unavailable" | "lost") {
+                self.clients.abandoned.remove(text(&file["file_id"]));
+            }
+        }
         self.delete_doubtful_files().await?;
         if !self.ledger.orphans.is_empty() {
             let policy = self.world.policy();
@@ -86,6 +96,15 @@ impl<W: World> Story<'_, W> {
                 .await?;
         }
         self.approve().await;
+        if self.plan.is_foreign {
+            // Foreign nodes may have these chunks without saying so, which holds up drains. Repair must give up on them first.
+            self.eventually(limit, async |story| story.check_no_tasks().await)
+                .await?;
+            self.clients.abandoned.clear();
+            self.delete_doubtful_files().await?;
+            self.wait_until(Instant::now() + self.world.policy().gc_grace)
+                .await?;
+        }
         // Twice, because the end of one kind of work can start another one in the next pass.
         self.eventually(limit, async |story| {
             story.check_tidy().await?;
@@ -274,7 +293,19 @@ impl<W: World> Story<'_, W> {
         }
         self.check_redundancy().await?;
         self.check_no_tasks().await?;
-        if let Some(node) = self.draining.first() {
+        let was_restored = self
+            .report
+            .happened
+            .range(Kind::EmptyState..=Kind::Rollback)
+            .next()
+            .is_some();
+        // Without inventories, nothing can find the chunks that an older state lacks, so their nodes are never drained.
+        let has_hidden_chunks = self.plan.is_foreign && was_restored;
+        if let Some(node) = self
+            .draining
+            .iter()
+            .find(|node| !has_hidden_chunks || self.world.truth()[**node].chunks.is_empty())
+        {
             return Property::Healing.fails("a drain does not end", format!("n{node}"));
         }
         let (nodes, serving, registered) = (
@@ -296,15 +327,7 @@ impl<W: World> Story<'_, W> {
                 .filter(|node| nodes[*node].chunks.contains(chunk))
                 .collect();
             let symptom = if !registered.contains_key(chunk) {
-                // Without inventories, nothing can find the chunks that an older state lacks.
-                if self.plan.is_foreign
-                    && self
-                        .report
-                        .happened
-                        .range(Kind::EmptyState..=Kind::Rollback)
-                        .next()
-                        .is_some()
-                {
+                if has_hidden_chunks {
                     continue;
                 }
                 "garbage is not freed"

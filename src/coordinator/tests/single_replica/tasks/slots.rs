@@ -198,6 +198,8 @@ async fn two_of_three(harness: &Harness, id: &str, count: usize) {
             missing: Vec::new(),
             quarantine: Millis::from_seconds(60),
             max_replicas: 10,
+            order: None,
+            removed: Vec::new(),
         };
         harness.replica.execute(Command::RecordInventory(inventory)).await;
     }

@@ -302,6 +302,10 @@ impl RegisterFile {
             held.replicas
                 .retain(|replica| replica.state == ReplicaState::Deleting);
         }
+        if context.tracks_copies() && chunk.is_unknown() {
+            // The node may have reported a truncated copy.
+            held.size = plan.size;
+        }
         if is_home || !chunk.is_referenced() {
             held.home = Some(self.file.clone());
             held.index = plan.index;

@@ -6,6 +6,7 @@ use crate::id::{ChunkId, NodeId};
 use crate::placement::CopyRequest;
 use crate::repair::{NodeLookup, TaskClass};
 use crate::row::{ChunkRow, NodeRow, Replica, ReplicaState, TaskKind, TaskReason};
+use crate::units::Timestamp;
 
 impl<N: NodeLookup> Planner<'_, N> {
     /// Chooses targets for chunks that need copies for the same reason, on the same kind of nodes.
@@ -35,6 +36,9 @@ impl<N: NodeLookup> Planner<'_, N> {
                 && memory.budget.allows_target(node, reason, now)
                 && (is_last || memory.backoff_until(node, now).is_none())
                 && !nodes.is_late(node)
+                && nodes
+                    .node(node)
+                    .is_none_or(|node| !node.disk.has_lost_copy(Timestamp::EPOCH))
                 && (!over_http || nodes.node(node).is_some_and(NodeRow::exchanges_over_http))
                 && (reason != TaskReason::Rebalance || imbalance.space.contains_key(node))
         };
