@@ -41,7 +41,16 @@ pub(super) async fn start_with(authority: &TestAuthority, settings: &[&str]) -> 
 
 /// Returns the identities that may execute an operation, by the name of its RPC.
 fn permitted(operation: &str) -> &'static [&'static str] {
-    let reads = ["Get", "List", "Find", "Explain", "Why", "Watch"];
+    let reads = [
+        "Get",
+        "List",
+        "Find",
+        "Explain",
+        "Why",
+        "Watch",
+        "CheckFiles",
+        "CheckStop",
+    ];
     match operation {
         "RegisterFile" | "RegisterFiles" => &["client", "n1", "operator"],
         "DeleteFile" => &["client", "operator"],

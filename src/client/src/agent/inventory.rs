@@ -21,6 +21,8 @@ const PAGE: usize = 1_000;
 /// Maximum delay before another attempt.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 
+/// Base of the growing delay before an inventory with missing chunks is repeated.
+const RECHECK_DELAY: Duration = Duration::from_millis(250);
 /// Interval between two inventories, in case one of both sides made a mistake.
 const INTERVAL: Duration = Duration::from_hours(6);
 
@@ -46,7 +48,7 @@ pub trait Storage: Send + Sync + 'static {
 
 /// Sends an inventory now, then on demand and at an interval, until the future is dropped.
 pub async fn send_inventories(node: &Arc<impl Storage>, demand: &Notify, random: &Random) {
-    let (mut named, mut recheck) = (Vec::new(), RETRY_DELAY);
+    let (mut named, mut recheck) = (Vec::new(), RECHECK_DELAY);
     loop {
         let began = Instant::now();
         match send_inventory(node).await {
@@ -72,7 +74,7 @@ pub async fn send_inventories(node: &Arc<impl Storage>, demand: &Notify, random:
                 recheck = if missing > 0 {
                     INTERVAL.min(recheck * 2)
                 } else {
-                    RETRY_DELAY
+                    RECHECK_DELAY
                 };
                 let pause = if missing > 0 { recheck } else { INTERVAL };
                 let _is_needed = timeout(pause, demand.notified()).await;

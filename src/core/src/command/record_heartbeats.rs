@@ -66,7 +66,13 @@ impl RecordHeartbeats {
             }
             mutations.push(Mutation::PutBeat(id.clone(), row));
             let mut changed = node.reactivated(context.now, self.inactive_after);
-            let disk = node.disk.heard(view.beats.get(id), &row);
+            let has_same_disk = view.beats.get(id).is_some_and(|last| {
+                last.stats.chunks_stored > 0 && last.stats.chunks_stored == row.stats.chunks_stored
+            });
+            let disk = node
+                .disk
+                .heard(view.beats.get(id), &row)
+                .filter(|_| !(has_same_disk && node.stays_lost(context)));
             // Such a node reports restarts and lost disks, so nothing has to be guessed.
             let is_named = context.tracks_copies() && !node.incarnation().is_empty();
             if let Some(disk) = disk.filter(|_| context.requires_proof() && !is_named) {

@@ -169,6 +169,7 @@ impl RegisterNode {
                 ..restarted
             },
             (Some(_), Some(_)) => restarted.emptied(context.now),
+            _ if node.stays_lost(context) && reported > 0 => node.disk,
             _ => restarted,
         }
     }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::{ChunkRow, Contact, DiskState, Drain, ReplicaState};
+use crate::Context;
 use crate::status::NodeStatus;
 use crate::units::{ByteSize, Millis, Timestamp};
 
@@ -189,6 +190,11 @@ impl NodeRow {
     /// Returns true if others cannot read from the node at its address.
     pub const fn is_unreachable(&self) -> bool {
         self.disk.reach.unreachable_since.is_some()
+    }
+
+    /// Returns true if the disk is lost, and no inventory will say which copies are. A restart must not hide that.
+    pub(crate) fn stays_lost(&self, context: &Context) -> bool {
+        context.tracks_copies() && !self.exchanges_over_http() && self.disk.has_lost_copy(Timestamp::EPOCH)
     }
 
     /// Returns the id of the registered process; empty if the node does not name it.

@@ -151,14 +151,15 @@ impl Service {
         else {
             return Ok(());
         };
-        let (cluster_id, mut after) = (self.engine.status().cluster_id, None);
+        let mut after = None;
         loop {
             let page = self
                 .engine
                 .tasks(Some(node.clone()), after, PAGE, Freshness::default());
             let page = self.read("the tasks of a node", None, page).await?.value;
             let outdated = page.items.into_iter().filter(|(_, task)| {
-                task.kind == TaskKind::Delete && !cluster.may_tell_deletion(&cluster_id, task.created_at)
+                task.kind == TaskKind::Delete
+                    && !cluster.may_tell_deletion(&cluster.cluster_id, task.created_at)
             });
             let tasks: Vec<_> = outdated
                 .map(|((node, chunk), task)| TaskRef {

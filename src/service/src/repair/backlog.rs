@@ -296,12 +296,10 @@ impl Backlog {
             let shortest = self.policy.repair_delay_last.min(self.policy.repair_delay_few);
             let pause = (shortest / 2).clamp(Duration::from_millis(500), Duration::from_secs(30));
             self.next_balance = now.plus(pause.into());
-            self.imbalance = Imbalance::of(&self.nodes.candidates, memory.rebalances);
-            // Reservations for uploads that never come must not move data.
-            if !self.imbalance.is_even()
-                && Imbalance::of(&self.nodes.as_reported(), memory.rebalances).is_even()
-            {
-                self.imbalance = Imbalance::default();
+            // Reservations for copies that never come must neither start nor prevent moves. They only keep moves from overshooting.
+            self.imbalance = Imbalance::of(&self.nodes.as_reported(), memory.rebalances);
+            if memory.rebalances && !self.imbalance.is_even() {
+                self.imbalance = Imbalance::of(&self.nodes.candidates, true);
             }
             memory.rebalances = !self.imbalance.is_even();
             let scans = self

@@ -162,6 +162,13 @@ impl<W: World> Story<'_, W> {
 
     /// Reads a file. No fault begins or ends in the meantime.
     pub(super) async fn check_readable(&mut self, id: &str) -> Result<(), Finding> {
+        if [Kind::MovedDisk, Kind::ClonedNode, Kind::SharedAddress]
+            .iter()
+            .any(|kind| self.report.happened.contains(kind))
+        {
+            // A node needs a moment to register its own address again.
+            tokio::time::sleep(self.beat / 2).await;
+        }
         let (versions, nodes) = (&self.ledger.files[id], self.world.truth());
         let is_served = |chunk| {
             nodes

@@ -332,6 +332,10 @@ impl<W: World> Story<'_, W> {
                 });
                 self.stranded.extend(moved.map(|(id, _)| id.clone()));
                 self.clients.abandoned.clear();
+                // Such nodes cannot reveal a rollback either.
+                if kind == Kind::Rollback {
+                    self.ledger.files.retain(|id, _| !self.stranded.contains(id));
+                }
             }
         }
         let before = count_copies(&self.world.truth());
