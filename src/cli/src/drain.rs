@@ -51,7 +51,7 @@ fn is_complete(drain: &DrainRecord) -> bool {
 /// Formats the progress as one line.
 fn progress_line(drain: &DrainRecord) -> String {
     // "100 % done" would read like permission to switch the node off.
-    if drain.obstacle.is_some() {
+    if drain.obstacle.is_some() && drain.copies_left == 0 {
         return "no stored copies are left, but the node is still needed".to_owned();
     }
     let remaining_time = drain.eta_seconds.map_or("unknown".to_owned(), display::duration);

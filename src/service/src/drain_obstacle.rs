@@ -6,7 +6,7 @@ use std::time::Instant;
 use zephyrfs_core::command::PAGE;
 use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::repair::{Hold, NodeLiveness, NodeLookup, hold};
-use zephyrfs_core::row::DiskEvidence;
+use zephyrfs_core::row::{DiskEvidence, NodeRow};
 use zephyrfs_core::{ReadSet, Usage};
 
 use crate::engine::local;
@@ -20,6 +20,7 @@ pub(crate) enum Obstacle {
     Inventory { was_asked: bool },
     Unlisted { reported: u64, known: u64 },
     Restored,
+    FaultyDisk,
     Stopped,
     NoVerifier,
 }
@@ -31,7 +32,7 @@ Self::Chunk(id, Hold::Stored | Hold::Deleting) => write!(f, "the node has not de
 Self::Chunk(id, Hold::Unconfirmed) => write!(f, "the node may have chunk {id} without having confirmed it, and too few other nodes have confirmed a copy; see `coordinator why chunk {id}`"),
 Self::Chunk(id, Hold::Missing) => write!(f, "chunk {id} may be on a disk of the node that is away or read-only, and too few other copies are verified; see `coordinator why chunk {id}`"),
 Self::Chunk(id, Hold::Unknown) => write!(f, "the node has unknown chunks, such as {id}; see `coordinator deletions status`"),
-Self::Stopped => f.write_str("repair is paused or stopped; see `coordinator repair status`"),
+Self::FaultyDisk => f.write_str("files are unreadable, and a faulty disk of the node may have their chunks; mount it writable, or deal with the files in `coordinator fsck --unhealthy`"), Self::Stopped => f.write_str("repair is paused or stopped; see `coordinator repair status`"),
 Self::NoVerifier => f.write_str("no node that can verify copies is running; start one, or decommission those that will not return"), Self::Inventory { .. } => f.write_str("waiting for an inventory of the node"),
 Self::Unlisted { reported, known } => write!(f, "the node reports {reported} chunks, but only {known} are known; have it send an inventory, or unregister it to give them up"),
 Self::Restored => f.write_str("the node has not listed all its disks since the state was restored; see `coordinator deletions status`"), }
@@ -54,6 +55,15 @@ impl Service {
             .usage
             .remove(node)
             .unwrap_or_default())
+    }
+
+    /// Returns true if chunks are unreadable, and a drain has forgotten the copies that the node could not delete.
+    pub(crate) fn may_have_last_copies(&self, node: &NodeRow) -> bool {
+        let pass = || self.repair_state.statistics(&*self.engine)?.last_pass;
+        node.disk_fault().is_some()
+            && node.drain().is_some()
+            && node.serves_reads()
+            && pass().is_none_or(|pass| pass.tally.without_source > 0)
     }
 
     /// Returns the reason why no drain makes progress.
@@ -114,6 +124,9 @@ impl Service {
             if cursor.is_none() {
                 break;
             }
+        }
+        if self.may_have_last_copies(node) {
+            return Ok(Some(Obstacle::FaultyDisk));
         }
         let reported = beat.map_or(0, |beat| beat.stats.chunks_stored);
         if disk.evidence == DiskEvidence::Restored && (reported > 0 || node.disk_fault().is_some()) {

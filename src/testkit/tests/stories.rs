@@ -32,6 +32,56 @@ fn random_stories_keep_all_properties() {
     assert!(read > 100, "only {read} files were read");
 }
 
+/// Each of these stories failed when the safeguard in its comment was removed.
+#[test]
+fn random_stories_that_need_each_safeguard_keep_all_properties() {
+    let stories: [(u64, &[Kind]); _] = [
+        // A chunk remembers that it was stored.
+        (2, &[Kind::VanishedChunks, Kind::FailedDisk, Kind::KeepLostFiles]),
+        // A missing copy is no expected upload.
+        (3, &[Kind::FailedDisk, Kind::Get, Kind::Put]),
+        // An abandoned upload is no source.
+        (4, &[Kind::AbandonedPut, Kind::Decommission]),
+        // Ordered reports and verification; either one is enough.
+        (
+            9,
+            &[Kind::SlowInventories, Kind::ChangeFactor, Kind::UnmountedDisk],
+        ),
+        // Nodes at one address count once.
+        (3, &[Kind::SharedAddress, Kind::ChangeFactor]),
+        // Verification.
+        (2, &[Kind::BitRot, Kind::ChangeFactor]),
+        // Verification and audits.
+        (0, &[Kind::WrongAddress, Kind::Decommission]),
+        // Unknown chunks need approval.
+        (0, &[Kind::OtherCluster]),
+        // Rollbacks are detected.
+        (9, &[Kind::Rollback, Kind::ChangeFactor, Kind::Drain]),
+        // A drain covers more than stored copies.
+        (3, &[Kind::ReadOnlyDisk, Kind::Decommission]),
+    ];
+    for (seed, kinds) in stories {
+        assert_eq!(
+            simulate(&Plan::random(seed, kinds, EVENTS)).0.finding,
+            None,
+            "seed {seed}, {kinds:?}"
+        );
+    }
+}
+
+/// These found faults: a late registration, overwritten last copies, a truncated unknown chunk, a lost disk with new chunks,
+/// and a cancelled deletion of a copy that never arrived.
+#[test]
+fn random_stories_that_once_failed_keep_all_properties() {
+    for seed in [293, 926, 1032, 828, 2417, 2567] {
+        assert_eq!(
+            simulate(&Plan::random(seed, &Kind::all(), EVENTS)).0.finding,
+            None,
+            "seed {seed}"
+        );
+    }
+}
+
 #[test]
 fn seed_decides_every_command() {
     for seed in 0..2 {
@@ -384,5 +434,49 @@ fn nodes_that_fail_before_reporting_their_first_chunks_stop_repair() {
         scene.suffer(Kind::Crash, 0, 0).await;
         scene.suffer(Kind::Crash, 1, 2).await;
         assert!(!scene.get(&["repair"]).await["brake"].is_null());
+    });
+}
+
+#[test]
+fn read_only_node_is_draining_again_when_its_successor_dies() {
+    in_virtual_time(async {
+        let mut scene = Scene::of(2, 1, false).await;
+        scene.put("f", 1).await;
+        let node = scene.holder();
+        scene.suffer(Kind::ReadOnlyDisk, node, 1).await;
+        assert_eq!(scene.drain(node).await, None);
+        scene.suffer(Kind::DeadNode, 1 - node, 2).await;
+        assert!(scene.drain(node).await.unwrap().contains("faulty disk"));
+    });
+}
+
+#[test]
+fn drain_to_the_only_other_node_shows_that_it_is_unreachable() {
+    in_virtual_time(async {
+        let mut scene = Scene::of(2, 1, false).await;
+        scene.put("f", 1).await;
+        let node = scene.holder();
+        scene.suffer(Kind::Unreachable, 1 - node, 0).await;
+        assert!(scene.drain(node).await.is_some());
+        assert!(
+            scene.get(&["repair"]).await["problems"]
+                .to_string()
+                .contains("nodes_unreachable")
+        );
+    });
+}
+
+#[test]
+fn full_nodes_and_blocked_drains_are_problems() {
+    in_virtual_time(async {
+        let mut scene = Scene::of(2, 2, false).await;
+        scene.put("f", 1).await;
+        assert!(scene.drain(0).await.is_some());
+        scene.suffer(Kind::FullDisk, 1, 1).await;
+        let problems = scene.get(&["repair"]).await["problems"].to_string();
+        assert!(
+            problems.contains("nodes_full") && problems.contains("drains_blocked"),
+            "{problems}"
+        );
     });
 }

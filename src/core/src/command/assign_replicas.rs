@@ -87,7 +87,7 @@ impl AssignReplicas {
             }
             let row = changed.get(chunk).unwrap_or(known);
             if context.tracks_copies()
-                && overwrites_last_copy(row, target, view.referenced_chunk(&counterpart))
+                && overwrites_last_copy(row, target, view.referenced_chunk(&counterpart), view)
             {
                 continue;
             }
@@ -175,13 +175,18 @@ fn has_source(row: &ChunkRow, target: &NodeId, states: &[ReplicaState], view: &V
     })
 }
 
-/// Returns true if every other copy of the `other` content is about to be overwritten too.
-fn overwrites_last_copy(row: &ChunkRow, target: &NodeId, other: Option<&ChunkRow>) -> bool {
+/// Returns true if every other copy of the `other` content is in doubt, or about to be overwritten too.
+fn overwrites_last_copy(row: &ChunkRow, target: &NodeId, other: Option<&ChunkRow>, view: &View) -> bool {
     other.is_some_and(|other| {
         other.replica_on(target).is_some()
-            && other
-                .nodes_in(ReplicaState::Stored)
-                .all(|node| node == target || row.replica_on(node).is_some())
+            && other.nodes_in(ReplicaState::Stored).all(|node| {
+                node == target
+                    || row.replica_on(node).is_some()
+                    || view
+                        .nodes
+                        .get(node)
+                        .is_none_or(|node| !node.proves_copy(other.created_at))
+            })
     })
 }
 

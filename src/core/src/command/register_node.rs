@@ -161,7 +161,10 @@ impl RegisterNode {
             restarted.last_removal = 0;
         }
         if self.addresses != node.addresses {
-            restarted.reach = Reach::default();
+            restarted.reach = Reach {
+                failures: u32::from(context.tracks_copies() && node.exchanges_over_http()),
+                ..Reach::default()
+            };
         }
         match (node.capabilities.get(DISK), self.capabilities.get(DISK)) {
             (Some(before), Some(now)) if before == now => DiskState {

@@ -39,6 +39,9 @@ pub struct ReviewDisks {
     /// Unreachable nodes that get another chance, because they have no copy to verify.
     #[serde(default, rename = "pardoned@7")]
     pub pardoned: Vec<NodeId>,
+    /// Drained nodes that are draining again, because their faulty disks may have last copies.
+    #[serde(default, rename = "needed@7")]
+    pub needed: Vec<NodeId>,
 }
 
 impl ReviewDisks {
@@ -61,6 +64,7 @@ impl ReviewDisks {
                 .chain(&self.to_list)
                 .chain(self.sharing.iter().map(|(node, _)| node))
                 .chain(&self.pardoned)
+                .chain(&self.needed)
                 .cloned()
                 .collect(),
             usage: self.nodes.clone(),
@@ -163,6 +167,14 @@ impl ReviewDisks {
                 }
             }
             put(id, node, disk);
+        }
+        for id in self
+            .needed
+            .iter()
+            .filter(|id| !self.nodes.contains(id) && seen.insert(id))
+        {
+            let reopened = view.nodes.get(id).and_then(|node| node.with_open_drain());
+            mutations.extend(reopened.map(|row| Mutation::PutNode(id.clone(), Box::new(row))));
         }
         lost.append(&mut lost_by_inventory);
         Effects {

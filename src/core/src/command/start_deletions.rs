@@ -10,7 +10,7 @@ use crate::context::Context;
 use crate::effects::{Effects, Mutation};
 use crate::id::ChunkId;
 use crate::response::Response;
-use crate::row::{ChunkRow, NodeRow, ReplicaState, TaskRow};
+use crate::row::{ChunkRow, NodeRow, ReplicaState, TaskReason, TaskRow};
 use crate::view::{ReadSet, View};
 
 /// Checks planned deletions again. The copies of a chunk may have been lost since the deletion was planned, or a file may
@@ -63,13 +63,18 @@ impl StartDeletions {
             cancelled += 1;
             keeping.insert(&name.node);
             let row = changed.entry(&name.chunk).or_insert_with(|| known.clone());
-            // The deletion may have been planned for a copy that never arrived, so an inventory has to tell.
+            // The deletion may have been planned for a copy that never arrived.
             match view
                 .nodes
                 .get(&name.node)
                 .filter(|node| context.tracks_copies() && node.verifies())
             {
                 Some(_) => row.set_state(&name.node, ReplicaState::Missing),
+                None if context.tracks_copies()
+                    && matches!(task.reason, TaskReason::Unconfirmed | TaskReason::Unreferenced) =>
+                {
+                    row.set_state(&name.node, ReplicaState::Assigned)
+                }
                 None => row.set_state(&name.node, ReplicaState::Stored),
             }
             mutations.push(Mutation::DeleteTask(name.node.clone(), name.chunk.clone()));

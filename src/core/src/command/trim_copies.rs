@@ -77,9 +77,15 @@ impl TrimCopies {
             if is_uncertain || !self.can_spare(row, node, view, context) {
                 continue;
             }
+            // If the deletion is cancelled, the reason shows that this copy never arrived.
+            let is_unconfirmed = context.tracks_copies() && row.state_on(node) != Some(ReplicaState::Stored);
             let new_task = NewTask {
                 request: id,
-                reason: *reason,
+                reason: if is_unconfirmed {
+                    TaskReason::Unconfirmed
+                } else {
+                    *reason
+                },
                 time: self.time,
                 context,
             };

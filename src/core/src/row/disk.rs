@@ -184,7 +184,7 @@ impl DiskState {
     #[must_use]
     pub fn reviewed_in(self, context: &Context, reported: u64, recorded: u64) -> Self {
         let is_comparable =
-            context.tracks_copies() && self.chunks_before > 0 && self.evidence == DiskEvidence::Lost;
+            context.tracks_copies() && self.chunks_before > 0 && self.evidence != DiskEvidence::Restored;
         let new = if is_comparable {
             recorded.saturating_sub(self.chunks_before)
         } else {

@@ -5,13 +5,14 @@ use serde::{Deserialize, Serialize};
 use crate::id::NodeId;
 use crate::units::Timestamp;
 
-/// Consecutive failed verifications after which a node is unreachable.
-const MAX_FAILURES: u32 = 3;
+/// Weight of consecutive failures at which a node is unreachable, and the weight of one that has independent support.
+const MAX_FAILURES: u32 = 9;
+const SUPPORTED: u32 = 3;
 
 /// What is known about reading from a node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reach {
-    /// Consecutive failed verifications.
+    /// Weight of the failed verifications since the last success. A new address begins with 1.
     pub failures: u32,
     /// Time of the last one.
     pub failed_at: Timestamp,
@@ -24,17 +25,22 @@ pub struct Reach {
 }
 
 impl Reach {
-    /// Returns the state after `witness` could not read a copy. The fault may be its own, so it does not count twice in a
-    /// row unless it could read from others.
+    /// Returns the state after `witness` could not read a copy. The fault may be its own, so a repeated report counts less,
+    /// unless it could read from others.
     #[must_use]
     pub fn failed(self, witness: &NodeId, has_read_others: bool, now: Timestamp) -> Self {
         let [a, b, c, d, ..] = *blake3::hash(witness.as_str().as_bytes()).as_bytes();
         let witness = u32::from_le_bytes([a, b, c, d]);
-        if self.failures >= MAX_FAILURES || witness == self.witness && !has_read_others {
+        if self.failures >= MAX_FAILURES {
             return self;
         }
         Self {
-            failures: self.failures + 1,
+            failures: self.failures
+                + if witness == self.witness && !has_read_others {
+                    1
+                } else {
+                    SUPPORTED
+                },
             failed_at: now,
             witness,
             ..self
@@ -75,7 +81,7 @@ impl Reach {
 mod tests {
     use super::*;
 
-    fn after(reports: [(&str, bool); 3]) -> Reach {
+    fn after<const N: usize>(reports: [(&str, bool); N]) -> Reach {
         reports
             .into_iter()
             .fold(Reach::default(), |reach, (witness, others)| {
@@ -84,8 +90,9 @@ mod tests {
     }
 
     #[test]
-    fn isolated_witness_cannot_make_a_node_unreachable() {
-        assert_eq!(after([("a", false); 3]).unreachable_since, None);
+    fn single_witness_leaves_time_for_others() {
+        assert!(after([("a", false); 7]).unreachable_since.is_some());
+        assert_eq!(after([("a", false); 6]).unreachable_since, None);
         assert!(after([("a", true); 3]).unreachable_since.is_some());
         assert!(
             after([("a", false), ("b", false), ("a", false)])

@@ -71,7 +71,10 @@ impl TaskRow {
     /// Returns true if the node must delete a copy of a referenced chunk because there are enough others.
     pub const fn deletes_surplus_copy(&self) -> bool {
         matches!(self.kind, TaskKind::Delete)
-            && matches!(self.reason, TaskReason::Surplus | TaskReason::Draining)
+            && matches!(
+                self.reason,
+                TaskReason::Surplus | TaskReason::Draining | TaskReason::Unconfirmed
+            )
     }
 
     /// Returns true if the node could delete content of the chunk that the state does not know. After the state was restored,

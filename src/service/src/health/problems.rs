@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use zephyrfs_core::placement::Purpose;
 use zephyrfs_core::repair::{ChunkCounts, Condition};
 use zephyrfs_core::row::{ClusterRow, DiskEvidence, NodeRow, NodeStatus};
-use zephyrfs_core::units::Millis;
+use zephyrfs_core::units::{ByteSize, Millis};
 
 use super::first_names;
 use crate::node_map::NodeMap;
@@ -101,6 +102,10 @@ problem_kinds! {
         "Newer files may be missing. See `coordinator deletions status`.";
     UnknownChunks, "unknown_chunks", Warning, "Unknown chunks wait for a decision",
         "No known file contains them. See `coordinator deletions status`.";
+    NodesFull, "nodes_full", Warning, "No storage node has space for new files",
+        "Add nodes or disks, or delete files.";
+    DrainsBlocked, "drains_blocked", Warning, "Too few nodes can take the chunks of draining nodes",
+        "Add nodes or space, or run `coordinator node cancel-drain ID`.";
     FilesDegraded, "files_degraded", Notice, "Chunks of files have too few copies",
         "The files can be read. `coordinator repair status` shows the progress.";
     FilesUnconfirmed, "files_unconfirmed", Notice, "Chunks of files have no confirmed copy",
@@ -177,6 +182,26 @@ impl Service {
             for kind in node_problems(node.row) {
                 nodes.entry(kind).or_default().push(node.id);
             }
+        }
+        let in_service = || node_map.candidates.iter().filter(|node| node.unfit.is_none());
+        let with_space = |purpose| {
+            in_service()
+                .filter(|node| node.exclusion(ByteSize::new(1), purpose).is_none())
+                .count()
+        };
+        if with_space(Purpose::New) == 0 {
+            nodes.insert(
+                ProblemKind::NodesFull,
+                in_service().map(|node| &node.id).collect(),
+            );
+        }
+        if with_space(Purpose::Repair) < self.policy().replication_factor as usize {
+            let draining = node_map.nodes().filter(|node| {
+                node.row
+                    .drain()
+                    .is_some_and(|drain| drain.done_at.is_none() && drain.copies > 0)
+            });
+            nodes.insert(ProblemKind::DrainsBlocked, draining.map(|node| node.id).collect());
         }
         if let Some(brake) = &node_map.brake {
             nodes.insert(ProblemKind::RepairStopped, brake.silent.iter().collect());

@@ -108,7 +108,7 @@ impl<'a, N: NodeLookup> Outage<'a, N> {
             _ if self.nodes.is_late(id) => "the other copy on a node with overdue heartbeats",
             _ if self.endpoints.contains(&node.endpoint()) => "the other copy at the same address",
             _ if node.is_unreachable() || node.disk.reach.failures > 0 => {
-                "the other copy on an unreachable node"
+                "the other copy on an unreachable node, or at an untested address"
             }
             _ if node.disk.needs_inventory => {
                 "the other copy on a node that has stopped or owes an inventory"
@@ -263,15 +263,9 @@ impl Service {
                 .nodes
                 .last_beat(id)
                 .map_or(0, |beat| beat.stats.chunks_stored);
-            // A drain forgets the copies that it cannot delete.
-            let may_have_last_copies = node.disk_fault().is_some()
-                && node.drain().is_some()
-                && self
-                    .repair_state
-                    .statistics(&*self.engine)
-                    .and_then(|statistics| statistics.last_pass)
-                    .is_none_or(|pass| pass.tally.without_source > 0);
-            let forgotten = may_have_last_copies
+
+            let forgotten = self
+                .may_have_last_copies(node)
                 .then_some("nodes whose faulty disks may have the chunks that are unreadable now");
             if let Some(reason) = outage.blind_spot(node, reported, known).or(forgotten) {
                 findings.blind_spots.entry(reason).or_default().push(id.clone());

@@ -90,7 +90,8 @@ impl Repairer<'_> {
             if plan.is_none()
                 && reach.failures > 0
                 && now.since(reach.failed_at) > beat.times(USUAL_PAUSE)
-                && (!can_verify || self.service.usage_of(node.id).await?.is_empty())
+                && (node_map.verifiers().iter().all(|other| other == node.id)
+                    || self.service.usage_of(node.id).await?.is_empty())
             {
                 review.pardoned.push(node.id.clone());
             }

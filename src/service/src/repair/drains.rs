@@ -39,6 +39,18 @@ impl Repairer<'_> {
 
     /// Completes the drains of nodes that have no copies left.
     pub(super) async fn finish_drains(&self, node_map: &NodeMap) -> Result<(), ServiceError> {
+        let needed = node_map
+            .nodes()
+            .filter(|node| node.row.is_drained() && self.service.may_have_last_copies(node.row));
+        let needed: Vec<_> = needed.map(|node| node.id.clone()).take(PAGE).collect();
+        if !needed.is_empty() && self.service.rules_context().tracks_copies() {
+            self.service
+                .propose_internal(Command::ReviewDisks(ReviewDisks {
+                    needed,
+                    ..ReviewDisks::default()
+                }))
+                .await?;
+        }
         let draining: Vec<NodeId> = node_map
             .nodes()
             .filter(|node| {

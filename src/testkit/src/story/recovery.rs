@@ -14,6 +14,8 @@ use super::{Dice, Finding, Kind, Property, SCRUB, Story, TIMEOUT, World};
 
 /// Time for restoring copies in addition to the configured delays, in heartbeat intervals. Repair after a dead node fits well.
 const REPAIR_TIMEOUT: u32 = 60;
+/// The same if nothing but lost disks and nodes got in the way, so that no task had to fail.
+const PLAIN_REPAIR_TIMEOUT: u32 = 16;
 /// The same for later steps. A task that fails is repeated for 60.
 const STEP_TIMEOUT: u32 = 120;
 /// Time in which no task may be created, in heartbeat intervals.
@@ -66,8 +68,19 @@ impl<W: World> Story<'_, W> {
             + policy.trim_after
             + policy.quarantine
             + policy.gc_grace;
+        let is_plain = self
+            .report
+            .happened
+            .iter()
+            .all(|kind| matches!(kind, Kind::FailedDisk | Kind::DeadNode | Kind::Put | Kind::Get));
         self.eventually(
-            self.beat * REPAIR_TIMEOUT + policy.repair_delay,
+            self.beat
+                * if is_plain {
+                    PLAIN_REPAIR_TIMEOUT
+                } else {
+                    REPAIR_TIMEOUT
+                }
+                + policy.repair_delay,
             Self::check_redundancy,
         )
         .await?;
