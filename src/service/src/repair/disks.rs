@@ -7,7 +7,7 @@ use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::repair::{CopyCount, NodeLookup, has_lost_disk};
 use zephyrfs_core::row::{DiskEvidence, DiskState, TaskKind};
 use zephyrfs_core::units::Timestamp;
-use zephyrfs_core::{Command, ReadSet, Response};
+use zephyrfs_core::{Command, ReadSet, Response, View};
 
 use super::Repairer;
 use crate::engine::local;
@@ -80,7 +80,12 @@ impl Repairer<'_> {
                     disk != node.disk && disk.evidence != DiskEvidence::Confirmed
                 })
             };
-            let changed: Vec<NodeId> = nodes.iter().filter(has_news).cloned().collect();
+            let mut changed = Vec::new();
+            for id in nodes.iter().filter(has_news) {
+                if !self.has_only_new_chunks(id, &view).await? {
+                    changed.push(id.clone());
+                }
+            }
             if !changed.is_empty() {
                 self.propose_review(changed, Vec::new()).await?;
             }
@@ -159,6 +164,38 @@ impl Repairer<'_> {
                 .await?;
         }
         Ok(())
+    }
+
+    /// Returns true if uploads explain what a node with a lost disk reports. Its usage lacks those of deleted files.
+    async fn has_only_new_chunks(&self, id: &NodeId, view: &View) -> Result<bool, ServiceError> {
+        let Some((since, beat)) = view
+            .nodes
+            .get(id)
+            .and_then(|node| node.disk.lost_since())
+            .zip(view.beats.get(id))
+        else {
+            return Ok(false);
+        };
+        let (mut cursor, mut new) = (None, 0);
+        loop {
+            let page = self
+                .service
+                .read(
+                    "the chunks of a node",
+                    None,
+                    self.service.engine.chunks_on(id, cursor, PAGE),
+                )
+                .await?;
+            new += page
+                .items
+                .iter()
+                .filter(|(_, row)| row.created_at > since)
+                .count() as u64;
+            cursor = page.next;
+            if cursor.is_none() {
+                return Ok(new >= beat.stats.chunks_stored);
+            }
+        }
     }
 
     async fn propose_review(
