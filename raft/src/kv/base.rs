@@ -13,7 +13,6 @@ use super::delayed::{self, DelayedChanges};
 use super::key_filter::{KeyFilter, KeyHash};
 use super::layer::{Change, Layer, Table};
 use super::merged::{Merged, Pair, existing};
-use super::write_changes::write_changes;
 use crate::error::{Doing, StoreError};
 
 type OpenTables = Vec<ReadOnlyTable<&'static [u8], &'static [u8]>>;
@@ -291,4 +290,24 @@ fn count_keys(tables: &OpenTables, delayed: &DelayedChanges) -> Result<usize, St
             .saturating_add(delayed.count(table)))
     };
     delayed::TABLES.into_iter().map(count).sum()
+}
+
+/// Writes changes to their table. It is fastest if they are sorted.
+pub(super) fn write_changes<'a>(
+    transaction: &WriteTransaction,
+    table: Table,
+    changes: impl Iterator<Item = Change<'a>>,
+) -> Result<(), StoreError> {
+    let mut changes = changes.peekable();
+    if changes.peek().is_none() {
+        return Ok(());
+    }
+    let mut open = transaction.open_table(table.definition()).doing("open a table")?;
+    for (key, value) in changes {
+        match value {
+            Some(value) => drop(open.insert(key, value).doing("write a row")?),
+            None => drop(open.remove(key).doing("delete a row")?),
+        }
+    }
+    Ok(())
 }

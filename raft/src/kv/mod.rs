@@ -14,7 +14,6 @@ mod layered;
 mod merged;
 #[cfg(test)]
 mod tests;
-mod write_changes;
 
 pub(crate) use base::{Base, RetiredDatabase};
 pub(crate) use bulk::BulkLoader;

@@ -7,7 +7,6 @@ mod apply;
 mod apply_waiters;
 mod decision;
 mod events;
-mod job;
 mod log_durability;
 mod open;
 mod snapshot;

@@ -11,8 +11,8 @@ use zephyrfs_core::units::AppliedIndex;
 
 use super::apply_waiters::{ApplyWaiters, Closed};
 use super::events::{EventBuffer, TooOld};
-use super::job::Job;
 use super::snapshot::{IncomingSnapshot, ReceiveError, SnapshotId, SnapshotReceiver, SnapshotView};
+use super::writer::Job;
 use crate::error::StoreError;
 use crate::meter::Meter;
 use crate::queue::Queue;

@@ -14,14 +14,14 @@ mod pages;
 mod registry;
 mod segment;
 mod sharers;
-mod stopped;
 mod store;
 mod tasks;
 mod usages;
 
 pub(crate) use header::{Header, LogIdRecord, MembershipRecord};
-pub(crate) use stopped::read_header;
 pub(crate) use store::State;
+
+use std::sync::Arc;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -29,8 +29,9 @@ use zephyrfs_core::encoding::{self, Mark};
 use zephyrfs_core::row::RequestRow;
 use zephyrfs_core::units::Timestamp;
 
+use crate::disk::{DatabaseKind, Disk, open_database_read_only};
 use crate::error::StoreError;
-use crate::kv::Table;
+use crate::kv::{Base, Table};
 
 /// Returns how later versions of a table's values are marked.
 const fn mark(table: Table) -> Mark {
@@ -57,4 +58,19 @@ fn decode_expiry(request: &[u8]) -> Result<Timestamp, StoreError> {
 /// Reads a key that is a UTF-8 string.
 fn text_key(table: Table, key: &[u8]) -> Result<&str, StoreError> {
     std::str::from_utf8(key).map_err(|error| StoreError::corrupt(table.name(), error))
+}
+
+const HEADER_CACHE_BYTES: usize = 8 << 20;
+
+/// Reads the header of a state without changing anything. Returns the default header if there is no state.
+///
+/// # Errors
+/// The reason why it cannot be read.
+pub(crate) fn read_header<D: Disk>(disk: &D) -> Result<Header, StoreError> {
+    let Some(state) = open_database_read_only(disk, DatabaseKind::State, HEADER_CACHE_BYTES)? else {
+        return Ok(Header::default());
+    };
+    // If the initialization was interrupted, there are no tables. This creates them in memory only.
+    Base::create(&state)?;
+    State::read_header(&Arc::new(Base::last(&state)?), &disk.name(DatabaseKind::State))
 }

@@ -38,7 +38,6 @@ mod names;
 mod open;
 mod reader;
 mod record;
-mod repair;
 mod scan;
 mod sector;
 mod sectors;

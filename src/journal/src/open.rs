@@ -1,5 +1,6 @@
-//! Creating and opening a journal for writing.
+//! Creating and opening a journal for writing, and repairing its end after a crash.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use crate::active::Active;
@@ -9,8 +10,8 @@ use crate::error::Error;
 use crate::journal::Journal;
 use crate::load::{Loaded, has_segments, load, load_state};
 use crate::names;
-use crate::repair::repair;
-use crate::sector::{PAGE_SECTORS, SECTOR_BYTES, SegmentId, offset};
+use crate::scan::Tail;
+use crate::sector::{Content, PAGE_SECTORS, SECTOR_BYTES, SegmentId, offset};
 use crate::segment_start::SegmentStart;
 use crate::shared::Shared;
 use crate::spares::Spares;
@@ -118,4 +119,41 @@ fn open_locked(
         has_torn_tail: loaded.tail.is_torn,
         has_failed: false,
     })
+}
+
+/// Sectors that are written again at once.
+const REWRITE_SECTORS: usize = 2048;
+
+/// Makes the last batch durable unless that is proven, and removes an incomplete one.
+fn repair(segment: &Active, tail: &Tail, is_proven: bool) -> Result<(), Error> {
+    if is_proven && !tail.is_torn {
+        return Ok(());
+    }
+    if !is_proven {
+        rewrite(segment, tail.last_batch..tail.end)?;
+    }
+    if tail.is_torn {
+        // Without its first sector, the batch cannot become valid again.
+        segment.file.write(offset(tail.end), &[0; SECTOR_BYTES])?;
+    }
+    segment.file.sync()
+}
+
+/// Writes the current content of sectors again, so that the next sync includes them.
+fn rewrite(segment: &Active, sectors: Range<u32>) -> Result<(), Error> {
+    let Active { id, file, .. } = segment;
+    let mut buffer = vec![[0; SECTOR_BYTES]; sectors.len().min(REWRITE_SECTORS)];
+    for start in sectors.clone().step_by(REWRITE_SECTORS) {
+        buffer.truncate((sectors.end - start) as usize);
+        file.read(offset(start), buffer.as_flattened_mut())?;
+        for (position, sector) in (start..).zip(&buffer) {
+            // The kernel may have dropped a page whose sync failed.
+            if !matches!(id.check(position, sector), Content::Written(_)) {
+                let reason = "the content changed while it was read; open the journal again";
+                return Err(file.damaged(offset(position), reason));
+            }
+        }
+        file.write(offset(start), buffer.as_flattened())?;
+    }
+    Ok(())
 }

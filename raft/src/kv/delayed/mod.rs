@@ -14,9 +14,9 @@ use itertools::Itertools;
 use redb::{ReadTransaction, ReadableTable as _, TableDefinition, TableError, WriteTransaction};
 
 use self::sorted_changes::SortedChanges;
+use super::base::write_changes;
 use super::key_filter::KeyHash;
 use super::layer::{Change, Layer, Table};
-use super::write_changes::write_changes;
 use crate::error::{Doing, StoreError};
 
 /// Tables with random keys that many commands change.

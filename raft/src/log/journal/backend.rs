@@ -3,13 +3,12 @@
 use std::sync::Arc;
 
 use openraft::type_config::AsyncRuntime;
-use zephyrfs_journal::{Journal, Record};
+use zephyrfs_journal::{Error, Journal, Reader, Record};
 
-use super::super::LogId;
 use super::super::backend::{Backend, StoredEntries};
-use super::super::record::{VoteRecord, encode_entry, log_id_to_record};
+use super::super::record::{VoteRecord, decode_entry, encode_entry, log_id_to_record};
 use super::super::write::Change;
-use super::entries::JournalEntries;
+use super::super::{Entry, LogId};
 use super::header::{Header, HeaderRecord};
 use crate::error::StoreError;
 use crate::state::LogIdRecord;
@@ -176,5 +175,33 @@ impl<R: AsyncRuntime> Backend<R> for JournalBackend {
 
     fn entries(&self) -> Arc<dyn StoredEntries<R>> {
         Arc::new(JournalEntries(self.journal.reader()))
+    }
+}
+
+/// Entries in a journal.
+struct JournalEntries(Reader);
+
+impl<R: AsyncRuntime> StoredEntries<R> for JournalEntries {
+    fn read(&self, start: u64, end: u64, take: &mut dyn FnMut(Entry<R>) -> bool) -> Result<bool, StoreError> {
+        if start >= end {
+            return Ok(true);
+        }
+        for record in self.0.read(start) {
+            let record = match record {
+                Ok(record) => record,
+                // They were purged during the read, so nothing needs them.
+                Err(Error::Released { .. }) => return Ok(false),
+                Err(error) => return Err(error.into()),
+            };
+            // Records without a key are not read.
+            let index = record.key.unwrap_or(end);
+            if index >= end {
+                break;
+            }
+            if !take(decode_entry::<R>(index, &record.payload)?) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 }

@@ -5,7 +5,6 @@
 //! between the purge position and the last one.
 
 mod backend;
-mod entries;
 mod header;
 mod load;
 mod migration;

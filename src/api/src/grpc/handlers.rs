@@ -1,14 +1,18 @@
 //! RPC handlers. Each converts the request, calls the service, and converts the result.
 
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::Stream;
+use futures::stream::unfold;
+use tokio::time::{Instant, sleep_until};
 use tonic::{Request, Response, Status, Streaming, async_trait};
 use zephyrfs_core::engine::At;
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::coordinator::coordinator_service_server::CoordinatorService;
 use zephyrfs_service::{
-    ChangeReport, ChunkDescription, FileRegistration, NodeStateRequest, RepairChange, Service,
+    ChangeReport, ChunkDescription, FileRegistration, NodeStateRequest, RepairChange, Service, Watch,
 };
 
 use super::context::{accept, accept_stream, with_state_time};
@@ -16,8 +20,7 @@ use super::heartbeat_streams::{AckStream, HeartbeatStreams};
 use super::inventories::Inventories;
 use super::message_size::{check_readable, fit};
 use super::status::{RpcResult, respond, respond_or_reject, status, stream_with_index, with_index};
-use super::stream_age::end_of_stream;
-use super::watch_stream::{WatchStream, watch_events};
+use super::stream_age::{end_of_stream, too_old};
 use crate::convert::{Convert, Converted as _};
 use crate::response_message::ResponseMessage;
 
@@ -439,4 +442,21 @@ impl CoordinatorService for Handlers {
         let response = with_index(ResponseMessage::success(registered), index);
         fit(Ok(response), self.max_message_size)
     }
+}
+
+/// Changes, until a status ends the stream.
+pub(super) type WatchStream = Pin<Box<dyn Stream<Item = Result<wire::WatchEvent, Status>> + Send>>;
+
+/// Converts the events of a watch to messages, until `end`. Each event is fetched when the connection is ready to send it.
+fn watch_events(watch: Watch, end: Instant) -> WatchStream {
+    Box::pin(unfold(Some(watch), move |watch| async move {
+        let mut watch = watch?;
+        tokio::select! {
+            event = watch.next() => {
+                let event = event?.map(wire::WatchEvent::convert).map_err(status);
+                Some((event, Some(watch)))
+            }
+            () = sleep_until(end) => Some((Err(too_old("watch again after the last index")), None)),
+        }
+    }))
 }

@@ -3,14 +3,12 @@
 //! - `server` starts and stops the gRPC server.
 //! - `dispatcher` passes every request through `middleware` and on to its service.
 //! - `handlers` has one short function for each RPC. The longer ones are in `heartbeat_streams` and `inventories`.
-//! - `context` reads the metadata of a request, `status` converts results and errors,
-//!   `watch_stream` converts watches.
+//! - `context` reads the metadata of a request, and `status` converts results and errors.
 
 mod context;
 mod dispatcher;
 mod followed;
 mod handlers;
-mod health;
 mod heartbeat_streams;
 mod inventories;
 mod message_size;
@@ -18,7 +16,6 @@ mod middleware;
 mod server;
 mod status;
 mod stream_age;
-mod watch_stream;
 
 pub use dispatcher::Dispatcher;
 pub use server::{Options, ServeError, in_process, serve};

@@ -11,8 +11,10 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
 use tonic::codec::CompressionEncoding;
+use tonic::server::NamedService;
 use tonic::service::Routes;
 use tonic::transport::Server;
+use tonic_health::ServingStatus;
 use tonic_health::pb::health_server::{Health, HealthServer};
 use tonic_health::server::HealthReporter;
 use tower::Layer;
@@ -23,7 +25,6 @@ use zephyrfs_tls::{Acceptor, Port};
 
 use super::dispatcher::{Dispatcher, RequestLimits};
 use super::handlers::Handlers;
-use super::health;
 use super::heartbeat_streams::HeartbeatStreams;
 use super::inventories::Inventories;
 use super::middleware::RpcSchemas;
@@ -130,7 +131,7 @@ where
 {
     let (reporter, health_server) = tonic_health::server::health_reporter();
     // Otherwise the health service would start with `SERVING`.
-    health::set_serving(&reporter, false).await;
+    set_serving(&reporter, false).await;
     let stopping = CancellationToken::new();
     let dispatcher = dispatcher(&service, &stopping, health_server, &options)?;
     let server = Server::builder()
@@ -150,7 +151,7 @@ where
             stopping.clone().cancelled_owned(),
         );
     let stop = async {
-        let reporting = health::report_readiness(reporter.clone(), checks);
+        let reporting = report_readiness(reporter.clone(), checks);
         tokio::select! {
             () = shutdown => {}
             () = reporting => {}
@@ -165,8 +166,8 @@ where
 
 /// Announces the shutdown to clients and waits for `drain`. The server is dropped when this returns.
 async fn stop(reporter: &HealthReporter, stopping: &CancellationToken, drain: Duration) {
-    health::set_serving(reporter, false).await;
-    health::end_watches(reporter).await;
+    set_serving(reporter, false).await;
+    end_watches(reporter).await;
     stopping.cancel();
     tokio::time::sleep(drain).await;
     warn!(
@@ -240,4 +241,39 @@ fn descriptors() -> tonic_reflection::server::Builder<'static> {
     tonic_reflection::server::Builder::configure()
         .register_encoded_file_descriptor_set(zephyrfs_proto::FILE_DESCRIPTOR_SET)
         .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
+}
+
+/// Names that clients can ask for: the whole server, and the coordinator service.
+const SERVICE_NAMES: [&str; 2] = ["", CoordinatorServiceServer::<Handlers>::NAME];
+
+/// Interval between two readiness checks.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Keeps the reported status up to date until the future is dropped.
+async fn report_readiness(reporter: HealthReporter, checks: HealthChecks) {
+    let mut ticks = tokio::time::interval(CHECK_INTERVAL);
+    loop {
+        ticks.tick().await;
+        set_serving(&reporter, checks.ready().is_healthy()).await;
+    }
+}
+
+/// Ends watch requests. They never end by themselves and would delay the shutdown. Watchers still receive the last
+/// status.
+async fn end_watches(reporter: &HealthReporter) {
+    for name in SERVICE_NAMES {
+        reporter.clone().clear_service_status(name).await;
+    }
+}
+
+/// Sets the status that clients receive.
+async fn set_serving(reporter: &HealthReporter, is_serving: bool) {
+    let status = if is_serving {
+        ServingStatus::Serving
+    } else {
+        ServingStatus::NotServing
+    };
+    for name in SERVICE_NAMES {
+        reporter.set_service_status(name, status).await;
+    }
 }

@@ -15,9 +15,10 @@ use zephyrfs_core::{Context, Envelope, Proposal, Rejection, Response, decide};
 use zephyrfs_trace::{Stage, StageTimer};
 
 use super::batch::{can_batch, shutting_down};
-use super::cancellation::Cancellation;
 use super::errors::not_applied;
-use super::queued_command::{Attempts, BatchOutcome, BatchProgress, QueuedCommand, ReportOnDrop};
+use super::queued_command::{
+    Attempts, BatchOutcome, BatchProgress, Cancellation, QueuedCommand, ReportOnDrop,
+};
 use super::start::PostgresEngine;
 use super::transaction::{READ_COMMITTED, SNAPSHOT, begin_transaction};
 use crate::columns::Uuid;

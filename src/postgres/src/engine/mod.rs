@@ -1,7 +1,6 @@
 //! The engine: executes commands as transactions, serves reads, and does the work of the leader.
 
 mod batch;
-mod cancellation;
 mod clock;
 mod duties;
 mod engine_trait;

@@ -1,17 +1,19 @@
 //! Initializes logging for the process.
 
+use std::backtrace::{Backtrace, BacktraceStatus};
 use std::collections::BTreeMap;
-use std::io::{self, IsTerminal};
+use std::io::IsTerminal;
+use std::panic::PanicHookInfo;
 use std::time::SystemTime;
+use std::{io, panic};
 
+use tracing::error;
 use tracing_subscriber::filter::ParseError;
 use tracing_subscriber::layer::SubscriberExt;
 
-use super::settings::{Log, LogFormat};
-
 use super::filter::filter;
 use super::layer::{Format, LineLayer};
-use super::panic_hook;
+use super::settings::{Log, LogFormat};
 
 const FILTER_VARIABLE: &str = "RUST_LOG";
 /// Disables colours if it is set to any value (no-color.org).
@@ -50,7 +52,7 @@ pub fn init(log: &Log, environment: &BTreeMap<String, String>) -> Result<(), Log
         .with(filter(log.level, set(FILTER_VARIABLE))?)
         .with(layer);
     tracing::subscriber::set_global_default(subscriber)?;
-    panic_hook::install();
+    install_panic_hook();
     Ok(())
 }
 
@@ -63,6 +65,23 @@ fn choose_format(format: LogFormat, on_terminal: bool, no_colour: bool) -> Forma
         LogFormat::Text => text,
         LogFormat::Auto if on_terminal => text,
         LogFormat::Auto => Format::Json,
+    }
+}
+
+/// Installs a panic hook that logs each panic as one event, and aborts the process unless the panic is [isolated](crate::panics).
+fn install_panic_hook() {
+    panic::set_hook(Box::new(log_panic));
+}
+
+fn log_panic(info: &PanicHookInfo<'_>) {
+    let message = info.payload_as_str().unwrap_or("no message");
+    let location = info.location().map(ToString::to_string);
+    // Captured only if RUST_BACKTRACE enables it.
+    let backtrace = Backtrace::capture();
+    let backtrace = (backtrace.status() == BacktraceStatus::Captured).then(|| backtrace.to_string());
+    error!(location, backtrace, "panicked: {message}");
+    if !crate::panics::is_isolated() {
+        std::process::abort();
     }
 }
 

@@ -11,7 +11,6 @@ mod init;
 mod json;
 mod layer;
 mod line;
-mod panic_hook;
 mod settings;
 mod text;
 

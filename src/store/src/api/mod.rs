@@ -3,25 +3,27 @@
 mod access;
 mod chunks;
 mod error;
-mod monitoring;
 mod state;
 
 use std::sync::Arc;
 
-use axum::Router;
 use axum::extract::{Request, State};
-use axum::http::{Method, StatusCode};
+use axum::http::{Method, StatusCode, header};
 use axum::middleware::{Next, from_fn_with_state};
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use axum::{Json, Router};
 use percent_encoding::percent_decode_str;
+use serde_json::json;
+use zephyrfs_runtime::panics;
 use zephyrfs_tls::ClientInfo;
 
-use crate::node::Node;
-pub(crate) use access::Gate;
+use crate::node::{Node, NodeError};
 use access::Permission;
 use error::ApiError;
 use state::ApiState;
+
+pub(crate) use access::Gate;
 
 /// Returns all routes.
 pub(crate) fn router(node: Arc<Node>, gate: Gate) -> Router {
@@ -33,12 +35,12 @@ pub(crate) fn router(node: Arc<Node>, gate: Gate) -> Router {
     let state = ApiState::new(node, gate);
     Router::new()
         .route("/chunks/{id}", chunk)
-        .route("/metrics", get(monitoring::metrics))
+        .route("/metrics", get(metrics))
         // The routes below need no permission.
         .route_layer(from_fn_with_state(state.clone(), authorize))
-        .route("/health", get(monitoring::health))
+        .route("/health", get(health))
         .route("/live", get(async || "ok\n"))
-        .route("/ready", get(monitoring::health))
+        .route("/ready", get(health))
         .with_state(state)
 }
 
@@ -68,4 +70,24 @@ async fn authorize(
         ));
     }
     Ok(next.run(Request::from_parts(parts, body)).await)
+}
+
+/// Returns 200 while at least one disk can be used.
+async fn health(State(state): State<ApiState>) -> Response {
+    let disks: Vec<_> = state.node.disks().states().collect();
+    let usable = disks.iter().filter(|(_, is_usable)| *is_usable).count();
+    let (status, word) = match usable {
+        0 => (StatusCode::SERVICE_UNAVAILABLE, "unhealthy"),
+        count if count < disks.len() => (StatusCode::OK, "degraded"),
+        _ => (StatusCode::OK, "healthy"),
+    };
+    let body = json!({"status": word, "disks": disks.len(), "usable_disks": usable});
+    (status, Json(body)).into_response()
+}
+
+async fn metrics(State(state): State<ApiState>) -> Result<Response, ApiError> {
+    let render = move || state.node.metrics().render(state.node.disks());
+    let text = panics::blocking(render).await.map_err(NodeError::from)?;
+    let text = text.map_err(|error| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, &error))?;
+    Ok(([(header::CONTENT_TYPE, prometheus::TEXT_FORMAT)], text).into_response())
 }

@@ -1,6 +1,5 @@
 //! What the node does with chunks, for clients as well as for the coordinator.
 
-mod locks;
 mod membership;
 mod system;
 mod tasks;
@@ -13,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
 use rand::RngExt;
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Mutex, MutexGuard, Notify, watch};
 use tokio::time::Instant;
 use tonic::Status;
 use zephyrfs_client::agent::{Confirmations, Links, Process, SharedLinks, Storage, Unconfirmed};
@@ -24,7 +23,7 @@ use crate::chunk_id::ChunkId;
 use crate::disk::{ChunkReader, DiskError, Finding};
 use crate::disks::{Disks, NewChunk};
 use crate::metrics::Metrics;
-use locks::ChunkLocks;
+
 pub(crate) use membership::{Registration, announce_stop, take_part};
 pub(crate) use upkeep::keep_up;
 
@@ -338,6 +337,24 @@ fn write(
         chunk.write(part)?;
     }
     Ok(chunk)
+}
+
+/// A fixed number of locks, so that they need no bookkeeping. Sharing one only costs time.
+const LOCKS: usize = 4_096;
+
+/// Locks by the hash of the chunk. Storing and deleting the same chunk must not overlap.
+struct ChunkLocks(Vec<Mutex<()>>);
+
+impl Default for ChunkLocks {
+    fn default() -> Self {
+        Self((0..LOCKS).map(|_| Mutex::default()).collect())
+    }
+}
+
+impl ChunkLocks {
+    async fn lock(&self, id: ChunkId) -> MutexGuard<'_, ()> {
+        self.0[usize::from(id.position()) % LOCKS].lock().await
+    }
 }
 
 #[cfg(test)]

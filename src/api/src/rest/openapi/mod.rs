@@ -2,7 +2,6 @@
 //! served together with a page to browse it.
 
 mod links;
-mod parameters;
 mod responses;
 
 use axum::Router;
@@ -13,9 +12,9 @@ use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::get;
 use utoipa::OpenApi as _;
-use utoipa::openapi::path::{HttpMethod, Operation, PathItem};
+use utoipa::openapi::path::{HttpMethod, Operation, ParameterBuilder, ParameterIn, PathItem};
 use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityRequirement, SecurityScheme};
-use utoipa::openapi::{Components, OpenApi, ServerBuilder};
+use utoipa::openapi::{Components, OpenApi, Ref, RefOr, Required, ServerBuilder};
 use utoipa_swagger_ui::{Config, SwaggerUi};
 use zephyrfs_service::Limits;
 
@@ -94,7 +93,7 @@ pub(super) fn complete(description: &mut OpenApi, limits: &Limits) {
             for (method, operation) in operations(item) {
                 responses::add_errors(&method, operation);
                 responses::add_headers(operation);
-                parameters::add_request_timeout(operation);
+                add_request_timeout(operation);
                 links::add(operation);
             }
         }
@@ -144,4 +143,25 @@ fn operations(item: &mut PathItem) -> impl Iterator<Item = (HttpMethod, &mut Ope
     ]
     .into_iter()
     .filter_map(|(method, operation)| operation.map(|operation| (method, operation)))
+}
+
+/// Adds the header with the client's timeout.
+fn add_request_timeout(operation: &mut Operation) {
+    let is_stream = operation.operation_id.as_deref() == Some("watch");
+    let parameter = ParameterBuilder::new()
+        .name("Request-Timeout")
+        .parameter_in(ParameterIn::Header)
+        .required(Required::False)
+        .description(Some(if is_stream {
+            "Maximum duration of the stream, such as `1h`. The stream ends slightly earlier. Default: unlimited."
+        } else {
+            "Timeout of the client, such as `2s`. The response is sent slightly earlier. Default and maximum: \
+             `limits.request_timeout` of the server."
+        }))
+        .schema(Some(Ref::from_schema_name("Span")))
+        .build();
+    operation
+        .parameters
+        .get_or_insert_default()
+        .push(RefOr::T(parameter));
 }

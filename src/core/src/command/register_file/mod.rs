@@ -2,7 +2,6 @@
 
 mod command;
 mod overwrite;
-mod replaced;
 mod replicas;
 #[cfg(test)]
 mod tests;
@@ -126,7 +125,7 @@ impl RegisterFile {
             }
             replicas::assign(self, plan, &mut row, None, (view, context), &mut mutations)?;
             if let Some(old) = overwritten {
-                replaced::delete_old_copies(&plan.id, old, &mut row, &deletion, &mut mutations);
+                overwrite::delete_old_copies(&plan.id, old, &mut row, &deletion, &mut mutations);
             }
             placements.push(replicas::placement(plan, &row, view));
             if known != Some(&row) {

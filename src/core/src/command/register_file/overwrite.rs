@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{ChunkPlan, MAX_REPLICAS_PER_CHUNK, RegisterFile, conflict, replaced, replicas};
+use super::{ChunkPlan, MAX_REPLICAS_PER_CHUNK, RegisterFile, conflict, replicas};
 use crate::command::PAGE;
 use crate::command::copies::{NewTask, delete_copies};
 use crate::context::Context;
@@ -59,7 +59,7 @@ impl RegisterFile {
         if let Some(earlier) = earlier_to_keep {
             replicas::assign(self, plan, &mut row, Some(earlier), (view, context), mutations)?;
             let old = without_copies_of(&plan.id, old, earlier, mutations);
-            replaced::delete_old_copies(&plan.id, &old, &mut row, deletion, mutations);
+            delete_old_copies(&plan.id, &old, &mut row, deletion, mutations);
             return Ok(row);
         }
         let mut previous = old_content(old, earlier, context);
@@ -213,4 +213,31 @@ fn merged<'a>(
         }
     }
     all
+}
+
+/// Creates tasks to delete copies of the old content, also on unregistered nodes: if they register again, their copy must
+/// not count as the new content. A node that was chosen for the new content overwrites its copy,
+/// so its old task is deleted.
+pub(super) fn delete_old_copies(
+    id: &ChunkId,
+    old: &ChunkRow,
+    row: &mut ChunkRow,
+    new_task: &NewTask<'_>,
+    mutations: &mut Vec<Mutation>,
+) {
+    let mut outdated = Vec::new();
+    for replica in &old.replicas {
+        match (replica.state, row.replica_on(&replica.node)) {
+            (ReplicaState::Deleting, _) => {}
+            (_, None) => outdated.push(Replica::clone(replica)),
+            (ReplicaState::Assigned | ReplicaState::Fetching, Some(_)) => {
+                mutations.push(Mutation::DeleteTask(replica.node.clone(), id.clone()));
+            }
+            (ReplicaState::Stored | ReplicaState::Missing, Some(_)) => {}
+        }
+    }
+    let outdated_nodes: Vec<_> = outdated.iter().map(|replica| replica.node.clone()).collect();
+    row.replicas.append(&mut outdated);
+    let is_outdated = |node: &NodeId| outdated_nodes.contains(node);
+    delete_copies(id, row, is_outdated, new_task, mutations);
 }
