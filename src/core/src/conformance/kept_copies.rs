@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::command::{Command, LocationChange};
 use crate::id::ChunkId;
-use crate::row::{ChunkRow, ReplicaState, Row};
+use crate::row::{ChunkRow, ClusterRow, ReplicaState, Row};
 
 /// Checks that every chunk that had a stored copy, and belongs to a file before and after the command, still has one.
 ///
@@ -13,7 +13,12 @@ use crate::row::{ChunkRow, ReplicaState, Row};
 ///
 /// # Errors
 /// The chunk that lost its last stored copy.
-pub(super) fn check(before: &[Row], after: &[Row], command: &Command) -> Result<(), String> {
+pub(super) fn check(
+    before: &[Row],
+    after: &[Row],
+    cluster: Option<&ClusterRow>,
+    command: &Command,
+) -> Result<(), String> {
     let is_node_report = match command {
         Command::UpdateChunkLocations(update) => update.change == LocationChange::Remove,
         Command::RecordInventory(_) => true,
@@ -25,7 +30,13 @@ pub(super) fn check(before: &[Row], after: &[Row], command: &Command) -> Result<
         let Some(new) = after.get(id).filter(|new| new.same_content(&old.hash, old.size)) else {
             continue;
         };
-        if new.is_referenced() && new.is_lost != (old.was_stored() && stored(new).next().is_none()) {
+        // Before data version 7, a copy that went missing was recorded as assigned.
+        let is_old_loss = matches!(command, Command::RecordInventory(inventory)
+            if old.state_on(&inventory.node) == Some(ReplicaState::Assigned)
+                && new.state_on(&inventory.node) == Some(ReplicaState::Missing)
+                && cluster.is_some_and(|cluster| cluster.predates_tracking(old.created_at)));
+        let was_stored = old.was_stored() || is_old_loss;
+        if new.is_referenced() && new.is_lost != (was_stored && stored(new).next().is_none()) {
             return Err(format!("is_lost of {id} is wrong: {new:?} follows {old:?}"));
         }
         let gone = stored(old).any(|node| !stored(new).any(|left| left == node));

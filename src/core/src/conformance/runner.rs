@@ -17,6 +17,7 @@ use crate::model::Model;
 use crate::row::Row;
 use crate::totals::Totals;
 use crate::units::{AppliedIndex, Timestamp};
+use crate::view::ReadSet;
 
 /// Number of commands between comparisons of all rows. Responses are compared after every command.
 const COMPARE_ROWS_EVERY: u64 = 8;
@@ -152,7 +153,14 @@ impl<S: StoreUnderTest> Comparison<'_, S> {
             return Err("the command was rejected but changed rows".to_owned());
         }
         invariants::check(&rows)?;
-        kept_copies::check(&self.rows, &rows, &envelope.proposal.command)?;
+        let cluster = self
+            .model
+            .view(&ReadSet {
+                cluster: true,
+                ..ReadSet::default()
+            })
+            .cluster;
+        kept_copies::check(&self.rows, &rows, cluster.as_ref(), &envelope.proposal.command)?;
         invariants::check_times(&rows, self.model.now())?;
         let recount = recount(&rows);
         if recount != *self.model.totals() {

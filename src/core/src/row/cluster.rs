@@ -219,7 +219,9 @@ mod tests {
         assert!(!restored.may_tell_deletion("b", at(100_002)));
         restored.was_restored = false;
         assert!(!restored.may_tell_deletion("b", at(50)) && restored.may_tell_deletion("b", at(100_002)));
-        restored.decided_at = at(100_003);
+        (restored.decided_at, restored.unknown_kept_until) = (at(100_003), at(100_003));
+        assert!(!restored.may_tell_deletion("b", at(50)), "keeping is no approval");
+        restored.unknown_deletable_until = restored.restored_at;
         assert!(restored.may_tell_deletion("b", at(50)));
     }
 
