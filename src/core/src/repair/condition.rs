@@ -58,8 +58,10 @@ impl Condition {
                     is_presumed = true;
                     may_be_read |= is_up;
                 }
-                ReplicaState::Missing => may_return |= is_expected && node.disk_fault().is_some(),
-                ReplicaState::Assigned | ReplicaState::Fetching | ReplicaState::Deleting => {}
+                ReplicaState::Missing | ReplicaState::Assigned | ReplicaState::Fetching => {
+                    may_return |= is_expected && node.disk_fault().is_some();
+                }
+                ReplicaState::Deleting => {}
             }
         }
         match readable {

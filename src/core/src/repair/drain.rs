@@ -135,6 +135,8 @@ pub fn hold(
         .filter(|other| other.proves_copy(chunk.created_at));
     match state {
         ReplicaState::Stored => Some(Hold::Stored),
+        // The expected copy may have replaced the record of one on the faulty disk.
+        _ if state.is_expected() && node.disk_fault().is_some() && chunk.was_stored() => Some(Hold::Missing),
         ReplicaState::Assigned => ((node.may_serve(chunk, state)
             || RecordInventory::may_be_old_loss(chunk, id, cluster))
             && proven.count() < wanted)
