@@ -6,7 +6,7 @@ use zephyrfs_core::command::{PAGE, RecordInventory, ReviewDisks};
 use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::repair::{CopyCount, NodeLookup, has_lost_disk};
 use zephyrfs_core::row::{DiskEvidence, DiskState, TaskKind};
-use zephyrfs_core::units::Timestamp;
+use zephyrfs_core::units::{Millis, Timestamp};
 use zephyrfs_core::{Command, ReadSet, Response, View};
 
 use super::Repairer;
@@ -18,10 +18,33 @@ use crate::node_map::NodeMap;
 /// Nodes whose disks were reviewed.
 #[derive(Debug, Default)]
 pub(super) struct ReviewedDisks {
-    /// Last heartbeat of each node in doubt that was compared with its copies.
-    heartbeats: BTreeMap<NodeId, Timestamp>,
+    doubts: BTreeMap<NodeId, Doubt>,
     /// Nodes whose id is used by two machines, as logged.
     shared: BTreeSet<NodeId>,
+}
+
+/// Progress of the review of a node in doubt.
+#[derive(Debug, Clone, Copy)]
+struct Doubt {
+    /// Last heartbeat that was compared with its copies.
+    heartbeat: Timestamp,
+    /// A recent number of its copies, with its time.
+    sample: (Timestamp, u64),
+    /// A number so old that even a late heartbeat includes these copies. Newer ones would look lost.
+    settled: Option<u64>,
+}
+
+impl Doubt {
+    fn after(last: Option<&Self>, heartbeat: Timestamp, sample: (Timestamp, u64), timeout: Millis) -> Self {
+        match last {
+            Some(last) if heartbeat.since(last.sample.0) < timeout => Self { heartbeat, ..*last },
+            last => Self {
+                heartbeat,
+                sample,
+                settled: last.map(|last| last.sample.1),
+            },
+        }
+    }
 }
 
 impl Repairer<'_> {
@@ -46,15 +69,18 @@ impl Repairer<'_> {
             );
         }
         reviewed.shared = shared;
-        let due: BTreeMap<NodeId, Timestamp> = node_map
+        let due = node_map
             .nodes()
-            .filter(|node| ReviewDisks::is_due(node.row, node.last))
-            .filter_map(|node| Some((node.id.clone(), node.last?)))
-            .collect();
-        let new = due
-            .iter()
-            .filter(|(node, last)| reviewed.heartbeats.get(*node) != Some(*last));
-        let new: Vec<NodeId> = new.map(|(node, _)| node.clone()).collect();
+            .filter(|node| ReviewDisks::is_due(node.row, node.last));
+        let due: BTreeMap<_, _> = due.filter_map(|node| Some((node.id, node.last?))).collect();
+        reviewed.doubts.retain(|id, _| due.contains_key(id));
+        let new = due.iter().filter(|(id, last)| {
+            reviewed
+                .doubts
+                .get(**id)
+                .is_none_or(|doubt| doubt.heartbeat != **last)
+        });
+        let new: Vec<NodeId> = new.map(|(id, _)| NodeId::clone(id)).collect();
         for nodes in new.chunks(PAGE) {
             let reads = ReadSet {
                 nodes: nodes.to_vec(),
@@ -67,30 +93,47 @@ impl Repairer<'_> {
                 .read("the usage of restarted nodes", None, view)
                 .await?
                 .value;
-            let has_news = |id: &&NodeId| {
-                let usage = view.usage.get(*id).copied().unwrap_or_default();
-                let (node, beat) = (view.nodes.get(*id), view.beats.get(*id));
-                node.zip(beat).is_some_and(|(node, beat)| {
-                    let disk = node.disk.reviewed_in(
-                        &self.service.rules_context(),
-                        beat.stats.chunks_stored,
-                        usage.copies,
-                    );
+            let (mut changed, mut doubts) = (Vec::new(), Vec::new());
+            for id in nodes {
+                let Some((node, beat)) = view.nodes.get(id).zip(view.beats.get(id)) else {
+                    continue;
+                };
+                let copies = view.usage.get(id).copied().unwrap_or_default().copies;
+                let (now, timeout) = (
+                    self.service.engine.now(),
+                    self.service.policy().node_timeout.into(),
+                );
+                let doubt = Doubt::after(reviewed.doubts.get(id), beat.at, (now, copies), timeout);
+                let review = |copies| {
+                    node.disk
+                        .reviewed_in(&self.service.rules_context(), beat.stats.chunks_stored, copies)
+                        .evidence
+                };
+                let has_news = match review(copies) {
+                    evidence if evidence == node.disk.evidence => false,
+                    DiskEvidence::Lost => {
+                        // Soon after a restart, the next heartbeat can still correct a mistake.
+                        let is_plain = (beat.stats.chunks_stored == 0
+                            || beat.at.since(node.disk.since) < timeout)
+                            && node.disk.reviewed(beat.stats.chunks_stored, copies).evidence
+                                == DiskEvidence::Lost;
+                        is_plain
+                            || doubt
+                                .settled
+                                .is_some_and(|settled| review(settled.min(copies)) == DiskEvidence::Lost)
+                    }
+                    DiskEvidence::Missing => !self.has_only_new_chunks(id, &view).await?,
                     // The usage lacks copies that are being deleted, so it does not prove that none was lost.
-                    disk != node.disk && disk.evidence != DiskEvidence::Confirmed
-                })
-            };
-            let mut changed = Vec::new();
-            for id in nodes.iter().filter(has_news) {
-                if !self.has_only_new_chunks(id, &view).await? {
-                    changed.push(id.clone());
-                }
+                    DiskEvidence::Confirmed | DiskEvidence::Restored => false,
+                };
+                changed.extend(has_news.then(|| id.clone()));
+                doubts.push((id.clone(), doubt));
             }
             if !changed.is_empty() {
                 self.propose_review(changed, Vec::new()).await?;
             }
+            reviewed.doubts.extend(doubts);
         }
-        reviewed.heartbeats = due;
         Ok(())
     }
 
