@@ -52,7 +52,10 @@ impl DeleteCopies {
             .get(&chunk.counterpart())
             .filter(|_| chunk.is_previous());
         match current {
-            Some(current) => current.replica_on(node).is_some(),
+            // The node may never fetch the newer content.
+            Some(current) => current
+                .state_on(node)
+                .is_some_and(|state| state != ReplicaState::Fetching),
             None => is_unregistered(node, view),
         }
     }
