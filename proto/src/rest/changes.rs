@@ -64,7 +64,7 @@ pub struct WatchEvent {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub replicas: Option<Vec<WatchedReplica>>,
-    /// Type of a task: `replicate` or `delete`.
+    /// Type of a task: `replicate`, `verify` or `delete`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub task_type: Option<String>,

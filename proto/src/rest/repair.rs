@@ -167,7 +167,7 @@ pub struct ReleaseRepairResponse {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct TaskRecord {
     pub id: String,
-    /// `replicate` or `delete`.
+    /// `replicate`, `verify` or `delete`.
     #[serde(default, rename = "type")]
     #[schema(required)]
     pub kind: String,
