@@ -22,7 +22,7 @@ use super::message_size::{check_readable, fit};
 use super::status::{RpcResult, respond, respond_or_reject, status, stream_with_index, with_index};
 use super::stream_age::{end_of_stream, too_old};
 use crate::convert::{Convert, Converted as _};
-use crate::response_message::ResponseMessage;
+use crate::response_message::{RejectionMessage, ResponseMessage};
 
 /// The RPCs of `CoordinatorService`.
 pub(super) struct Handlers {
@@ -459,4 +459,35 @@ fn watch_events(watch: Watch, end: Instant) -> WatchStream {
             () = sleep_until(end) => Some((Err(too_old("watch again after the last index")), None)),
         }
     }))
+}
+
+macro_rules! rejection_messages {
+    ($($name:ident)*) => {
+        $(impl RejectionMessage for wire::$name {
+            fn rejection(message: String) -> Self {
+                Self { message, ..Self::default() }
+            }
+        })*
+    };
+}
+
+rejection_messages! {
+    CheckStopResponse
+    ClusterChangeResponse
+    DeleteFileResponse
+    ExplainChunkResponse
+    FindChunkLocationsResponse
+    GetChunkResponse
+    GetDrainStatusResponse
+    GetFileInfoResponse
+    GetNodeResponse
+    NodeHeartbeatResponse
+    NodeStateResponse
+    RegisterFileResponse
+    RegisterNodeResponse
+    ReportChunksResponse
+    ReportInventoryResponse
+    UnregisterNodeResponse
+    UpdateChunkLocationsResponse
+    WhyResponse
 }

@@ -23,61 +23,9 @@ async fn openapi_document_lists_all_routes() {
             found.insert(format!("{} {path}", method.to_uppercase()));
         }
     }
-    let expected = [
-        "GET /",
-        "GET /health",
-        "POST /api/v1/nodes/register",
-        "POST /api/v1/nodes/{id}/heartbeat",
-        "POST /api/v1/nodes/{id}/unregister",
-        "POST /api/v1/nodes/{id}/drain",
-        "GET /api/v1/nodes/{id}/drain",
-        "POST /api/v1/nodes/{id}/decommission",
-        "POST /api/v1/nodes/{id}/cancel-drain",
-        "GET /api/v1/repair",
-        "POST /api/v1/repair/release",
-        "POST /api/v1/repair/pause",
-        "POST /api/v1/repair/resume",
-        "POST /api/v1/repair/throttle",
-        "GET /api/v1/fsck",
-        "GET /api/v1/ok-to-stop",
-        "GET /api/v1/why/file/{id}",
-        "GET /api/v1/why/chunk/{id}",
-        "GET /api/v1/why/node/{id}",
-        "GET /api/v1/why/task/{id}",
-        "POST /api/v1/nodes/{id}/activate",
-        "POST /api/v1/nodes/{id}/maintenance",
-        "GET /api/v1/nodes/active",
-        "GET /api/v1/nodes/{id}",
-        "GET /api/v1/nodes",
-        "POST /api/v1/files/register",
-        "POST /api/v1/files",
-        "GET /api/v1/files/{id}",
-        "DELETE /api/v1/files/{id}",
-        "GET /api/v1/files",
-        "GET /api/v1/chunks/{id}",
-        "GET /api/v1/chunks/{id}/locations",
-        "PUT /api/v1/chunks/{id}/locations",
-        "GET /api/v1/chunks/{id}/explain",
-        "GET /api/v1/network/status",
-        "GET /api/v1/network/stats",
-        "GET /api/v1/admin/database/stats",
-        "POST /api/v1/admin/database/backup",
-        "POST /api/v1/admin/database/cleanup",
-        "GET /api/v1/tasks",
-        "GET /api/v1/watch",
-        "GET /api/v1/cluster",
-        "POST /api/v1/cluster/transfer-leader",
-        "DELETE /api/v1/cluster/members/{name}",
-        "POST /api/v1/cluster/resize",
-        "POST /api/v1/cluster/apply-settings",
-        "GET /api/v1/deletions",
-        "POST /api/v1/deletions/approve",
-        "POST /api/v1/deletions/keep",
-        "GET /api/v1/tokens",
-        "POST /api/v1/tokens",
-        "DELETE /api/v1/tokens/{id}",
-    ];
-    assert_eq!(found, expected.map(str::to_owned).into());
+    let released = include_str!("../../../../tests/end_to_end/interface/released.txt");
+    let expected = released.lines().filter_map(|line| line.strip_prefix("route "));
+    assert_eq!(found, expected.map(str::to_owned).collect());
     // The address of the server is relative to the description.
     let mut same = server.get("/api/v1/openapi.json").await.body;
     let servers = [&same, &description].map(|from| from["servers"][0]["url"].clone());

@@ -1,18 +1,23 @@
 //! Serves the in-memory coordinator over gRPC on a free port until it is dropped.
 
+use std::convert::Infallible;
+use std::future::ready;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use futures::stream::{BoxStream, StreamExt as _};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
-
 use tokio_util::sync::{CancellationToken, DropGuard};
+use tonic::body::Body;
+use tonic::codegen::http;
+use tonic::server::Grpc;
 use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
 use tonic::{Request, Response, Status, Streaming};
+use tonic_prost::ProstCodec;
+use tower::service_fn;
 use zephyrfs_proto::coordinator as proto;
-use zephyrfs_proto::coordinator::coordinator_service_server::{CoordinatorService, CoordinatorServiceServer};
 
 use crate::operation::Operation;
 use crate::testing::state::{CallRecord, State};
@@ -28,6 +33,7 @@ pub(crate) struct FakeCoordinator {
     _stop: DropGuard,
 }
 
+#[derive(Clone)]
 struct Service {
     state: Arc<Mutex<State>>,
     changes: watch::Sender<u64>,
@@ -45,11 +51,11 @@ impl FakeCoordinator {
         };
         let stop = CancellationToken::new();
         let stopped = stop.clone().cancelled_owned();
-        tokio::spawn(
-            Server::builder()
-                .add_service(CoordinatorServiceServer::new(service))
-                .serve_with_incoming_shutdown(TcpIncoming::from(listener).with_nodelay(Some(true)), stopped),
-        );
+        tokio::spawn(Server::builder().serve_with_incoming_shutdown(
+            service_fn(move |request| service.clone().serve(request)),
+            TcpIncoming::from(listener).with_nodelay(Some(true)),
+            stopped,
+        ));
         FakeCoordinator {
             state,
             changes,
@@ -112,9 +118,7 @@ impl Service {
         self.changes.send_modify(|version| *version += 1);
         reply.map(Response::new)
     }
-}
 
-impl Service {
     fn open_stream(
         &self,
         windows: Streaming<proto::HeartbeatWindow>,
@@ -128,101 +132,42 @@ impl Service {
         });
         Ok(Response::new(acks.boxed()))
     }
-}
 
-/// Implements the service: the RPCs that the fleet calls, and `UNIMPLEMENTED` for all others.
-macro_rules! serve {
-    (
-        answered { $($method:ident($request:ident, $($subject:tt)+) -> $reply:ident: $operation:ident, $act:expr;)* }
-        unused { $($other:ident($other_request:ident) -> $other_reply:ident;)* }
-    ) => {
-        #[tonic::async_trait]
-        impl CoordinatorService for Service {
-            type WatchStream = futures::stream::Empty<Result<proto::WatchEvent, Status>>;
-
-            async fn watch(&self, _: Request<proto::WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {
-                Err(Status::unimplemented("not used by the fleet"))
-            }
-
-            $(async fn $method(
-                &self,
-                request: Request<proto::$request>,
-            ) -> Result<Response<proto::$reply>, Status> {
-                self.answer(request, Operation::$operation, |message| &message.$($subject)+, $act)
-            })*
-
-            type HeartbeatStreamStream = BoxStream<'static, Result<proto::HeartbeatWindowAck, Status>>;
-
-            async fn heartbeat_stream(
-                &self,
-                request: Request<Streaming<proto::HeartbeatWindow>>,
-            ) -> Result<Response<Self::HeartbeatStreamStream>, Status> {
-                self.open_stream(request.into_inner())
-            }
-
-            async fn report_inventory(
-                &self,
-                _: Request<Streaming<proto::InventoryPage>>,
-            ) -> Result<Response<proto::ReportInventoryResponse>, Status> {
-                Err(Status::unimplemented("not used by the fleet"))
-            }
-
-            $(async fn $other(
-                &self,
-                _: Request<proto::$other_request>,
-            ) -> Result<Response<proto::$other_reply>, Status> {
-                Err(Status::unimplemented("not used by the fleet"))
-            })*
+    /// Serves the RPCs that the fleet calls. It does not implement the generated trait, which needs every RPC.
+    async fn serve(self, request: http::Request<Body>) -> Result<http::Response<Body>, Infallible> {
+        macro_rules! unary {
+            ($operation:ident($message:ident, $($subject:tt)+), $act:expr) => {{
+                let answer = |call: Request<proto::$message>| {
+                    ready(self.answer(call, Operation::$operation, |message| &message.$($subject)+, $act))
+                };
+                Grpc::new(ProstCodec::default()).unary(service_fn(answer), request).await
+            }};
         }
-    };
-}
-
-serve! {
-    answered {
-        register_node(RegisterNodeRequest, node_id) -> RegisterNodeResponse:
-            RegisterNode, State::register_node;
-        node_heartbeat(NodeHeartbeatRequest, node_id) -> NodeHeartbeatResponse:
-            NodeHeartbeat, |state, request| state.heartbeat(&request);
-        register_file(RegisterFileRequest, file_id) -> RegisterFileResponse:
-            RegisterFile, State::register_file;
-        register_files(RegisterFilesRequest, files[0].file_id) -> RegisterFilesResponse:
-            RegisterFiles, State::register_files;
-        update_chunk_locations(UpdateChunkLocationsRequest, chunk_id) -> UpdateChunkLocationsResponse:
-            UpdateChunkLocations, |state, request| state.update_locations(&request);
-        find_chunk_locations(FindChunkLocationsRequest, chunk_id) -> FindChunkLocationsResponse:
-            FindChunkLocations, |state, request| state.find_locations(&request);
-    }
-    unused {
-        unregister_node(UnregisterNodeRequest) -> UnregisterNodeResponse;
-        get_active_nodes(GetActiveNodesRequest) -> GetActiveNodesResponse;
-        get_file_info(GetFileInfoRequest) -> GetFileInfoResponse;
-        get_network_status(GetNetworkStatusRequest) -> GetNetworkStatusResponse;
-        delete_file(DeleteFileRequest) -> DeleteFileResponse;
-        list_files(ListFilesRequest) -> ListFilesResponse;
-        get_node(GetNodeRequest) -> GetNodeResponse;
-        list_nodes(ListNodesRequest) -> ListNodesResponse;
-        drain_node(DrainNodeRequest) -> NodeStateResponse;
-        activate_node(ActivateNodeRequest) -> NodeStateResponse;
-        maintain_node(MaintainNodeRequest) -> NodeStateResponse;
-        get_chunk(GetChunkRequest) -> GetChunkResponse;
-        explain_chunk(ExplainChunkRequest) -> ExplainChunkResponse;
-        list_tasks(ListTasksRequest) -> ListTasksResponse;
-        get_cluster_status(GetClusterStatusRequest) -> GetClusterStatusResponse;
-        transfer_leader(TransferLeaderRequest) -> ClusterChangeResponse;
-        remove_member(RemoveMemberRequest) -> ClusterChangeResponse;
-        resize_cluster(ResizeClusterRequest) -> ClusterChangeResponse;
-        decommission_node(DecommissionNodeRequest) -> NodeStateResponse;
-        cancel_drain(CancelDrainRequest) -> NodeStateResponse;
-        get_drain_status(GetDrainStatusRequest) -> GetDrainStatusResponse;
-        get_repair_status(GetRepairStatusRequest) -> GetRepairStatusResponse;
-        release_repair(ReleaseRepairRequest) -> ReleaseRepairResponse;
-        check_files(ListFilesRequest) -> CheckFilesResponse;
-        check_stop(CheckStopRequest) -> CheckStopResponse;
-        pause_repair(PauseRepairRequest) -> RepairControlResponse;
-        resume_repair(ResumeRepairRequest) -> RepairControlResponse;
-        throttle_repair(ThrottleRepairRequest) -> RepairControlResponse;
-        why(WhyRequest) -> WhyResponse;
-        report_chunks(ReportChunksRequest) -> ReportChunksResponse;
-        check_ticket(CheckTicketRequest) -> CheckTicketResponse;
+        let method = request.uri().path().rsplit('/').next().unwrap().to_owned();
+        Ok(match method.as_str() {
+            "RegisterNode" => unary!(RegisterNode(RegisterNodeRequest, node_id), State::register_node),
+            "NodeHeartbeat" => unary!(NodeHeartbeat(NodeHeartbeatRequest, node_id), |state, beat| state
+                .heartbeat(&beat)),
+            "RegisterFile" => unary!(RegisterFile(RegisterFileRequest, file_id), State::register_file),
+            "RegisterFiles" => unary!(
+                RegisterFiles(RegisterFilesRequest, files[0].file_id),
+                State::register_files
+            ),
+            "UpdateChunkLocations" => unary!(
+                UpdateChunkLocations(UpdateChunkLocationsRequest, chunk_id),
+                |state, update| state.update_locations(&update)
+            ),
+            "FindChunkLocations" => unary!(
+                FindChunkLocations(FindChunkLocationsRequest, chunk_id),
+                |state, lookup| state.find_locations(&lookup)
+            ),
+            "HeartbeatStream" => {
+                let open = |call: Request<_>| ready(self.open_stream(call.into_inner()));
+                Grpc::new(ProstCodec::default())
+                    .streaming(service_fn(open), request)
+                    .await
+            }
+            _ => Status::unimplemented("not used by the fleet").into_http(),
+        })
     }
 }
