@@ -189,19 +189,37 @@ impl Uploads {
     async fn upload(&self, file: HashedFile, registered: Registered) -> Result<StoredFile, TransferError> {
         match registered {
             Registered::Placed(placements) => self.upload_chunks(&file, placements).await?,
-            Registered::HasOtherContent => {
-                let replaced = registration::current_hash(&self.transfer, &file.id).await?;
-                let temporary = file.temporary();
-                let placements = registration::register_alone(&self.transfer, &temporary, None).await?;
-                self.upload_chunks(&file, placements).await?;
-                registration::register_alone(&self.transfer, &file, Some(&replaced)).await?;
-                registration::delete(&self.transfer, &temporary.id).await?;
-            }
+            Registered::HasOtherContent => self.replace(&file).await?,
         }
         Ok(StoredFile {
             size: file.size,
             id: file.id,
             hash: file.hash,
         })
+    }
+
+    /// Uploads new content as a temporary file, so that the old content stays readable until the new one is stored.
+    async fn replace(&self, file: &HashedFile) -> Result<(), TransferError> {
+        let (transfer, temporary) = (&self.transfer, file.temporary());
+        let replaced = registration::current_hash(transfer, &file.id).await?;
+        let placements = registration::register_alone(transfer, &temporary, None).await?;
+        let since = registration::registered_at(transfer, &temporary).await?;
+        if since.is_some() {
+            self.upload_chunks(file, placements).await?;
+            // Only the temporary file protects the chunks. If it was gone for a while, some may have been deleted.
+            if registration::registered_at(transfer, &temporary).await? == since {
+                registration::register_alone(transfer, file, Some(&replaced)).await?;
+                return registration::delete(transfer, &temporary.id).await;
+            }
+        }
+        // Another command may have registered the same content.
+        if registration::current_hash(transfer, &file.id).await? == file.hash {
+            let placements = registration::register_alone(transfer, file, Some(&file.hash)).await?;
+            return self.upload_chunks(file, placements).await;
+        }
+        Err(TransferError::Rejected(format!(
+            "file {} was not replaced: another command is replacing it too, or has deleted the temporary file {}; try again",
+            file.id, temporary.id
+        )))
     }
 }

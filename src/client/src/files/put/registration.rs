@@ -171,6 +171,17 @@ pub(super) async fn current_hash(transfer: &Transfer, id: &str) -> Result<String
         .unwrap_or_default())
 }
 
+/// Returns the time since when a file has had this content without interruption; `None` if it does not have it.
+pub(super) async fn registered_at(
+    transfer: &Transfer,
+    file: &HashedFile,
+) -> Result<Option<i64>, TransferError> {
+    let found = transfer.file(&file.id).await?;
+    Ok(found
+        .filter(|found| found.file_hash == file.hash)
+        .map(|found| found.created_at))
+}
+
 /// Deletes a temporary file.
 pub(super) async fn delete(transfer: &Transfer, id: &str) -> Result<(), TransferError> {
     let request = Request::delete(["files", id], RetrySafety::Idempotent);
