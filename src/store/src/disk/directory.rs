@@ -321,7 +321,7 @@ impl Directory {
             Err(error) => error,
         };
         // After any other error, the content may be good, and the last copy.
-        let is_wrong = error.is(ErrorKind::InvalidData);
+        let is_wrong = error.is(ErrorKind::InvalidData) || error.is(ErrorKind::IsADirectory);
         let aside = self.volume.root.join(DAMAGED).join(id.to_string());
         let is_new = !self.is_unreadable(id);
         self.change(id, || {

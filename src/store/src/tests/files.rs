@@ -145,6 +145,19 @@ fn deleted_directories_are_reported_and_restored() {
 }
 
 #[test]
+fn directory_in_place_of_a_chunk_is_moved_aside() {
+    let root = TempDir::new().unwrap();
+    let disks = open(&[root.path().to_owned()], None).unwrap();
+    let id = store(&disks, b"hello");
+    fs::remove_file(file_of(&root, id)).unwrap();
+    fs::create_dir_all(file_of(&root, id).join("kept")).unwrap();
+    assert_eq!(disks.verify(id).unwrap(), [Finding::Damaged]);
+    store(&disks, b"hello");
+    assert_eq!(content(&disks, id).unwrap(), b"hello");
+    assert!(root.path().join(format!("damaged/{id}/kept")).exists());
+}
+
+#[test]
 fn foreign_and_misplaced_files_are_no_chunks() {
     let root = TempDir::new().unwrap();
     let disks = open(&[root.path().to_owned()], None).unwrap();
