@@ -37,7 +37,7 @@ impl FsckCommand {
     /// Checks all pages of files.
     ///
     /// # Errors
-    /// `Rejected` if a file cannot be read; any [`CliError`] of a read.
+    /// `Rejected` if a file cannot be read; `NotFound` if none has the prefix; any [`CliError`] of a read.
     pub(crate) async fn run(self, session: &mut Session<'_>) -> Result<(), CliError> {
         let (mut report, mut token) = (Report::default(), String::new());
         loop {
@@ -61,6 +61,15 @@ impl FsckCommand {
                 Some(next) => token = next,
                 None => break,
             }
+        }
+        // A typo must not look like a passed check.
+        if let Some(prefix) = self
+            .prefix
+            .filter(|prefix| !prefix.is_empty() && report.counts.is_empty())
+        {
+            return Err(CliError::NotFound(format!(
+                "no file has an id that starts with {prefix:?}; see `coordinator file list`"
+            )));
         }
         // A closed pipe must not hide the verdict.
         let printed = session.output.result(&report, render);

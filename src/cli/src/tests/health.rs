@@ -33,6 +33,14 @@ fn fsck_reads_all_pages_and_fails_for_unreadable_files() {
 }
 
 #[test]
+fn fsck_of_a_prefix_without_files_fails() {
+    for (command, code) in [("fsck fotos", 3), ("fsck", 0)] {
+        let output = run_against(&server(&[json!({"items": []})]), "table", command);
+        assert_eq!(output.code, code, "{output:?}");
+    }
+}
+
+#[test]
 fn ok_to_stop_succeeds_only_for_a_clear_yes() {
     for (body, code, text) in [
         (json!({"ok": true, "message": "fine"}), 0, "fine"),

@@ -165,6 +165,7 @@ async fn any_doubt_forbids_a_stop() {
     for (query, status, details) in [
         ("", 400, "node_ids"),
         ("zone=eats", 400, "zone"),
+        ("node_ids=a&zones=east", 400, "zones"),
         ("node_ids=x", 404, "node x"),
     ] {
         server

@@ -51,6 +51,22 @@ impl<'a> QueryPairs<'a> {
             .collect()
     }
 
+    /// Rejects all parameters but these, where a misspelled one must not go unnoticed.
+    pub(in crate::rest) fn allow_only(&self, names: &[&str]) -> Result<(), ApiError> {
+        let keys = self
+            .0
+            .split('&')
+            .map(|pair| pair.split_once('=').map_or(pair, |(key, _)| key));
+        let mut others = keys
+            .filter(|key| !key.is_empty() && !decode(key).is_some_and(|key| names.contains(&key.as_str())));
+        others.next().map_or(Ok(()), |key| {
+            Err(ApiError::invalid(format!(
+                "{key:?}: is no parameter; use {}",
+                names.join(", ")
+            )))
+        })
+    }
+
     /// Returns the value of a parameter that may be given once.
     pub(in crate::rest) fn one(&self, name: &str) -> Result<Option<String>, ApiError> {
         let mut values = self.all(name)?;

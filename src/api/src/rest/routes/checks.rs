@@ -51,6 +51,8 @@ struct StopParams {
 
 impl FromQuery for StopParams {
     fn from_query(pairs: &QueryPairs<'_>, _: &Limits) -> Result<Self, ApiError> {
+        // Otherwise the answer could be a yes for fewer nodes than the caller meant.
+        pairs.allow_only(&["node_ids", "zone", "consistency", "at_least", "max_staleness"])?;
         Ok(Self {
             node_ids: pairs.all("node_ids")?,
             zone: pairs.not_empty("zone")?,
@@ -60,7 +62,7 @@ impl FromQuery for StopParams {
 
 /// Check that all data stays readable if nodes stop together
 ///
-/// Any doubt makes `ok` false, also a check that does not finish before the timeout.
+/// Any doubt makes `ok` false, also a check that does not finish before the timeout. Unknown parameters are rejected.
 #[utoipa::path(
     get, path = "/api/v1/ok-to-stop", operation_id = "check_stop", tag = "nodes", params(StopParams, FreshnessParams),
     responses(
