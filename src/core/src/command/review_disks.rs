@@ -39,7 +39,7 @@ pub struct ReviewDisks {
     /// Unreachable nodes that get another chance, because they have no copy to verify.
     #[serde(default, rename = "pardoned@7")]
     pub pardoned: Vec<NodeId>,
-    /// Drained nodes that are draining again, because their faulty disks may have last copies.
+    /// Drained nodes that are draining again, because they may have last copies.
     #[serde(default, rename = "needed@7")]
     pub needed: Vec<NodeId>,
 }

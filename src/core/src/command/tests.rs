@@ -7,7 +7,7 @@ use super::{
 use crate::id::NodeId;
 use crate::repair::{Condition, Hold, hold};
 use crate::row::ReplicaState::{self, Deleting, Missing, Stored};
-use crate::row::{CHUNKS_HTTP, INCARNATION, TaskReason, VERIFIES};
+use crate::row::{CHUNKS_HTTP, DISK_FAULT, INCARNATION, READ_ONLY, TaskReason, VERIFIES};
 use crate::testing::{
     DRAIN, INACTIVE_AFTER, NewFile, TASK_TIME, World, locations, mark_inactive, register, set_state,
 };
@@ -206,6 +206,25 @@ fn revoked_deletion_holds_a_drain_until_the_node_reports() {
     );
     report(&mut world, 1, 0).unwrap();
     assert_eq!(states(&world), [Stored; 3]);
+}
+
+#[test]
+fn copy_on_a_faulty_disk_holds_a_drain_while_the_node_is_to_fetch_it_again() {
+    let mut world = world_with(|node| {
+        drop(
+            node.capabilities
+                .insert(DISK_FAULT.to_owned(), READ_ONLY.to_owned()),
+        )
+    });
+    let nodes = view(&world);
+    world
+        .apply(locations("a", LocationChange::Remove, ["n2", "n3"]))
+        .unwrap();
+    let mut chunk = world.chunk("a").unwrap();
+    for (node, expected) in [("n2", None), ("n3", Some(Hold::Missing))] {
+        chunk.set_state(&node.into(), ReplicaState::Fetching);
+        assert_eq!(hold(&chunk, &node.into(), &nodes, None, 2), expected);
+    }
 }
 
 #[test]

@@ -204,15 +204,21 @@ impl<N: NodeLookup> Planner<'_, N> {
             if self.workload.copy_reason(node, id).is_some() {
                 continue;
             }
+            let (holder, state) = (self.round.nodes.node(node), row.state_on(node));
             // The end of a drain destroys the copy like a deletion.
-            let is_drain = self
-                .round
-                .nodes
-                .node(node)
-                .is_some_and(|node| node.drain().is_some())
-                && !row.state_on(node).is_some_and(ReplicaState::is_expected);
+            let is_drain = holder.is_some_and(|node| node.drain().is_some())
+                && !state.is_some_and(ReplicaState::is_expected);
+            // Without inventories, a loss is a guess. If it was wrong, nothing would ever find the copy again.
+            let is_guessed = state == Some(ReplicaState::Missing)
+                && holder.is_some_and(|node| {
+                    node.serves_reads()
+                        && !node.exchanges_over_http()
+                        && node.disk.listed_at == Timestamp::EPOCH
+                });
             if is_drain && self.needs_verification(row) {
                 self.drop_copy(id, row, node, TaskReason::Draining);
+            } else if is_guessed && !is_drain {
+                self.drop_copy(id, row, node, TaskReason::Surplus);
             } else {
                 self.finding.has_work = true;
                 self.plan.forgettable.push((id.clone(), node.clone()));

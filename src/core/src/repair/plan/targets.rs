@@ -20,7 +20,10 @@ impl<N: NodeLookup> Planner<'_, N> {
         if !self.workload.has_room(reason) {
             return;
         }
-        let requests: Vec<CopyRequest> = to_copy.iter().map(copy_request).collect();
+        let requests: Vec<CopyRequest> = to_copy
+            .iter()
+            .map(|chunk| copy_request(chunk, self.round.nodes))
+            .collect();
         let RepairRound {
             topology,
             placement,
@@ -153,10 +156,15 @@ impl<N: NodeLookup> Planner<'_, N> {
     }
 }
 
-fn copy_request(chunk: &ChunkToCopy<'_>) -> CopyRequest {
+fn copy_request(chunk: &ChunkToCopy<'_>, nodes: &impl NodeLookup) -> CopyRequest {
     let is_kept = |node: &NodeId| chunk.kept.contains(node);
-    // Without a stored copy, a node that misses its own is a possible source, or has failed to fetch it.
     let has_stored = chunk.row.nodes_in(ReplicaState::Stored).next().is_some();
+    // Without a stored copy, a node that misses its own may be a source, or may have failed to fetch an abandoned upload.
+    let can_fetch_again = |replica: &Replica| {
+        let is_source = |node: &NodeRow| node.may_serve(chunk.row, replica.state);
+        replica.state == ReplicaState::Missing
+            && (has_stored || chunk.row.was_stored() && !nodes.node(&replica.node).is_some_and(is_source))
+    };
     CopyRequest {
         size: chunk.row.size,
         kept: chunk.kept.clone(),
@@ -166,7 +174,7 @@ fn copy_request(chunk: &ChunkToCopy<'_>) -> CopyRequest {
             .replicas
             .iter()
             .filter(|replica| replica.state == ReplicaState::Deleting || !is_kept(&replica.node))
-            .filter(|replica| replica.state != ReplicaState::Missing || !has_stored)
+            .filter(|replica| !can_fetch_again(replica))
             .map(|replica| replica.node.clone())
             .collect(),
         missing: chunk.missing,
