@@ -96,7 +96,7 @@ pub(crate) enum NodeAction {
         #[arg(long)]
         zone: Option<String>,
     },
-    /// Announce maintenance: repair does not replace the node's chunks during that time
+    /// Announce maintenance: repair does not replace the node's chunks during that time. Ends a drain
     Maintenance {
         /// Node id
         #[arg(value_parser = values::id)]

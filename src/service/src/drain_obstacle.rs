@@ -6,7 +6,7 @@ use std::time::Instant;
 use zephyrfs_core::command::PAGE;
 use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::repair::{Hold, NodeLiveness, NodeLookup, hold};
-use zephyrfs_core::row::{DiskEvidence, NodeRow};
+use zephyrfs_core::row::{DesiredState, DiskEvidence};
 use zephyrfs_core::{ReadSet, Usage};
 
 use crate::engine::local;
@@ -21,6 +21,7 @@ pub(crate) enum Obstacle {
     Unlisted { reported: u64, known: u64 },
     Restored,
     FaultyDisk,
+    Undeleted,
     Stopped,
     NoVerifier,
 }
@@ -28,14 +29,47 @@ pub(crate) enum Obstacle {
 impl fmt::Display for Obstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-Self::Chunk(id, Hold::Stored | Hold::Deleting) => write!(f, "the node has not deleted chunk {id} yet"),
-Self::Chunk(id, Hold::Unconfirmed) => write!(f, "the node may have chunk {id} without having confirmed it, and too few other nodes have confirmed a copy; see `coordinator why chunk {id}`"),
-Self::Chunk(id, Hold::Missing) => write!(f, "chunk {id} may be on a disk of the node that is away or read-only, and too few other copies are verified; see `coordinator why chunk {id}`"),
-Self::Chunk(id, Hold::Unknown) => write!(f, "the node has unknown chunks, such as {id}; see `coordinator deletions status`"),
-Self::FaultyDisk => f.write_str("files are unreadable, and a faulty disk of the node may have their chunks; mount it writable, or deal with the files in `coordinator fsck --unhealthy`"), Self::Stopped => f.write_str("repair is paused or stopped; see `coordinator repair status`"),
-Self::NoVerifier => f.write_str("no node that can verify copies is running; start one, or decommission those that will not return"), Self::Inventory { .. } => f.write_str("waiting for an inventory of the node"),
-Self::Unlisted { reported, known } => write!(f, "the node reports {reported} chunks, but only {known} are known; have it send an inventory, or unregister it to give them up"),
-Self::Restored => f.write_str("the node has not listed all its disks since the state was restored; see `coordinator deletions status`"), }
+            Self::Chunk(id, Hold::Stored | Hold::Deleting) => {
+                write!(f, "the node has not deleted chunk {id} yet")
+            }
+            Self::Chunk(id, Hold::Unconfirmed) => write!(
+                f,
+                "the node may have chunk {id} without having confirmed it, and too few other nodes have \
+                 confirmed a copy; see `coordinator why chunk {id}`"
+            ),
+            Self::Chunk(id, Hold::Missing) => write!(
+                f,
+                "chunk {id} may be on a disk of the node that is away or read-only, and too few other \
+                 copies are verified; see `coordinator why chunk {id}`"
+            ),
+            Self::Chunk(id, Hold::Unknown) => write!(
+                f,
+                "the node has unknown chunks, such as {id}; see `coordinator deletions status`"
+            ),
+            Self::FaultyDisk => f.write_str(
+                "files are unreadable, and a faulty disk of the node may have their chunks; mount it \
+                 writable, or deal with the files in `coordinator fsck --unhealthy`",
+            ),
+            Self::Undeleted => f.write_str(
+                "files are unreadable, and the node may have their chunks, because it was inactive during \
+                 its drain; start it, or deal with the files in `coordinator fsck --unhealthy`",
+            ),
+            Self::Stopped => f.write_str("repair is paused or stopped; see `coordinator repair status`"),
+            Self::NoVerifier => f.write_str(
+                "no node that can verify copies is running; start one, or decommission those that will \
+                 not return",
+            ),
+            Self::Inventory { .. } => f.write_str("waiting for an inventory of the node"),
+            Self::Unlisted { reported, known } => write!(
+                f,
+                "the node reports {reported} chunks, but only {known} are known; have it send an \
+                 inventory, or unregister it to give them up"
+            ),
+            Self::Restored => f.write_str(
+                "the node has not listed all its disks since the state was restored; see \
+                 `coordinator deletions status`",
+            ),
+        }
     }
 }
 
@@ -57,13 +91,44 @@ impl Service {
             .unwrap_or_default())
     }
 
-    /// Returns true if chunks are unreadable, and a drain has forgotten the copies that the node could not delete.
-    pub(crate) fn may_have_last_copies(&self, node: &NodeRow) -> bool {
-        let pass = || self.repair_state.statistics(&*self.engine)?.last_pass;
-        node.disk_fault().is_some()
-            && node.drain().is_some()
-            && node.serves_reads()
-            && pass().is_none_or(|pass| pass.tally.without_source > 0)
+    /// Returns the reason why a draining or drained node may have needed chunks that no row names.
+    pub(crate) fn hidden_copies(&self, id: &NodeId, node_map: &NodeMap) -> Option<Obstacle> {
+        let (row, beat) = (node_map.node(id)?, node_map.last_beat(id));
+        let drain = match &row.desired {
+            DesiredState::Removed { drain, .. } => drain.as_ref(),
+            _ => row.drain(),
+        }?;
+        let NodeLiveness { last, has_chunks, .. } = NodeLiveness::new(id, row, beat.as_ref());
+        let is_faulty = row.disk_fault().is_some();
+        // An approval trusts only registered nodes, so the doubt about others ends with any decision.
+        let is_restored = row.disk.evidence == DiskEvidence::Restored
+            && (!row.is_removed()
+                || self
+                    .cluster_state
+                    .get()
+                    .is_some_and(|cluster| cluster.needs_operator()));
+        if is_restored && (is_faulty || has_chunks == Some(true) || last <= Some(row.disk.since)) {
+            return Some(Obstacle::Restored);
+        }
+        // A drain forgets the copies that its node cannot delete. They matter if the others are gone.
+        let timeout = self.policy().node_timeout.into();
+        let was_silent = !row.serves_reads()
+            && has_chunks != Some(false)
+            && drain
+                .done_at
+                .zip(last)
+                .is_none_or(|(done_at, last)| done_at.since(last) > timeout);
+        let has_unreadable_files = || {
+            let pass = self
+                .repair_state
+                .statistics(&*self.engine)
+                .and_then(|all| all.last_pass);
+            pass.map_or(drain.done_at.is_none(), |pass| pass.tally.without_source > 0)
+        };
+        let obstacle = is_faulty.then_some(Obstacle::FaultyDisk);
+        obstacle
+            .or(was_silent.then_some(Obstacle::Undeleted))
+            .filter(|_| has_unreadable_files())
     }
 
     /// Returns the reason why no drain makes progress.
@@ -125,13 +190,10 @@ impl Service {
                 break;
             }
         }
-        if self.may_have_last_copies(node) {
-            return Ok(Some(Obstacle::FaultyDisk));
+        if let Some(obstacle) = self.hidden_copies(id, node_map) {
+            return Ok(Some(obstacle));
         }
         let reported = beat.map_or(0, |beat| beat.stats.chunks_stored);
-        if disk.evidence == DiskEvidence::Restored && (reported > 0 || node.disk_fault().is_some()) {
-            return Ok(Some(Obstacle::Restored));
-        }
         // The last number of a silent node includes the copies that were replaced since.
         if is_listed || !node.serves_reads() || drain.done_at.is_some() {
             return Ok(None);

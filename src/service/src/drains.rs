@@ -51,7 +51,7 @@ pub struct NodeStateSet {
     pub status: NodeStatus,
     /// Set if the drain certainly cannot finish yet.
     pub blocker: Option<TooFewNodes>,
-    /// Set if data may be unreadable while a node in maintenance is stopped.
+    /// Set if maintenance has ended a drain, or if data may be unreadable while the node is stopped.
     pub warning: Option<String>,
 }
 
@@ -115,7 +115,7 @@ impl Service {
         };
         let view = self.engine.view(reads, context.freshness);
         let At { index, value: view } = self.read("the node", context.deadline, view).await?;
-        let (row, drain) =
+        let (row, mut drain) =
             draining(&view, &node).map_err(|rejection| ServiceError::Rejected { rejection, index })?;
         // Copies on an unregistered node do not count. Some may exist, of chunks that were added to a file again later.
         let usage = view.usage.get(&node).filter(|_| !row.is_removed());
@@ -128,10 +128,12 @@ impl Service {
         };
         let node_map = self.cached_node_map(context.deadline).await?;
         let obstacle = match self.repair_obstacle(&node_map) {
-            _ if drain.done_at.is_some() => None,
+            _ if drain.done_at.is_some() => self.hidden_copies(&node, &node_map),
             None if usage.is_empty() => self.drain_obstacle(&node, &node_map, context.deadline).await?,
             obstacle => obstacle,
         };
+        // The leader opens such a drain again, but not that of an unregistered node, and not while repair is stopped.
+        drain.done_at.take_if(|_| obstacle.is_some());
         let mut value = DrainStatus {
             obstacle: obstacle.map(|obstacle| obstacle.to_string()),
             progress: progress(&drain, usage, self.engine.now()),

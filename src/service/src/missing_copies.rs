@@ -11,6 +11,7 @@ use zephyrfs_core::units::Timestamp;
 
 use crate::engine::local;
 use crate::error::ServiceError;
+use crate::health::first_names;
 use crate::node_map::NodeMap;
 use crate::state::Service;
 
@@ -35,7 +36,18 @@ impl Service {
     ) -> Result<String, ServiceError> {
         let condition = Condition::of(row, node_map, self.policy().replication_factor as usize);
         if condition == Condition::Lost {
-            return Ok("all copies are lost; upload the file again, or delete it".to_owned());
+            let nodes = node_map.nodes().map(|node| node.id);
+            let nodes: Vec<_> = nodes
+                .filter(|id| self.hidden_copies(id, node_map).is_some())
+                .collect();
+            return Ok(if nodes.is_empty() {
+                "all copies are lost; if `file get` fails, upload the file again, or delete it".to_owned()
+            } else {
+                format!(
+                    "all known copies are lost, but drained nodes may have others; start {}",
+                    first_names(&nodes)
+                )
+            });
         }
         if let Some(brake) = &node_map.brake {
             return Ok(brake_summary(brake));

@@ -254,6 +254,13 @@ impl Service {
             NodeStateChange::Drain { .. } => self.drain_blocker(&node, context.deadline).await?,
             _ => None,
         };
+        let is_maintenance = matches!(change, NodeStateChange::Maintain { .. });
+        let ends_drain = is_maintenance && {
+            let view = self
+                .view_of_node(&node, Freshness::default(), context.deadline)
+                .await?;
+            view.value.nodes.values().any(|row| row.drain().is_some())
+        };
         let command = Command::SetNodeState(SetNodeState {
             node: node.clone(),
             change,
@@ -263,11 +270,18 @@ impl Service {
             return Err(unexpected_response("set_node_state"));
         };
         info!(node_id = %node, ?change, %status, "Node state set");
+        let mut warnings = Vec::new();
+        if ends_drain {
+            warnings.push(
+                "this has ended the node's drain, so it gets new chunks afterwards unless you drain it again"
+                    .to_owned(),
+            );
+        }
         // After the write, so that the later of two concurrent announcements sees the other.
-        let warning = match change {
-            NodeStateChange::Maintain { .. } => self.stop_warning(&node, context.deadline).await,
-            _ => None,
-        };
+        if is_maintenance {
+            warnings.extend(self.stop_warning(&node, context.deadline).await);
+        }
+        let warning = (!warnings.is_empty()).then(|| warnings.join("; "));
         let value = NodeStateSet {
             status,
             blocker,

@@ -70,10 +70,11 @@ fn random_stories_that_need_each_safeguard_keep_all_properties() {
 }
 
 /// These found faults: a late registration, overwritten last copies, a truncated unknown chunk, a lost disk with new chunks,
-/// and a cancelled deletion of a copy that never arrived.
+/// a cancelled deletion of a copy that never arrived, late heartbeats taken for lost disks, and forgotten copies on nodes
+/// without inventories.
 #[test]
 fn random_stories_that_once_failed_keep_all_properties() {
-    for seed in [293, 926, 1032, 828, 2417, 2567] {
+    for seed in [293, 926, 1032, 828, 2417, 2567, 124, 312, 834, 2846] {
         assert_eq!(
             simulate(&Plan::random(seed, &Kind::all(), EVENTS)).0.finding,
             None,
@@ -165,9 +166,9 @@ impl Scene {
         .await;
     }
 
-    async fn post(&self, path: &[&str], body: Value) {
+    async fn post(&self, path: &[&str], body: Value) -> Value {
         let request = Request::post(path, &body, RetrySafety::Idempotent).unwrap();
-        self.world.operator().send(&request, MINUTE).await.unwrap();
+        self.world.operator().send(&request, MINUTE).await.unwrap().body
     }
 
     async fn get(&self, path: &[&str]) -> Value {
@@ -478,5 +479,110 @@ fn full_nodes_and_blocked_drains_are_problems() {
             problems.contains("nodes_full") && problems.contains("drains_blocked"),
             "{problems}"
         );
+    });
+}
+
+#[test]
+fn last_copy_on_a_read_only_disk_returns_to_the_node_that_lost_its_own() {
+    in_virtual_time(async {
+        let mut scene = Scene::of(2, 2, false).await;
+        scene.put("f", 1).await;
+        sleep(MINUTE).await;
+        scene.post(&["repair", "pause"], json!({})).await;
+        scene.suffer(Kind::ReadOnlyDisk, 0, 1).await;
+        scene.suffer(Kind::ReplacedDisk, 1, 3).await;
+        assert_eq!(scene.copies(), 1);
+        scene.post(&["repair", "resume"], json!({})).await;
+        sleep(MINUTE * 3).await;
+        assert_eq!(scene.copies(), 2);
+    });
+}
+
+#[test]
+fn node_that_was_inactive_during_its_drain_is_needed_when_the_other_copies_are_lost() {
+    for command in ["drain", "decommission"] {
+        in_virtual_time(async {
+            let mut scene = Scene::of(4, 2, false).await;
+            scene.put("f", 1).await;
+            sleep(MINUTE).await;
+            let node = scene.holder();
+            let id = format!("n{node}");
+            scene.suffer(Kind::Crash, node, 2).await;
+            scene.post(&["nodes", &id, command], json!({})).await;
+            sleep(MINUTE * 4).await;
+            assert_eq!(scene.get(&["nodes", &id, "drain"]).await["drained"], true);
+            for other in (0..4).filter(|other| *other != node) {
+                scene.suffer(Kind::ReplacedDisk, other, 0).await;
+            }
+            sleep(MINUTE).await;
+            let status = scene.get(&["nodes", &id, "drain"]).await;
+            assert_eq!(
+                (&status["drained"], scene.copies()),
+                (&json!(false), 1),
+                "{status}"
+            );
+            let why = scene.get(&["why", "file", "f"]).await["summary"].to_string();
+            assert!(why.contains(&format!("start {id}")), "{why}");
+        });
+    }
+}
+
+#[test]
+fn node_that_a_restored_state_calls_drained_has_to_list_its_chunks() {
+    in_virtual_time(async {
+        let mut scene = Scene::of(2, 1, false).await;
+        assert_eq!(scene.drain(0).await, None);
+        scene.suffer(Kind::Restore, 0, 1).await;
+        scene.post(&["nodes", "n0", "activate"], json!({})).await;
+        sleep(MINUTE).await;
+        scene.put("f", 20).await;
+        scene.suffer(Kind::Crash, 0, 0).await;
+        scene.world.end(Kind::Restore, 0).await;
+        sleep(MINUTE).await;
+        assert!(scene.drain(0).await.unwrap().contains("restored"));
+    });
+}
+
+#[test]
+fn maintenance_says_that_it_ends_a_drain() {
+    in_virtual_time(async {
+        let scene = Scene::of(2, 1, false).await;
+        assert_eq!(scene.drain(0).await, None);
+        for (node, ends_drain) in [("n0", true), ("n1", false)] {
+            let response = scene
+                .post(&["nodes", node, "maintenance"], json!({"for": "1h"}))
+                .await;
+            assert_eq!(
+                response.to_string().contains("ended the node's drain"),
+                ends_drain,
+                "{response}"
+            );
+        }
+    });
+}
+
+#[test]
+fn slow_replacement_fails_if_its_chunks_were_collected_in_the_meantime() {
+    in_virtual_time(async {
+        let mut scene = Scene::of(2, 1, false).await;
+        scene.put("f", 1).await;
+        let mut slow = scene.world.put("f".to_owned(), vec![1; CHUNK].into(), 1);
+        while scene.copies() < 2 {
+            tokio::time::timeout(Duration::from_millis(1), &mut slow)
+                .await
+                .unwrap_err();
+        }
+        // A second command takes over the temporary file, and is killed.
+        let mut second = scene.world.put("f".to_owned(), vec![2; CHUNK].into(), 1);
+        while scene.copies() < 3 {
+            tokio::time::timeout(Duration::from_millis(1), &mut second)
+                .await
+                .unwrap_err();
+        }
+        drop(second);
+        sleep(MINUTE * 5).await;
+        assert_eq!(scene.copies(), 2);
+        assert!(slow.await.unwrap_err().contains("was not replaced"));
+        assert_eq!(scene.world.get("f".to_owned()).await.unwrap().len(), CHUNK);
     });
 }

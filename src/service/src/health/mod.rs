@@ -41,7 +41,7 @@ impl Service {
 }
 
 /// Joins the first names, and counts the others.
-fn first_names(names: &[impl ToString]) -> String {
+pub(crate) fn first_names(names: &[impl ToString]) -> String {
     const SHOWN: usize = 5;
     let shown: Vec<_> = names.iter().take(SHOWN).map(ToString::to_string).collect();
     match names.len() - shown.len() {

@@ -263,10 +263,9 @@ impl Service {
                 .nodes
                 .last_beat(id)
                 .map_or(0, |beat| beat.stats.chunks_stored);
-
             let forgotten = self
-                .may_have_last_copies(node)
-                .then_some("nodes whose faulty disks may have the chunks that are unreadable now");
+                .hidden_copies(id, outage.nodes)
+                .map(|_| "nodes whose drain may have left chunks that are unreadable now");
             if let Some(reason) = outage.blind_spot(node, reported, known).or(forgotten) {
                 findings.blind_spots.entry(reason).or_default().push(id.clone());
             }

@@ -41,7 +41,7 @@ impl Repairer<'_> {
     pub(super) async fn finish_drains(&self, node_map: &NodeMap) -> Result<(), ServiceError> {
         let needed = node_map
             .nodes()
-            .filter(|node| node.row.is_drained() && self.service.may_have_last_copies(node.row));
+            .filter(|node| node.row.is_drained() && self.service.hidden_copies(node.id, node_map).is_some());
         let needed: Vec<_> = needed.map(|node| node.id.clone()).take(PAGE).collect();
         if !needed.is_empty() && self.service.rules_context().tracks_copies() {
             self.service
