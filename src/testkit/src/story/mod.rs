@@ -133,6 +133,7 @@ pub async fn play(plan: &Plan, world: &mut impl World) -> Report {
         stranded: BTreeSet::new(),
         clients: Clients::default(),
         faults: Vec::new(),
+        faults_changed: Instant::now(),
         draining: BTreeSet::new(),
         report: Report::default(),
     };
@@ -163,6 +164,8 @@ struct Story<'a, W> {
     clients: Clients,
     /// Faults in progress with their nodes, ordered by their end.
     faults: Vec<(Instant, Kind, usize)>,
+    /// Last time at which a fault began or ended.
+    faults_changed: Instant,
     /// Nodes that the operator wants to switch off.
     draining: BTreeSet<usize>,
     report: Report,
@@ -211,7 +214,9 @@ impl<W: World> Story<'_, W> {
                 .is_some_and(|(end, ..)| *end <= Instant::now())
             {
                 let (_, kind, node) = self.faults.remove(0);
+                self.check_noticed(kind, node).await?;
                 self.end_fault(kind, node).await;
+                self.faults_changed = Instant::now();
             }
             if Instant::now() >= until {
                 return Ok(());
@@ -230,6 +235,47 @@ impl<W: World> Story<'_, W> {
         };
         // Real disks change while they are listed, so one look can miss a chunk that moves.
         check().or_else(|_| check())
+    }
+
+    /// Returns true if nothing but this kind of event has disturbed the network so far.
+    fn has_only(&self, kind: Kind) -> bool {
+        let is_expected = |other: &Kind| *other == kind || (Kind::Put..=Kind::KeepLostFiles).contains(other);
+        !self.plan.is_foreign && self.report.happened.iter().all(is_expected)
+    }
+
+    /// Checks that `status` names a fault that is about to end. Overlapping faults could hide it, so they are skipped.
+    async fn check_noticed(&self, kind: Kind, node: usize) -> Result<(), Finding> {
+        let (problem, beats) = match kind {
+            Kind::ReadOnlyDisk => ("disk_fault", 5),
+            Kind::ClonedNode => ("shared_id", 5),
+            Kind::SharedAddress => ("shared_address", 5),
+            Kind::Unreachable => ("nodes_unreachable", 50),
+            _ => return Ok(()),
+        };
+        if !self.has_only(kind)
+            || !self.faults.is_empty()
+            || self.faults_changed.elapsed() < self.beat * beats
+        {
+            return Ok(());
+        }
+        // Audits read only chunks that files need.
+        let chunks = &self.world.truth()[node].chunks;
+        if kind == Kind::Unreachable && !self.ledger.needed().any(|chunk| chunks.contains(chunk)) {
+            return Ok(());
+        }
+        let problems = &self.ask(&["repair"]).await?["problems"];
+        if problems
+            .as_array()
+            .unwrap()
+            .iter()
+            .any(|shown| shown["kind"] == problem)
+        {
+            return Ok(());
+        }
+        Property::Honest.fails(
+            "a lasting fault is not shown",
+            format!("{}, but {problems}", describe(kind, node)),
+        )
     }
 
     /// Returns false if the event is impossible now.
@@ -300,6 +346,7 @@ impl<W: World> Story<'_, W> {
         }
         self.ledger.excuse(&before, &count_copies(&self.world.truth()));
         self.note(describe(kind, node));
+        self.faults_changed = Instant::now();
         match kind {
             Kind::Restore | Kind::Rollback => drop(
                 self.backups

@@ -43,6 +43,9 @@ impl<W: World> Story<'_, W> {
     pub(super) async fn recover(&mut self) -> Result<(), Finding> {
         let dice = &mut Dice::seed_from_u64(self.plan.seed);
         self.wait(3).await?;
+        if self.has_only(Kind::Rollback) && !self.ledger.orphans.is_empty() {
+            self.eventually(self.beat * 8, Self::check_unknown_chunks).await?;
+        }
         let scrubbed = Instant::now() + self.beat * SCRUB;
         while self.in_service().len() < self.factor() {
             self.world.begin(Kind::NewNode, 0, dice).await;
@@ -218,6 +221,21 @@ impl<W: World> Story<'_, W> {
                 format!("{} chunks, such as {chunk}", lacking.len()),
             )
         })
+    }
+
+    /// Checks that running nodes have reported the chunks that a rollback left without a file.
+    async fn check_unknown_chunks(&mut self) -> Result<(), Finding> {
+        let (shown, orphans) = (
+            &self.ask(&["deletions"]).await?["waiting"]["chunks"],
+            self.ledger.orphans.len(),
+        );
+        if shown.as_u64() < Some(orphans as u64) {
+            return Property::Honest.fails(
+                "a rollback is not noticed",
+                format!("{shown} of {orphans} unknown chunks"),
+            );
+        }
+        Ok(())
     }
 
     async fn check_honesty(&mut self) -> Result<(), Finding> {
