@@ -255,6 +255,15 @@ impl Directory {
         }
         incoming.sync()?;
         self.change(id, || {
+            // A directory with its name would keep the chunk out for good.
+            let path = self.path_of(id);
+            if self.files().size(&path).is_err() && self.files().list(&path).is_ok() {
+                let aside = self.volume.root.join(DAMAGED).join(format!("{id}.directory"));
+                self.files()
+                    .rename(&path, &aside)
+                    .map_err(DiskError::at(&aside))?;
+                tracing::warn!(to = %aside.display(), "Moved a directory that was in the place of a chunk");
+            }
             self.volume.place(incoming, id.prefix(), &id.to_string())?;
             self.unreadable().remove(&id);
             Ok(())
@@ -321,7 +330,7 @@ impl Directory {
             Err(error) => error,
         };
         // After any other error, the content may be good, and the last copy.
-        let is_wrong = error.is(ErrorKind::InvalidData) || error.is(ErrorKind::IsADirectory);
+        let is_wrong = error.is(ErrorKind::InvalidData);
         let aside = self.volume.root.join(DAMAGED).join(id.to_string());
         let is_new = !self.is_unreadable(id);
         self.change(id, || {

@@ -151,10 +151,9 @@ fn directory_in_place_of_a_chunk_is_moved_aside() {
     let id = store(&disks, b"hello");
     fs::remove_file(file_of(&root, id)).unwrap();
     fs::create_dir_all(file_of(&root, id).join("kept")).unwrap();
-    assert_eq!(disks.verify(id).unwrap(), [Finding::Damaged]);
     store(&disks, b"hello");
     assert_eq!(content(&disks, id).unwrap(), b"hello");
-    assert!(root.path().join(format!("damaged/{id}/kept")).exists());
+    assert!(root.path().join(format!("damaged/{id}.directory/kept")).exists());
 }
 
 #[test]
