@@ -35,30 +35,37 @@ fn random_stories_keep_all_properties() {
 /// Each of these stories failed when the safeguard in its comment was removed.
 #[test]
 fn random_stories_that_need_each_safeguard_keep_all_properties() {
+    use Kind::{
+        AbandonedPut, BitRot, ChangeFactor, ClonedNode, Decommission, DelayedMessages, Delete,
+        DuplicatedMessages, FailedDisk, Get, KeepLostFiles, OtherCluster, Put, PutAgain, ReadOnlyDisk,
+        Replace, Rollback, SharedAddress, SlowInventories, Unreachable, VanishedChunks,
+    };
     let stories: [(u64, &[Kind]); _] = [
         // A chunk remembers that it was stored.
-        (2, &[Kind::VanishedChunks, Kind::FailedDisk, Kind::KeepLostFiles]),
-        // A missing copy is no expected upload.
-        (3, &[Kind::FailedDisk, Kind::Get, Kind::Put]),
-        // An abandoned upload is no source.
-        (4, &[Kind::AbandonedPut, Kind::Decommission]),
+        (2, &[VanishedChunks, FailedDisk, KeepLostFiles]),
+        // A missing copy is no expected upload, and a node without space loses its tasks; either one is enough.
+        (3, &[FailedDisk, Get, Put]),
+        // An abandoned upload is no source, and is given up.
+        (4, &[AbandonedPut, Decommission]),
         // Ordered reports and verification; either one is enough.
         (
-            9,
-            &[Kind::SlowInventories, Kind::ChangeFactor, Kind::UnmountedDisk],
+            10,
+            &[SlowInventories, ChangeFactor, DelayedMessages, DuplicatedMessages],
         ),
+        // Only one process has an id.
+        (3, &[ClonedNode]),
         // Nodes at one address count once.
-        (3, &[Kind::SharedAddress, Kind::ChangeFactor]),
+        (3, &[SharedAddress]),
         // Verification.
-        (2, &[Kind::BitRot, Kind::ChangeFactor]),
-        // Verification and audits.
-        (0, &[Kind::WrongAddress, Kind::Decommission]),
+        (2, &[BitRot, ChangeFactor]),
+        // Audits.
+        (13, &[Unreachable, Replace, PutAgain, Delete]),
         // Unknown chunks need approval.
-        (0, &[Kind::OtherCluster]),
+        (0, &[OtherCluster]),
         // Rollbacks are detected.
-        (9, &[Kind::Rollback, Kind::ChangeFactor, Kind::Drain]),
+        (3, &[Rollback]),
         // A drain covers more than stored copies.
-        (3, &[Kind::ReadOnlyDisk, Kind::Decommission]),
+        (3, &[ReadOnlyDisk, Decommission]),
     ];
     for (seed, kinds) in stories {
         assert_eq!(
@@ -503,6 +510,8 @@ fn node_that_was_inactive_during_its_drain_is_needed_when_the_other_copies_are_l
     for command in ["drain", "decommission"] {
         in_virtual_time(async {
             let mut scene = Scene::of(4, 2, false).await;
+            // It has two disks, and only one would be replaced.
+            assert_eq!(scene.drain(2).await, None);
             scene.put("f", 1).await;
             sleep(MINUTE).await;
             let node = scene.holder();
@@ -511,7 +520,7 @@ fn node_that_was_inactive_during_its_drain_is_needed_when_the_other_copies_are_l
             scene.post(&["nodes", &id, command], json!({})).await;
             sleep(MINUTE * 4).await;
             assert_eq!(scene.get(&["nodes", &id, "drain"]).await["drained"], true);
-            for other in (0..4).filter(|other| *other != node) {
+            for other in [0, 1, 3].into_iter().filter(|other| *other != node) {
                 scene.suffer(Kind::ReplacedDisk, other, 0).await;
             }
             sleep(MINUTE).await;
