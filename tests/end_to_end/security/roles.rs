@@ -10,7 +10,7 @@ use tonic::{Code, Request};
 use tonic_prost::ProstCodec;
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::coordinator::coordinator_service_client::CoordinatorServiceClient;
-use zephyrfs_tests::{TestAuthority, TestNode};
+use zephyrfs_tests::{TestAuthority, TestNode, until};
 
 /// Names of the identities. Each has the role of its name, except the storage node `n1`.
 const IDENTITIES: [Option<&str>; 5] = [None, Some("viewer"), Some("client"), Some("n1"), Some("operator")];
@@ -284,7 +284,10 @@ async fn changes_and_denials_are_in_the_audit_log() {
     };
     assert!(!grpc.drain_node(drain).await.unwrap().into_inner().success);
 
-    let lines = node.events("Audit");
+    let lines = until("three requests are logged", async || {
+        Some(node.events("Audit")).filter(|lines| lines.len() >= 3)
+    })
+    .await;
     let field = |line: &Value, name: &str| line[name].as_str().unwrap().to_owned();
     let short: Vec<_> = lines
         .iter()
@@ -322,9 +325,11 @@ async fn missing_permissions_are_only_logged_before_they_are_enforced() {
         .post("/api/v1/nodes/register", &registration("n1"))
         .await;
     assert_eq!(registered.status, 200, "{registered:?}");
-    let lines = node.events("Audit");
     let is_named = |line: &Value| line["operation"] == "RegisterNode" && line["result"] == "would be denied";
-    assert!(lines.iter().any(is_named), "{lines:?}");
+    until("the request is logged", async || {
+        node.events("Audit").into_iter().find(is_named)
+    })
+    .await;
     let status = node.rest().get("/api/v1/cluster").await;
     assert_eq!(
         status.body["open_addresses"].as_array().map(Vec::len),
