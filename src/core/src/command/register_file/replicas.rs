@@ -22,7 +22,7 @@ pub(super) fn assign(
     (view, context): (&View, &Context),
     mutations: &mut Vec<Mutation>,
 ) -> Result<(), Rejection> {
-    let (targets, last_resort) = by_old_copies(command, plan, old, view);
+    let (targets, last_resort) = by_old_copies(command, plan, old, (view, context));
     let mut available = count(row, &COUNTED_STATES, view, NodeRow::serves_reads);
     let mut at_limit = false;
     let mut deleting = false;
@@ -81,7 +81,7 @@ fn by_old_copies<'c>(
     command: &'c RegisterFile,
     plan: &ChunkPlan,
     old: Option<&ChunkRow>,
-    view: &View,
+    (view, context): (&View, &Context),
 ) -> (Vec<&'c NodeId>, Option<&'c NodeId>) {
     let chosen = plan
         .targets
@@ -92,10 +92,14 @@ fn by_old_copies<'c>(
     };
     let state = |node: &NodeId| old.replica_on(node).map(|replica| replica.state);
     let (mut targets, mut used): (Vec<_>, Vec<_>) = chosen.partition(|node| state(node).is_none());
+    // A copy on a node that has restarted may be gone with its disk.
+    let is_certain = |node: &NodeId| {
+        let is_proven = |row: &NodeRow| row.disk.proves_copy(old.created_at);
+        state(node) == Some(ReplicaState::Stored)
+            && (!context.tracks_copies() || view.nodes.get(node).is_some_and(|row| is_proven(row)))
+    };
     let remains = |replica: &Replica| {
-        replica.state == ReplicaState::Stored
-            && !used.contains(&&replica.node)
-            && is_readable(&replica.node, view)
+        is_certain(&replica.node) && !used.contains(&&replica.node) && is_readable(&replica.node, view)
     };
     let last_resort = if old.replicas.iter().any(remains) {
         None
@@ -104,7 +108,9 @@ fn by_old_copies<'c>(
             .iter()
             .rposition(|node| state(node) == Some(ReplicaState::Stored));
         // Before a node has confirmed the old content, any of them may have it.
-        stored
+        used.iter()
+            .rposition(|node| is_certain(node))
+            .or(stored)
             .or(used.len().checked_sub(1))
             .map(|position| used.remove(position))
     };

@@ -3,7 +3,9 @@ use crate::id::{ChunkId, ContentHash, NodeId, RequestId};
 use crate::rejection::Rejection;
 use crate::response::Response;
 use crate::row::ReplicaState;
-use crate::testing::{NewFile, World, delete, locations, mark_inactive, release, set_state, unregister};
+use crate::testing::{
+    NewFile, World, delete, locations, mark_inactive, register, release, set_state, unregister,
+};
 use crate::units::{ByteSize, Millis};
 
 fn placed(response: Response) -> Vec<Vec<String>> {
@@ -309,6 +311,17 @@ fn one_copy_of_the_old_content_is_not_overwritten_if_there_are_other_nodes() {
     alone.apply(NewFile::new("f", ["a"]).on(["n1"])).unwrap();
     alone.apply(locations("a", LocationChange::Add, ["n1"])).unwrap();
     assert_eq!(placed(alone.apply(new_content(["n1"])).unwrap()), [["n1"]]);
+}
+
+#[test]
+fn copy_of_the_old_content_that_is_spared_is_not_in_doubt() {
+    let mut world = with_stored_file(["n1", "n2", "n3"]);
+    world.advance(Millis::new(1));
+    world.apply(register("n3")).unwrap();
+    assert_eq!(
+        placed(world.apply(new_content(["n1", "n2", "n3"])).unwrap()),
+        [["n1", "n3"]]
+    );
 }
 
 #[test]
