@@ -208,6 +208,12 @@ impl Uploads {
             self.upload_chunks(file, placements).await?;
             // Only the temporary file protects the chunks. If it was gone for a while, some may have been deleted.
             if registration::registered_at(transfer, &temporary).await? == since {
+                if registration::is_unreadable(transfer, &temporary.id).await? {
+                    return Err(TransferError::Rejected(format!(
+                        "file {} was not replaced: new chunks became unreadable during the upload; try again",
+                        file.id
+                    )));
+                }
                 registration::register_alone(transfer, file, Some(&replaced)).await?;
                 return registration::delete(transfer, &temporary.id).await;
             }

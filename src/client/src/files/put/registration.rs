@@ -6,8 +6,8 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use zephyrfs_proto::coordinator::ChunkPlacement;
 use zephyrfs_proto::rest::{
-    ChunkMetadata, Object, RegisterFileBody, RegisterFileRequest, RegisterFileResponse, RegisterFileResult,
-    RegisterFilesRequest, RegisterFilesResponse, Success, WholeNumber,
+    ChunkMetadata, FileHealth, List, Object, RegisterFileBody, RegisterFileRequest, RegisterFileResponse,
+    RegisterFileResult, RegisterFilesRequest, RegisterFilesResponse, Success, WholeNumber,
 };
 
 use super::local_files::HashedFile;
@@ -180,6 +180,14 @@ pub(super) async fn registered_at(
     Ok(found
         .filter(|found| found.file_hash == file.hash)
         .map(|found| found.created_at))
+}
+
+/// Returns true if the coordinator knows that a file cannot be read. Older ones cannot tell.
+pub(super) async fn is_unreadable(transfer: &Transfer, id: &str) -> Result<bool, TransferError> {
+    let request = Request::get(["fsck"]).query("prefix", id).query("limit", "1");
+    let page = transfer.look_up::<List<FileHealth>>(&request).await?;
+    let mut files = page.iter().flat_map(|page| &page.items);
+    Ok(files.any(|file| file.file_id == id && matches!(file.health.as_str(), "unavailable" | "lost")))
 }
 
 /// Deletes a temporary file.
