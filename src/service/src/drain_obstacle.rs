@@ -113,7 +113,8 @@ impl Service {
         // A drain forgets the copies that its node cannot delete. They matter if the others are gone.
         let timeout = self.policy().node_timeout.into();
         let was_silent = !row.serves_reads()
-            && has_chunks != Some(false)
+            // Its last heartbeat may be older than its first copies.
+            && (drain.copies > 0 || has_chunks != Some(false))
             && drain
                 .done_at
                 .zip(last)

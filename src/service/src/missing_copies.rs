@@ -44,7 +44,7 @@ impl Service {
                 "all copies are lost; if `file get` fails, upload the file again, or delete it".to_owned()
             } else {
                 format!(
-                    "all known copies are lost, but drained nodes may have others; start {}",
+                    "all known copies are lost, but drained nodes may have others: {}; see `coordinator node drain-status ID`",
                     first_names(&nodes)
                 )
             });

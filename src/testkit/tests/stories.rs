@@ -37,8 +37,8 @@ fn random_stories_keep_all_properties() {
 fn random_stories_that_need_each_safeguard_keep_all_properties() {
     use Kind::{
         AbandonedPut, BitRot, ChangeFactor, ClonedNode, Decommission, DelayedMessages, Delete,
-        DuplicatedMessages, FailedDisk, Get, KeepLostFiles, OtherCluster, Put, PutAgain, ReadOnlyDisk,
-        Replace, Rollback, SharedAddress, SlowInventories, Unreachable, VanishedChunks,
+        DuplicatedMessages, FailedDisk, Get, KeepLostFiles, OtherCluster, Put, ReadOnlyDisk, Replace,
+        Rollback, SharedAddress, SlowInventories, Unreachable, VanishedChunks,
     };
     let stories: [(u64, &[Kind]); _] = [
         // A chunk remembers that it was stored.
@@ -59,7 +59,7 @@ fn random_stories_that_need_each_safeguard_keep_all_properties() {
         // Verification.
         (2, &[BitRot, ChangeFactor]),
         // Audits.
-        (13, &[Unreachable, Replace, PutAgain, Delete]),
+        (2, &[Unreachable, Delete]),
         // Unknown chunks need approval.
         (0, &[OtherCluster]),
         // Rollbacks are detected.
@@ -81,7 +81,7 @@ fn random_stories_that_need_each_safeguard_keep_all_properties() {
 /// without inventories.
 #[test]
 fn random_stories_that_once_failed_keep_all_properties() {
-    for seed in [293, 926, 1032, 828, 2417, 2567, 124, 312, 834, 2846] {
+    for seed in [293, 926, 1032, 828, 2417, 2567, 124, 312, 834, 2846, 34] {
         assert_eq!(
             simulate(&Plan::random(seed, &Kind::all(), EVENTS)).0.finding,
             None,
@@ -512,8 +512,9 @@ fn node_that_was_inactive_during_its_drain_is_needed_when_the_other_copies_are_l
             let mut scene = Scene::of(4, 2, false).await;
             // It has two disks, and only one would be replaced.
             assert_eq!(scene.drain(2).await, None);
+            // Between two heartbeats, so that the last one reports no chunks.
+            sleep(Duration::from_secs(3)).await;
             scene.put("f", 1).await;
-            sleep(MINUTE).await;
             let node = scene.holder();
             let id = format!("n{node}");
             scene.suffer(Kind::Crash, node, 2).await;
@@ -531,7 +532,7 @@ fn node_that_was_inactive_during_its_drain_is_needed_when_the_other_copies_are_l
                 "{status}"
             );
             let why = scene.get(&["why", "file", "f"]).await["summary"].to_string();
-            assert!(why.contains(&format!("start {id}")), "{why}");
+            assert!(why.contains(&format!("may have others: {id}")), "{why}");
         });
     }
 }
@@ -593,5 +594,26 @@ fn slow_replacement_fails_if_its_chunks_were_collected_in_the_meantime() {
         assert_eq!(scene.copies(), 2);
         assert!(slow.await.unwrap_err().contains("was not replaced"));
         assert_eq!(scene.world.get("f".to_owned()).await.unwrap().len(), CHUNK);
+    });
+}
+
+#[test]
+fn replacement_fails_if_its_chunks_were_lost_during_the_upload() {
+    in_virtual_time(async {
+        let mut scene = Scene::of(2, 1, false).await;
+        scene.put("f", 1).await;
+        let node = scene.holder();
+        scene.suffer(Kind::FullDisk, node, 1).await;
+        let mut slow = scene.world.put("f".to_owned(), vec![1; CHUNK].into(), 1);
+        while scene.copies() < 2 {
+            tokio::time::timeout(Duration::from_millis(1), &mut slow)
+                .await
+                .unwrap_err();
+        }
+        sleep(Duration::from_secs(1)).await;
+        scene.suffer(Kind::ReplacedDisk, 1 - node, 0).await;
+        sleep(Duration::from_secs(5)).await;
+        assert!(slow.await.unwrap_err().contains("unreadable"));
+        assert_ne!(scene.world.get("f".to_owned()).await.unwrap(), [1; CHUNK]);
     });
 }
