@@ -122,7 +122,16 @@ impl ForeignNode {
 
     async fn store(&self, id: &str, content: &[u8]) -> Result<(), Failure> {
         self.disk.set_chunk(id, Some(content.to_vec()));
-        self.report(id, "add", &hash(content)).await
+        // Without inventories, nothing else would tell the coordinator about the copy.
+        loop {
+            match self.report(id, "add", &hash(content)).await {
+                Err(error)
+                    if !matches!(error.downcast_ref(), Some(ClientError::Rejected { .. }))
+                        && self.disk.chunks().get(id).is_some_and(|stored| stored == content) => {}
+                result => return result,
+            }
+            sleep(TIMEOUT / 10).await;
+        }
     }
 
     async fn report(&self, id: &str, operation: &str, hash: &str) -> Result<(), Failure> {

@@ -79,6 +79,10 @@ impl<W: World> Story<'_, W> {
             }
             _ => return Ok(false),
         };
+        // A foreign client has to overwrite the only copy then, which the contract allows.
+        if self.plan.is_foreign && self.ledger.files.contains_key(&id) && self.in_service().len() < 2 {
+            return Ok(false);
+        }
         self.note(format!("{kind:?} {id}"));
         if kind == Kind::AbandonedPut {
             self.clients.abandoned.insert(id.clone());

@@ -381,6 +381,7 @@ impl<W: World> Story<'_, W> {
                 self.clients.abandoned.clear();
                 // Such nodes cannot reveal a rollback either.
                 if kind == Kind::Rollback {
+                    self.ledger.orphans.clear();
                     self.ledger.files.retain(|id, _| !self.stranded.contains(id));
                 }
             }

@@ -166,7 +166,7 @@ impl<W: World> Story<'_, W> {
             .retain(|_, versions| versions[0].chunks.iter().all(|chunk| copies.contains_key(chunk)));
     }
 
-    fn in_service(&self) -> Vec<usize> {
+    pub(super) fn in_service(&self) -> Vec<usize> {
         let nodes = self.world.truth();
         (0..nodes.len())
             .filter(|node| nodes[*node].is_serving && !self.draining.contains(node))
