@@ -37,8 +37,8 @@ fn random_stories_keep_all_properties() {
 fn random_stories_that_need_each_safeguard_keep_all_properties() {
     use Kind::{
         AbandonedPut, BitRot, ChangeFactor, ClonedNode, Decommission, DelayedMessages, Delete,
-        DuplicatedMessages, FailedDisk, Get, KeepLostFiles, OtherCluster, Put, ReadOnlyDisk, Replace,
-        Rollback, SharedAddress, SlowInventories, Unreachable, VanishedChunks,
+        DuplicatedMessages, FailedDisk, Get, KeepLostFiles, OtherCluster, Put, ReadOnlyDisk, Rollback,
+        SharedAddress, SlowInventories, Unreachable, VanishedChunks,
     };
     let stories: [(u64, &[Kind]); _] = [
         // A chunk remembers that it was stored.
