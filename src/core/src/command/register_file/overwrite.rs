@@ -209,7 +209,15 @@ fn merged<'a>(
     let mut all: Vec<Replica> = first.cloned().collect();
     for replica in others {
         if all.iter().all(|known| known.node != replica.node) {
-            all.push(replica.clone());
+            let state = match replica.state {
+                // Its task belongs to the id that the content leaves, and is cancelled.
+                ReplicaState::Fetching => ReplicaState::Assigned,
+                state => state,
+            };
+            all.push(Replica {
+                node: replica.node.clone(),
+                state,
+            });
         }
     }
     all
