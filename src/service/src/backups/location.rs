@@ -34,7 +34,9 @@ impl Location {
     /// Parses a directory, or `s3://BUCKET/FOLDER`. Returns `None` for other URLs.
     pub fn parse(text: &str) -> Option<Self> {
         let Some(rest) = text.strip_prefix(S3) else {
-            return (!text.contains("://")).then(|| Self::Directory(PathBuf::from(text)));
+            // With a missing slash, the backups would stay on this machine.
+            let is_url = text.contains("://") || text.to_ascii_lowercase().starts_with("s3:");
+            return (!is_url).then(|| Self::Directory(PathBuf::from(text)));
         };
         let (name, folder) = rest.split_once('/').unwrap_or((rest, ""));
         let is_name = |character: char| character.is_ascii_alphanumeric() || "-._".contains(character);
@@ -158,6 +160,7 @@ mod tests {
             ("s3://bucket/", bucket("bucket", "")),
             ("s3://my.bucket-1/a/b/", bucket("my.bucket-1", "a/b")),
             ("s3://", None),
+            ("s3:/bucket", None),
             ("s3:///a", None),
             ("s3://bu cket", None),
             ("s3://bucket/a//b", None),

@@ -24,7 +24,7 @@ const LATEST: &str = "latest";
 /// engine, this replica becomes the only member of a new cluster. Others with empty data directories join it.
 #[derive(Args)]
 pub(crate) struct RestoreCommand {
-    /// Name from `coordinator backup list`, or `latest`
+    /// Name from `coordinator backup list`, or `latest` for the newest verified backup
     name: String,
     /// Change nothing, but show what would be lost: compare the backup with the data of the stopped replica or the database
     #[arg(long)]
