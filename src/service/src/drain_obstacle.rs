@@ -91,13 +91,13 @@ impl Service {
             .unwrap_or_default())
     }
 
-    /// Returns the reason why a draining or drained node may have needed chunks that no row names.
+    /// Returns the reason why a node may have needed chunks that no row names.
     pub(crate) fn hidden_copies(&self, id: &NodeId, node_map: &NodeMap) -> Option<Obstacle> {
         let (row, beat) = (node_map.node(id)?, node_map.last_beat(id));
         let drain = match &row.desired {
             DesiredState::Removed { drain, .. } => drain.as_ref(),
             _ => row.drain(),
-        }?;
+        };
         let NodeLiveness { last, has_chunks, .. } = NodeLiveness::new(id, row, beat.as_ref());
         let is_faulty = row.disk_fault().is_some();
         // An approval trusts only registered nodes, so the doubt about others ends with any decision.
@@ -107,24 +107,27 @@ impl Service {
                     .cluster_state
                     .get()
                     .is_some_and(|cluster| cluster.needs_operator()));
-        if is_restored && (is_faulty || has_chunks == Some(true) || last <= Some(row.disk.since)) {
+        if drain.is_some()
+            && is_restored
+            && (is_faulty || has_chunks == Some(true) || last <= Some(row.disk.since))
+        {
             return Some(Obstacle::Restored);
         }
         // A drain forgets the copies that its node cannot delete. They matter if the others are gone.
         let timeout = self.policy().node_timeout.into();
-        let was_silent = !row.serves_reads()
+        let was_silent = drain.is_some_and(|drain| {
             // Its last heartbeat may be older than its first copies.
-            && (drain.copies > 0 || has_chunks != Some(false))
-            && drain
-                .done_at
-                .zip(last)
-                .is_none_or(|(done_at, last)| done_at.since(last) > timeout);
+            let had_chunks = drain.copies > 0 || has_chunks != Some(false);
+            let silence = drain.done_at.zip(last).map(|(done_at, last)| done_at.since(last));
+            !row.serves_reads() && had_chunks && silence.is_none_or(|silence| silence > timeout)
+        });
         let has_unreadable_files = || {
             let pass = self
                 .repair_state
                 .statistics(&*self.engine)
                 .and_then(|all| all.last_pass);
-            pass.map_or(drain.done_at.is_none(), |pass| pass.tally.without_source > 0)
+            let is_draining = drain.is_some_and(|drain| drain.done_at.is_none());
+            pass.map_or(is_draining, |pass| pass.tally.without_source > 0)
         };
         let obstacle = is_faulty.then_some(Obstacle::FaultyDisk);
         obstacle

@@ -44,7 +44,7 @@ impl Service {
                 "all copies are lost; if `file get` fails, upload the file again, or delete it".to_owned()
             } else {
                 format!(
-                    "all known copies are lost, but drained nodes may have others: {}; see `coordinator node drain-status ID`",
+                    "all known copies are lost, but drained or faulty nodes may have others: {}; start them, and check their disks",
                     first_names(&nodes)
                 )
             });

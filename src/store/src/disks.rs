@@ -165,6 +165,13 @@ impl Disks {
             .map(|directory| directory.volume.cluster_id().is_some())
             .max()
             .map(|is_attached| if is_attached { "read-only" } else { "missing" })
+            // Inventories leave these chunks out too, and they may be the last good copies.
+            .or_else(|| {
+                self.directories
+                    .iter()
+                    .any(|directory| directory.has_forbidden_chunks())
+                    .then_some("missing")
+            })
     }
 
     /// Returns the mounts to remember, also those of missing disks.

@@ -603,6 +603,8 @@ fn replacement_fails_if_its_chunks_were_lost_during_the_upload() {
         let mut scene = Scene::of(2, 1, false).await;
         scene.put("f", 1).await;
         let node = scene.holder();
+        // The new chunk goes to the other node, and the old one is not moved there.
+        scene.post(&["repair", "pause"], json!({})).await;
         scene.suffer(Kind::FullDisk, node, 1).await;
         let mut slow = scene.world.put("f".to_owned(), vec![1; CHUNK].into(), 1);
         while scene.copies() < 2 {
@@ -611,9 +613,28 @@ fn replacement_fails_if_its_chunks_were_lost_during_the_upload() {
                 .unwrap_err();
         }
         sleep(Duration::from_secs(1)).await;
-        scene.suffer(Kind::ReplacedDisk, 1 - node, 0).await;
-        sleep(Duration::from_secs(5)).await;
+        scene.suffer(Kind::ReplacedDisk, 1 - node, 1).await;
+        let files = scene.get(&["fsck"]).await;
+        assert_eq!(files["items"][1]["health"], "lost", "{files}");
         assert!(slow.await.unwrap_err().contains("unreadable"));
         assert_ne!(scene.world.get("f".to_owned()).await.unwrap(), [1; CHUNK]);
+    });
+}
+
+#[test]
+fn node_with_a_faulty_disk_cannot_be_stopped_while_files_are_unreadable() {
+    in_virtual_time(async {
+        let mut scene = Scene::of(2, 1, false).await;
+        scene.put("f", 1).await;
+        let (holder, other) = (scene.holder(), 1 - scene.holder());
+        scene.suffer(Kind::ReadOnlyDisk, other, 1).await;
+        let check = Request::get(["ok-to-stop"]).query("node_ids", format!("n{other}"));
+        let can_stop = async |scene: &Scene| {
+            let response = scene.world.operator().send(&check, MINUTE).await;
+            response.unwrap().body["ok"] == true
+        };
+        assert!(can_stop(&scene).await);
+        scene.suffer(Kind::ReplacedDisk, holder, 1).await;
+        assert!(!can_stop(&scene).await);
     });
 }

@@ -265,7 +265,7 @@ impl Service {
                 .map_or(0, |beat| beat.stats.chunks_stored);
             let forgotten = self
                 .hidden_copies(id, outage.nodes)
-                .map(|_| "nodes whose drain may have left chunks that are unreadable now");
+                .map(|_| "nodes that may have the chunks that are unreadable now, on a faulty disk or after a drain");
             if let Some(reason) = outage.blind_spot(node, reported, known).or(forgotten) {
                 findings.blind_spots.entry(reason).or_default().push(id.clone());
             }

@@ -297,6 +297,13 @@ impl Directory {
         self.unreadable().contains_key(&id)
     }
 
+    /// Returns true if the node lacks the permission to read some chunks.
+    pub(crate) fn has_forbidden_chunks(&self) -> bool {
+        self.unreadable()
+            .values()
+            .any(|cause| *cause == Cause::Permission)
+    }
+
     /// Opens a chunk; `None` if it is not here.
     pub(crate) fn read(&self, id: ChunkId) -> Result<Option<ChunkReader>, DiskError> {
         let path = self.path_of(id);

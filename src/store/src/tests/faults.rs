@@ -169,10 +169,11 @@ fn chunk_counts_again_at_the_next_check_after_its_permissions_are_corrected() {
     let id = store(&disks, b"hello");
     machine.disk(0).state().read_error = Some(Errno::ACCESS);
     assert_eq!(disks.verify(id).unwrap(), [Finding::Damaged]);
+    assert_eq!(disks.fault(), Some("missing"));
     machine.disk(0).state().read_error = None;
     disks.take_news();
     check(&disks);
-    assert_eq!((disks.take_news(), scan(&disks)), (true, 1));
+    assert_eq!((disks.take_news(), scan(&disks), disks.fault()), (true, 1, None));
 }
 
 #[test]
