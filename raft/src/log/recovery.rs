@@ -20,10 +20,11 @@ use super::pairing::check_same_replica;
 use super::record::{
     ENTRIES, FORMAT, VALUES, encode_entry, encode_value, encode_vote, log_id_from_record, log_id_to_record,
 };
+use super::stopped::stopped_journal;
 use super::tail::Tail;
 use super::write::Change;
 use super::{Entry, LogId, Vote};
-use crate::disk::{DatabaseKind, Disk, JournalKind, open_database, open_database_read_only};
+use crate::disk::{DatabaseKind, Disk, open_database, open_database_read_only};
 use crate::error::{Doing, StoreError};
 use crate::state::read_header;
 use crate::types::{LeaderTerm, Peer};
@@ -120,7 +121,7 @@ enum Target {
 impl<R: AsyncRuntime> StoppedStorage<R> {
     /// Returns `None` if there is no log of a cluster. Changes nothing on disk unless `writable`.
     fn open<D: Disk>(disk: &D, writable: bool) -> Result<Option<Self>, StoreError> {
-        let opened = match disk.journal(JournalKind::Log)? {
+        let opened = match stopped_journal(disk)? {
             Some(directory) => Some(Self::open_journal(disk, directory, writable)?),
             None => Self::open_database(disk, writable)?,
         };

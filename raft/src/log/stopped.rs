@@ -13,6 +13,21 @@ use super::{Entry, journal};
 use crate::disk::{DatabaseKind, Disk, JournalKind, open_database_read_only};
 use crate::error::{Doing, StoreError};
 
+/// Returns the directory of the journal for a tool; `None` if the log is not in a journal.
+///
+/// A replica that moves its log to a journal has to close and reopen it, and holds only the lock of the database meanwhile.
+/// A tool that locked the journal then would stop the replica.
+pub(super) fn stopped_journal<D: Disk>(disk: &D) -> Result<Option<D::Directory>, StoreError> {
+    let Some(directory) = disk.journal(JournalKind::Log)? else {
+        return Ok(None);
+    };
+    match open_database_read_only(disk, DatabaseKind::Log, CACHE_BYTES) {
+        Err(locked @ StoreError::Locked { .. }) => Err(locked),
+        // Beside a journal, the content of a database means nothing.
+        Ok(_) | Err(_) => Ok(Some(directory)),
+    }
+}
+
 /// Storage of a log.
 enum Storage {
     Database(Database),
@@ -35,7 +50,7 @@ impl<R: AsyncRuntime> StoppedLog<R> {
     /// # Errors
     /// Why it cannot be read.
     pub(crate) fn open<D: Disk>(disk: &D) -> Result<Option<Self>, StoreError> {
-        if let Some(directory) = disk.journal(JournalKind::Log)? {
+        if let Some(directory) = stopped_journal(disk)? {
             let path = directory.path("");
             let reader = Reader::open(directory)?;
             let (header, tail) = journal::load::<R>(&reader, &path)?;

@@ -9,9 +9,9 @@ use zephyrfs_core::engine::Engine;
 use super::support::{
     TIMEOUT, TestEngine, content, disk, new_directory, node, options, start, start_with, timing, write_files,
 };
-use crate::disk::{DatabaseKind, Disk, Files};
+use crate::disk::{DatabaseKind, Disk, Files, open_database};
 use crate::error::StoreError;
-use crate::recover_files;
+use crate::{StoppedReplica, recover_files};
 
 fn recover(directory: &Path, accept_data_loss: bool) -> Result<u64, StoreError> {
     let disk = disk(directory);
@@ -109,4 +109,19 @@ async fn reject_purged_log_without_state(in_journal: bool) {
             .contains("belong to different replicas"),
         "the engine starts on a purged log without a state"
     );
+}
+
+#[test]
+fn tools_leave_the_journal_alone_while_a_replica_moves_its_log() {
+    let directory = new_directory(true);
+    let disk = disk(directory.path());
+    // The journal has its final name, and the replica is about to open it.
+    let _previous_log = open_database(&disk, DatabaseKind::Log, 1 << 20).unwrap();
+    for refused in [
+        recover(directory.path(), false).err(),
+        recover(directory.path(), true).err(),
+        StoppedReplica::open(&disk).err(),
+    ] {
+        assert!(matches!(refused, Some(StoreError::Locked { .. })), "{refused:?}");
+    }
 }
