@@ -169,7 +169,7 @@ impl Disks {
             .or_else(|| {
                 self.directories
                     .iter()
-                    .any(|directory| directory.has_forbidden_chunks())
+                    .any(|directory| directory.has_hidden_chunks())
                     .then_some("missing")
             })
     }

@@ -39,6 +39,8 @@ pub struct DiskState {
     pub is_read_only: bool,
     /// Reading content fails with this error.
     pub read_error: Option<Errno>,
+    /// Listing a directory fails with this error.
+    pub list_error: Option<Errno>,
     /// Number of changes and syncs so far.
     pub changes: usize,
     /// The changes with these numbers fail.
@@ -252,6 +254,7 @@ impl FileSystem for Machine {
 
     fn list(&self, directory: &Path) -> io::Result<Vec<OsString>> {
         let found = self.find(directory)?;
+        found.disk.state().list_error.map_or(Ok(()), Err)?;
         Ok(found.disk.state().inodes[found.inode]
             .names
             .keys()

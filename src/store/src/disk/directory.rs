@@ -1,6 +1,6 @@
 //! The chunks in one directory.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::mem::{Discriminant, discriminant};
 use std::path::PathBuf;
@@ -43,6 +43,8 @@ pub(crate) struct Directory {
     has_news: AtomicBool,
     /// Bad copies that are still in place. They do not count.
     unreadable: Mutex<BTreeMap<ChunkId, Cause>>,
+    /// Prefixes whose chunks could not be listed. Each patrol tries again.
+    unlisted: Mutex<BTreeSet<u8>>,
     patrol: Mutex<Patrol>,
     /// Kind of the problem that was logged last. Locked during a check.
     problem: Mutex<Option<Discriminant<DiskError>>>,
@@ -96,6 +98,7 @@ impl Directory {
             is_usable: AtomicBool::new(false),
             has_news: AtomicBool::new(false),
             unreadable: Mutex::default(),
+            unlisted: Mutex::default(),
             patrol: Mutex::default(),
             problem: Mutex::default(),
         }
@@ -182,6 +185,10 @@ impl Directory {
     /// Looks for changes that other programs made, long before the scrub would, and saves the list of bad copies.
     pub(crate) fn patrol(&self) -> Result<(), DiskError> {
         self.count()?;
+        let unlisted = self.unlisted.lock().clone();
+        for prefix in unlisted {
+            self.scan(prefix)?;
+        }
         let unreadable = self.unreadable().clone();
         for (id, _) in unreadable
             .into_iter()
@@ -297,11 +304,10 @@ impl Directory {
         self.unreadable().contains_key(&id)
     }
 
-    /// Returns true if the node lacks the permission to read some chunks.
-    pub(crate) fn has_forbidden_chunks(&self) -> bool {
-        self.unreadable()
-            .values()
-            .any(|cause| *cause == Cause::Permission)
+    /// Returns true if chunks may be intact, but the node cannot list them or may not read them.
+    pub(crate) fn has_hidden_chunks(&self) -> bool {
+        let is_forbidden = |cause: &Cause| *cause == Cause::Permission;
+        !self.unlisted.lock().is_empty() || self.unreadable().values().any(is_forbidden)
     }
 
     /// Opens a chunk; `None` if it is not here.
@@ -339,7 +345,7 @@ impl Directory {
         // After any other error, the content may be good, and the last copy.
         let is_wrong = error.is(ErrorKind::InvalidData);
         let aside = self.volume.root.join(DAMAGED).join(id.to_string());
-        let is_new = !self.is_unreadable(id);
+        let (is_new, is_forbidden) = (!self.is_unreadable(id), error.is(ErrorKind::PermissionDenied));
         self.change(id, || {
             let is_moved = is_wrong
                 && self.is_current()
@@ -355,7 +361,7 @@ impl Directory {
             } else if unreadable.len() < MAX_UNREADABLE {
                 unreadable.insert(
                     id,
-                    if error.is(ErrorKind::PermissionDenied) {
+                    if is_forbidden {
                         Cause::Permission
                     } else {
                         Cause::Other
@@ -364,6 +370,12 @@ impl Directory {
             }
         });
         if !is_new {
+            return Ok(Finding::Absent);
+        }
+        if is_forbidden {
+            // A reported removal would make the coordinator forget the copy. After an inventory, it only misses it.
+            self.has_news.store(true, Ordering::Relaxed);
+            tracing::error!(%error, chunk_id = %id, "A chunk may not be read, and is copied from another node; correct its permissions");
             return Ok(Finding::Absent);
         }
         tracing::error!(%error, chunk_id = %id, "A chunk is damaged, and is copied from another node; if this happens often, replace the disk");
@@ -422,35 +434,48 @@ impl Directory {
         }
         let path = self.volume.directory_of(prefix);
         let mut totals = self.totals.lock(prefix);
-        let names = match self.files().list(&path).map_err(DiskError::at(&path)) {
+        let chunks = match self.list(prefix).map_err(DiskError::at(&path)) {
             _ if !self.volume.is_present() => Vec::new(),
-            Ok(names) => names,
             Err(error) if error.is_overload() => return Err(error),
-            Err(error) => {
-                tracing::warn!(%error, "Cannot list chunks");
-                self.volume.note_failure(&error);
+            Err(error) if !error.is(ErrorKind::NotFound) => {
+                if self.unlisted.lock().insert(prefix) {
+                    tracing::warn!(%error, "Cannot list chunks; they are copied from other nodes");
+                }
                 Vec::new()
             }
-        };
-        // Other files are none of ours.
-        let ids = names
-            .iter()
-            .filter_map(|name| name.to_str()?.parse::<ChunkId>().ok());
-        let chunks: Vec<_> = ids
-            .filter(|id| id.prefix() == prefix)
-            .filter_map(|id| {
-                Some(StoredChunk {
-                    id,
-                    size: self.size_of(id)?,
+            listed => {
+                self.unlisted.lock().remove(&prefix);
+                listed.unwrap_or_else(|error| {
+                    tracing::warn!(%error, "A directory of chunks was deleted");
+                    self.volume.note_failure(&error);
+                    Vec::new()
                 })
-            })
-            .collect();
+            }
+        };
         let found = Totals {
             chunks: chunks.len() as u64,
             bytes: chunks.iter().map(|chunk| chunk.size).sum(),
         };
         if totals.replace(found).is_some_and(|expected| expected != found) {
             self.has_news.store(true, Ordering::Relaxed);
+        }
+        Ok(chunks)
+    }
+
+    fn list(&self, prefix: u8) -> std::io::Result<Vec<StoredChunk>> {
+        let names = self.files().list(&self.volume.directory_of(prefix))?;
+        // Other files are none of ours.
+        let ids = names
+            .iter()
+            .filter_map(|name| name.to_str()?.parse::<ChunkId>().ok());
+        let mut chunks = Vec::new();
+        for id in ids.filter(|id| id.prefix() == prefix && !self.is_unreadable(*id)) {
+            match self.files().size(&self.path_of(id)) {
+                Ok(size) => chunks.push(StoredChunk { id, size }),
+                Err(error) if error.kind() == ErrorKind::PermissionDenied => return Err(error),
+                // It was deleted just now, is damaged, or is no file.
+                Err(_) => {}
+            }
         }
         Ok(chunks)
     }

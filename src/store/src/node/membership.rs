@@ -258,6 +258,8 @@ impl agent::Node for Member {
         offer.number = self.offers.fetch_add(1, Ordering::Relaxed);
         offer.disk_fault = self.node.disks.fault();
         session.cluster_id = until_accepted(|| self.send_offer(&session.offer, &session.cluster_id)).await;
+        let has_fault = session.offer.disk_fault.is_some();
+        self.node.has_registered_fault.store(has_fault, Ordering::Relaxed);
         (session.registered, session.log_throttle) = (Instant::now(), Throttle::new(LOG_INTERVAL));
         // The first inventory covers them.
         self.node.disks.take_news();

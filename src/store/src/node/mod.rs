@@ -7,6 +7,7 @@ mod upkeep;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -47,6 +48,8 @@ pub(crate) struct Node {
     /// Chunks that could not be read, and were not examined yet.
     suspects: watch::Sender<BTreeSet<ChunkId>>,
     needs_inventory: Notify,
+    /// The last registration named a fault of a disk.
+    has_registered_fault: AtomicBool,
     /// Interval between heartbeats, and between checks of the disks.
     heartbeat: watch::Sender<Duration>,
 }
@@ -103,6 +106,7 @@ impl Node {
             locks: ChunkLocks::default(),
             suspects: watch::Sender::default(),
             needs_inventory: Notify::new(),
+            has_registered_fault: AtomicBool::new(false),
             heartbeat: watch::Sender::new(DEFAULT_HEARTBEAT),
             disks,
             links,
@@ -284,6 +288,10 @@ impl Storage for Node {
 
     async fn scan(&self, prefix: u8) -> Option<Vec<wire::HeldChunk>> {
         let found = self.on_disks(move |disks| disks.scan(prefix)).await.ok()?.ok()?;
+        // Otherwise the coordinator would take the chunks on a faulty disk for lost, and the node for empty.
+        if self.disks.fault().is_some() && !self.has_registered_fault.load(Ordering::Relaxed) {
+            return None;
+        }
         Some(found.iter().map(|chunk| held(chunk.id, chunk.size)).collect())
     }
 

@@ -129,9 +129,9 @@ async fn report_if_lost(node: &Node, id: ChunkId) -> Result<(), NodeError> {
     }
     // A scan that misses chunks causes an inventory. That finds further losses, and is repeated until it arrives.
     let has_all_disks = node.on_disks(move |disks| {
-        disks
-            .scan(id.prefix())
-            .map(|_| disks.directories().iter().all(|directory| directory.is_current()))
+        disks.scan(id.prefix()).map(|_| {
+            disks.fault().is_none() && disks.directories().iter().all(|directory| directory.is_current())
+        })
     });
     // The chunk may be on a disk that is away. The coordinator has its own delays for that.
     if has_all_disks.await?? && is_confirmed? {

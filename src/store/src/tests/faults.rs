@@ -168,8 +168,16 @@ fn chunk_counts_again_at_the_next_check_after_its_permissions_are_corrected() {
     let disks = start(&machine);
     let id = store(&disks, b"hello");
     machine.disk(0).state().read_error = Some(Errno::ACCESS);
-    assert_eq!(disks.verify(id).unwrap(), [Finding::Damaged]);
-    assert_eq!(disks.fault(), Some("missing"));
+    disks.take_news();
+    assert_eq!(
+        disks.verify(id).unwrap(),
+        [Finding::Absent],
+        "no removal is reported"
+    );
+    assert_eq!(
+        (disks.take_news(), scan(&disks), disks.fault()),
+        (true, 0, Some("missing"))
+    );
     machine.disk(0).state().read_error = None;
     disks.take_news();
     check(&disks);
@@ -189,4 +197,19 @@ fn unreadable_chunk_counts_after_a_restart_only_if_it_can_be_read() {
     assert_eq!(scan(&restarted), 0);
     restarted.directories()[0].patrol().unwrap();
     assert_eq!((scan(&restarted), scan(&start(&machine))), (1, 1));
+}
+
+#[test]
+fn directory_that_cannot_be_listed_is_a_fault_until_it_can() {
+    for error in [Errno::ACCESS, Errno::IO] {
+        let machine = Machine::new(1);
+        let disks = start(&machine);
+        store(&disks, b"hello");
+        machine.disk(0).state().list_error = Some(error);
+        assert_eq!((scan(&disks), disks.fault()), (0, Some("missing")));
+        machine.disk(0).state().list_error = None;
+        disks.take_news();
+        disks.directories()[0].patrol().unwrap();
+        assert_eq!((disks.take_news(), disks.fault(), scan(&disks)), (true, None, 1));
+    }
 }
