@@ -125,6 +125,35 @@ async fn backup_on_s3_is_restored_after_a_dry_run() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn latest_names_the_newer_backups_that_it_skips() {
+    let location = TempDir::new().unwrap();
+    let variables = [("BACKUP_LOCATION", location.path().to_str().unwrap())];
+    let node = TestNode::start_with(&variables, &[]).await;
+    for _ in 0..2 {
+        let created = node
+            .rest()
+            .post("/api/v1/admin/database/backup", &json!({}))
+            .await;
+        assert_eq!(created.status, 200, "{created:?}");
+    }
+    let listed = list(&variables).await;
+    let [newer, older] = [0, 1].map(|position| listed[position]["name"].as_str().unwrap());
+    std::fs::write(location.path().join(format!("{newer}.json")), "{").unwrap();
+    let arguments = ["restore", "latest", "--dry-run", "--against", older];
+    let output = backup(&arguments, &variables).await;
+    assert!(
+        succeeded(&output).contains(&format!("Restoring {older}")),
+        "{output:?}"
+    );
+    assert!(
+        output
+            .stderr
+            .contains(&format!("skipping the newer backup {newer}")),
+        "{output:?}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn unusable_location_is_explained() {
     let bucket = ("BACKUP_LOCATION", "s3://backups");
     let no_credentials = backup(&["list"], &[bucket]).await;

@@ -59,7 +59,8 @@ fn progress_line(drain: &DrainRecord) -> String {
         "{:.1} % done, {} of {} copies left ({}), remaining time: {remaining_time}",
         drain.progress_percent,
         drain.copies_left,
-        drain.copies_at_start,
+        // Copies that were assigned before the drain may have arrived since.
+        drain.copies_at_start.max(drain.copies_left),
         display::size(drain.bytes_left)
     )
 }

@@ -56,6 +56,12 @@ impl From<ClientError> for CliError {
             ClientError::Rejected {
                 status: StatusCode::NOT_FOUND,
                 ..
+            } if text.contains("there is no resource at") => {
+                Self::NotFound(format!("{text}; the coordinator may be older than this command"))
+            }
+            ClientError::Rejected {
+                status: StatusCode::NOT_FOUND,
+                ..
             } => Self::NotFound(text),
             ClientError::Rejected { .. } => Self::Rejected(text),
             ClientError::InvalidResponse { url, problem } => Self::InvalidResponse {

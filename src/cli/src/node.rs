@@ -227,11 +227,11 @@ async fn begin_drain(
     } else {
         json!({})
     };
-    change(session, id, verb, &body, write).await?;
-    if wait {
-        drain::wait(session, id, interval).await?;
+    match change(session, id, verb, &body, write).await {
+        // A repeated command finds the node unregistered. Its drain tells whether that was the expected end.
+        Ok(()) | Err(CliError::NotFound(_)) if wait => drain::wait(session, id, interval).await,
+        changed => changed,
     }
-    Ok(())
 }
 
 async fn change(

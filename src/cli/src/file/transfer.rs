@@ -74,7 +74,7 @@ pub(super) async fn put(args: PutArgs, session: &mut Session<'_>) -> Result<(), 
         durability: args.durability.into(),
         chunk_size: args.chunk_size.map(|size| size.as_u64()),
     };
-    let missed = "stored; repeat the command to store the rest";
+    let missed = "stored; once the causes above are gone, repeat the command to store the rest";
     let stored = run(session, missed, async |files| files.put(local, &options).await).await?;
     if stored.has_misleading_id {
         session.output.note(

@@ -57,6 +57,17 @@ fn drain_with_wait_reports_progress_until_it_is_complete() {
 }
 
 #[test]
+fn repeated_decommission_succeeds_only_if_the_drain_was_complete() {
+    let unregistered = || Reaction::reply(404, r#"{"success":false,"message":"node n1 was unregistered"}"#);
+    for (drain, code) in [(drained("inactive", "remove"), 0), (unregistered(), 3)] {
+        let server = FakeServer::start([unregistered(), drain]);
+        let output = run_against(&server, "table", "node decommission n1 --wait");
+        assert_eq!(output.code, code, "{output:?}");
+        assert_eq!(output.results.contains("can be switched off"), code == 0);
+    }
+}
+
+#[test]
 fn drain_without_progress_reports_each_reason_once() {
     let stuck = json!([{"chunk_id": "c1", "reason": "no node can take a copy: 2 x it is inactive"}]);
     let mut reactions = vec![Reaction::reply(200, DRAINING)];

@@ -46,6 +46,14 @@ impl RestoreCommand {
         let config = &loaded.config;
         let (store, backups) = stored(config).await?;
         let backup = find(&backups, &self.name)?;
+        if self.name == LATEST {
+            for newer in backups.iter().take_while(|newer| newer.name != backup.name) {
+                output.note(&format!(
+                    "skipping the newer backup {}, which is not verified or has a damaged description; name it to try it",
+                    display::escaped(&newer.name)
+                ));
+            }
+        }
         if !self.dry_run {
             if backup.description.is_none() {
                 output.note(&format!(

@@ -107,7 +107,7 @@ export function drainProgress(drain) {
     return html`<p>${badge("warning", "Cannot finish")} ${escaped(drain.obstacle)}. Keep the node running.</p>`;
   }
   return html`${bar(drain.progress_percent)}
-    <p>${drain.progress_percent.toFixed(1)} % done, ${count(drain.copies_left)} of ${count(drain.copies_at_start)} copies left
+    <p>${drain.progress_percent.toFixed(1)} % done, ${count(drain.copies_left)} of ${count(Math.max(drain.copies_at_start, drain.copies_left))} copies left
       (${size(drain.bytes_left)}), remaining time: ${drain.eta_seconds === null ? "unknown" : duration(drain.eta_seconds)}.
       ${drain.then === "remove" ? "Then the node is unregistered." : nothing}</p>
     ${
