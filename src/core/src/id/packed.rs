@@ -15,6 +15,8 @@ const TEXT: u8 = 0;
 const HEX: u8 = 1;
 const UUID: u8 = 2;
 
+const DIGITS: &[u8; 16] = b"0123456789abcdef";
+
 /// Positions of the hyphens in the 36 characters of a UUID.
 const UUID_HYPHENS: [usize; 4] = [8, 13, 18, 23];
 
@@ -55,11 +57,16 @@ fn pack_digits(tag: u8, len: usize, mut digits: impl Iterator<Item = u8>) -> Opt
 }
 
 fn digit_value(digit: u8) -> Option<u8> {
-    match digit {
-        b'0'..=b'9' => Some(digit - b'0'),
-        b'a'..=b'f' => Some(digit - b'a' + 10),
-        _ => None,
-    }
+    // In a hash, a branch between digits and letters could not be predicted.
+    const VALUES: [u8; 256] = {
+        let (mut values, mut value) = ([u8::MAX; 256], 0);
+        while value < 16 {
+            values[DIGITS[value as usize] as usize] = value;
+            value += 1;
+        }
+        values
+    };
+    Some(VALUES[usize::from(digit)]).filter(|value| *value < 16)
 }
 
 /// Unpacks a text id.
@@ -78,7 +85,6 @@ pub fn unpack(packed: &[u8]) -> Result<Arc<str>, PackError> {
 }
 
 fn unpack_digits(bytes: &[u8], hyphens: &[usize]) -> String {
-    const DIGITS: &[u8; 16] = b"0123456789abcdef";
     let mut text = String::with_capacity(bytes.len() * 2 + hyphens.len());
     for byte in bytes {
         if hyphens.contains(&text.len()) {

@@ -74,12 +74,16 @@ impl Census {
     /// Records the state of a chunk of `file`. `is_pass` is true if the pass over all chunks found it.
     pub fn record(&mut self, chunk: &ChunkId, file: &FileId, summary: ChunkSummary, is_pass: bool) {
         let (chunk, generation) = (key(chunk.as_str()), self.generation);
-        self.remove(chunk);
+        let is_unconfirmed = summary == ChunkSummary::UNCONFIRMED;
+        let is_tracked = is_unconfirmed && self.unconfirmed.len() < MAX_UNCONFIRMED;
+        // Each registered chunk comes here, so the large map is searched only once.
+        if !is_tracked || self.records.contains_key(&chunk) {
+            self.remove(chunk);
+        }
         if summary == self.healthy {
             return;
         }
         let alike = self.sums.counts.by_condition.get(&summary.condition);
-        let is_unconfirmed = summary == ChunkSummary::UNCONFIRMED;
         if is_unconfirmed && self.unconfirmed.len() < MAX_UNCONFIRMED {
             self.unconfirmed.insert(chunk, generation);
         } else if !is_unconfirmed && alike < Some(&self.max_per_condition) {
