@@ -5,8 +5,7 @@ use std::time::Instant;
 
 use zephyrfs_core::command::PAGE;
 use zephyrfs_core::id::{ChunkId, NodeId};
-use zephyrfs_core::repair::{Hold, NodeLiveness, NodeLookup, hold};
-use zephyrfs_core::row::{DesiredState, DiskEvidence};
+use zephyrfs_core::repair::{HiddenCopies, Hold, NodeLiveness, NodeLookup, hidden_copies, hold};
 use zephyrfs_core::{ReadSet, Usage};
 
 use crate::engine::local;
@@ -19,9 +18,7 @@ pub(crate) enum Obstacle {
     Chunk(ChunkId, Hold),
     Inventory { was_asked: bool },
     Unlisted { reported: u64, known: u64 },
-    Restored,
-    FaultyDisk,
-    Undeleted,
+    Hidden(HiddenCopies),
     Stopped,
     NoVerifier,
 }
@@ -46,11 +43,11 @@ impl fmt::Display for Obstacle {
                 f,
                 "the node has unknown chunks, such as {id}; see `coordinator deletions status`"
             ),
-            Self::FaultyDisk => f.write_str(
+            Self::Hidden(HiddenCopies::FaultyDisk) => f.write_str(
                 "files are unreadable, and a faulty disk of the node may have their chunks; mount it \
                  writable, or deal with the files in `coordinator fsck --unhealthy`",
             ),
-            Self::Undeleted => f.write_str(
+            Self::Hidden(HiddenCopies::Undeleted) => f.write_str(
                 "files are unreadable, and the node may have their chunks, because it was inactive during \
                  its drain; start it, or deal with the files in `coordinator fsck --unhealthy`",
             ),
@@ -65,7 +62,7 @@ impl fmt::Display for Obstacle {
                 "the node reports {reported} chunks, but only {known} are known; have it send an \
                  inventory, or unregister it to give them up"
             ),
-            Self::Restored => f.write_str(
+            Self::Hidden(HiddenCopies::Restored) => f.write_str(
                 "the node has not listed all its disks since the state was restored; see \
                  `coordinator deletions status`",
             ),
@@ -93,46 +90,14 @@ impl Service {
 
     /// Returns the reason why a node may have needed chunks that no row names.
     pub(crate) fn hidden_copies(&self, id: &NodeId, node_map: &NodeMap) -> Option<Obstacle> {
-        let (row, beat) = (node_map.node(id)?, node_map.last_beat(id));
-        let drain = match &row.desired {
-            DesiredState::Removed { drain, .. } => drain.as_ref(),
-            _ => row.drain(),
+        let beat = node_map.last_beat(id);
+        let node = NodeLiveness::new(id, node_map.node(id)?, beat.as_ref());
+        let has_unreadable_chunks = || {
+            let pass = self.repair_state.statistics(&*self.engine)?.last_pass?;
+            Some(pass.tally.without_source > 0)
         };
-        let NodeLiveness { last, has_chunks, .. } = NodeLiveness::new(id, row, beat.as_ref());
-        let is_faulty = row.disk_fault().is_some();
-        // An approval trusts only registered nodes, so the doubt about others ends with any decision.
-        let is_restored = row.disk.evidence == DiskEvidence::Restored
-            && (!row.is_removed()
-                || self
-                    .cluster_state
-                    .get()
-                    .is_some_and(|cluster| cluster.needs_operator()));
-        if drain.is_some()
-            && is_restored
-            && (is_faulty || has_chunks == Some(true) || last <= Some(row.disk.since))
-        {
-            return Some(Obstacle::Restored);
-        }
-        // A drain forgets the copies that its node cannot delete. They matter if the others are gone.
-        let timeout = self.policy().node_timeout.into();
-        let was_silent = drain.is_some_and(|drain| {
-            // Its last heartbeat may be older than its first copies.
-            let had_chunks = drain.copies > 0 || has_chunks != Some(false);
-            let silence = drain.done_at.zip(last).map(|(done_at, last)| done_at.since(last));
-            !row.serves_reads() && had_chunks && silence.is_none_or(|silence| silence > timeout)
-        });
-        let has_unreadable_files = || {
-            let pass = self
-                .repair_state
-                .statistics(&*self.engine)
-                .and_then(|all| all.last_pass);
-            let is_draining = drain.is_some_and(|drain| drain.done_at.is_none());
-            pass.map_or(is_draining, |pass| pass.tally.without_source > 0)
-        };
-        let obstacle = is_faulty.then_some(Obstacle::FaultyDisk);
-        obstacle
-            .or(was_silent.then_some(Obstacle::Undeleted))
-            .filter(|_| has_unreadable_files())
+        let (cluster, timeout) = (self.cluster_state.get(), self.policy().node_timeout.into());
+        hidden_copies(node, cluster.as_ref(), timeout, has_unreadable_chunks).map(Obstacle::Hidden)
     }
 
     /// Returns the reason why no drain makes progress.

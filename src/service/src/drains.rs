@@ -134,9 +134,10 @@ impl Service {
         };
         // The leader opens such a drain again, but not that of an unregistered node, and not while repair is stopped.
         drain.done_at.take_if(|_| obstacle.is_some());
+        let throttle = self.cluster_state.get().and_then(|cluster| cluster.repair.rate);
         let mut value = DrainStatus {
             obstacle: obstacle.map(|obstacle| obstacle.to_string()),
-            progress: progress(&drain, usage, self.engine.now()),
+            progress: progress(&drain, usage, self.engine.now()).throttled(throttle.unwrap_or_default()),
             node,
             status: row.status(),
             drain,

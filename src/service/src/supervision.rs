@@ -95,6 +95,11 @@ impl Service {
         self.compare_settings(&status, &row).await
     }
 
+    /// Returns true if the state was restored, and the rows of the nodes do not show that yet.
+    pub(crate) fn is_restoring(&self, cluster: Option<&ClusterRow>) -> bool {
+        cluster.is_some_and(|row| row.was_restored || row.cluster_id != self.engine.status().cluster_id)
+    }
+
     /// After the state was restored, nodes may have other chunks than it says.
     async fn doubt_all_copies(&self) -> Result<(), ServiceError> {
         let nodes = self

@@ -34,7 +34,11 @@ pub struct ForgetReplicas {
 impl ForgetReplicas {
     pub(super) fn reads(&self) -> ReadSet {
         ReadSet {
-            chunks: self.replicas.iter().map(|(chunk, _)| chunk.clone()).collect(),
+            chunks: self
+                .replicas
+                .iter()
+                .flat_map(|(chunk, _)| [chunk.clone(), chunk.counterpart()])
+                .collect(),
             tasks: self
                 .replicas
                 .iter()
@@ -46,7 +50,7 @@ impl ForgetReplicas {
     }
 
     pub(super) fn decide(&self, view: &View, context: &Context) -> Effects {
-        let mut changed: BTreeMap<&ChunkId, ChunkRow> = BTreeMap::new();
+        let mut changed: BTreeMap<ChunkId, ChunkRow> = BTreeMap::new();
         let mut mutations = Vec::new();
         let is_in_time = |_: &&(ChunkId, NodeId)| context.now < self.not_after;
         for (chunk, node) in self.replicas.iter().filter(is_in_time).collect::<BTreeSet<_>>() {
@@ -66,22 +70,39 @@ impl ForgetReplicas {
             };
             let stored = count_proven(known, view, context);
             if is_forgettable && stored >= (self.wanted as usize).max(1) {
-                let row = changed.entry(chunk).or_insert_with(|| known.clone());
+                let row = changed.entry(chunk.clone()).or_insert_with(|| known.clone());
                 row.replicas.retain(|replica| replica.node != *node);
                 mutations.push(Mutation::DeleteTask(node.clone(), chunk.clone()));
+                if let Some(garbage) = earlier_content(chunk, node, view).filter(|_| context.tracks_copies())
+                {
+                    let row = changed.entry(chunk.previous()).or_insert_with(|| garbage.clone());
+                    row.set_state(node, ReplicaState::Missing);
+                }
             }
         }
         let forgotten = mutations.len() as u64;
-        mutations.extend(
-            changed
-                .into_iter()
-                .map(|(id, row)| Mutation::PutChunk(id.clone(), row)),
-        );
+        mutations.extend(changed.into_iter().map(|(id, row)| Mutation::PutChunk(id, row)));
         Effects {
             mutations,
             response: Response::ReplicasForgotten { forgotten },
         }
     }
+}
+
+/// Returns the garbage row of an overwritten chunk if it has to name the node: an upload that never came was to overwrite a
+/// still earlier content there, and no inventory would find that.
+fn earlier_content<'v>(chunk: &ChunkId, node: &NodeId, view: &'v View) -> Option<&'v ChunkRow> {
+    let is_unlisted = view
+        .nodes
+        .get(node)
+        .is_some_and(|row| !row.is_removed() && !row.exchanges_over_http());
+    let is_expected = view.chunks.get(chunk)?.state_on(node)?.is_expected();
+    let previous = view
+        .chunks
+        .get(&chunk.counterpart())
+        .filter(|_| !chunk.is_previous())?;
+    (is_unlisted && is_expected && !previous.is_referenced() && previous.replica_on(node).is_none())
+        .then_some(previous)
 }
 
 /// Returns true if the node fell silent while it was draining: it cannot be told to delete its copy, and it is not

@@ -70,9 +70,10 @@ impl StartDeletions {
                 .filter(|node| context.tracks_copies() && node.verifies())
             {
                 Some(_) => row.set_state(&name.node, ReplicaState::Missing),
-                None if context.tracks_copies()
-                    && matches!(task.reason, TaskReason::Unconfirmed | TaskReason::Unreferenced) =>
-                {
+                None if context.tracks_copies() && task.reason == TaskReason::Unconfirmed => {
+                    row.set_state(&name.node, ReplicaState::Missing)
+                }
+                None if context.tracks_copies() && task.reason == TaskReason::Unreferenced => {
                     row.set_state(&name.node, ReplicaState::Assigned)
                 }
                 None => row.set_state(&name.node, ReplicaState::Stored),

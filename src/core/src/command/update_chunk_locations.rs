@@ -194,6 +194,9 @@ impl UpdateChunkLocations {
             (Some(_), Some(old)) if old.state == ReplicaState::Stored && !has_started(node) => {
                 ReportedContent::Current
             }
+            (None, Some(old)) if old.state == ReplicaState::Missing && !previous.is_referenced() => {
+                ReportedContent::Unknown
+            }
             (_, Some(_)) => ReportedContent::Previous,
             (None, None) => ReportedContent::Unknown,
         }

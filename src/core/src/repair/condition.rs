@@ -13,7 +13,7 @@ pub enum Condition {
     Healthy,
     /// Fewer can be read, but at least one.
     Degraded,
-    /// No node has ever confirmed a copy: the upload is incomplete, or the nodes do not confirm.
+    /// No node has confirmed a copy: the upload is incomplete, the nodes do not confirm, or the state was restored since.
     Unconfirmed,
     /// No copy can be read now, but one may return with its node or disk.
     Unavailable,
@@ -34,6 +34,7 @@ impl Condition {
     /// Returns the condition of a chunk of which `wanted` copies are desired.
     pub fn of(chunk: &ChunkRow, nodes: &impl NodeLookup, wanted: usize) -> Self {
         let (mut readable, mut is_presumed, mut may_be_read, mut may_return) = (0, false, false, false);
+        let mut is_restored = false;
         for replica in &chunk.replicas {
             let Some(node) = nodes.node(&replica.node) else {
                 // It registered after the caller read the nodes.
@@ -50,6 +51,9 @@ impl Condition {
                     }
                 );
             match replica.state {
+                ReplicaState::Stored if is_up && node.disk.has_restored_copy(chunk.created_at) => {
+                    is_restored = true;
+                }
                 ReplicaState::Stored => {
                     readable += usize::from(is_up && !node.disk.has_lost_copy(chunk.created_at));
                     may_return |= is_expected;
@@ -67,6 +71,7 @@ impl Condition {
         match readable {
             1.. if readable >= wanted => Self::Healthy,
             1.. => Self::Degraded,
+            0 if is_restored => Self::Unconfirmed,
             // Earlier data versions left only this trace of damaged copies.
             0 if chunk.replicas.is_empty() => Self::Lost,
             0 if !chunk.was_stored() && (may_be_read || !is_presumed) => Self::Unconfirmed,

@@ -1,10 +1,10 @@
 //! Progress of a drain, and a check that it can finish.
 
-use super::NodeLookup;
+use super::{NodeLiveness, NodeLookup};
 use crate::command::RecordInventory;
 use crate::id::NodeId;
 use crate::placement::{Candidate, Purpose};
-use crate::row::{ChunkRow, ClusterRow, Drain, ReplicaState, Usage};
+use crate::row::{ChunkRow, ClusterRow, DesiredState, DiskEvidence, Drain, ReplicaState, Usage};
 use crate::units::{ByteSize, Millis, Timestamp};
 
 /// Progress of a drain.
@@ -16,6 +16,18 @@ pub struct DrainProgress {
     pub left: Usage,
     /// Estimated remaining time at the average speed so far; `None` before the first copy has moved.
     pub eta: Option<Millis>,
+}
+
+impl DrainProgress {
+    /// Returns the progress if repair copies at most `rate` bytes per second.
+    #[must_use]
+    pub fn throttled(self, rate: u64) -> Self {
+        let fastest = self.left.bytes.get().checked_div(rate).map(Millis::from_seconds);
+        Self {
+            eta: self.eta.map(|eta| eta.max(fastest.unwrap_or(eta))),
+            ..self
+        }
+    }
 }
 
 /// Computes the progress of a drain from the copies that are still on the node.
@@ -150,6 +162,59 @@ pub fn hold(
     }
 }
 
+/// Reason why a node may have needed chunks that no row names.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum HiddenCopies {
+    /// It has not listed its disks since the state was restored.
+    Restored,
+    /// It cannot list a disk.
+    FaultyDisk,
+    /// It was silent during its drain, so it deleted nothing.
+    Undeleted,
+}
+
+/// Returns the reason why a node may have needed chunks that no row names. `has_unreadable_chunks` returns `None` while
+/// the chunks are not counted.
+pub fn hidden_copies(
+    node: NodeLiveness<'_>,
+    cluster: Option<&ClusterRow>,
+    node_timeout: Millis,
+    has_unreadable_chunks: impl FnOnce() -> Option<bool>,
+) -> Option<HiddenCopies> {
+    let NodeLiveness {
+        row,
+        last,
+        has_chunks,
+        ..
+    } = node;
+    let drain = match &row.desired {
+        DesiredState::Removed { drain, .. } => drain.as_ref(),
+        _ => row.drain(),
+    };
+    let is_faulty = row.disk_fault().is_some();
+    // An approval trusts only registered nodes, so the doubt about others ends with any decision.
+    let is_restored = row.disk.evidence == DiskEvidence::Restored
+        && (!row.is_removed() || cluster.is_some_and(ClusterRow::needs_operator));
+    if drain.is_some()
+        && is_restored
+        && (is_faulty || has_chunks == Some(true) || last <= Some(row.disk.since))
+    {
+        return Some(HiddenCopies::Restored);
+    }
+    // A drain forgets the copies that its node cannot delete. They matter if the others are gone.
+    let was_silent = drain.is_some_and(|drain| {
+        // Its last heartbeat may be older than its first copies.
+        let had_chunks = drain.copies > 0 || has_chunks != Some(false);
+        let silence = drain.done_at.zip(last).map(|(done_at, last)| done_at.since(last));
+        !row.serves_reads() && had_chunks && silence.is_none_or(|silence| silence > node_timeout)
+    });
+    let is_draining = drain.is_some_and(|drain| drain.done_at.is_none());
+    is_faulty
+        .then_some(HiddenCopies::FaultyDisk)
+        .or(was_silent.then_some(HiddenCopies::Undeleted))
+        .filter(|_| has_unreadable_chunks().unwrap_or(is_draining))
+}
+
 #[cfg(test)]
 mod tests {
     use super::{DrainProgress, Shortfall, check_room, progress};
@@ -184,6 +249,13 @@ mod tests {
             0,
             "more copies arrived than there were"
         );
+    }
+
+    #[test]
+    fn remaining_time_allows_for_the_throttle() {
+        let eta = |rate| progress_with(100).throttled(rate).eta;
+        assert_eq!(eta(100), Some(Millis::from_seconds(100)));
+        assert_eq!([eta(5_000), eta(0)], [progress_with(100).eta; 2]);
     }
 
     #[test]

@@ -138,7 +138,9 @@ pub fn judge(
         // Until the drain ends, the copy explains a chunk that the node reports.
         let is_presumed =
             node.drain().is_some() && !node.is_drained() && node.may_serve(chunk, replica.state);
-        if is_enough && (is_lost || replica.state.is_expected() && is_old && !is_presumed) {
+        // Without inventories, this has to happen while the content that the upload was to overwrite is still known.
+        let is_overdue = is_old || !node.serves_reads() && !node.exchanges_over_http();
+        if is_enough && (is_lost || replica.state.is_expected() && is_overdue && !is_presumed) {
             health.forgettable.push(replica.node.clone());
         }
         let is_undelivered = replica.state.is_expected() && is_old && reachable.stored > 0;

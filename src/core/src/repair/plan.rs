@@ -106,7 +106,8 @@ pub fn is_settled(replicas: &[Replica], nodes: &impl NodeLookup, topology: &Topo
 
 fn are_on_working_nodes(replicas: &[Replica], state: ReplicaState, nodes: &impl NodeLookup) -> bool {
     let works = |node: &NodeRow| {
-        node.accepts_replicas() && !node.is_unreachable() && node.disk.lost_since().is_none()
+        let is_restored = state == ReplicaState::Stored && node.disk.has_restored_copy(Timestamp::EPOCH);
+        node.accepts_replicas() && !node.is_unreachable() && node.disk.lost_since().is_none() && !is_restored
     };
     replicas
         .iter()

@@ -200,6 +200,11 @@ impl DiskState {
         is_confirmed && self.shared_at.is_none()
     }
 
+    /// Returns true if only a restored state says that the node has a chunk that was registered at `registered_at`.
+    pub fn has_restored_copy(&self, registered_at: Timestamp) -> bool {
+        self.evidence == DiskEvidence::Restored && registered_at <= self.since && self.listed_at < self.since
+    }
+
     /// Returns true if another cluster may need the copy of a chunk that was registered here at `registered_at`.
     pub fn may_be_foreign(&self, registered_at: Timestamp) -> bool {
         self.foreign_since.is_some_and(|since| registered_at <= since)

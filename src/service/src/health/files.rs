@@ -57,11 +57,12 @@ impl Service {
             chunks += item.file.chunks.len();
             reads.file_chunks.push((item.id, usize::MAX));
         }
+        reads.cluster = true;
         let view = self.engine.view(reads, local_at(index));
         let At { index, value: view } = self.read("the files' chunks", deadline, view).await?;
-        let mut items = Vec::new();
+        let (mut items, is_restoring) = (Vec::new(), self.is_restoring(view.cluster.as_ref()));
         for (id, file) in &view.files {
-            let affected = self.affected_chunks(file, &view, &node_map)?;
+            let affected = self.affected_chunks(file, &view, &node_map, is_restoring)?;
             items.push(FileHealth {
                 id: id.clone(),
                 condition: affected.first().map_or(Condition::Healthy, |(worst, ..)| *worst),
@@ -82,6 +83,7 @@ impl Service {
         file: &FileRow,
         view: &'v View,
         node_map: &NodeMap,
+        is_restoring: bool,
     ) -> Result<Vec<(Condition, &'v ChunkId, &'v ChunkRow)>, ServiceError> {
         let wanted = self.policy().replication_factor as usize;
         let mut affected = Vec::new();
@@ -91,6 +93,7 @@ impl Service {
                 .get_key_value(&entry.id)
                 .ok_or_else(|| inconsistent_state(&format!("chunk {} of a file does not exist", entry.id)))?;
             match Condition::of(row, node_map, wanted) {
+                condition if is_restoring => affected.push((condition.max(Condition::Unconfirmed), id, row)),
                 Condition::Healthy => {}
                 condition => affected.push((condition, id, row)),
             }

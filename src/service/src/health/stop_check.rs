@@ -28,6 +28,8 @@ const MAX_CHUNKS: usize = 100_000;
 /// Maximum delay of the response to an announcement of maintenance.
 const MAX_WARNING_TIME: Duration = Duration::from_secs(3);
 
+const RESTORED: &str = "nodes without an inventory since the state was restored";
+
 /// Result of the check if nodes can be stopped together.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StopCheck {
@@ -126,9 +128,8 @@ impl<'a, N: NodeLookup> Outage<'a, N> {
         let disk = &node.disk;
         // Such a node reports each chunk, so a higher number only means that its heartbeat predates a deletion.
         let is_listed = node.verifies() && disk.listed_at > Timestamp::EPOCH && disk.listed_at >= disk.since;
-        if disk.evidence == DiskEvidence::Restored || self.cluster.is_some_and(|cluster| cluster.was_restored)
-        {
-            Some("nodes without an inventory since the state was restored")
+        if disk.evidence == DiskEvidence::Restored {
+            Some(RESTORED)
         } else if disk.shared_at.is_some() {
             Some("node ids that several processes use")
         } else if disk.needs_inventory || !is_listed && disk.foreign_since.is_some() {
@@ -148,7 +149,7 @@ struct Findings {
     files: BTreeSet<FileId>,
     /// Number of chunks by the description of their risk.
     risks: BTreeMap<String, u64>,
-    blind_spots: BTreeMap<&'static str, Vec<NodeId>>,
+    blind_spots: BTreeMap<&'static str, BTreeSet<NodeId>>,
 }
 
 impl Findings {
@@ -164,7 +165,7 @@ impl Findings {
         let blind_spots = self
             .blind_spots
             .iter()
-            .map(|(reason, nodes)| format!("{reason}: {}", first_names(nodes)));
+            .map(|(reason, nodes)| format!("{reason}: {}", first_names(&Vec::from_iter(nodes))));
         let mut reasons: Vec<_> = risks.chain(blind_spots).collect();
         if !is_complete && reasons.is_empty() {
             reasons.push("the check did not finish in time; it needs a longer timeout".to_owned());
@@ -218,6 +219,10 @@ impl Service {
         }
         let outage = Outage::new(&*node_map, cluster.as_ref(), stopped);
         let mut findings = Findings::default();
+        if self.is_restoring(cluster.as_ref()) {
+            let nodes = outage.stopped.keys().copied().cloned().collect();
+            findings.blind_spots.insert(RESTORED, nodes);
+        }
         let search = self.find_risks(&outage, &mut findings, context.deadline);
         let ended = wait_until(with_margin(context.deadline), search)
             .await
@@ -267,7 +272,7 @@ impl Service {
                 .hidden_copies(id, outage.nodes)
                 .map(|_| "nodes that may have the chunks that are unreadable now, on a faulty disk or after a drain");
             if let Some(reason) = outage.blind_spot(node, reported, known).or(forgotten) {
-                findings.blind_spots.entry(reason).or_default().push(id.clone());
+                findings.blind_spots.entry(reason).or_default().insert(id.clone());
             }
         }
         if is_shared {

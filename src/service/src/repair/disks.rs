@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use zephyrfs_core::command::{PAGE, RecordInventory, ReviewDisks};
 use zephyrfs_core::id::{ChunkId, NodeId};
-use zephyrfs_core::repair::{CopyCount, NodeLookup, has_lost_disk};
+use zephyrfs_core::repair::{CopyCount, DiskDoubt, NodeLookup, has_lost_disk};
 use zephyrfs_core::row::{DiskEvidence, DiskState, TaskKind};
-use zephyrfs_core::units::{Millis, Timestamp};
+use zephyrfs_core::units::Timestamp;
 use zephyrfs_core::{Command, ReadSet, Response, View};
 
 use super::Repairer;
@@ -18,33 +18,9 @@ use crate::node_map::NodeMap;
 /// Nodes whose disks were reviewed.
 #[derive(Debug, Default)]
 pub(super) struct ReviewedDisks {
-    doubts: BTreeMap<NodeId, Doubt>,
+    doubts: BTreeMap<NodeId, DiskDoubt>,
     /// Nodes whose id is used by two machines, as logged.
     shared: BTreeSet<NodeId>,
-}
-
-/// Progress of the review of a node in doubt.
-#[derive(Debug, Clone, Copy)]
-struct Doubt {
-    /// Last heartbeat that was compared with its copies.
-    heartbeat: Timestamp,
-    /// A recent number of its copies, with its time.
-    sample: (Timestamp, u64),
-    /// A number so old that even a late heartbeat includes these copies. Newer ones would look lost.
-    settled: Option<u64>,
-}
-
-impl Doubt {
-    fn after(last: Option<&Self>, heartbeat: Timestamp, sample: (Timestamp, u64), timeout: Millis) -> Self {
-        match last {
-            Some(last) if heartbeat.since(last.sample.0) < timeout => Self { heartbeat, ..*last },
-            last => Self {
-                heartbeat,
-                sample,
-                settled: last.map(|last| last.sample.1),
-            },
-        }
-    }
 }
 
 impl Repairer<'_> {
@@ -103,25 +79,15 @@ impl Repairer<'_> {
                     self.service.engine.now(),
                     self.service.policy().node_timeout.into(),
                 );
-                let doubt = Doubt::after(reviewed.doubts.get(id), beat.at, (now, copies), timeout);
-                let review = |copies| {
-                    node.disk
-                        .reviewed_in(&self.service.rules_context(), beat.stats.chunks_stored, copies)
-                        .evidence
-                };
-                let has_news = match review(copies) {
+                let doubt = DiskDoubt::after(reviewed.doubts.get(id), beat.at, (now, copies), timeout);
+                let context = self.service.rules_context();
+                let has_news = match node
+                    .disk
+                    .reviewed_in(&context, beat.stats.chunks_stored, copies)
+                    .evidence
+                {
                     evidence if evidence == node.disk.evidence => false,
-                    DiskEvidence::Lost => {
-                        // Soon after a restart, the next heartbeat can still correct a mistake.
-                        let is_plain = (beat.stats.chunks_stored == 0
-                            || beat.at.since(node.disk.since) < timeout)
-                            && node.disk.reviewed(beat.stats.chunks_stored, copies).evidence
-                                == DiskEvidence::Lost;
-                        is_plain
-                            || doubt
-                                .settled
-                                .is_some_and(|settled| review(settled.min(copies)) == DiskEvidence::Lost)
-                    }
+                    DiskEvidence::Lost => doubt.shows_loss(&node.disk, beat, copies, timeout, &context),
                     DiskEvidence::Missing => !self.has_only_new_chunks(id, &view).await?,
                     // The usage lacks copies that are being deleted, so it does not prove that none was lost.
                     DiskEvidence::Confirmed | DiskEvidence::Restored => false,

@@ -25,6 +25,7 @@ impl Service {
         let id: FileId = validate::id(&self.limits, "id", id)?;
         let reads = ReadSet {
             file_chunks: vec![(id.clone(), usize::MAX)],
+            cluster: true,
             ..ReadSet::default()
         };
         let view = self.engine.view(reads, context.freshness);
@@ -34,7 +35,8 @@ impl Service {
             return Err(ServiceError::Rejected { rejection, index });
         };
         let node_map = self.fresh_node_map(local_at(index), context.deadline).await?;
-        let affected = self.affected_chunks(file, &view, &node_map)?;
+        let affected =
+            self.affected_chunks(file, &view, &node_map, self.is_restoring(view.cluster.as_ref()))?;
         let (mut worst, mut obstacles) = (None, Vec::new());
         for (condition, chunk, row) in affected.iter().take(MAX_CHUNKS) {
             let (facts, mut reasons) = self.chunk_facts(chunk, row, &node_map, context.deadline).await?;

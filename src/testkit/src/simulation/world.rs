@@ -55,6 +55,11 @@ struct Node {
 }
 
 impl Simulation {
+    /// Returns the disks of a node, for faults that no event causes.
+    pub fn disks(&self, node: usize) -> Vec<Disk> {
+        self.nodes[node].disks.iter().flatten().cloned().collect()
+    }
+
     /// Starts the coordinators and nodes of a plan.
     pub fn start(plan: &Plan) -> Self {
         let (random, policy) = (

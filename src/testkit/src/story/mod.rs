@@ -131,6 +131,8 @@ pub async fn play(plan: &Plan, world: &mut impl World) -> Report {
         ledger: Ledger::default(),
         backups: BTreeMap::new(),
         stranded: BTreeSet::new(),
+        replaced_disks: Vec::new(),
+        silent_drains: BTreeSet::new(),
         clients: Clients::default(),
         faults: Vec::new(),
         faults_changed: Instant::now(),
@@ -161,6 +163,10 @@ struct Story<'a, W> {
     backups: BTreeMap<Kind, (Ledger, Vec<NodeTruth>)>,
     /// Files whose copies moved after the backup that was restored, on nodes without inventories. Nothing can locate them.
     stranded: BTreeSet<String>,
+    /// Time, node and former chunks of each replaced disk.
+    replaced_disks: Vec<(Instant, usize, BTreeSet<String>)>,
+    /// Nodes that were inactive during their drain.
+    silent_drains: BTreeSet<usize>,
     clients: Clients,
     /// Faults in progress with their nodes, ordered by their end.
     faults: Vec<(Instant, Kind, usize)>,
@@ -340,18 +346,32 @@ impl<W: World> Story<'_, W> {
         if matches!(kind, Kind::Restore | Kind::Rollback | Kind::EmptyState) {
             self.finish_uploads().await;
         }
-        let before = count_copies(&self.world.truth());
+        let mut before = self.world.truth();
         if !self.world.begin(kind, node, dice).await {
             return false;
         }
-        self.ledger.excuse(&before, &count_copies(&self.world.truth()));
+        self.ledger
+            .excuse(&count_copies(&before), &count_copies(&self.world.truth()));
         self.note(describe(kind, node));
         self.faults_changed = Instant::now();
         match kind {
-            Kind::Restore | Kind::Rollback => drop(
-                self.backups
-                    .insert(kind, (self.ledger.clone(), self.world.truth())),
-            ),
+            Kind::ReplacedDisk => {
+                self.replaced_disks
+                    .push((Instant::now(), node, before.swap_remove(node).chunks))
+            }
+            Kind::Restore | Kind::Rollback => {
+                // The backup still names the copies of a disk whose loss is not recorded yet.
+                let unrecorded = self.world.policy().repair_delay_few + self.beat * 3;
+                let mut disks = self.world.truth();
+                for (_, node, chunks) in self
+                    .replaced_disks
+                    .iter()
+                    .filter(|(at, ..)| at.elapsed() < unrecorded)
+                {
+                    disks[*node].chunks.extend(chunks.iter().cloned());
+                }
+                self.backups.insert(kind, (self.ledger.clone(), disks));
+            }
             Kind::EmptyState => self.ledger.roll_back(&Ledger::default()),
             _ => {}
         }
@@ -399,6 +419,23 @@ impl<W: World> Story<'_, W> {
             match self.ask(&["nodes", &id, "drain"]).await {
                 Ok(drain) if drain["drained"] == true => {
                     self.note(format!("{id} is drained and switched off"));
+                    self.world
+                        .begin(Kind::DeadNode, node, &mut Dice::seed_from_u64(0))
+                        .await;
+                }
+                Ok(drain) if drain["status"] == "inactive" => {
+                    self.silent_drains.insert(node);
+                    continue;
+                }
+                // Its copies were forgotten while it was away, and no inventory can show that they are the ones it reports.
+                Ok(drain)
+                    if self.plan.is_foreign
+                        && self.silent_drains.contains(&node)
+                        && drain["obstacle"]
+                            .as_str()
+                            .is_some_and(|text| text.contains("unregister it")) =>
+                {
+                    self.note(format!("{id} is given up and switched off"));
                     self.world
                         .begin(Kind::DeadNode, node, &mut Dice::seed_from_u64(0))
                         .await;

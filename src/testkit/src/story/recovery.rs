@@ -121,10 +121,10 @@ impl<W: World> Story<'_, W> {
             self.wait_until(Instant::now() + self.world.policy().gc_grace)
                 .await?;
         }
-        // Twice, because the end of one kind of work can start another one in the next pass.
+        // Twice, because the end of one kind of work can start another one after the next heartbeat and the pause of rebalancing.
         self.eventually(limit, async |story| {
             story.check_tidy().await?;
-            story.wait(4).await?;
+            story.wait(6).await?;
             story.check_tidy().await
         })
         .await?;
@@ -259,7 +259,13 @@ impl<W: World> Story<'_, W> {
         for chunk in chunks.keys() {
             *by_copies.entry(holders(chunk).len()).or_default() += 1;
         }
-        let pass = &self.ask(&["repair"]).await?["report"]["last_pass"];
+        let repair = self.ask(&["repair"]).await?;
+        let pass = &repair["report"]["last_pass"];
+        // Foreign nodes send no inventories, so they cannot confirm the copies in a restored state.
+        let is_in_doubt = self.plan.is_foreign
+            && items(&repair["problems"])
+                .iter()
+                .any(|problem| problem["kind"] == "state_restored");
         if pass["by_copies"] != json!(by_copies) {
             return Property::Honest.fails(
                 "the numbers of copies are wrong",
@@ -290,6 +296,7 @@ impl<W: World> Story<'_, W> {
                 .unwrap();
             let is_true = match text(&file["health"]) {
                 "healthy" => fewest >= self.factor(),
+                "degraded" | "unconfirmed" if is_in_doubt => fewest > 0,
                 "degraded" => (1..self.factor()).contains(&fewest),
                 "unavailable" | "lost" => fewest == 0,
                 _ => false,
@@ -337,7 +344,8 @@ impl<W: World> Story<'_, W> {
             .iter()
             .find(|node| !has_hidden_chunks || self.world.truth()[**node].chunks.is_empty())
         {
-            return Property::Healing.fails("a drain does not end", format!("n{node}"));
+            let drain = self.ask(&["nodes", &format!("n{node}"), "drain"]).await?;
+            return Property::Healing.fails("a drain does not end", drain);
         }
         let (nodes, serving, registered) = (
             self.world.truth(),

@@ -1,135 +1,16 @@
-//! Random stories in the simulation, and a few scripted ones for states that the checker does not look at.
+//! Scripted stories, for states that the checker does not look at.
 
-#![cfg(test)]
-
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use rand::{RngExt as _, SeedableRng as _};
+use rustix::io::Errno;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 use zephyrfs_client::{Request, RetrySafety, rest};
-use zephyrfs_testkit::simulation::{EVENTS, Simulation, in_virtual_time, simulate};
-use zephyrfs_testkit::story::{CHUNK, Dice, Kind, Plan, Property, World as _};
+use zephyrfs_testkit::simulation::{Simulation, in_virtual_time};
+use zephyrfs_testkit::story::{CHUNK, Dice, Kind, Plan, World as _};
 
 const MINUTE: Duration = Duration::from_secs(60);
-
-#[test]
-fn random_stories_keep_all_properties() {
-    let mut missing: BTreeSet<_> = Kind::all().into_iter().collect();
-    let (mut seed, mut read) = (0, 0);
-    while seed < 16 || !missing.is_empty() {
-        assert!(seed < 100, "{missing:?} never happened");
-        let (report, _) = simulate(&Plan::random(seed, &Kind::all(), EVENTS));
-        assert_eq!(
-            report.finding, None,
-            "see scripts/simulate --seed {seed} --shrink"
-        );
-        assert!(report.stored > 0, "seed {seed} stored nothing");
-        missing.retain(|kind| !report.happened.contains(kind));
-        (seed, read) = (seed + 1, read + report.read);
-    }
-    assert!(read > 100, "only {read} files were read");
-}
-
-/// Each of these stories failed when the safeguard in its comment was removed.
-#[test]
-fn random_stories_that_need_each_safeguard_keep_all_properties() {
-    use Kind::{
-        AbandonedPut, BitRot, ChangeFactor, ClonedNode, Decommission, DelayedMessages, Delete,
-        DuplicatedMessages, FailedDisk, Get, KeepLostFiles, OtherCluster, Put, ReadOnlyDisk, Rollback,
-        SharedAddress, SlowInventories, Unreachable, VanishedChunks,
-    };
-    let stories: [(u64, &[Kind]); _] = [
-        // A chunk remembers that it was stored.
-        (2, &[VanishedChunks, FailedDisk, KeepLostFiles]),
-        // A missing copy is no expected upload, and a node without space loses its tasks; either one is enough.
-        (3, &[FailedDisk, Get, Put]),
-        // An abandoned upload is no source, and is given up.
-        (4, &[AbandonedPut, Decommission]),
-        // Ordered reports and verification; either one is enough.
-        (
-            10,
-            &[SlowInventories, ChangeFactor, DelayedMessages, DuplicatedMessages],
-        ),
-        // Only one process has an id.
-        (3, &[ClonedNode]),
-        // Nodes at one address count once.
-        (3, &[SharedAddress]),
-        // Verification.
-        (2, &[BitRot, ChangeFactor]),
-        // Audits.
-        (2, &[Unreachable, Delete]),
-        // Unknown chunks need approval.
-        (0, &[OtherCluster]),
-        // Rollbacks are detected.
-        (3, &[Rollback]),
-        // A drain covers more than stored copies.
-        (3, &[ReadOnlyDisk, Decommission]),
-    ];
-    for (seed, kinds) in stories {
-        assert_eq!(
-            simulate(&Plan::random(seed, kinds, EVENTS)).0.finding,
-            None,
-            "seed {seed}, {kinds:?}"
-        );
-    }
-}
-
-/// These found faults: a late registration, overwritten last copies, a truncated unknown chunk, a lost disk with new chunks,
-/// a cancelled deletion of a copy that never arrived, late heartbeats taken for lost disks, and forgotten copies on nodes
-/// without inventories.
-#[test]
-fn random_stories_that_once_failed_keep_all_properties() {
-    for seed in [293, 926, 1032, 828, 2417, 2567, 124, 312, 834, 2846, 34] {
-        assert_eq!(
-            simulate(&Plan::random(seed, &Kind::all(), EVENTS)).0.finding,
-            None,
-            "seed {seed}"
-        );
-    }
-}
-
-#[test]
-fn seed_decides_every_command() {
-    for seed in 0..2 {
-        let plan = Plan::random(seed, clap::ValueEnum::value_variants(), EVENTS);
-        let (first, second) = (simulate(&plan), simulate(&plan));
-        let difference = first
-            .1
-            .iter()
-            .flatten()
-            .zip(second.1.iter().flatten())
-            .find(|(one, other)| one != other);
-        assert_eq!((difference, first.0), (None, second.0), "seed {seed}");
-    }
-}
-
-#[test]
-fn random_stories_with_overwritten_chunks_and_restored_states_are_safe() {
-    let kinds = [
-        Kind::Replace,
-        Kind::InterruptedPut,
-        Kind::ReplacedDisk,
-        Kind::Crash,
-        Kind::ChangeFactor,
-        Kind::ClockJump,
-        Kind::Restore,
-    ];
-    for seed in 0..6 {
-        let (report, _) = simulate(&Plan {
-            is_foreign: true,
-            ..Plan::random(seed, &kinds, EVENTS)
-        });
-        assert!(
-            report
-                .finding
-                .is_none_or(|finding| finding.property != Property::Safe),
-            "seed {seed}: {:#?}",
-            report.log
-        );
-    }
-}
 
 /// Nodes in one zone.
 struct Scene {
@@ -636,5 +517,54 @@ fn node_with_a_faulty_disk_cannot_be_stopped_while_files_are_unreadable() {
         assert!(can_stop(&scene).await);
         scene.suffer(Kind::ReplacedDisk, holder, 1).await;
         assert!(!can_stop(&scene).await);
+    });
+}
+
+#[test]
+fn files_of_a_restored_state_are_unconfirmed_until_their_nodes_list_them() {
+    in_virtual_time(async {
+        let mut scene = Scene::of(2, 2, false).await;
+        scene.put("f", 1).await;
+        scene.suffer(Kind::Restore, 0, 1).await;
+        let health = async |scene: &Scene| scene.get(&["fsck"]).await["items"][0]["health"].clone();
+        assert_eq!(health(&scene).await, "healthy");
+        for node in 0..2 {
+            scene.suffer(Kind::Pause, node, 0).await;
+        }
+        scene.world.end(Kind::Restore, 0).await;
+        assert_eq!(health(&scene).await, "unconfirmed");
+        sleep(MINUTE / 12).await;
+        assert_eq!(health(&scene).await, "unconfirmed");
+        for node in 0..2 {
+            scene.world.end(Kind::Pause, node).await;
+        }
+        sleep(MINUTE).await;
+        assert_eq!(health(&scene).await, "healthy");
+    });
+}
+
+#[test]
+fn files_behind_missing_permissions_are_unavailable_and_their_node_is_needed() {
+    in_virtual_time(async {
+        for can_be_listed in [false, true] {
+            let mut scene = Scene::of(2, 1, false).await;
+            scene.put("f", 1).await;
+            let holder = scene.holder();
+            let mut disks = scene.world.disks(holder).into_iter();
+            let disk = disks.find(|disk| !disk.chunks().is_empty()).unwrap();
+            disk.state().read_error = Some(Errno::ACCESS);
+            disk.state().list_error = (!can_be_listed).then_some(Errno::ACCESS);
+            assert!(scene.world.get("f".to_owned()).await.is_err());
+            let check = Request::get(["ok-to-stop"]).query("node_ids", format!("n{holder}"));
+            for _ in 0..60 {
+                sleep(MINUTE / 60).await;
+                let response = scene.world.operator().send(&check, MINUTE).await.unwrap();
+                assert_eq!(response.body["ok"], false);
+            }
+            assert_eq!(scene.get(&["fsck"]).await["items"][0]["health"], "unavailable");
+            (disk.state().read_error, disk.state().list_error) = (None, None);
+            sleep(MINUTE).await;
+            assert_eq!(scene.get(&["fsck"]).await["items"][0]["health"], "healthy");
+        }
     });
 }

@@ -1,0 +1,6 @@
+//! Stories in the simulation.
+
+#![cfg(test)]
+
+mod random;
+mod scripted;
