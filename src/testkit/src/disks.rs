@@ -216,7 +216,12 @@ impl FileSystem for Machine {
     }
 
     fn open(&self, path: &Path) -> io::Result<Box<dyn OpenFile>> {
-        Ok(Box::new(self.find(path)?))
+        let found = self.find(path)?;
+        let is_forbidden = found.disk.state().read_error == Some(Errno::ACCESS);
+        if is_forbidden && path.components().any(|part| part.as_os_str() == "chunks") {
+            return Err(Errno::ACCESS.into());
+        }
+        Ok(Box::new(found))
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Lock>> {

@@ -160,11 +160,14 @@ impl RegisterNode {
         if !self.is_process_of(node) {
             restarted.last_removal = 0;
         }
-        if self.addresses != node.addresses {
-            restarted.reach = Reach {
-                failures: u32::from(context.tracks_copies() && node.exchanges_over_http()),
-                ..Reach::default()
-            };
+        let is_moved = self.addresses != node.addresses;
+        if is_moved {
+            restarted.reach = Reach::default();
+        }
+        // A new process may not listen at the address that it advertises.
+        let is_untested = is_moved || !self.is_process_of(node) || node.incarnation().is_empty();
+        if is_untested && context.tracks_copies() && node.exchanges_over_http() {
+            restarted.reach.failures = restarted.reach.failures.max(1);
         }
         match (node.capabilities.get(DISK), self.capabilities.get(DISK)) {
             (Some(before), Some(now)) if before == now => DiskState {

@@ -12,7 +12,7 @@ const SUPPORTED: u32 = 3;
 /// What is known about reading from a node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reach {
-    /// Weight of the failed verifications since the last success. A new address begins with 1.
+    /// Weight of the failed verifications since the last success. A new address or process begins with 1.
     pub failures: u32,
     /// Time of the last one.
     pub failed_at: Timestamp,

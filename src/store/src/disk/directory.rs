@@ -355,18 +355,10 @@ impl Directory {
                     .map_err(DiskError::at(&aside))
                     .inspect_err(|error| self.volume.note_failure(error))
                     .is_ok();
-            let mut unreadable = self.unreadable();
             if is_moved {
-                unreadable.remove(&id);
-            } else if unreadable.len() < MAX_UNREADABLE {
-                unreadable.insert(
-                    id,
-                    if is_forbidden {
-                        Cause::Permission
-                    } else {
-                        Cause::Other
-                    },
-                );
+                self.unreadable().remove(&id);
+            } else {
+                self.note_unreadable(id, &error);
             }
         });
         if !is_new {
@@ -375,11 +367,26 @@ impl Directory {
         if is_forbidden {
             // A reported removal would make the coordinator forget the copy. After an inventory, it only misses it.
             self.has_news.store(true, Ordering::Relaxed);
-            tracing::error!(%error, chunk_id = %id, "A chunk may not be read, and is copied from another node; correct its permissions");
             return Ok(Finding::Absent);
         }
         tracing::error!(%error, chunk_id = %id, "A chunk is damaged, and is copied from another node; if this happens often, replace the disk");
         Ok(Finding::Damaged)
+    }
+
+    /// Stops counting a copy that stays in place.
+    fn note_unreadable(&self, id: ChunkId, error: &DiskError) {
+        let cause = if error.is(ErrorKind::PermissionDenied) {
+            Cause::Permission
+        } else {
+            Cause::Other
+        };
+        if cause == Cause::Permission && !self.has_hidden_chunks() {
+            tracing::error!(%error, "Chunks may not be read, and are copied from other nodes; correct their owner and permissions");
+        }
+        let mut unreadable = self.unreadable();
+        if unreadable.len() < MAX_UNREADABLE {
+            unreadable.insert(id, cause);
+        }
     }
 
     /// Deletes a chunk. Returns false if it is not here.
@@ -393,7 +400,8 @@ impl Directory {
             return Ok(false);
         }
         self.change(id, || self.files().remove(&path))
-            .map_err(DiskError::at(&path))?;
+            .map_err(DiskError::at(&path))
+            .inspect_err(|_| self.volume.suspect(id.prefix()))?;
         Ok(true)
     }
 
@@ -432,9 +440,8 @@ impl Directory {
         if !self.is_usable() {
             return Ok(Vec::new());
         }
-        let path = self.volume.directory_of(prefix);
         let mut totals = self.totals.lock(prefix);
-        let chunks = match self.list(prefix).map_err(DiskError::at(&path)) {
+        let chunks = match self.list(prefix) {
             _ if !self.volume.is_present() => Vec::new(),
             Err(error) if error.is_overload() => return Err(error),
             Err(error) if !error.is(ErrorKind::NotFound) => {
@@ -462,19 +469,30 @@ impl Directory {
         Ok(chunks)
     }
 
-    fn list(&self, prefix: u8) -> std::io::Result<Vec<StoredChunk>> {
-        let names = self.files().list(&self.volume.directory_of(prefix))?;
+    fn list(&self, prefix: u8) -> Result<Vec<StoredChunk>, DiskError> {
+        let directory = self.volume.directory_of(prefix);
+        let names = self.files().list(&directory).map_err(DiskError::at(&directory))?;
         // Other files are none of ours.
         let ids = names
             .iter()
             .filter_map(|name| name.to_str()?.parse::<ChunkId>().ok());
         let mut chunks = Vec::new();
         for id in ids.filter(|id| id.prefix() == prefix && !self.is_unreadable(*id)) {
-            match self.files().size(&self.path_of(id)) {
+            // A wrong owner usually affects many chunks, and only opening each one finds them all.
+            let path = self.path_of(id);
+            match self.files().open(&path).and_then(|file| file.size()) {
                 Ok(size) => chunks.push(StoredChunk { id, size }),
-                Err(error) if error.kind() == ErrorKind::PermissionDenied => return Err(error),
-                // It was deleted just now, is damaged, or is no file.
-                Err(_) => {}
+                Err(error) if error.kind() == ErrorKind::NotFound => {}
+                Err(error) => {
+                    let error = DiskError::at(&path)(error);
+                    if error.is_overload() {
+                        return Err(error);
+                    }
+                    if !error.is(ErrorKind::PermissionDenied) {
+                        tracing::warn!(%error, "Cannot open a chunk; it is copied from another node");
+                    }
+                    self.note_unreadable(id, &error);
+                }
             }
         }
         Ok(chunks)

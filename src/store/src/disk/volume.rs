@@ -275,9 +275,14 @@ impl Volume {
         let path = self.directory_of(prefix).join(name);
         file.rename(&path).inspect_err(|error| {
             self.note_failure(error);
-            self.state().failed_prefix = Some(prefix);
+            self.suspect(prefix);
         })?;
         Ok(path)
+    }
+
+    /// Makes the next probes include a directory of chunks that refused a change.
+    pub(super) fn suspect(&self, prefix: u8) {
+        self.state().failed_prefix = Some(prefix);
     }
 
     /// Creates missing directories, and deletes incomplete chunks. Needs no space on a disk that was in use.

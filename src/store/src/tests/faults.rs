@@ -213,3 +213,21 @@ fn directory_that_cannot_be_listed_is_a_fault_until_it_can() {
         assert_eq!((disks.take_news(), disks.fault(), scan(&disks)), (true, None, 1));
     }
 }
+
+#[test]
+fn forbidden_chunks_are_found_without_a_read_and_stay_a_fault_until_all_are_replaced() {
+    let machine = Machine::new(1);
+    let disks = start(&machine);
+    for number in 0..5 {
+        store(&disks, &[number]);
+    }
+    machine.disk(0).state().read_error = Some(Errno::ACCESS);
+    let restarted = start(&machine);
+    assert_eq!((scan(&restarted), restarted.fault()), (0, Some("missing")));
+    machine.disk(0).state().read_error = None;
+    for number in 0..5 {
+        assert_eq!(restarted.fault(), Some("missing"));
+        store(&restarted, &[number]);
+    }
+    assert_eq!((scan(&restarted), restarted.fault()), (5, None));
+}

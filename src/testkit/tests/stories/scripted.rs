@@ -77,6 +77,11 @@ impl Scene {
         (status["drained"] != true).then(|| status["obstacle"].to_string())
     }
 
+    async fn can_stop(&self, node: usize) -> bool {
+        let check = Request::get(["ok-to-stop"]).query("node_ids", format!("n{node}"));
+        self.world.operator().send(&check, MINUTE).await.unwrap().body["ok"] == true
+    }
+
     async fn suffer(&mut self, kind: Kind, node: usize, minutes: u32) {
         assert!(self.world.begin(kind, node, &mut self.dice).await);
         sleep(MINUTE * minutes).await;
@@ -509,14 +514,9 @@ fn node_with_a_faulty_disk_cannot_be_stopped_while_files_are_unreadable() {
         scene.put("f", 1).await;
         let (holder, other) = (scene.holder(), 1 - scene.holder());
         scene.suffer(Kind::ReadOnlyDisk, other, 1).await;
-        let check = Request::get(["ok-to-stop"]).query("node_ids", format!("n{other}"));
-        let can_stop = async |scene: &Scene| {
-            let response = scene.world.operator().send(&check, MINUTE).await;
-            response.unwrap().body["ok"] == true
-        };
-        assert!(can_stop(&scene).await);
+        assert!(scene.can_stop(other).await);
         scene.suffer(Kind::ReplacedDisk, holder, 1).await;
-        assert!(!can_stop(&scene).await);
+        assert!(!scene.can_stop(other).await);
     });
 }
 
@@ -555,16 +555,32 @@ fn files_behind_missing_permissions_are_unavailable_and_their_node_is_needed() {
             disk.state().read_error = Some(Errno::ACCESS);
             disk.state().list_error = (!can_be_listed).then_some(Errno::ACCESS);
             assert!(scene.world.get("f".to_owned()).await.is_err());
-            let check = Request::get(["ok-to-stop"]).query("node_ids", format!("n{holder}"));
             for _ in 0..60 {
                 sleep(MINUTE / 60).await;
-                let response = scene.world.operator().send(&check, MINUTE).await.unwrap();
-                assert_eq!(response.body["ok"], false);
+                assert!(!scene.can_stop(holder).await);
             }
             assert_eq!(scene.get(&["fsck"]).await["items"][0]["health"], "unavailable");
             (disk.state().read_error, disk.state().list_error) = (None, None);
             sleep(MINUTE).await;
             assert_eq!(scene.get(&["fsck"]).await["items"][0]["health"], "healthy");
         }
+    });
+}
+
+#[test]
+fn restarted_node_replaces_another_only_once_it_was_read_at_its_address() {
+    in_virtual_time(async {
+        let mut scene = Scene::of(2, 2, false).await;
+        scene.put("f", 3).await;
+        assert!(scene.can_stop(1).await);
+        scene.suffer(Kind::Unreachable, 0, 0).await;
+        scene.suffer(Kind::Restart, 0, 0).await;
+        for _ in 0..60 {
+            sleep(MINUTE / 60).await;
+            assert!(!scene.can_stop(1).await);
+        }
+        scene.world.end(Kind::Unreachable, 0).await;
+        sleep(MINUTE * 3).await;
+        assert!(scene.can_stop(1).await);
     });
 }
