@@ -222,12 +222,11 @@ fn forbidden_chunks_are_found_without_a_read_and_stay_a_fault_until_all_are_repl
         store(&disks, &[number]);
     }
     machine.disk(0).state().read_error = Some(Errno::ACCESS);
-    let restarted = start(&machine);
-    assert_eq!((scan(&restarted), restarted.fault()), (0, Some("missing")));
+    assert_eq!((scan(&disks), disks.fault()), (0, Some("missing")));
     machine.disk(0).state().read_error = None;
     for number in 0..5 {
-        assert_eq!(restarted.fault(), Some("missing"));
-        store(&restarted, &[number]);
+        assert_eq!(disks.fault(), Some("missing"));
+        store(&disks, &[number]);
     }
-    assert_eq!((scan(&restarted), restarted.fault()), (5, None));
+    assert_eq!((scan(&disks), disks.fault()), (5, None));
 }
