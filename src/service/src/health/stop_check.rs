@@ -61,6 +61,8 @@ struct Outage<'a, N> {
     cluster: Option<&'a ClusterRow>,
     stopped: BTreeMap<&'a NodeId, &'a NodeRow>,
     endpoints: BTreeSet<String>,
+    /// The data version allows audits.
+    has_audits: bool,
 }
 
 impl<'a, N: NodeLookup> Outage<'a, N> {
@@ -68,6 +70,7 @@ impl<'a, N: NodeLookup> Outage<'a, N> {
         nodes: &'a N,
         cluster: Option<&'a ClusterRow>,
         stopped: BTreeMap<&'a NodeId, &'a NodeRow>,
+        has_audits: bool,
     ) -> Self {
         let endpoints = stopped.values().map(|node| node.endpoint());
         let endpoints = endpoints.filter(|endpoint| !endpoint.is_empty()).collect();
@@ -76,6 +79,7 @@ impl<'a, N: NodeLookup> Outage<'a, N> {
             cluster,
             stopped,
             endpoints,
+            has_audits,
         }
     }
 
@@ -111,6 +115,9 @@ impl<'a, N: NodeLookup> Outage<'a, N> {
             _ if self.endpoints.contains(&node.endpoint()) => "the other copy at the same address",
             _ if node.is_unreachable() || node.disk.reach.failures > 0 => {
                 "the other copy on an unreachable node, or at an untested address"
+            }
+            _ if node.exchanges_over_http() && !self.has_audits => {
+                "the other copy at an address that cannot be tested before data version 7 (see `coordinator cluster status`)"
             }
             _ if node.disk.needs_inventory => {
                 "the other copy on a node that has stopped or owes an inventory"
@@ -217,7 +224,12 @@ impl Service {
             };
             stopped.insert(id, node);
         }
-        let outage = Outage::new(&*node_map, cluster.as_ref(), stopped);
+        let outage = Outage::new(
+            &*node_map,
+            cluster.as_ref(),
+            stopped,
+            self.rules_context().tracks_copies(),
+        );
         let mut findings = Findings::default();
         if self.is_restoring(cluster.as_ref()) {
             let nodes = outage.stopped.keys().copied().cloned().collect();
@@ -329,7 +341,7 @@ impl Service {
 
 #[cfg(test)]
 mod tests {
-    use zephyrfs_core::row::{Contact, DesiredState, DiskState, ObservedState};
+    use zephyrfs_core::row::{CHUNKS_HTTP, Contact, DesiredState, DiskState, ObservedState};
     use zephyrfs_core::units::ByteSize;
 
     use super::*;
@@ -340,9 +352,8 @@ mod tests {
         assert_eq!(Findings::default().finish(Vec::new(), false).reasons.len(), 1);
     }
 
-    #[test]
-    fn node_with_unlisted_chunks_is_in_doubt() {
-        let mut node = NodeRow {
+    fn node() -> NodeRow {
+        NodeRow {
             addresses: Vec::new(),
             capacity: ByteSize::ZERO,
             capabilities: BTreeMap::new(),
@@ -351,9 +362,36 @@ mod tests {
             observed: ObservedState::Active,
             contact: Contact::default(),
             disk: DiskState::default(),
+        }
+    }
+
+    #[test]
+    fn copy_at_an_address_that_cannot_be_tested_replaces_no_other() {
+        let mut node = node();
+        node.capabilities.insert(CHUNKS_HTTP.to_owned(), "1".to_owned());
+        let nodes = BTreeMap::from([(NodeId::from("n1"), node.clone())]);
+        let chunk = ChunkRow {
+            hash: "00".into(),
+            size: ByteSize::ZERO,
+            created_at: Timestamp::EPOCH,
+            home: Some("f".into()),
+            index: 0,
+            sharers: 0,
+            unreferenced_since: None,
+            replicas: Vec::new(),
+            is_lost: false,
         };
+        let doubt = |has_audits| {
+            Outage::new(&nodes, None, BTreeMap::new(), has_audits).doubt(&chunk, &"n1".into(), &node)
+        };
+        assert_eq!((doubt(false).is_some(), doubt(true)), (true, None));
+    }
+
+    #[test]
+    fn node_with_unlisted_chunks_is_in_doubt() {
+        let mut node = node();
         let nodes = BTreeMap::<NodeId, NodeRow>::new();
-        let outage = Outage::new(&nodes, None, BTreeMap::new());
+        let outage = Outage::new(&nodes, None, BTreeMap::new(), true);
         assert_eq!(outage.blind_spot(&node, 25, 25), None);
         assert!(outage.blind_spot(&node, 25, 24).is_some());
         node.disk = node.disk.restored(Timestamp::EPOCH);

@@ -147,9 +147,13 @@ impl Repairer<'_> {
         }
         let mut open = self.open_tasks(&node_map, limits).await?;
         if is_stopped {
-            return self
-                .patrol(backlog, &mut open.workload, &mut repair.memory, true)
-                .await;
+            self.patrol(backlog, &mut open.workload, &mut repair.memory, true)
+                .await?;
+            // Operators pause repair for rolling restarts, and `ok-to-stop` waits for the audit of each restarted node.
+            if node_map.brake.is_none() {
+                self.audit(&node_map, &mut repair.audits).await?;
+            }
+            return Ok(());
         }
         repair.pace.under_way(open.workload.under_way());
         let had_leader_gap = *repair

@@ -78,8 +78,8 @@ impl Service {
         Ok(delivered)
     }
 
-    /// Reads the data for the delivery of tasks. Returns `None` while repair is stopped: then nodes copy and delete
-    /// nothing.
+    /// Reads the data for the delivery of tasks. Returns `None` while the brake stops repair: then nodes copy and
+    /// delete nothing.
     async fn load_delivery(
         &self,
         nodes: &[NodeId],
@@ -99,13 +99,6 @@ impl Service {
         }
         let view = self.engine.view(all.clone(), Freshness::default());
         let At { index, value: view } = self.read("the nodes' tasks", deadline, view).await?;
-        if view
-            .cluster
-            .as_ref()
-            .is_some_and(|cluster| cluster.repair.is_paused)
-        {
-            return Ok(None);
-        }
         let mut delivery = Delivery {
             view,
             node_map,
@@ -206,7 +199,16 @@ impl Delivery {
     }
 
     /// Returns true unless the task is a deletion that a restored state does not justify, or whose verification is too old.
+    /// A pause holds back all but audits.
     fn may_tell(&self, node: &NodeId, chunk: &ChunkId, task: &TaskRow) -> bool {
+        if self
+            .view
+            .cluster
+            .as_ref()
+            .is_some_and(|cluster| cluster.repair.is_paused)
+        {
+            return task.kind == TaskKind::Verify && task.source.is_none();
+        }
         let is_blind = |node: &Arc<NodeRow>| task.may_delete_unknown_content(chunk, node);
         if self.view.nodes.get(node).is_some_and(is_blind)
             || task.is_verified_deletion() && self.now >= task.deadline

@@ -584,3 +584,21 @@ fn restarted_node_replaces_another_only_once_it_was_read_at_its_address() {
         assert!(scene.can_stop(1).await);
     });
 }
+
+#[test]
+fn rolling_restart_is_possible_while_repair_is_paused_and_nothing_is_copied() {
+    in_virtual_time(async {
+        let mut scene = Scene::of(2, 2, false).await;
+        scene.put("f", 3).await;
+        scene.post(&["repair", "pause"], json!({})).await;
+        for node in 0..2 {
+            assert!(scene.can_stop(node).await);
+            scene.suffer(Kind::Restart, node, 1).await;
+        }
+        assert!(scene.can_stop(0).await);
+        scene.suffer(Kind::ReplacedDisk, 0, 0).await;
+        let copies = scene.copies();
+        sleep(MINUTE * 10).await;
+        assert!(copies < 6 && scene.copies() == copies);
+    });
+}
