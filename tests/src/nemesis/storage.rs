@@ -85,6 +85,7 @@ pub async fn play(plan: &Plan, engine: Engine) -> Report {
         policy: plan.policy(BEAT),
         zones: plan.zones,
         nodes: Vec::new(),
+        destroyed: Vec::new(),
         is_down: false,
     };
     world.start_replicas().await;
@@ -117,6 +118,7 @@ struct Processes {
     zones: usize,
     nodes: Vec<Node>,
     is_down: bool,
+    destroyed: Vec<String>,
 }
 
 struct Node {
@@ -134,6 +136,15 @@ impl Node {
     const fn is_lost(&self) -> bool {
         matches!(self.fault, Some(Kind::DeadNode | Kind::FailedDisk))
     }
+}
+
+/// Returns the hashes of the chunk files on a disk.
+fn contents(disk: &Path) -> Vec<String> {
+    // The node may delete a file after it was listed.
+    let files = chunks_in(disk)
+        .into_values()
+        .filter_map(|path| fs::read(path).ok());
+    files.map(|content| story::hash(&content)).collect()
 }
 
 impl Processes {
@@ -233,16 +244,12 @@ impl World for Processes {
     fn truth(&self) -> Vec<NodeTruth> {
         let look = |node: &Node| {
             let disks = [node.store.disk(0), node.away()];
-            let files = disks
-                .iter()
-                .filter(|_| !node.is_lost())
-                .flat_map(|disk| chunks_in(disk));
             NodeTruth {
                 id: node.store.id().to_owned(),
-                // The node may delete a file after it was listed.
-                chunks: files
-                    .filter_map(|(_, path)| fs::read(path).ok())
-                    .map(|content| story::hash(&content))
+                chunks: disks
+                    .iter()
+                    .filter(|_| !node.is_lost())
+                    .flat_map(|disk| contents(disk))
                     .collect(),
                 is_serving: node.fault.is_none() && node.store.is_registered(),
             }
@@ -301,7 +308,10 @@ impl World for Processes {
                 self.cluster.replica_mut(&leader).start();
             }
             Kind::Downtime => self.kill_replicas().await,
-            Kind::DeadNode => self.kill(number).await,
+            Kind::DeadNode => {
+                self.kill(number).await;
+                self.destroyed = contents(&disk);
+            }
             _ if node.is_lost() || !disk.exists() => return false,
             Kind::BitRot | Kind::VanishedChunks | Kind::EmptyChunks => {
                 // Otherwise a write could bring back a file that the node has just deleted.
@@ -311,21 +321,27 @@ impl World for Processes {
                 for path in node.store.chunks().values() {
                     let content = fs::read(path).unwrap();
                     match story::damage(kind, content.clone(), dice) {
-                        Some(same) if same == content => {}
+                        Some(same) if same == content => continue,
                         Some(other) => fs::write(path, other).unwrap(),
                         None => fs::remove_file(path).unwrap(),
                     }
+                    self.destroyed.push(story::hash(&content));
                 }
                 if node.fault.is_none() {
                     node.store.thaw().await;
                 }
             }
-            Kind::UnmountedDisk | Kind::FailedDisk => fs::rename(disk, node.away()).unwrap(),
+            Kind::UnmountedDisk => fs::rename(disk, node.away()).unwrap(),
+            Kind::FailedDisk => {
+                fs::rename(disk, node.away()).unwrap();
+                self.destroyed = contents(&node.away());
+            }
             Kind::Crash => self.kill(number).await,
             Kind::Pause => node.store.freeze().await,
             Kind::Restart | Kind::ReplacedDisk => {
                 self.kill(number).await;
                 if kind == Kind::ReplacedDisk {
+                    self.destroyed = contents(&disk);
                     fs::remove_dir_all(disk).unwrap();
                 }
                 self.nodes[number].store.launch();
@@ -342,6 +358,10 @@ impl World for Processes {
             self.nodes[number].fault = Some(kind);
         }
         true
+    }
+
+    fn take_destroyed(&mut self) -> Vec<String> {
+        std::mem::take(&mut self.destroyed)
     }
 
     async fn end(&mut self, kind: Kind, number: usize) {

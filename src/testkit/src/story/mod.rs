@@ -53,6 +53,11 @@ pub trait World {
     async fn set_factor(&mut self, factor: u32);
     /// Begins a fault. Returns false if it is impossible now.
     async fn begin(&mut self, kind: Kind, node: usize, dice: &mut Dice) -> bool;
+    /// Returns the chunks of which the last fault destroyed a copy. Where copies arrive during a fault, a comparison of the
+    /// disks before and after it misses some.
+    fn take_destroyed(&mut self) -> Vec<String> {
+        Vec::new()
+    }
     /// Ends a fault that lasts.
     async fn end(&mut self, kind: Kind, node: usize);
 }
@@ -350,8 +355,12 @@ impl<W: World> Story<'_, W> {
         if !self.world.begin(kind, node, dice).await {
             return false;
         }
-        self.ledger
-            .excuse(&count_copies(&before), &count_copies(&self.world.truth()));
+        let (mut had, has) = (count_copies(&before), count_copies(&self.world.truth()));
+        for chunk in self.world.take_destroyed() {
+            let left = has.get(&chunk).copied().unwrap_or_default();
+            had.insert(chunk, left + 1);
+        }
+        self.ledger.excuse(&had, &has);
         self.note(describe(kind, node));
         self.faults_changed = Instant::now();
         match kind {
