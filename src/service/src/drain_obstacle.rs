@@ -41,7 +41,8 @@ impl fmt::Display for Obstacle {
             ),
             Self::Chunk(id, Hold::Unknown) => write!(
                 f,
-                "the node has unknown chunks, such as {id}; see `coordinator deletions status`"
+                "the node has unknown chunks, such as {id}, which block a drain even if they are kept; register \
+                 their files again, or see `coordinator deletions status` and approve their deletion"
             ),
             Self::Hidden(HiddenCopies::FaultyDisk) => f.write_str(
                 "files are unreadable, and a faulty disk of the node may have their chunks; mount it \

@@ -119,6 +119,9 @@ impl<'a, N: NodeLookup> Outage<'a, N> {
             _ if node.exchanges_over_http() && !self.has_audits => {
                 "the other copy at an address that cannot be tested before data version 7 (see `coordinator cluster status`)"
             }
+            _ if node.exchanges_over_http() && self.nodes.verifiers().iter().all(|other| other == id) => {
+                "the other copy at an address that only another `store` of 0.9 or newer could test"
+            }
             _ if node.disk.needs_inventory => {
                 "the other copy on a node that has stopped or owes an inventory"
             }
@@ -352,6 +355,23 @@ mod tests {
         assert_eq!(Findings::default().finish(Vec::new(), false).reasons.len(), 1);
     }
 
+    /// Equal nodes, and those of them that verify.
+    struct Nodes(NodeRow, Vec<NodeId>);
+
+    impl NodeLookup for Nodes {
+        fn node(&self, _: &NodeId) -> Option<&NodeRow> {
+            Some(&self.0)
+        }
+
+        fn is_late(&self, _: &NodeId) -> bool {
+            false
+        }
+
+        fn verifiers(&self) -> &[NodeId] {
+            &self.1
+        }
+    }
+
     fn node() -> NodeRow {
         NodeRow {
             addresses: Vec::new(),
@@ -369,7 +389,6 @@ mod tests {
     fn copy_at_an_address_that_cannot_be_tested_replaces_no_other() {
         let mut node = node();
         node.capabilities.insert(CHUNKS_HTTP.to_owned(), "1".to_owned());
-        let nodes = BTreeMap::from([(NodeId::from("n1"), node.clone())]);
         let chunk = ChunkRow {
             hash: "00".into(),
             size: ByteSize::ZERO,
@@ -381,10 +400,24 @@ mod tests {
             replicas: Vec::new(),
             is_lost: false,
         };
-        let doubt = |has_audits| {
-            Outage::new(&nodes, None, BTreeMap::new(), has_audits).doubt(&chunk, &"n1".into(), &node)
-        };
-        assert_eq!((doubt(false).is_some(), doubt(true)), (true, None));
+        for (verifiers, has_audits, is_trusted) in [
+            (&["n1", "n2"][..], true, true),
+            (&["n1", "n2"], false, false),
+            (&["n1"], true, false),
+            (&[], true, false),
+        ] {
+            let nodes = Nodes(
+                node.clone(),
+                verifiers.iter().copied().map(NodeId::from).collect(),
+            );
+            let doubt =
+                Outage::new(&nodes, None, BTreeMap::new(), has_audits).doubt(&chunk, &"n1".into(), &node);
+            assert_eq!(
+                doubt.is_none(),
+                is_trusted,
+                "{verifiers:?}, {has_audits}: {doubt:?}"
+            );
+        }
     }
 
     #[test]
