@@ -119,8 +119,8 @@ impl<'a, N: NodeLookup> Outage<'a, N> {
             _ if node.exchanges_over_http() && !self.has_audits => {
                 "the other copy at an address that cannot be tested before data version 7 (see `coordinator cluster status`)"
             }
-            _ if node.exchanges_over_http() && self.nodes.verifiers().iter().all(|other| other == id) => {
-                "the other copy at an address that only another `store` of 0.9 or newer could test"
+            _ if node.exchanges_over_http() && !self.has_verifier_for(id) => {
+                "the other copy at an address that only another running `store` of 0.9 or newer could test"
             }
             _ if node.disk.needs_inventory => {
                 "the other copy on a node that has stopped or owes an inventory"
@@ -131,6 +131,16 @@ impl<'a, N: NodeLookup> Outage<'a, N> {
             }
             NodeStatus::Active => return None,
         })
+    }
+
+    /// Returns true if audits would show a wrong address of this node.
+    fn has_verifier_for(&self, id: &NodeId) -> bool {
+        let is_running =
+            |other| self.nodes.node(other).is_some_and(NodeRow::serves_reads) && !self.nodes.is_late(other);
+        self.nodes
+            .verifiers()
+            .iter()
+            .any(|other| other != id && is_running(other))
     }
 
     /// Returns the reason why a node that reports `reported` chunks may have others than the `known` ones.
@@ -363,8 +373,8 @@ mod tests {
             Some(&self.0)
         }
 
-        fn is_late(&self, _: &NodeId) -> bool {
-            false
+        fn is_late(&self, id: &NodeId) -> bool {
+            id.as_str() == "late"
         }
 
         fn verifiers(&self) -> &[NodeId] {
@@ -404,6 +414,7 @@ mod tests {
             (&["n1", "n2"][..], true, true),
             (&["n1", "n2"], false, false),
             (&["n1"], true, false),
+            (&["n1", "late"], true, false),
             (&[], true, false),
         ] {
             let nodes = Nodes(
