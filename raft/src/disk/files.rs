@@ -3,11 +3,17 @@
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use zephyrfs_journal::Directory;
 
 use super::{DatabaseFile, DatabaseKind, Disk, DiskSpace, JournalKind};
 use crate::error::{Doing, StoreError};
+
+/// Time for which a measurement of free space is used again. Every write asks, and the reserve lasts much longer.
+const SPACE_VALIDITY: Duration = Duration::from_millis(5);
 
 /// Databases as files in one directory: `coordinator.db` contains the state, `coordinator.log.db` the log, and
 /// `coordinator.incoming.db` a snapshot while it is received. An import also uses `coordinator.staging.db`.
@@ -28,6 +34,7 @@ pub struct Files {
     damaged_state: PathBuf,
     damaged_log: PathBuf,
     damaged_journal: PathBuf,
+    space: Arc<Mutex<Option<(Instant, DiskSpace)>>>,
 }
 
 impl Files {
@@ -54,6 +61,7 @@ impl Files {
             damaged_state: state.with_extension("damaged.db"),
             damaged_log: state.with_extension("damaged.log.db"),
             damaged_journal: state.with_extension("damaged.journal"),
+            space: Arc::default(),
             state,
         })
     }
@@ -84,8 +92,14 @@ impl Disk for Files {
     type Directory = Directory;
 
     fn space(&self) -> DiskSpace {
+        let last = *self.space.lock();
+        if let Some((_, space)) = last.filter(|(at, _)| at.elapsed() < SPACE_VALIDITY) {
+            return space;
+        }
         // If it is unknown, a write shows if there is space.
-        DiskSpace::of(&self.state).unwrap_or(DiskSpace::UNLIMITED)
+        let space = DiskSpace::of(&self.state).unwrap_or(DiskSpace::UNLIMITED);
+        *self.space.lock() = Some((Instant::now(), space));
+        space
     }
 
     fn open(&self, kind: DatabaseKind) -> Result<DatabaseFile, StoreError> {

@@ -176,8 +176,16 @@ impl Base {
     }
 
     pub(crate) fn get(&self, table: Table, key: &[u8]) -> Result<Option<Arc<[u8]>>, StoreError> {
-        if DelayedChanges::includes(table) {
-            let hash = KeyHash::of(key);
+        self.get_hashed(table, key, DelayedChanges::hash_of(table, key))
+    }
+
+    pub(super) fn get_hashed(
+        &self,
+        table: Table,
+        key: &[u8],
+        hash: Option<KeyHash>,
+    ) -> Result<Option<Arc<[u8]>>, StoreError> {
+        if let Some(hash) = hash {
             if !self.keys.may_contain(hash) {
                 return Ok(None);
             }

@@ -3,8 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use fastbloom::BloomFilter;
 use redb::TableDefinition;
 use smallvec::SmallVec;
+
+use super::delayed::DelayedChanges;
+use super::key_filter::{BITS_PER_KEY, KeyHash};
 
 /// Table of the state database. Names are stored and the order is part of the snapshot format, so new tables go last.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -95,6 +99,8 @@ pub(crate) type Key = SmallVec<[u8; 16]>;
 #[derive(Debug, Default)]
 pub(crate) struct Layer {
     tables: [Entries; Table::ALL.len()],
+    /// Keys of the tables in random order. Most lookups there are for new keys, and a search of the tree is slow.
+    random_keys: Option<BloomFilter>,
     bytes: usize,
     may_delay_changes: bool,
 }
@@ -102,7 +108,25 @@ pub(crate) struct Layer {
 /// Approximate memory of an entry besides key and value: its share of the tree, and two allocations.
 const ENTRY_OVERHEAD: usize = 80;
 
+/// Random keys in a layer under full load. With more of them, more lookups search the tree.
+const RANDOM_KEYS: usize = 50_000;
+
 impl Layer {
+    /// Returns the change of a key. `hash` is that of the key, if the keys of the table are in random order.
+    pub(super) fn change(
+        &self,
+        table: Table,
+        key: &[u8],
+        hash: Option<KeyHash>,
+    ) -> Option<&Option<Arc<[u8]>>> {
+        if let Some(KeyHash(hash)) = hash
+            && !self.random_keys.as_ref()?.contains_hash(hash)
+        {
+            return None;
+        }
+        self.table(table).get(key)
+    }
+
     pub(crate) fn table(&self, table: Table) -> &Entries {
         &self.tables[table as usize]
     }
@@ -123,6 +147,14 @@ impl Layer {
 
     /// Writes a value. `None` deletes it.
     pub(crate) fn set(&mut self, table: Table, key: &[u8], value: Option<Arc<[u8]>>) {
+        if let Some(KeyHash(hash)) = DelayedChanges::hash_of(table, key) {
+            let empty = || {
+                BloomFilter::with_num_bits(RANDOM_KEYS * BITS_PER_KEY)
+                    .seed(&0)
+                    .hashes(3)
+            };
+            self.random_keys.get_or_insert_with(empty).insert_hash(hash);
+        }
         let added = value.as_ref().map_or(0, |value| value.len());
         match self.tables[table as usize].insert(key.into(), value) {
             Some(replaced) => {

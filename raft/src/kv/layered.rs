@@ -4,6 +4,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use super::base::Base;
+use super::delayed::DelayedChanges;
 use super::layer::{Layer, Table};
 use super::merged::{Merged, Pair, existing};
 use crate::error::StoreError;
@@ -38,12 +39,13 @@ impl LayeredTables {
     }
 
     pub(crate) fn get(&self, table: Table, key: &[u8]) -> Result<Option<Arc<[u8]>>, StoreError> {
+        let hash = DelayedChanges::hash_of(table, key);
         for layer in [Some(&self.active), self.frozen.as_deref()].into_iter().flatten() {
-            if let Some(value) = layer.table(table).get(key) {
+            if let Some(value) = layer.change(table, key, hash) {
                 return Ok(value.clone());
             }
         }
-        self.base.get(table, key)
+        self.base.get_hashed(table, key, hash)
     }
 
     pub(crate) fn put(&mut self, table: Table, key: &[u8], value: impl Into<Arc<[u8]>>) {

@@ -99,7 +99,7 @@ impl Service {
         };
         // Until the data version has risen, a report cannot name the content.
         let hash = hash.filter(|_| self.rules_context().requires_proof());
-        let idempotency = self.idempotency(&context, fingerprint)?;
+        let idempotency = self.idempotency(&context, || fingerprint)?;
         let command = Command::UpdateChunkLocations(UpdateChunkLocations {
             chunk,
             nodes,

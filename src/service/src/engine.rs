@@ -107,14 +107,14 @@ impl Service {
     pub(crate) fn idempotency(
         &self,
         context: &RequestContext,
-        fingerprint: Fingerprint,
+        fingerprint: impl FnOnce() -> Fingerprint,
     ) -> Result<Option<Idempotency>, ServiceError> {
         let Some(key) = context.idempotency_key.clone() else {
             return Ok(None);
         };
         Ok(Some(Idempotency::new(
             validate::id(&self.limits, "idempotency-key", key)?,
-            fingerprint,
+            fingerprint(),
             Millis::from(self.policy().keep_requests),
         )))
     }

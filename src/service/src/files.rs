@@ -122,7 +122,7 @@ impl Service {
                 )
             }
         };
-        let idempotency = self.idempotency(&context, fingerprint.finish())?;
+        let idempotency = self.idempotency(&context, || fingerprint.finish())?;
         let At { index, value } = self.propose(command, idempotency, context.deadline).await?;
         let Response::FileDeleted = value else {
             return Err(unexpected_response("delete_file"));

@@ -98,7 +98,7 @@ impl Service {
         context: RequestContext,
     ) -> Result<At<RegisteredNode>, ServiceError> {
         let registration = validate::registration(&self.limits, registration)?;
-        let idempotency = self.idempotency(&context, fingerprint_of(&registration))?;
+        let idempotency = self.idempotency(&context, || fingerprint_of(&registration))?;
         let ValidRegistration {
             node,
             addresses,
@@ -197,7 +197,7 @@ impl Service {
             .text(node.as_str())
             .text(&reason)
             .finish();
-        let idempotency = self.idempotency(&context, fingerprint)?;
+        let idempotency = self.idempotency(&context, || fingerprint)?;
         let command = Command::UnregisterNode(UnregisterNode {
             node: node.clone(),
             reason: reason.clone(),
@@ -236,7 +236,7 @@ impl Service {
             NodeStateChange::Maintain { span } => operation.text("maintain").number(span.get()),
         }
         .finish();
-        let idempotency = self.idempotency(&context, fingerprint)?;
+        let idempotency = self.idempotency(&context, || fingerprint)?;
         // A drain can be cancelled, and existing scripts drain nodes of small networks, so one other node is enough. A
         // decommission removes the node, so the others must be able to hold all desired copies.
         let others_needed = match request {

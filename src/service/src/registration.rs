@@ -62,7 +62,7 @@ impl Service {
         if let Some(owner) = &file.owner {
             context.scope.check(owner.as_str())?;
         }
-        let idempotency = self.idempotency(&context, fingerprint_of(&file))?;
+        let idempotency = self.idempotency(&context, || fingerprint_of(&file))?;
         let mut known = self.known_chunks(&file, local(), context.deadline).await?;
         let mut node_map = self.cached_node_map(context.deadline).await?;
         let mut attempts = 1;

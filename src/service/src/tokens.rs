@@ -179,7 +179,7 @@ impl Service {
         context: &RequestContext,
     ) -> Result<AppliedIndex, ServiceError> {
         let idempotency = match fingerprint {
-            Some(fingerprint) => self.idempotency(context, fingerprint)?,
+            Some(fingerprint) => self.idempotency(context, || fingerprint)?,
             None => None,
         };
         let At { index, value } = self.propose(command, idempotency, context.deadline).await?;

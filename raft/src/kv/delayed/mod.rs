@@ -104,6 +104,11 @@ impl DelayedChanges {
         index(table).is_some()
     }
 
+    /// Returns the hash of a key for the filters, which cover only these tables.
+    pub(super) fn hash_of(table: Table, key: &[u8]) -> Option<KeyHash> {
+        Self::includes(table).then(|| KeyHash::of(key))
+    }
+
     /// Number of delayed changes of a table.
     pub(super) fn count(&self, table: Table) -> usize {
         let count = |table: usize| self.runs.iter().map(|run| run.changes[table].len()).sum();
