@@ -1,0 +1,206 @@
+//! Decides if data stays readable while some nodes are stopped. Any doubt is a reason not to stop them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Hold, NodeLookup, hold};
+use crate::id::NodeId;
+use crate::row::{ChunkRow, ClusterRow, DiskEvidence, NodeRow, NodeStatus, ReplicaState};
+use crate::units::Timestamp;
+
+/// The [`blind_spot`] after a restore.
+pub const UNLISTED_SINCE_RESTORE: &str = "nodes without an inventory since the state was restored";
+
+/// The nodes to stop, among all nodes.
+#[derive(Debug)]
+pub struct Outage<'a, N> {
+    nodes: &'a N,
+    cluster: Option<&'a ClusterRow>,
+    stopped: BTreeMap<&'a NodeId, &'a NodeRow>,
+    endpoints: BTreeSet<String>,
+    has_audits: bool,
+}
+
+impl<'a, N: NodeLookup> Outage<'a, N> {
+    /// Describes a stop of nodes. `has_audits` says that the data version allows audits.
+    pub fn new(
+        nodes: &'a N,
+        cluster: Option<&'a ClusterRow>,
+        stopped: BTreeMap<&'a NodeId, &'a NodeRow>,
+        has_audits: bool,
+    ) -> Self {
+        let endpoints = stopped.values().map(|node| node.endpoint());
+        let endpoints = endpoints.filter(|endpoint| !endpoint.is_empty()).collect();
+        Self {
+            nodes,
+            cluster,
+            stopped,
+            endpoints,
+            has_audits,
+        }
+    }
+
+    /// Returns the nodes to stop.
+    pub const fn stopped(&self) -> &BTreeMap<&'a NodeId, &'a NodeRow> {
+        &self.stopped
+    }
+
+    /// Describes a chunk that may be unreadable without the copy on a stopped node; `None` if it stays readable.
+    pub fn risk(&self, chunk: &ChunkRow, id: &NodeId, node: &NodeRow) -> Option<String> {
+        // No number of other copies is enough here: `hold` would count those on stopped nodes.
+        let subject = match hold(chunk, id, self.nodes, self.cluster, usize::MAX)? {
+            Hold::Stored | Hold::Deleting => "chunks",
+            Hold::Unconfirmed => "chunks that were never confirmed here",
+            Hold::Missing => "chunks that are missing here or on a read-only disk",
+            Hold::Unknown => "unknown chunks",
+        };
+        let mut doubt = "no confirmed copy on another node";
+        for other in chunk
+            .nodes_in(ReplicaState::Stored)
+            .filter(|other| !self.stopped.contains_key(other))
+        {
+            doubt = self.doubt(chunk, other, node)?;
+        }
+        Some(format!("{subject}, with {doubt}"))
+    }
+
+    /// Returns the reason why the copy on `id` cannot replace that on `stopped`; `None` if it can.
+    fn doubt(&self, chunk: &ChunkRow, id: &NodeId, stopped: &NodeRow) -> Option<&'static str> {
+        let Some(node) = self.nodes.node(id) else {
+            return Some("the other copy on a node that has just registered");
+        };
+        Some(match node.status() {
+            NodeStatus::Maintenance => "the other copy on a node in maintenance",
+            NodeStatus::Inactive => "the other copy on an inactive node",
+            NodeStatus::Draining => "the other copy on a draining node",
+            _ if self.nodes.is_late(id) => "the other copy on a node with overdue heartbeats",
+            _ if self.endpoints.contains(&node.endpoint()) => "the other copy at the same address",
+            _ if node.is_unreachable() || node.disk.reach.failures > 0 => {
+                "the other copy on an unreachable node, or at an untested address"
+            }
+            _ if node.exchanges_over_http() && !self.has_audits => {
+                "the other copy at an address that cannot be tested before data version 7 (see `coordinator cluster status`)"
+            }
+            _ if node.exchanges_over_http() && !self.has_verifier_for(id) => {
+                "the other copy at an address that only another running `store` of 0.9 or newer could test"
+            }
+            _ if node.disk.needs_inventory => {
+                "the other copy on a node that has stopped or owes an inventory"
+            }
+            _ if !node.proves_copy(chunk.created_at) => "the other copy unproven since a restart or restore",
+            _ if stopped.exchanges_over_http() && !node.exchanges_over_http() => {
+                "the other copy on a node that cannot be verified"
+            }
+            NodeStatus::Active => return None,
+        })
+    }
+
+    /// Returns true if audits would show a wrong address of this node.
+    fn has_verifier_for(&self, id: &NodeId) -> bool {
+        let is_running =
+            |other| self.nodes.node(other).is_some_and(NodeRow::serves_reads) && !self.nodes.is_late(other);
+        self.nodes
+            .verifiers()
+            .iter()
+            .any(|other| other != id && is_running(other))
+    }
+}
+
+/// Returns the reason why a node that reports `reported` chunks may have others than the `known` ones.
+pub fn blind_spot(node: &NodeRow, reported: u64, known: u64) -> Option<&'static str> {
+    let disk = &node.disk;
+    // Such a node reports each chunk, so a higher number only means that its heartbeat predates a deletion.
+    let is_listed = node.verifies() && disk.listed_at > Timestamp::EPOCH && disk.listed_at >= disk.since;
+    if disk.evidence == DiskEvidence::Restored {
+        Some(UNLISTED_SINCE_RESTORE)
+    } else if disk.shared_at.is_some() {
+        Some("node ids that several processes use")
+    } else if disk.needs_inventory || !is_listed && disk.foreign_since.is_some() {
+        Some("nodes whose inventory is outstanding")
+    } else if !is_listed && reported > known {
+        Some("nodes that report more chunks than the coordinator knows")
+    } else {
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::row::{CHUNKS_HTTP, Contact, DesiredState, DiskState, ObservedState};
+    use crate::units::ByteSize;
+
+    /// Equal nodes, and those of them that verify.
+    struct Nodes(NodeRow, Vec<NodeId>);
+
+    impl NodeLookup for Nodes {
+        fn node(&self, _: &NodeId) -> Option<&NodeRow> {
+            Some(&self.0)
+        }
+
+        fn is_late(&self, id: &NodeId) -> bool {
+            id.as_str() == "late"
+        }
+
+        fn verifiers(&self) -> &[NodeId] {
+            &self.1
+        }
+    }
+
+    fn node() -> NodeRow {
+        NodeRow {
+            addresses: Vec::new(),
+            capacity: ByteSize::ZERO,
+            capabilities: BTreeMap::new(),
+            registered_at: Timestamp::EPOCH,
+            desired: DesiredState::InService,
+            observed: ObservedState::Active,
+            contact: Contact::default(),
+            disk: DiskState::default(),
+        }
+    }
+
+    #[test]
+    fn copy_at_an_address_that_cannot_be_tested_replaces_no_other() {
+        let mut node = node();
+        node.capabilities.insert(CHUNKS_HTTP.to_owned(), "1".to_owned());
+        let chunk = ChunkRow {
+            hash: "00".into(),
+            size: ByteSize::ZERO,
+            created_at: Timestamp::EPOCH,
+            home: Some("f".into()),
+            index: 0,
+            sharers: 0,
+            unreferenced_since: None,
+            replicas: Vec::new(),
+            is_lost: false,
+        };
+        for (verifiers, has_audits, is_trusted) in [
+            (&["n1", "n2"][..], true, true),
+            (&["n1", "n2"], false, false),
+            (&["n1"], true, false),
+            (&["n1", "late"], true, false),
+            (&[], true, false),
+        ] {
+            let nodes = Nodes(
+                node.clone(),
+                verifiers.iter().copied().map(NodeId::from).collect(),
+            );
+            let doubt =
+                Outage::new(&nodes, None, BTreeMap::new(), has_audits).doubt(&chunk, &"n1".into(), &node);
+            assert_eq!(
+                doubt.is_none(),
+                is_trusted,
+                "{verifiers:?}, {has_audits}: {doubt:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn node_with_unlisted_chunks_is_in_doubt() {
+        let mut node = node();
+        assert_eq!(blind_spot(&node, 25, 25), None);
+        assert!(blind_spot(&node, 25, 24).is_some());
+        node.disk = node.disk.restored(Timestamp::EPOCH);
+        assert!(blind_spot(&node, 25, 25).is_some());
+    }
+}
