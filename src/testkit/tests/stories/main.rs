@@ -3,4 +3,5 @@
 #![cfg(test)]
 
 mod random;
+mod scene;
 mod scripted;

@@ -2,114 +2,14 @@
 
 use std::time::Duration;
 
-use rand::{RngExt as _, SeedableRng as _};
 use rustix::io::Errno;
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::time::sleep;
-use zephyrfs_client::{Request, RetrySafety, rest};
-use zephyrfs_testkit::simulation::{Simulation, in_virtual_time};
-use zephyrfs_testkit::story::{CHUNK, Dice, Kind, Plan, World as _};
+use zephyrfs_client::{Request, rest};
+use zephyrfs_testkit::simulation::in_virtual_time;
+use zephyrfs_testkit::story::{CHUNK, Kind, World as _};
 
-const MINUTE: Duration = Duration::from_secs(60);
-
-/// Nodes in one zone.
-struct Scene {
-    world: Simulation,
-    dice: Dice,
-}
-
-impl Scene {
-    async fn start(nodes: usize, factor: u32) -> Self {
-        Self::of(nodes, factor, true).await
-    }
-
-    async fn of(nodes: usize, factor: u32, is_foreign: bool) -> Self {
-        let world = Simulation::start(&Plan {
-            seed: 1,
-            nodes,
-            zones: 1,
-            factor,
-            is_foreign,
-            has_default_delays: false,
-            events: Vec::new(),
-        });
-        sleep(MINUTE).await;
-        Self {
-            world,
-            dice: Dice::seed_from_u64(1),
-        }
-    }
-
-    async fn put(&mut self, id: &str, chunks: usize) {
-        let content = (0..chunks * CHUNK).map(|_| self.dice.random()).collect();
-        self.world.put(id.to_owned(), content, 1).await.unwrap();
-    }
-
-    async fn register_without_upload(&self, id: &str, hash: &str) {
-        let chunk = json!({"chunk_id": format!("{id}-0"), "hash": hash, "size": CHUNK, "index": 0});
-        self.post(
-            &["files", "register"],
-            json!({"file_id": id, "file_name": id, "file_size": CHUNK, "file_hash": hash, "chunks": [chunk]}),
-        )
-        .await;
-    }
-
-    async fn post(&self, path: &[&str], body: Value) -> Value {
-        let request = Request::post(path, &body, RetrySafety::Idempotent).unwrap();
-        self.world.operator().send(&request, MINUTE).await.unwrap().body
-    }
-
-    async fn get(&self, path: &[&str]) -> Value {
-        self.world
-            .operator()
-            .send(&Request::get(path), MINUTE)
-            .await
-            .unwrap()
-            .body
-    }
-
-    /// Drains a node. Returns the obstacle that is left after some minutes.
-    async fn drain(&self, node: usize) -> Option<String> {
-        let path = ["nodes", &format!("n{node}"), "drain"];
-        self.post(&path, json!({})).await;
-        sleep(MINUTE * 4).await;
-        let status = self.get(&path).await;
-        (status["drained"] != true).then(|| status["obstacle"].to_string())
-    }
-
-    async fn can_stop(&self, node: usize) -> bool {
-        let check = Request::get(["ok-to-stop"]).query("node_ids", format!("n{node}"));
-        self.world.operator().send(&check, MINUTE).await.unwrap().body["ok"] == true
-    }
-
-    async fn suffer(&mut self, kind: Kind, node: usize, minutes: u32) {
-        assert!(self.world.begin(kind, node, &mut self.dice).await);
-        sleep(MINUTE * minutes).await;
-    }
-
-    fn holder(&self) -> usize {
-        self.world
-            .truth()
-            .iter()
-            .position(|node| !node.chunks.is_empty())
-            .unwrap()
-    }
-
-    fn copies(&self) -> usize {
-        self.world.truth().iter().map(|node| node.chunks.len()).sum()
-    }
-
-    async fn next_pass(&self, fields: [&str; 2]) -> Value {
-        sleep(MINUTE).await;
-        let repair = self
-            .world
-            .operator()
-            .send(&Request::get(["repair"]), MINUTE)
-            .await
-            .unwrap();
-        json!(fields.map(|field| &repair.body["report"]["last_pass"][field]))
-    }
-}
+use crate::scene::{MINUTE, Scene};
 
 #[test]
 fn chunk_with_its_only_copy_on_a_silent_node_counts_as_without_source() {
