@@ -8,11 +8,14 @@ use zephyrfs_proto::rest::BackupResponse;
 
 use crate::display;
 use crate::exit::CliError;
-use crate::session::Session;
+use crate::session::{Session, post_request};
 use crate::table;
 
 /// Time for a backup, unless the user sets another one.
 const TIMEOUT: Duration = Duration::from_hours(1);
+
+/// Enough for an election or a restart. Other causes, such as a full disk or wrong credentials, need a person.
+const RETRY_TIME: Duration = Duration::from_secs(30);
 
 /// Makes a coordinator write a backup.
 ///
@@ -34,5 +37,7 @@ pub async fn create(session: &mut Session<'_>) -> Result<(), CliError> {
             ("Digest", display::text(&created.digest)),
         ])
     };
-    session.post(&path, &json!({}), retry_safety, render).await
+    let request = post_request(&path, &json!({}), retry_safety)?.retry_for(RETRY_TIME);
+    let response = session.send(&request).await?;
+    session.output.response(&response, render)
 }

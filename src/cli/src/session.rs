@@ -135,9 +135,7 @@ impl<'w> Session<'w> {
         retry_safety: RetrySafety,
         render: impl FnOnce(T) -> String,
     ) -> Result<(), CliError> {
-        let request = Request::post(path, body, retry_safety)
-            .map_err(|error| CliError::Local(format!("cannot encode the request: {error}")))?;
-        let response = self.send(&request).await?;
+        let response = self.send(&post_request(path, body, retry_safety)?).await?;
         self.output.response(&response, render)
     }
 
@@ -154,4 +152,14 @@ impl<'w> Session<'w> {
         let response = self.send(&Request::delete(path, retry_safety)).await?;
         self.output.response(&response, render)
     }
+}
+
+/// Creates a POST request with `body` as JSON.
+pub(crate) fn post_request<'r>(
+    path: &[&'r str],
+    body: &impl Serialize,
+    retry_safety: RetrySafety,
+) -> Result<Request<'r>, CliError> {
+    Request::post(path, body, retry_safety)
+        .map_err(|error| CliError::Local(format!("cannot encode the request: {error}")))
 }

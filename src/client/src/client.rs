@@ -21,7 +21,7 @@ use crate::attempt::{AttemptResult, http_client, send_once};
 use crate::endpoint::{Endpoint, Endpoints};
 use crate::error::ClientError;
 use crate::request::{Request, RetrySafety};
-use crate::response::{ApiResponse, explain, retryable};
+use crate::response::{ApiResponse, explain, is_busy, retryable};
 use crate::transport::{Http, Transport};
 
 /// A running host accepts connections much faster.
@@ -49,6 +49,8 @@ struct Exchange<'r> {
     http: Http,
     connect_timeout: Duration,
     deadline: Instant,
+    /// Start of the exchange, or the last response of a busy server.
+    failing_since: Instant,
     /// Last error of each endpoint.
     reasons: Vec<String>,
     /// At least one attempt of a write may have been applied.
@@ -117,6 +119,7 @@ impl Client {
             http,
             connect_timeout,
             deadline: Instant::now() + timeout,
+            failing_since: Instant::now(),
             reasons: Vec::new(),
             may_have_taken_effect: false,
         };
@@ -126,9 +129,12 @@ impl Client {
             if let Some(result) = self.try_endpoints(&mut exchange).await {
                 return result;
             }
+            let retry_time = request
+                .retry_time
+                .saturating_sub(exchange.failing_since.elapsed());
             let left = exchange.time_left();
             // With less time, a slow connection could not be distinguished from a slow response.
-            if left <= pause + connect_timeout {
+            if left <= pause + connect_timeout || retry_time <= pause {
                 return Err(exchange.failure());
             }
             if !is_notified && timeout - left >= NOTICE_AFTER {
@@ -136,7 +142,7 @@ impl Client {
                 notify(&format!(
                     "no response yet: {}; retrying for another {} s",
                     exchange.reasons.join(", "),
-                    left.as_secs()
+                    left.min(retry_time).as_secs()
                 ));
             }
             sleep(pause).await;
@@ -240,7 +246,12 @@ impl Exchange<'_> {
                 return Ok(Err(ClientError::Unavailable { attempts }));
             }
             AttemptResult::Response { status, body } => match retryable(status) {
-                Some(may_have_taken_effect) => (explain(status, &body), may_have_taken_effect),
+                Some(may_have_taken_effect) => {
+                    if is_busy(&body) {
+                        self.failing_since = Instant::now();
+                    }
+                    (explain(status, &body), may_have_taken_effect)
+                }
                 None => return Ok(ApiResponse::new(endpoint.to_string(), status, &body)),
             },
             AttemptResult::NotSent(reason) => (reason, false),

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::str::FromStr;
+use std::time::Duration;
 
 use rand::RngExt as _;
 use reqwest::Method;
@@ -21,6 +22,7 @@ pub struct Request<'r> {
     /// JSON.
     pub(crate) body: Option<Vec<u8>>,
     pub(crate) retry_safety: RetrySafety,
+    pub(crate) retry_time: Duration,
 }
 
 /// Effect of sending a request again after the first attempt got no response.
@@ -45,6 +47,7 @@ impl<'r> Request<'r> {
             query: Vec::new(),
             body: None,
             retry_safety: RetrySafety::ReadOnly,
+            retry_time: Duration::MAX,
         }
     }
 
@@ -87,6 +90,13 @@ impl<'r> Request<'r> {
             method: Method::PUT,
             ..Self::post(path, body, retry_safety)?
         })
+    }
+
+    /// Limits the time in which failures are retried, for a request with a long timeout. It waits longer for a busy server.
+    #[must_use]
+    pub const fn retry_for(mut self, time: Duration) -> Self {
+        self.retry_time = time;
+        self
     }
 
     /// Adds a query parameter.

@@ -90,6 +90,11 @@ pub(crate) fn retryable(status: StatusCode) -> Option<bool> {
     }
 }
 
+/// Returns true if a failure only means that the server has other work.
+pub(crate) fn is_busy(body: &[u8]) -> bool {
+    serde_json::from_slice(body).is_ok_and(|failure: Failure| failure.error.as_deref() == Some("overloaded"))
+}
+
 /// Returns the reason of a failure: the coordinator's message, or else the status with a quote from the body.
 pub(crate) fn explain(status: StatusCode, body: &[u8]) -> String {
     let failure = serde_json::from_slice(body).ok();

@@ -68,6 +68,18 @@ async fn fails_over_from_unreachable_endpoint() {
 }
 
 #[tokio::test]
+async fn limit_for_retries_applies_to_failures_but_not_to_a_busy_server() {
+    let busy = Reaction::reply(503, r#"{"error":"overloaded","details":"another backup"}"#);
+    let request = read().retry_for(Duration::from_secs(2));
+    // The pauses between these responses add up to more than the limit.
+    for (reaction, is_served) in [(no_leader(), false), (busy, true)] {
+        let server = FakeServer::start(std::iter::repeat_n(reaction, 9).chain([done()]));
+        let result = send(&[server.url()], 600_000, &request).await;
+        assert_eq!(result.is_ok(), is_served, "{result:?}");
+    }
+}
+
+#[tokio::test]
 async fn fails_over_from_replica_without_leader() {
     let (first, second) = (FakeServer::start([no_leader()]), FakeServer::start([done()]));
     for request in [read(), keyed()] {
