@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueEnum};
 use serde_json::json;
-use zephyrfs_client::Request;
+use zephyrfs_client::{ApiResponse, Request};
 use zephyrfs_proto::coordinator::NodeStats;
-use zephyrfs_proto::rest::{CheckStopResponse, NodeRecord, NodeStateResponse};
+use zephyrfs_proto::rest::{CheckStopResponse, NodeRecord, NodeStateResponse, Success};
 
 use crate::arguments::{ClientArgs, ListArgs, WriteArgs};
 use crate::display::{self, EMPTY};
@@ -59,6 +59,17 @@ pub(crate) enum NodeAction {
         id: String,
         #[command(flatten)]
         drain: DrainArgs,
+        #[command(flatten)]
+        write: WriteArgs,
+    },
+    /// Unregister a node that is gone for good, without a drain; exit code 2 if data may become unreadable
+    Unregister {
+        /// Node id
+        #[arg(value_parser = values::id)]
+        id: String,
+        /// Give up the data that only this node may have
+        #[arg(long)]
+        force: bool,
         #[command(flatten)]
         write: WriteArgs,
     },
@@ -150,6 +161,7 @@ impl NodeAction {
             Self::Decommission { id, drain, write } => {
                 begin_drain(session, &id, "decommission", drain, write).await
             }
+            Self::Unregister { id, force, write } => unregister(session, &id, force, write).await,
             Self::CancelDrain { id, write } => change(session, &id, "cancel-drain", &empty_body, write).await,
             Self::DrainStatus { id, chunks } => drain::show(session, &id, chunks).await,
             Self::Activate { id, write } => change(session, &id, "activate", &empty_body, write).await,
@@ -162,11 +174,40 @@ impl NodeAction {
     }
 }
 
-async fn check_stop(
+async fn unregister(
+    session: &mut Session<'_>,
+    id: &str,
+    force: bool,
+    write: WriteArgs,
+) -> Result<(), CliError> {
+    if !force {
+        let CheckStopResponse { ok, reasons, .. } =
+            ask_to_stop(session, vec![id.to_owned()], None).await?.read()?;
+        if !ok {
+            return Err(CliError::Rejected(display::text(&format!(
+                "{id} is not unregistered, because data may become unreadable ({}); `coordinator node ok-to-stop {id}` lists \
+                 the files. Decommission the node, or give the data up with --force",
+                reasons.join("; ")
+            ))));
+        }
+    }
+    let render = |_: Success| format!("{} is unregistered\n", display::text(id));
+    let path = ["nodes", id, "unregister"];
+    session
+        .post(
+            &path,
+            &json!({"reason": "unregistered by an operator"}),
+            write.retry_safety(),
+            render,
+        )
+        .await
+}
+
+async fn ask_to_stop(
     session: &mut Session<'_>,
     ids: Vec<String>,
     zone: Option<String>,
-) -> Result<(), CliError> {
+) -> Result<ApiResponse, CliError> {
     let query = ids
         .into_iter()
         .map(|id| ("node_ids", id))
@@ -176,7 +217,15 @@ async fn check_stop(
     });
     // The check reads all chunks of the nodes. Servers allow this time by default.
     session.set_default_timeout(Duration::from_secs(30));
-    let response = session.send(&request).await?;
+    session.send(&request).await
+}
+
+async fn check_stop(
+    session: &mut Session<'_>,
+    ids: Vec<String>,
+    zone: Option<String>,
+) -> Result<(), CliError> {
+    let response = ask_to_stop(session, ids, zone).await?;
     let CheckStopResponse { ok, message, .. } = response.read()?;
     // A closed pipe must not hide the verdict.
     let printed = session

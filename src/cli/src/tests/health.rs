@@ -58,6 +58,22 @@ fn ok_to_stop_succeeds_only_for_a_clear_yes() {
 }
 
 #[test]
+fn unregistering_a_node_gives_data_up_only_with_force() {
+    const CHECK: &str = "GET /api/v1/ok-to-stop?node_ids=a";
+    const CHANGE: &str = "POST /api/v1/nodes/a/unregister";
+    for (flag, ok, code, lines) in [
+        ("", true, 0, &[CHECK, CHANGE][..]),
+        ("", false, 2, &[CHECK]),
+        (" --force", false, 0, &[CHANGE]),
+    ] {
+        let server = server(&[json!({"ok": ok, "success": true})]);
+        let output = run_against(&server, "table", &format!("node unregister a{flag}"));
+        assert_eq!(output.code, code, "{output:?}");
+        assert_eq!(server.lines(), lines);
+    }
+}
+
+#[test]
 fn status_shows_problems_and_never_assumes_health() {
     let lost = json!({"problems": [{"severity": "critical", "summary": "Lost"}]});
     for (repair, text) in [(lost, "CRITICAL  Lost"), (json!({}), "not known")] {
