@@ -45,6 +45,8 @@ pub(crate) struct Directory {
     unreadable: Mutex<BTreeMap<ChunkId, Cause>>,
     /// Prefixes whose chunks could not be listed. Each patrol tries again.
     unlisted: Mutex<BTreeSet<u8>>,
+    /// Prefixes that another program has changed. Their chunks may come back, so the patrol lists them even if they are empty.
+    changed: Mutex<BTreeSet<u8>>,
     patrol: Mutex<Patrol>,
     /// Kind of the problem that was logged last. Locked during a check.
     problem: Mutex<Option<Discriminant<DiskError>>>,
@@ -99,6 +101,7 @@ impl Directory {
             has_news: AtomicBool::new(false),
             unreadable: Mutex::default(),
             unlisted: Mutex::default(),
+            changed: Mutex::default(),
             patrol: Mutex::default(),
             problem: Mutex::default(),
         }
@@ -196,13 +199,14 @@ impl Directory {
         {
             self.verify(id)?;
         }
+        let changed = self.changed.lock().clone();
         let patrol = &mut *self.patrol.lock();
         let mut prefixes = (0..=u8::MAX).map(|step| patrol.prefix.wrapping_add(1).wrapping_add(step));
         if patrol.pause > 0 {
             patrol.pause -= 1;
-        } else if let Some(prefix) =
-            prefixes.find(|prefix| self.totals.lock(*prefix).is_some_and(|totals| totals.chunks > 0))
-        {
+        } else if let Some(prefix) = prefixes.find(|prefix| {
+            changed.contains(prefix) || self.totals.lock(*prefix).is_some_and(|totals| totals.chunks > 0)
+        }) {
             // A difference causes an inventory, which finds all others.
             (patrol.prefix, patrol.pause) = (prefix, self.scan(prefix)?.len() as u64 / PATROL_CHUNKS);
         }
@@ -464,6 +468,7 @@ impl Directory {
             bytes: chunks.iter().map(|chunk| chunk.size).sum(),
         };
         if totals.replace(found).is_some_and(|expected| expected != found) {
+            self.changed.lock().insert(prefix);
             self.has_news.store(true, Ordering::Relaxed);
         }
         Ok(chunks)

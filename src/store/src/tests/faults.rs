@@ -230,3 +230,16 @@ fn forbidden_chunks_are_found_without_a_read_and_stay_a_fault_until_all_are_repl
     }
     assert_eq!((scan(&disks), disks.fault()), (5, None));
 }
+
+#[test]
+fn patrol_finds_a_chunk_that_is_put_back() {
+    let machine = Machine::new(1);
+    let disks = start(&machine);
+    let id = store(&disks, b"hello").to_string();
+    for content in [None, Some(b"hello".to_vec())] {
+        disks.take_news();
+        machine.disk(0).set_chunk(&id, content);
+        disks.directories()[0].patrol().unwrap();
+        assert!(disks.take_news());
+    }
+}
