@@ -34,6 +34,12 @@ impl Context {
         self.version >= Version(7)
     }
 
+    /// Returns true if the address of a node is untested until a read or an upload has reached it. Before version 8, that of
+    /// a new or pardoned node was trusted.
+    pub fn tests_all_addresses(&self) -> bool {
+        self.version >= Version(8)
+    }
+
     /// Returns true if a file with this hash meets the condition of a request. An empty `expected` means that the file must
     /// not exist. Before version 6, it also matched a file without a hash.
     pub(crate) fn is_expected_hash(&self, hash: &ContentHash, expected: &ContentHash) -> bool {

@@ -234,6 +234,10 @@ async fn record_database(export: &Path, target: &Path) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "manual: creates the fixtures of a new release in the directory RECORD_RELEASE"]
 async fn record_release() {
+    // A library that cannot be preloaded is ignored.
+    let mut date = Command::new("date");
+    let year = date.arg("+%Y").envs(CLOCK).output().unwrap().stdout;
+    assert!(year.starts_with(b"21"), "install the package faketime");
     let target = PathBuf::from(std::env::var_os("RECORD_RELEASE").unwrap());
     std::fs::create_dir_all(&target).unwrap();
     let file = |name: &str| target.join(name);

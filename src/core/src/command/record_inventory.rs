@@ -74,6 +74,8 @@ struct InventoryCounts {
     quarantined: u64,
     /// The node was drained, but it has a chunk that is certainly stored nowhere else.
     is_needed: bool,
+    /// A client has reached the current process at its address. A copy that the node fetched shows nothing of the kind.
+    has_upload: bool,
 }
 
 impl RecordInventory {
@@ -165,6 +167,9 @@ impl RecordInventory {
                 .get_or_insert_with(|| NodeRow::clone(node))
                 .disk
                 .last_removal = order.last_removal;
+        }
+        if counts.has_upload && node.disk.reach.is_untested() && context.tests_all_addresses() {
+            changed.get_or_insert_with(|| NodeRow::clone(node)).disk.reach = node.disk.reach.cleared();
         }
         mutations.extend(changed.map(|row| Mutation::PutNode(self.node.clone(), Box::new(row))));
         Ok(Effects {
@@ -287,6 +292,8 @@ impl RecordInventory {
             }
         }
         counts.is_needed |= was_drained;
+        counts.has_upload |=
+            row.state_on(&self.node) == Some(ReplicaState::Assigned) && row.created_at > node.disk.since;
         counts.found += 1;
         mutations.push(Mutation::PutChunk(id.clone(), changed));
     }

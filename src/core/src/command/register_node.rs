@@ -74,7 +74,7 @@ impl RegisterNode {
                 reactivated.map_or(node.contact, |reactivated| reactivated.contact)
             },
         );
-        let node = NodeRow {
+        let mut node = NodeRow {
             addresses: self.addresses.clone(),
             capacity: self.capacity,
             capabilities: self.capabilities.clone(),
@@ -87,6 +87,11 @@ impl RegisterNode {
                 |node| self.disk_of(node, view, context),
             ),
         };
+        let has_new_address =
+            known.is_none_or(|known| !known.exchanges_over_http() || known.addresses != node.addresses);
+        if has_new_address && node.exchanges_over_http() && context.tests_all_addresses() {
+            node.disk.reach = node.disk.reach.untested();
+        }
         let beat = HeartbeatRow {
             at: context.now,
             stats: view
@@ -167,7 +172,7 @@ impl RegisterNode {
         // A new process may not listen at the address that it advertises.
         let is_untested = is_moved || !self.is_process_of(node) || node.incarnation().is_empty();
         if is_untested && context.tracks_copies() && node.exchanges_over_http() {
-            restarted.reach.failures = restarted.reach.failures.max(1);
+            restarted.reach = restarted.reach.untested();
         }
         match (node.capabilities.get(DISK), self.capabilities.get(DISK)) {
             (Some(before), Some(now)) if before == now => DiskState {

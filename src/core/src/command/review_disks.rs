@@ -126,7 +126,7 @@ impl ReviewDisks {
         }
         for id in &self.pardoned {
             change(id, &|node| DiskState {
-                reach: node.disk.reach.cleared(),
+                reach: node.disk.reach.pardoned(context),
                 ..node.disk
             });
         }

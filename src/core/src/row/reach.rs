@@ -2,12 +2,16 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::Context;
 use crate::id::NodeId;
 use crate::units::Timestamp;
 
 /// Weight of consecutive failures at which a node is unreachable, and the weight of one that has independent support.
 const MAX_FAILURES: u32 = 9;
 const SUPPORTED: u32 = 3;
+
+/// Weight of an address that nothing has reached yet.
+const UNTESTED: u32 = 1;
 
 /// What is known about reading from a node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,6 +50,30 @@ impl Reach {
             ..self
         }
         .judged(now)
+    }
+
+    /// Returns the state of an address that has to be tested again.
+    #[must_use]
+    pub fn untested(self) -> Self {
+        Self {
+            failures: self.failures.max(UNTESTED),
+            ..self
+        }
+    }
+
+    /// Returns true if the address has neither been reached nor failed.
+    pub const fn is_untested(&self) -> bool {
+        self.failures == UNTESTED
+    }
+
+    /// Returns the state after a node that cannot be tested gets another chance.
+    #[must_use]
+    pub fn pardoned(self, context: &Context) -> Self {
+        if context.tests_all_addresses() {
+            self.cleared().untested()
+        } else {
+            self.cleared()
+        }
     }
 
     /// Returns the state without the failures.

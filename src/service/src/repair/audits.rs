@@ -70,13 +70,14 @@ impl Repairer<'_> {
                     .plus(beat.times(if is_in_doubt { SHORT_PAUSE } else { USUAL_PAUSE }))
             })
         };
+        let context = self.service.rules_context();
         let can_verify = !node_map.verifiers().is_empty();
         let mut due: Vec<_> = node_map
             .nodes()
             .filter(|node| {
                 node.row.exchanges_over_http()
                     && node.row.serves_reads()
-                    && (can_verify || node.row.disk.reach.failures > 0)
+                    && (can_verify || node.row.disk.reach.pardoned(&context) != node.row.disk.reach)
                     && due_at(node) <= now
             })
             .collect();
@@ -88,7 +89,7 @@ impl Repairer<'_> {
             (progress.at, progress.had_copy) = (now, plan.is_some());
             let reach = node.row.disk.reach;
             if plan.is_none()
-                && reach.failures > 0
+                && reach.pardoned(&context) != reach
                 && now.since(reach.failed_at) > beat.times(USUAL_PAUSE)
                 && (node_map.verifiers().iter().all(|other| other == node.id)
                     || self.service.usage_of(node.id).await?.is_empty())
