@@ -7,6 +7,8 @@
 //! At the end, one commit turns the log into that of a new replica, and a rename makes the rows its state. After a
 //! crash between these two steps, the log refers to a missing state, and no server starts.
 
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 use openraft::TokioRuntime;
@@ -14,20 +16,20 @@ use openraft::type_config::AsyncRuntime;
 use redb::Database;
 use zephyrfs_core::encoding::Version;
 use zephyrfs_core::id::{ChunkId, FileId};
-use zephyrfs_core::row::{ClusterRow, FileRow, Row};
+use zephyrfs_core::row::{ChunkRow, ClusterRow, FileRow, Row};
 use zephyrfs_core::store::RowStore;
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
 use zephyrfs_core::{Dumper, Mutation, ReadSet};
 
-use super::staging::{StagedRows, StagingWriter};
-use crate::disk::{DatabaseKind, Databases, Disk, Files, open_database};
+use super::staging::{Staged, StagedRows, StagingWriter};
+use crate::disk::{DatabaseKind, Databases, Disk, Files};
 use crate::error::StoreError;
 use crate::kv::Base;
 use crate::log::{NewLog, log_id_from_record};
 use crate::state::{LogIdRecord, State};
 use crate::types::Peer;
 
-const CACHE_BYTES: usize = 256 << 20;
+const CACHE_BYTES: usize = 32 << 20;
 
 /// Bytes to collect in memory before a commit.
 const COMMIT_BYTES: usize = 32 << 20;
@@ -64,7 +66,11 @@ struct TemporaryFiles<D: Disk>(D);
 
 impl<D: Disk> Drop for TemporaryFiles<D> {
     fn drop(&mut self) {
-        for kind in [DatabaseKind::Incoming, DatabaseKind::Staging] {
+        for kind in [
+            DatabaseKind::Incoming,
+            DatabaseKind::IncomingChecksums,
+            DatabaseKind::Staging,
+        ] {
             if let Err(error) = self.0.remove(kind) {
                 tracing::warn!(%error, "Cannot delete temporary import files; the next start or import retries");
             }
@@ -105,7 +111,8 @@ impl<D: Disk> Importer<D> {
         let temporary = TemporaryFiles(disk);
         let disk = &temporary.0;
         disk.discard_incoming()?;
-        let database = open_database(disk, DatabaseKind::Incoming, CACHE_BYTES)?;
+        disk.remove(DatabaseKind::Outvoted)?;
+        let database = disk.open_incoming(CACHE_BYTES)?.database;
         Base::create(&database)?;
         let base = Arc::new(Base::last(&database)?);
         let state = State::open(base, &disk.name(DatabaseKind::Incoming))?;
@@ -139,8 +146,8 @@ impl<D: Disk> Importer<D> {
         let mutation = match row {
             Row::Node(id, row) => Mutation::PutNode(id, Box::new(row)),
             Row::Beat(id, row) => Mutation::PutBeat(id, row),
-            Row::File(id, row) => return self.staging()?.file(&id, &row),
-            Row::Chunk(id, row) => return self.staging()?.chunk(&id, &row),
+            Row::File(id, row) => return self.staging()?.add(&Staged::File(id, row)),
+            Row::Chunk(id, row) => return self.staging()?.add(&Staged::Chunk(id, row)),
             Row::Sharer(chunk, file, index) => Mutation::PutSharer(chunk, file, index),
             Row::Release(id, row) => Mutation::PutRelease(id, row),
             Row::Request(key, row) => Mutation::PutRequest(key, row),
@@ -186,27 +193,64 @@ impl<D: Disk> Importer<D> {
         Ok(())
     }
 
-    /// Writes each file together with the chunks whose home it is, then the remaining chunks: unreferenced ones, and
+    /// Writes each file together with the chunks whose home it is. Other chunks are written by themselves: unreferenced ones, and
     /// those of deleted or replaced files whose release is unfinished.
     fn write_staged(&mut self) -> Result<(), StoreError> {
         let StagingState::Open(staging) = std::mem::replace(&mut self.staging, StagingState::Done) else {
             return Ok(());
         };
-        self.write_pending(1)?;
         let staged = staging.end()?;
-        for file in staged.files()? {
-            let (id, row) = file?;
-            self.write_file(&staged, id, row)?;
-        }
-        for chunk in staged.chunks()? {
-            let (id, row) = chunk?;
-            if row.home.is_none() || !self.is_written(&id)? {
-                self.pending.push(Mutation::PutChunk(id, row));
-                self.write_pending(1_000)?;
+        let mut has_foreign_chunks = false;
+        // Chunks with the same home. Their file follows them, if it exists.
+        let mut group = BTreeMap::<ChunkId, ChunkRow>::new();
+        for row in staged.all()? {
+            let row = row?;
+            let home = match &row {
+                Staged::Chunk(_, chunk) => chunk.home.as_ref(),
+                Staged::File(id, _) => Some(id),
+            };
+            if group
+                .values()
+                .next()
+                .is_some_and(|first| home.is_none() || first.home.as_ref() != home)
+            {
+                self.write_chunks(&mut group)?;
             }
+            match row {
+                Staged::Chunk(id, chunk) => drop(group.insert(id, chunk)),
+                Staged::File(id, file) => has_foreign_chunks |= self.write_file(id, file, &mut group)?,
+            }
+        }
+        self.write_chunks(&mut group)?;
+        self.write_pending(1)?;
+        if has_foreign_chunks {
+            self.check_chunks_exist(&staged)?;
         }
         drop(staged);
         self.temporary.0.remove(DatabaseKind::Staging)
+    }
+
+    fn write_chunks(&mut self, chunks: &mut BTreeMap<ChunkId, ChunkRow>) -> Result<(), StoreError> {
+        for (id, row) in std::mem::take(chunks) {
+            self.pending.push(Mutation::PutChunk(id, row));
+            self.write_pending(1_000)?;
+        }
+        Ok(())
+    }
+
+    fn check_chunks_exist(&self, staged: &StagedRows) -> Result<(), StoreError> {
+        for row in staged.all()? {
+            let Staged::File(id, file) = row? else { continue };
+            for chunk in &*file.chunks {
+                if !self.is_written(&chunk.id)? {
+                    return Err(inconsistent(format!(
+                        "chunk {} of file {id} is missing",
+                        chunk.id
+                    )));
+                }
+            }
+        }
+        Ok(())
     }
 
     fn is_written(&self, id: &ChunkId) -> Result<bool, StoreError> {
@@ -217,20 +261,28 @@ impl<D: Disk> Importer<D> {
         Ok(self.state.load(&reads)?.chunks.contains_key(id))
     }
 
-    fn write_file(&mut self, staged: &StagedRows, id: FileId, row: FileRow) -> Result<(), StoreError> {
-        for file_chunk in &*row.chunks {
-            let chunk = staged.chunk(&file_chunk.id)?;
-            let chunk = chunk
-                .ok_or_else(|| inconsistent(format!("chunk {} of file {id} is missing", file_chunk.id)))?;
-            if chunk.home.as_ref() == Some(&id) && chunk.index == file_chunk.index {
-                self.pending
-                    .push(Mutation::PutChunk(file_chunk.id.clone(), chunk));
-            }
-        }
-        self.pending.push(Mutation::PutFile(id, row));
+    /// Writes a file with those of `chunks` that it contains. Returns true if it has other chunks too.
+    fn write_file(
+        &mut self,
+        id: FileId,
+        row: FileRow,
+        chunks: &mut BTreeMap<ChunkId, ChunkRow>,
+    ) -> Result<bool, StoreError> {
         // Each file needs a batch of its own. In a larger batch, a file would also take over chunks that it only
         // shares.
-        self.write_pending(1)
+        self.write_pending(1)?;
+        for file_chunk in &*row.chunks {
+            if let Entry::Occupied(chunk) = chunks.entry(file_chunk.id.clone())
+                && chunk.get().index == file_chunk.index
+            {
+                let (id, chunk) = chunk.remove_entry();
+                self.pending.push(Mutation::PutChunk(id, chunk));
+            }
+        }
+        let has_others = self.pending.len() < row.chunks.len();
+        self.pending.push(Mutation::PutFile(id, row));
+        self.write_pending(1)?;
+        Ok(has_others)
     }
 
     pub(crate) fn finish_on<R: AsyncRuntime>(

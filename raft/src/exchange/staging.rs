@@ -1,8 +1,11 @@
 //! Staging of imported files and chunks.
 //!
-//! A dump contains the chunks after all files, in any order, but the state stores the chunks of a file together. Files
-//! and chunks are therefore collected in a temporary database, ordered by id.
+//! A dump contains the chunks after all files, in any order, but the state stores the chunks of a file together. Both are
+//! therefore sorted by file: in runs that fit into memory, which are appended to a temporary database and merged when read.
 
+use std::ops::Bound;
+
+use itertools::Itertools as _;
 use redb::Database;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -12,27 +15,39 @@ use zephyrfs_core::row::{ChunkRow, FileRow};
 
 use crate::disk::{DatabaseKind, Disk, open_database};
 use crate::error::StoreError;
-use crate::kv::{Base, Layer, Table};
+use crate::kv::{Base, BulkLoader, Table};
 
-const CACHE_BYTES: usize = 256 << 20;
+/// Small, because pages are written and read in order.
+const CACHE_BYTES: usize = 8 << 20;
 
-/// Approximate size of a batch in bytes.
-const PORTION: usize = 32 << 20;
+/// Approximate size of a run in bytes.
+const RUN_BYTES: usize = if cfg!(test) { 2 << 10 } else { 16 << 20 };
 
-/// The staging database uses two tables of the state with other content: encoded rows by id.
-const FILES: Table = Table::Files;
-const CHUNKS: Table = Table::Segments;
+/// Approximate memory of a row besides its key and value.
+const ROW_OVERHEAD: usize = 80;
+
+/// The staging database uses a table of the state with other content.
+const TABLE: Table = Table::Files;
+
+/// A file or a chunk. The chunks of a file come directly before it.
+#[derive(Serialize, serde::Deserialize)]
+pub(super) enum Staged {
+    Chunk(ChunkId, ChunkRow),
+    File(FileId, FileRow),
+}
 
 /// Writes files and chunks to the staging database.
 pub(super) struct StagingWriter {
-    pending: Layer,
-    // Dropped before the database that it reads.
-    base: Base,
-    database: Database,
+    run: Vec<(Vec<u8>, Vec<u8>)>,
+    run_bytes: usize,
+    runs: u32,
+    rows: u64,
+    loader: BulkLoader,
 }
 
 /// The complete staging database.
 pub(super) struct StagedRows {
+    runs: u32,
     // Dropped before the database that it reads.
     base: Base,
     _database: Database,
@@ -42,81 +57,87 @@ impl StagingWriter {
     /// Creates an empty staging database.
     pub(super) fn begin<D: Disk>(disk: &D) -> Result<Self, StoreError> {
         disk.remove(DatabaseKind::Staging)?;
-        let database = open_database(disk, DatabaseKind::Staging, CACHE_BYTES)?;
-        Base::create(&database)?;
         Ok(Self {
-            pending: Layer::default(),
-            base: Base::last(&database)?,
-            database,
+            run: Vec::new(),
+            run_bytes: 0,
+            runs: 0,
+            rows: 0,
+            loader: BulkLoader::begin(open_database(disk, DatabaseKind::Staging, CACHE_BYTES)?)?,
         })
     }
 
-    pub(super) fn file(&mut self, id: &FileId, row: &FileRow) -> Result<(), StoreError> {
-        self.add(FILES, id.as_str(), row)
-    }
-
-    pub(super) fn chunk(&mut self, id: &ChunkId, row: &ChunkRow) -> Result<(), StoreError> {
-        self.add(CHUNKS, id.as_str(), row)
-    }
-
-    fn add(&mut self, table: Table, id: &str, row: &impl Serialize) -> Result<(), StoreError> {
-        let row = encoding::encode_marked(row, Mark::Byte);
-        let row = row.map_err(|error| StoreError::corrupt(table.name(), error))?;
-        self.pending.set(table, id.as_bytes(), Some(row.into()));
-        if self.pending.bytes() > PORTION {
-            self.write()?;
+    pub(super) fn add(&mut self, row: &Staged) -> Result<(), StoreError> {
+        let (file, is_file) = match row {
+            Staged::Chunk(_, chunk) => (chunk.home.as_ref(), false),
+            Staged::File(id, _) => (Some(id), true),
+        };
+        let file = file.map_or("", FileId::as_str).as_bytes();
+        // The length keeps an id apart from those that begin with it, and the number of the row makes the key unique.
+        let (run, length) = (self.runs.to_be_bytes(), (file.len() as u32).to_be_bytes());
+        let key = [
+            &run,
+            &length,
+            file,
+            &[u8::from(is_file)],
+            &self.rows.to_be_bytes(),
+        ]
+        .concat();
+        let value = encode(row)?;
+        self.rows += 1;
+        self.run_bytes += key.len() + value.capacity() + ROW_OVERHEAD;
+        self.run.push((key, value));
+        if self.run_bytes > RUN_BYTES {
+            self.write_run()?;
         }
         Ok(())
     }
 
-    fn write(&mut self) -> Result<(), StoreError> {
-        self.base = self
-            .base
-            .commit(&self.database, &std::mem::take(&mut self.pending))?;
+    fn write_run(&mut self) -> Result<(), StoreError> {
+        self.run.sort_unstable();
+        let rows: Vec<_> = self
+            .run
+            .iter()
+            .map(|(key, value)| (&key[..], &value[..]))
+            .collect();
+        self.loader.append(TABLE, &rows)?;
+        self.run.clear();
+        (self.runs, self.run_bytes) = (self.runs + 1, 0);
         Ok(())
     }
 
     /// Ends the staging and opens its rows.
     pub(super) fn end(mut self) -> Result<StagedRows, StoreError> {
-        self.write()?;
+        self.write_run()?;
+        let database = self.loader.end()?;
         Ok(StagedRows {
-            base: self.base,
-            _database: self.database,
+            runs: self.runs,
+            base: Base::last(&database)?,
+            _database: database,
         })
     }
 }
 
 impl StagedRows {
-    /// All files, ordered by id.
-    pub(super) fn files(
+    /// All rows, grouped by file.
+    pub(super) fn all(
         &self,
-    ) -> Result<impl Iterator<Item = Result<(FileId, FileRow), StoreError>> + use<'_>, StoreError> {
-        let all = (std::ops::Bound::Unbounded, std::ops::Bound::Unbounded);
-        Ok(self.base.range(FILES, all)?.map(|pair| {
-            let (key, row) = pair?;
-            Ok((FileId::from(text(&key)?), decode(&row)?))
-        }))
-    }
-
-    /// All chunks, ordered by id.
-    pub(super) fn chunks(
-        &self,
-    ) -> Result<impl Iterator<Item = Result<(ChunkId, ChunkRow), StoreError>> + use<'_>, StoreError> {
-        let all = (std::ops::Bound::Unbounded, std::ops::Bound::Unbounded);
-        Ok(self.base.range(CHUNKS, all)?.map(|pair| {
-            let (key, row) = pair?;
-            Ok((ChunkId::from(text(&key)?), decode(&row)?))
-        }))
-    }
-
-    pub(super) fn chunk(&self, id: &ChunkId) -> Result<Option<ChunkRow>, StoreError> {
-        let row = self.base.get(CHUNKS, id.as_str().as_bytes())?;
-        row.map(|row| decode(&row)).transpose()
+    ) -> Result<impl Iterator<Item = Result<Staged, StoreError>> + use<'_>, StoreError> {
+        let runs = (0..self.runs).map(|run| {
+            let (start, end) = (run.to_be_bytes(), (run + 1).to_be_bytes());
+            self.base
+                .range(TABLE, (Bound::Included(&start), Bound::Excluded(&end)))
+        });
+        let runs: Vec<_> = runs.try_collect()?;
+        let merged = runs.into_iter().kmerge_by(|one, other| match (one, other) {
+            (Ok((one, _)), Ok((other, _))) => one.get(size_of::<u32>()..) < other.get(size_of::<u32>()..),
+            (one, _) => one.is_err(),
+        });
+        Ok(merged.map(|pair| decode(&pair?.1)))
     }
 }
 
-fn text(key: &[u8]) -> Result<&str, StoreError> {
-    std::str::from_utf8(key).map_err(|error| StoreError::corrupt("staging", error))
+fn encode(row: &impl Serialize) -> Result<Vec<u8>, StoreError> {
+    encoding::encode_marked(row, Mark::Byte).map_err(|error| StoreError::corrupt("staging", error))
 }
 
 fn decode<T: DeserializeOwned>(row: &[u8]) -> Result<T, StoreError> {
