@@ -55,7 +55,7 @@ async fn backup_on_s3_is_restored_after_a_dry_run() {
         .iter()
         .map(|(name, value)| (*name, value.as_str()))
         .collect();
-    variables.push(("BACKUP_LOCATION", "s3://backups/production/a"));
+    variables.push(("BACKUP_LOCATION", "s3://backups/production/ä~1"));
     let mut node = TestNode::start_with(&variables, &[]).await;
     node.register_nodes(3).await;
     for file in ["kept", "replaced", "deleted"] {
@@ -67,7 +67,7 @@ async fn backup_on_s3_is_restored_after_a_dry_run() {
     let created: Value = serde_json::from_str(succeeded(&created)).unwrap();
     let path = created["path"].as_str().unwrap();
     assert!(
-        path.starts_with("s3://backups/production/a/coordinator-"),
+        path.starts_with("s3://backups/production/ä~1/coordinator-"),
         "{path}"
     );
     let before = node.rest().get("/api/v1/files?limit=100").await.body;
@@ -297,4 +297,29 @@ async fn next_leader_continues_scheduled_backups() {
     .await;
     assert!(Path::new(&by_hand).exists(), "the schedule deleted {by_hand}");
     cluster.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn backups_that_moved_with_the_data_directory_are_restored_as_the_manual_says() {
+    let root = TempDir::new().unwrap();
+    let (data, old) = (root.path().join("data"), root.path().join("data.old"));
+    let mut node = TestNode::start_at(&data).await;
+    node.register_nodes(3).await;
+    register(&node, "kept").await;
+    succeeded(&backup(&["create"], &[("COORDINATOR_ENDPOINT", node.rest().base())]).await);
+    assert_eq!(node.stop().await, Some(0));
+    std::fs::rename(&data, &old).unwrap();
+    let data_path = ("DATA_PATH", data.to_str().unwrap());
+    let failed = backup(&["restore", "latest"], &[data_path]).await;
+    assert!(failed.stderr.contains("set BACKUP_LOCATION"), "{failed:?}");
+    let moved = old.join("backups");
+    succeeded(
+        &backup(
+            &["restore", "latest"],
+            &[data_path, ("BACKUP_LOCATION", moved.to_str().unwrap())],
+        )
+        .await,
+    );
+    let restored = TestNode::start_at(&data).await;
+    assert_eq!(restored.rest().get("/api/v1/files/kept").await.status, 200);
 }

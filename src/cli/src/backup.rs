@@ -28,6 +28,7 @@ pub async fn create(session: &mut Session<'_>) -> Result<(), CliError> {
     let retry_safety = RetrySafety::Idempotent;
     let render = |created: BackupResponse| {
         table::fields([
+            ("Result", display::text(&created.message)),
             ("Backup", display::text(&created.path)),
             (
                 "Size",

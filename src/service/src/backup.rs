@@ -2,14 +2,16 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
+use tokio::time::timeout;
 use tracing::{error, info};
-use zephyrfs_core::Engine;
-use zephyrfs_core::engine::{At, EngineError};
+use zephyrfs_core::engine::{At, EngineError, Freshness};
 use zephyrfs_core::row::Row;
 use zephyrfs_core::units::Timestamp;
+use zephyrfs_core::{Engine, ReadSet};
 use zephyrfs_runtime::panics;
 
 use crate::backups::{BackupError, BackupStore, Description, Location, WrittenBackup, surplus};
@@ -18,6 +20,9 @@ use crate::engine_error::translate;
 use crate::error::ServiceError;
 use crate::request::RequestContext;
 use crate::state::Service;
+
+/// Time for a replica to apply all acknowledged writes before its backup counts as stale.
+const CATCH_UP_TIME: Duration = Duration::from_secs(10);
 
 /// Error that prevented the work with backups.
 #[derive(Debug, thiserror::Error)]
@@ -150,6 +155,7 @@ impl Backups {
         info!(
             path = written.value.path,
             rows = written.value.rows,
+            is_stale = written.value.is_stale,
             "Backup written"
         );
         Ok(written)
@@ -177,7 +183,14 @@ async fn write(
     abandoned: &AtomicBool,
 ) -> Result<At<WrittenBackup>, WriteFailed> {
     let now = engine.now();
-    let description = Description::new(engine.status().cluster_id, now, is_scheduled);
+    let mut description = Description::new(engine.status().cluster_id, now, is_scheduled);
+    // Without a leader, a backup is needed most.
+    let caught_up = timeout(
+        CATCH_UP_TIME,
+        engine.view(ReadSet::default(), Freshness::default()),
+    )
+    .await;
+    description.is_stale = !matches!(caught_up, Ok(Ok(_)));
     location.prepare()?;
     let store = BackupStore::open(location)?;
     let mut backup = store.create(now).map_err(BackupError::from)?;

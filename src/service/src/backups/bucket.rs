@@ -1,18 +1,9 @@
 //! Client of an S3 bucket, configured by the `AWS_*` environment variables.
 
-use std::path::PathBuf;
-use std::time::Duration;
-
 use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Key};
-use object_store::client::{ClientOptions, HttpClient, HttpConnector};
-use zephyrfs_tls::{ClientFiles, TlsError};
 
+use super::connector::Connector;
 use super::error::BackupError;
-
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Maximum time without any progress of a request.
-const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Without any of these, the client would ask the cloud's metadata service, which most machines do not have.
 const CREDENTIALS: [Key; 5] = [
@@ -39,7 +30,8 @@ pub(super) fn open(bucket: &str, location: String) -> Result<AmazonS3, BackupErr
     }
     let connector = Connector::new()?;
     let build_without = |omitted: Option<Key>| {
-        let mut builder = AmazonS3Builder::new();
+        // Backups are deleted one by one, and some servers lack the request for many.
+        let mut builder = AmazonS3Builder::new().with_disable_bulk_delete(true);
         for variable in variables.iter().filter(|variable| Some(variable.key) != omitted) {
             builder = builder.with_config(variable.key, &variable.value);
         }
@@ -117,31 +109,4 @@ fn is_url(value: &str) -> bool {
     let uri = value.parse::<http::Uri>();
     uri.is_ok_and(|uri| matches!(uri.scheme_str(), Some("http" | "https")))
         && reqwest::Url::parse(value).is_ok()
-}
-
-/// Connects to the server with the same TLS library as all other connections.
-#[derive(Debug, Clone)]
-struct Connector(reqwest::Client);
-
-impl Connector {
-    fn new() -> Result<Self, BackupError> {
-        let files = ClientFiles {
-            ca: std::env::var_os("AWS_CA_BUNDLE")
-                .filter(|path| !path.is_empty())
-                .map(PathBuf::from),
-            identity: None,
-        };
-        let client = reqwest::Client::builder()
-            .tls_backend_preconfigured(files.config("http/1.1")?)
-            .connect_timeout(CONNECT_TIMEOUT)
-            .read_timeout(READ_TIMEOUT)
-            .build();
-        Ok(Self(client.map_err(|error| TlsError::Setup(error.to_string()))?))
-    }
-}
-
-impl HttpConnector for Connector {
-    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(HttpClient::new(self.0.clone()))
-    }
 }

@@ -26,6 +26,9 @@ pub struct Description {
     pub bytes: u64,
     /// Digest of the rows, in hex.
     pub digest: String,
+    /// The replica had no leader, so acknowledged writes may be missing.
+    #[serde(default)]
+    pub is_stale: bool,
 }
 
 impl Description {
@@ -41,6 +44,7 @@ impl Description {
             files: 0,
             bytes: 0,
             digest: String::new(),
+            is_stale: false,
         }
     }
 

@@ -57,6 +57,18 @@ impl Location {
         }
     }
 
+    /// Returns the folder that programs before 0.10 used instead of this one, if it differs: they escaped unusual characters.
+    pub fn escaped(&self) -> Option<Self> {
+        let Self::Bucket { name, folder } = self else {
+            return None;
+        };
+        let escaped = path::Path::from(folder.as_str()).to_string();
+        (escaped != *folder).then(|| Self::Bucket {
+            name: name.clone(),
+            folder: escaped,
+        })
+    }
+
     /// Returns the full name of a file.
     pub(super) fn full_name(&self, file: &str) -> String {
         match self {
@@ -106,8 +118,9 @@ impl Location {
                 Ok(Arc::new(store.with_fsync(true)))
             }
             Self::Bucket { name, folder } => {
+                let folder = path::Path::parse(folder).map_err(|error| failed(error.into()))?;
                 let store = bucket::open(name, self.to_string())?;
-                Ok(Arc::new(PrefixStore::new(store, folder.as_str())))
+                Ok(Arc::new(PrefixStore::new(store, folder)))
             }
         }
     }
@@ -169,6 +182,21 @@ mod tests {
         ] {
             assert_eq!(Location::parse(text), expected, "{text}");
         }
+    }
+
+    #[test]
+    fn only_unusual_folders_had_another_name() {
+        let escaped = |text| {
+            Location::parse(text)
+                .unwrap()
+                .escaped()
+                .map(|old| old.to_string())
+        };
+        assert_eq!(
+            escaped("s3://b/münchen/a~1").unwrap(),
+            "s3://b/m%C3%BCnchen/a%7E1"
+        );
+        assert_eq!((escaped("s3://b/a/b c"), escaped("münchen")), (None, None));
     }
 
     #[test]

@@ -60,6 +60,8 @@ pub struct WrittenBackup {
     pub rows: u64,
     /// Digest of the rows.
     pub digest: DumpDigest,
+    /// Acknowledged writes may be missing.
+    pub is_stale: bool,
 }
 
 /// Backups of a location.
@@ -238,6 +240,7 @@ impl NewBackup<'_> {
             bytes,
             rows,
             digest,
+            is_stale: description.is_stale,
         })
     }
 }

@@ -7,11 +7,10 @@ use std::thread::JoinHandle;
 
 use bytes::{Buf as _, Bytes};
 use futures::StreamExt as _;
-use object_store::ObjectStoreExt as _;
-use object_store::buffered::BufWriter;
 use object_store::path::Path;
-use tokio::io::AsyncWriteExt as _;
+use object_store::{MultipartUpload, ObjectStoreExt as _, PutPayload};
 use tokio::runtime::Builder;
+use tokio_util::task::AbortOnDropHandle;
 use zephyrfs_runtime::panics;
 
 use super::error::BackupError;
@@ -22,9 +21,6 @@ const QUEUE: usize = 4;
 
 /// Size of the parts of an upload. S3 allows 10,000 parts.
 const PART_BYTES: usize = 16 << 20;
-
-/// Number of parts that are sent at the same time.
-const CONCURRENT_PARTS: usize = 2;
 
 /// Writer for a file, which exists only after [`Self::finish`].
 pub(super) struct Upload {
@@ -155,14 +151,65 @@ fn in_thread<F: Future<Output = io::Result<()>>>(
 
 async fn upload(location: &Location, path: Path, pieces: &Receiver<Piece>) -> io::Result<()> {
     let store = location.open().map_err(io::Error::other)?;
-    let mut writer = BufWriter::with_capacity(store, path, PART_BYTES).with_max_concurrency(CONCURRENT_PARTS);
+    let mut parts = Parts {
+        pieces,
+        rest: Bytes::new(),
+    };
+    let (first, is_last) = parts.next()?;
+    if is_last {
+        return Ok(store.put(&path, first).await.map(drop)?);
+    }
+    let mut upload = store.put_multipart(&path).await?;
+    let result = upload_parts(&mut *upload, first, parts).await;
+    if result.is_err()
+        && let Err(error) = upload.abort().await
+    {
+        tracing::warn!(%error, "Cannot delete an incomplete backup; it takes up space");
+    }
+    result
+}
+
+/// Sends one part at a time, while the next one is collected.
+async fn upload_parts(
+    upload: &mut dyn MultipartUpload,
+    first: PutPayload,
+    mut parts: Parts<'_>,
+) -> io::Result<()> {
+    let mut sending = AbortOnDropHandle::new(tokio::spawn(upload.put_part(first)));
     loop {
-        match pieces.recv() {
-            Ok(Piece::Data(bytes)) => writer.put(bytes).await?,
-            Ok(Piece::End) => return writer.shutdown().await,
-            Err(_) => {
-                writer.abort().await?;
-                return Err(io::Error::other(BackupError::Abandoned));
+        let (part, is_last) = parts.next()?;
+        sending.await??;
+        if is_last {
+            if part.content_length() > 0 {
+                upload.put_part(part).await?;
+            }
+            return Ok(upload.complete().await.map(drop)?);
+        }
+        sending = AbortOnDropHandle::new(tokio::spawn(upload.put_part(part)));
+    }
+}
+
+/// Collects pieces into parts. Some servers require that all but the last have the same size.
+struct Parts<'a> {
+    pieces: &'a Receiver<Piece>,
+    rest: Bytes,
+}
+
+impl Parts<'_> {
+    /// Returns the next part, and true if it is the last one.
+    fn next(&mut self) -> io::Result<(PutPayload, bool)> {
+        let (mut part, mut room) = (Vec::new(), PART_BYTES);
+        loop {
+            let taken = self.rest.split_to(self.rest.len().min(room));
+            room -= taken.len();
+            part.extend((!taken.is_empty()).then_some(taken));
+            if room == 0 {
+                return Ok((PutPayload::from_iter(part), false));
+            }
+            match self.pieces.recv() {
+                Ok(Piece::Data(bytes)) => self.rest = bytes,
+                Ok(Piece::End) => return Ok((PutPayload::from_iter(part), true)),
+                Err(_) => return Err(io::Error::other(BackupError::Abandoned)),
             }
         }
     }

@@ -1,12 +1,14 @@
 //! `coordinator backup list`.
 
+use std::io::ErrorKind;
+
 use clap::Args;
 use serde::Serialize;
 use zephyrfs_cli::display::{self, EMPTY};
 use zephyrfs_cli::exit::CliError;
 use zephyrfs_cli::output::{Format, Output};
 use zephyrfs_cli::table::{self, Align};
-use zephyrfs_service::backups::{BackupError, BackupStore, StoredBackup};
+use zephyrfs_service::backups::{BackupError, BackupStore, Location, StoredBackup};
 
 use crate::config::{Config, ConfigArgs};
 use crate::tools::settings;
@@ -28,6 +30,7 @@ struct ListedBackup {
     size_bytes: u64,
     is_verified: bool,
     is_scheduled: bool,
+    is_stale: bool,
     /// Null if the backup was never verified, like the others.
     files: Option<u64>,
     index: Option<u64>,
@@ -42,7 +45,7 @@ impl ListCommand {
     /// `Config`; `Local` if the location cannot be read; `Output`.
     pub(crate) async fn run(&self, output: &mut Output<'_>) -> Result<(), CliError> {
         let loaded = settings::load(&self.config)?;
-        let (_, backups) = stored(&loaded.config).await?;
+        let (_, backups) = stored(&loaded.config, output).await?;
         let backups: Vec<ListedBackup> = backups.into_iter().map(ListedBackup::from).collect();
         output.result(&backups, |backups| render(backups))
     }
@@ -58,6 +61,7 @@ impl From<StoredBackup> for ListedBackup {
             size_bytes: backup.bytes,
             is_verified: description.is_some(),
             is_scheduled: description.is_some_and(|description| description.is_scheduled),
+            is_stale: description.is_some_and(|description| description.is_stale),
             files: description.map(|description| description.files),
             index: description.map(|description| description.index),
             digest: description.map(|description| description.digest.clone()),
@@ -77,6 +81,7 @@ fn render(backups: &[ListedBackup]) -> String {
     let row = |backup: &ListedBackup| {
         let state = match (backup.is_verified, backup.is_scheduled) {
             (false, _) => "not verified",
+            _ if backup.is_stale => "verified, may be stale",
             (true, true) => "verified, scheduled",
             (true, false) => "verified",
         };
@@ -95,9 +100,36 @@ fn render(backups: &[ListedBackup]) -> String {
 ///
 /// # Errors
 /// `Local` if the location cannot be read.
-pub(super) async fn stored(config: &Config) -> Result<(BackupStore, Vec<StoredBackup>), CliError> {
-    let failed = |error: BackupError| CliError::Local(error.to_string());
-    let store = BackupStore::open(&config.backup_location()).map_err(failed)?;
-    let backups = store.list().await.map_err(failed)?;
+pub(super) async fn stored(
+    config: &Config,
+    output: &mut Output<'_>,
+) -> Result<(BackupStore, Vec<StoredBackup>), CliError> {
+    let location = config.backup_location();
+    let found = list(&location).await.map_err(|error| match error {
+        BackupError::Directory { ref path, ref source } if source.kind() == ErrorKind::NotFound && path.starts_with(&config.data_path) => {
+            CliError::Local(format!(
+                "{error}; if you moved the data directory, the backups moved with it: set BACKUP_LOCATION to their absolute path"
+            ))
+        }
+        error => CliError::Local(error.to_string()),
+    })?;
+    // A policy may allow only the configured folder.
+    if let Some(old) = location.escaped()
+        && let Ok(older) = list(&old).await
+        && !older.1.is_empty()
+    {
+        output.note(&format!(
+            "programs before 0.10 wrote their backups to {old}; set BACKUP_LOCATION to use them"
+        ));
+        if found.1.is_empty() {
+            return Ok(older);
+        }
+    }
+    Ok(found)
+}
+
+async fn list(location: &Location) -> Result<(BackupStore, Vec<StoredBackup>), BackupError> {
+    let store = BackupStore::open(location)?;
+    let backups = store.list().await?;
     Ok((store, backups))
 }

@@ -1,5 +1,6 @@
 //! `coordinator backup restore`.
 
+use std::collections::BTreeSet;
 use std::io::Read;
 
 use clap::Args;
@@ -44,7 +45,7 @@ impl RestoreCommand {
     pub(crate) async fn run(&self, output: &mut Output<'_>) -> Result<(), CliError> {
         let loaded = settings::load(&self.config)?;
         let config = &loaded.config;
-        let (store, backups) = stored(config).await?;
+        let (store, backups) = stored(config, output).await?;
         let backup = find(&backups, &self.name)?;
         if self.name == LATEST {
             for newer in backups.iter().take_while(|newer| newer.name != backup.name) {
@@ -60,6 +61,13 @@ impl RestoreCommand {
                     "{} was not verified when it was written; it is verified now",
                     display::escaped(&backup.name)
                 ));
+            }
+            if backup
+                .description
+                .as_ref()
+                .is_some_and(|description| description.is_stale)
+            {
+                output.note("this backup may lack acknowledged writes, because its replica had no leader");
             }
             output.note(&format!(
                 "restoring {} of {}",
@@ -108,9 +116,41 @@ fn find<'b>(backups: &'b [StoredBackup], name: &str) -> Result<&'b StoredBackup,
         LATEST => backup.description.is_some(),
         name => backup.name == name,
     };
-    backups.iter().find(is_meant).ok_or_else(|| {
+    let backup = backups.iter().find(is_meant).ok_or_else(|| {
         let name = display::escaped(name);
         CliError::NotFound(format!("no backup {name}; see `coordinator backup list`"))
+    })?;
+    match doubt_about_newest(backups).filter(|_| name == LATEST) {
+        Some((other, reason)) => Err(CliError::Rejected(format!(
+            "the newest backup is {}, but {} {reason}; name the one that you want, see `coordinator backup list`",
+            display::escaped(&backup.name),
+            display::escaped(&other.name)
+        ))),
+        None => Ok(backup),
+    }
+}
+
+/// Returns an earlier backup that may be the better one, and the reason.
+fn doubt_about_newest(backups: &[StoredBackup]) -> Option<(&StoredBackup, String)> {
+    let mut verified = backups
+        .iter()
+        .filter_map(|backup| Some((backup, backup.description.as_ref()?)));
+    let (_, newest) = verified.next()?;
+    let mut clusters = BTreeSet::from([&newest.cluster_id]);
+    verified.find_map(|(backup, earlier)| {
+        // A coordinator that lost its disk starts a new, empty cluster. A restored one has a new id too, but its files.
+        let reason = if clusters.insert(&earlier.cluster_id) && earlier.files > newest.files.saturating_mul(2)
+        {
+            format!(
+                "is from another cluster and has {} files instead of {}",
+                earlier.files, newest.files
+            )
+        } else if newest.is_stale && earlier.cluster_id == newest.cluster_id && earlier.index > newest.index {
+            "contains later writes".to_owned()
+        } else {
+            return None;
+        };
+        Some((backup, reason))
     })
 }
 
@@ -132,4 +172,38 @@ fn each_row(
 
 fn unreadable(error: &DumpReadError) -> CliError {
     CliError::Local(error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use zephyrfs_core::units::Timestamp;
+    use zephyrfs_service::backups::Description;
+
+    use super::*;
+
+    #[test]
+    fn latest_is_refused_if_an_earlier_backup_may_be_the_better_one() {
+        let backup = |(cluster, files, index, is_stale): (&str, u64, u64, bool)| {
+            let mut description = Description::new(cluster.to_owned(), Timestamp::EPOCH, true);
+            (description.files, description.index, description.is_stale) = (files, index, is_stale);
+            StoredBackup {
+                name: format!("{cluster}{index}"),
+                bytes: 0,
+                modified_at: Timestamp::EPOCH,
+                description: Some(description),
+            }
+        };
+        for (newest, is_refused) in [
+            (("empty", 0, 3, false), true),
+            (("empty", 2, 9, false), true),
+            (("restored", 19, 60, false), false),
+            (("a", 0, 60, false), false),
+            (("a", 20, 50, true), false),
+            (("a", 20, 49, true), true),
+        ] {
+            let backups = [newest, ("a", 20, 50, false), ("a", 900, 40, false)].map(backup);
+            assert_eq!(find(&backups, LATEST).is_err(), is_refused, "{newest:?}");
+            assert!(find(&backups, &backups[0].name).is_ok());
+        }
+    }
 }
