@@ -77,7 +77,8 @@ pub enum StoreError {
     },
     /// A database cannot be read.
     #[error(
-        "{path} is damaged: {reason}; restore the data directory from a backup, or move it away so that it rejoins"
+        "{path} is damaged: {reason}; this replica copies the data of the others if they have a leader when it starts; if there \
+         are no others, move the data directory away and run `coordinator backup restore`"
     )]
     Damaged {
         /// Path of the file.
@@ -193,6 +194,35 @@ pub enum StoreError {
     /// An earlier failure stopped the store.
     #[error("the store stopped after an earlier failure: {0}")]
     Stopped(String),
+    /// A page of the state differs from its checksum. Only a full check shows if data is lost.
+    #[error(
+        "{path} may be damaged: {reason}; check the disk, and start this replica again: it verifies the whole file, and copies \
+         the data of the other replicas if necessary"
+    )]
+    Suspect {
+        /// Path of the file.
+        path: String,
+        /// Description of the difference.
+        reason: String,
+    },
+    /// The rows differ from those of the majority.
+    #[error(
+        "{path} has other rows than the majority of the replicas; start this replica again while the others have a leader, so \
+         that it copies their data; if they are lost, run `coordinator recover`"
+    )]
+    Outvoted {
+        /// Path of the state database.
+        path: String,
+    },
+    /// A file of a running replica has disappeared.
+    #[error(
+        "{path} was deleted or moved while this replica was running; put the data directory back, or start this replica again \
+         so that it copies the data of the others; if there are no others, run `coordinator backup restore`"
+    )]
+    Deleted {
+        /// Path of the file.
+        path: String,
+    },
 }
 
 impl StoreError {
@@ -205,6 +235,7 @@ impl StoreError {
                 | Self::OlderCopy { .. }
                 | Self::Mismatched { .. }
                 | Self::Corrupt { .. }
+                | Self::Outvoted { .. }
         )
     }
 

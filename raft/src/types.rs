@@ -98,6 +98,11 @@ pub enum LogData {
     Command(LogCommand),
     /// From this entry on, replicas may write data of this version.
     RaiseVersion(Version),
+    /// Each replica computes a digest of its state at this entry. Needs data version 8.
+    Checkpoint {
+        /// The digest covers all rows, not only the latest writes.
+        is_full: bool,
+    },
 }
 
 impl LogData {
@@ -105,7 +110,7 @@ impl LogData {
     pub(crate) fn size(&self) -> usize {
         match self {
             Self::Command(command) => command.encoded.bytes.len(),
-            Self::RaiseVersion(_) => 0,
+            Self::RaiseVersion(_) | Self::Checkpoint { .. } => 0,
         }
     }
 
@@ -121,7 +126,7 @@ impl LogData {
     pub(crate) fn timeline(&self) -> Option<&Timeline> {
         match self {
             Self::Command(command) => command.timeline.as_deref(),
-            Self::RaiseVersion(_) => None,
+            Self::RaiseVersion(_) | Self::Checkpoint { .. } => None,
         }
     }
 }
@@ -131,6 +136,7 @@ impl fmt::Display for LogData {
         match self {
             Self::Command(command) => command.fmt(f),
             Self::RaiseVersion(version) => write!(f, "raise the cluster's version to {version}"),
+            Self::Checkpoint { .. } => f.write_str("checkpoint"),
         }
     }
 }

@@ -56,6 +56,7 @@ CASES = {
     ),
     "CoordinatorCertificateUnusable": Case({"coordinator_tls_files_unusable": "0x5 1x100"}),
     "CoordinatorRepairStopped": Case({"coordinator_repair_braked": "0x5 1x100"}),
+    "CoordinatorReplicasDiffer": Case({'coordinator_problems{kind="replicas_differ"}': "0x5 1x100"}),
     "CoordinatorFilesUnreadable": Case({"coordinator_chunks_without_source": "0x5 7x100"}),
     "CoordinatorNodeDead": Case({'coordinator_problems{kind="nodes_dead"}': "0x5 1x100"}),
     "CoordinatorUnderReplicated": Case(

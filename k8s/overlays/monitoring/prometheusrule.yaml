@@ -77,6 +77,12 @@ spec:
           labels: {severity: critical}
           annotations:
             summary: Many storage nodes are silent, so repair has stopped.
+        - alert: CoordinatorReplicasDiffer
+          expr: coordinator_problems{kind="replicas_differ"} > 0
+          for: 1m
+          labels: {severity: critical}
+          annotations:
+            summary: The replicas have different data, and no majority agrees.
         - alert: CoordinatorFilesUnreadable
           expr: coordinator_chunks_without_source > 0
           for: 10m

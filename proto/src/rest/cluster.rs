@@ -56,6 +56,9 @@ pub struct ClusterStatus {
     /// Why the data version has not risen to the newest one that the replica that answers supports. Null if it has.
     #[schema(required)]
     pub upgrade: Option<String>,
+    /// Age and result of the last comparison of the rows of all replicas. Null if there was none.
+    #[schema(required)]
+    pub verification: Option<String>,
     /// Settings of the cluster that decide about data. Empty before the first leader.
     #[serde(default)]
     #[schema(required)]

@@ -1,18 +1,16 @@
 //! Object-safe operations on the databases of a disk.
 
-use redb::Database;
-
-use super::open::open_database;
+use super::open::{CheckedDatabase, open_checked};
 use super::{DatabaseKind, Disk};
 use crate::error::StoreError;
 
 /// Operations on whole databases.
 pub(crate) trait Databases: Send + Sync {
-    /// Opens a database; creates it if it does not exist.
+    /// Opens the database of an incoming snapshot; creates it if it does not exist.
     ///
     /// # Errors
     /// The reason, with advice for the operator.
-    fn open_database(&self, kind: DatabaseKind, cache_size: usize) -> Result<Database, StoreError>;
+    fn open_incoming(&self, cache_size: usize) -> Result<CheckedDatabase, StoreError>;
 
     /// Deletes the database of an incoming snapshot.
     ///
@@ -31,16 +29,19 @@ pub(crate) trait Databases: Send + Sync {
 }
 
 impl<D: Disk> Databases for D {
-    fn open_database(&self, kind: DatabaseKind, cache_size: usize) -> Result<Database, StoreError> {
-        open_database(self, kind, cache_size)
+    fn open_incoming(&self, cache_size: usize) -> Result<CheckedDatabase, StoreError> {
+        open_checked(self, DatabaseKind::Incoming, cache_size)
     }
 
     fn discard_incoming(&self) -> Result<(), StoreError> {
-        self.remove(DatabaseKind::Incoming)
+        self.remove(DatabaseKind::Incoming)?;
+        self.remove(DatabaseKind::IncomingChecksums)
     }
 
     fn promote_incoming(&self) -> Result<(), StoreError> {
         self.rename(DatabaseKind::Incoming, DatabaseKind::State)?;
+        // After a crash in between, the checksums are those of another database, which the next start notices.
+        self.rename(DatabaseKind::IncomingChecksums, DatabaseKind::Checksums)?;
         self.sync_directory()
     }
 

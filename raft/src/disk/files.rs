@@ -17,6 +17,7 @@ const SPACE_VALIDITY: Duration = Duration::from_millis(5);
 
 /// Databases as files in one directory: `coordinator.db` contains the state, `coordinator.log.db` the log, and
 /// `coordinator.incoming.db` a snapshot while it is received. An import also uses `coordinator.staging.db`.
+/// The checksums of the state and of a snapshot are in `coordinator.checksums` and `coordinator.incoming.checksums`.
 ///
 /// The directory `coordinator.journal` contains the log instead of `coordinator.log.db` once it exists.
 /// `coordinator.journal.new` is an unfinished copy.
@@ -34,6 +35,9 @@ pub struct Files {
     damaged_state: PathBuf,
     damaged_log: PathBuf,
     damaged_journal: PathBuf,
+    outvoted: PathBuf,
+    checksums: PathBuf,
+    incoming_checksums: PathBuf,
     space: Arc<Mutex<Option<(Instant, DiskSpace)>>>,
 }
 
@@ -61,6 +65,9 @@ impl Files {
             damaged_state: state.with_extension("damaged.db"),
             damaged_log: state.with_extension("damaged.log.db"),
             damaged_journal: state.with_extension("damaged.journal"),
+            outvoted: state.with_extension("outvoted"),
+            checksums: state.with_extension("checksums"),
+            incoming_checksums: state.with_extension("incoming.checksums"),
             space: Arc::default(),
             state,
         })
@@ -75,6 +82,9 @@ impl Files {
             DatabaseKind::New => &self.new,
             DatabaseKind::DamagedLog => &self.damaged_log,
             DatabaseKind::DamagedState => &self.damaged_state,
+            DatabaseKind::Outvoted => &self.outvoted,
+            DatabaseKind::Checksums => &self.checksums,
+            DatabaseKind::IncomingChecksums => &self.incoming_checksums,
         }
     }
 

@@ -1,5 +1,21 @@
 //! Storage of the databases and the journal: files in a directory, or memory in tests.
 
+/// Implements the locks of a `StorageBackend` by those of the backend that it wraps.
+macro_rules! forward_locks {
+    (|$this:ident| $inner:expr) => {
+        forward_locks!($this, $inner, try_lock_range -> bool, try_lock_shared_range -> bool, query_lock_range -> bool);
+        forward_locks!($this, $inner, lock_range -> (), lock_shared_range -> (), unlock_range -> ());
+    };
+    ($this:ident, $inner:expr, $($name:ident -> $output:ty),*) => {$(
+        fn $name(&self, start: Bound<u64>, end: Bound<u64>) -> Result<$output, BackendError> {
+            let $this = self;
+            $inner.$name(start, end)
+        }
+    )*};
+}
+
+mod checked;
+mod checksums;
 mod copy_on_write;
 mod database_file;
 mod databases;
@@ -12,6 +28,7 @@ mod space;
 use redb::StorageBackend;
 use zephyrfs_journal::{SEGMENT_BYTES, Storage};
 
+pub(crate) use checked::CheckedFile;
 pub use database_file::DatabaseFile;
 pub(crate) use databases::Databases;
 pub use files::Files;
@@ -20,7 +37,7 @@ pub(crate) use journal_file::JournalFile;
 pub use memory::Memory;
 #[cfg(test)]
 pub(crate) use memory::{MemoryDirectory, SharedBackend};
-pub(crate) use open::{open_database, open_database_read_only};
+pub(crate) use open::{CheckedDatabase, open_checked, open_database, open_database_read_only};
 pub use space::DiskSpace;
 
 use crate::error::StoreError;
@@ -42,6 +59,12 @@ pub enum DatabaseKind {
     DamagedLog,
     /// A state that was replaced because the replica had lost data.
     DamagedState,
+    /// Checksums of the pages of the state.
+    Checksums,
+    /// Checksums of the pages of an incoming snapshot.
+    IncomingChecksums,
+    /// An empty file that says that the state differs from that of the majority.
+    Outvoted,
 }
 
 impl DatabaseKind {
@@ -49,7 +72,15 @@ impl DatabaseKind {
     const fn marker_table(self) -> &'static str {
         match self {
             Self::Log | Self::DamagedLog => "values",
-            Self::State | Self::Incoming | Self::Staging | Self::New | Self::DamagedState => "meta",
+            _ => "meta",
+        }
+    }
+
+    /// The file with the checksums of a state.
+    const fn checksums(self) -> Self {
+        match self {
+            Self::Incoming => Self::IncomingChecksums,
+            _ => Self::Checksums,
         }
     }
 }

@@ -2,12 +2,28 @@
 
 use std::io;
 use std::ops::Bound;
+use std::sync::Arc;
 
+use redb::backends::InMemoryBackend;
 use redb::{Builder, Database, DatabaseError, ReadableDatabase, StorageBackend, StorageError, TableHandle};
 
+use super::checked::{CheckedBackend, CheckedFile, is_remnant};
 use super::copy_on_write::CopyOnWrite;
 use super::{DatabaseKind, Disk};
 use crate::error::{Doing, StoreError};
+
+/// A state up to this size is checked completely at each start, so that damage shows before the replica takes part. In tests,
+/// small states use the checksums from their last run too.
+const CHECKED_AT_START: u64 = if cfg!(test) { 0 } else { 64 << 20 };
+
+/// Beginning of every file of redb.
+const REDB_MAGIC: &[u8] = b"redb\x1a\x0a\xa9\x0d\x0a";
+
+/// A state whose reads are verified.
+pub(crate) struct CheckedDatabase {
+    pub(crate) database: Database,
+    pub(crate) file: Arc<CheckedFile>,
+}
 
 /// Opens a database; creates it if it does not exist.
 ///
@@ -18,23 +34,46 @@ pub(crate) fn open_database<D: Disk>(
     kind: DatabaseKind,
     cache_size: usize,
 ) -> Result<Database, StoreError> {
-    if !disk.exists(kind)? {
-        // A power cut during the initialization leaves a file that looks like one of another program.
-        disk.remove(DatabaseKind::New)?;
-        let name = disk.name(DatabaseKind::New);
-        drop(open_backend(
-            disk.open(DatabaseKind::New)?,
-            name,
-            DatabaseKind::New,
-            cache_size,
-        )?);
-        disk.rename(DatabaseKind::New, kind)?;
-        disk.sync_directory()?;
-    }
-    open_backend(disk.open(kind)?, disk.name(kind), kind, cache_size)
+    create_if_missing(disk, kind, cache_size)?;
+    let (backend, path) = (disk.open(kind)?, disk.name(kind));
+    reset_if_uninitialized(&backend, &path)?;
+    open_backend(backend, path, kind, cache_size, Check::None)
 }
 
-/// Opens an existing database without changing anything on disk: a repair after a crash stays in memory.
+/// Opens the state or an incoming snapshot like [`open_database`], and verifies every read from it.
+///
+/// # Errors
+/// The reason, with advice for the operator.
+pub(crate) fn open_checked<D: Disk>(
+    disk: &D,
+    kind: DatabaseKind,
+    cache_size: usize,
+) -> Result<CheckedDatabase, StoreError> {
+    create_if_missing(disk, kind, cache_size)?;
+    let path = disk.name(kind);
+    reset_if_uninitialized(&disk.open(kind)?, &path)?;
+    check_magic(disk, kind)?;
+    let open = |kind| {
+        disk.open(kind)
+            .map(|file| Box::new(file) as Box<dyn StorageBackend>)
+    };
+    let (file, cache) = (open(kind)?, open(kind.checksums())?);
+    if file.len().map_err(file_error("read", &path))? > CHECKED_AT_START
+        && let Some(file) = CheckedFile::cached(file, cache).map_err(file_error("read", &path))?
+    {
+        let file = Arc::new(file);
+        let backend = CheckedBackend(Arc::clone(&file));
+        match open_backend(backend, path.clone(), kind, cache_size, Check::None) {
+            // The checksums may be the damaged part.
+            Err(error) if error.is_loss() || file.damage().is_some() => {}
+            opened => return opened.map(|database| CheckedDatabase { database, file }),
+        }
+    }
+    open_with_full_check(open(kind)?, open(kind.checksums())?, path, kind, cache_size)
+}
+
+/// Opens an existing database without changing anything on disk: a repair after a crash stays in memory. A state is checked
+/// completely.
 ///
 /// # Errors
 /// The reason, with advice for the operator.
@@ -47,12 +86,91 @@ pub(crate) fn open_database_read_only<D: Disk>(
         return Ok(None);
     }
     let path = disk.name(kind);
-    let copy_on_write = CopyOnWrite::new(disk.open(kind)?).map_err(|source| StoreError::File {
-        doing: "read",
-        path: path.clone(),
+    let backend = CopyOnWrite::new(disk.open(kind)?).map_err(file_error("read", &path))?;
+    reset_if_uninitialized(&backend, &path)?;
+    if kind != DatabaseKind::State {
+        return open_backend(backend, path, kind, cache_size, Check::None).map(Some);
+    }
+    check_magic(disk, kind)?;
+    let cache = Box::new(InMemoryBackend::new());
+    let opened = open_with_full_check(Box::new(backend), cache, path, kind, cache_size)?;
+    Ok(Some(opened.database))
+}
+
+fn create_if_missing<D: Disk>(disk: &D, kind: DatabaseKind, cache_size: usize) -> Result<(), StoreError> {
+    if disk.exists(kind)? {
+        return Ok(());
+    }
+    // A power cut during the initialization leaves a file that looks like one of another program.
+    let new = DatabaseKind::New;
+    disk.remove(new)?;
+    drop(open_backend(
+        disk.open(new)?,
+        disk.name(new),
+        new,
+        cache_size,
+        Check::None,
+    )?);
+    disk.rename(new, kind)?;
+    disk.sync_directory()
+}
+
+/// Tells a state that has lost its beginning from the file of another program, which must never be replaced.
+fn check_magic<D: Disk>(disk: &D, kind: DatabaseKind) -> Result<(), StoreError> {
+    let (file, path) = (disk.open(kind)?, disk.name(kind));
+    let head = read_start(&file, HEAD_BYTES, &path)?;
+    if head.is_empty() || head.starts_with(REDB_MAGIC) {
+        return Ok(());
+    }
+    let cache: Box<dyn StorageBackend> = if disk.exists(kind.checksums())? {
+        Box::new(disk.open(kind.checksums())?)
+    } else {
+        Box::new(InMemoryBackend::new())
+    };
+    if REDB_MAGIC.starts_with(&head) || is_remnant(&file, &*cache).map_err(file_error("read", &path))? {
+        let reason = "its beginning is destroyed".to_owned();
+        return Err(StoreError::Damaged { path, reason });
+    }
+    let hint = foreign_hint(&head);
+    Err(StoreError::Foreign { path, hint })
+}
+
+fn open_with_full_check(
+    file: Box<dyn StorageBackend>,
+    cache: Box<dyn StorageBackend>,
+    path: String,
+    kind: DatabaseKind,
+    cache_size: usize,
+) -> Result<CheckedDatabase, StoreError> {
+    if file.len().is_ok_and(|bytes| bytes > CHECKED_AT_START) {
+        tracing::info!(path, "Checking all pages of the database");
+    }
+    let file = Arc::new(CheckedFile::learning(file, cache).map_err(file_error("read", &path))?);
+    let backend = CheckedBackend(Arc::clone(&file));
+    let opened = open_backend(backend, path.clone(), kind, cache_size, Check::AllPages);
+    if let Some(reason) = file.damage() {
+        let reason = reason.to_owned();
+        return Err(StoreError::Damaged { path, reason });
+    }
+    let database = opened?;
+    file.trust()
+        .map_err(file_error("write the checksums of", &path))?;
+    Ok(CheckedDatabase { database, file })
+}
+
+fn file_error(doing: &'static str, path: &str) -> impl FnOnce(io::Error) -> StoreError {
+    move |source| StoreError::File {
+        doing,
+        path: path.to_owned(),
         source,
-    })?;
-    open_backend(copy_on_write, path, kind, cache_size).map(Some)
+    }
+}
+
+/// What redb verifies when it opens a file, besides its header.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Check {
+    None,
+    AllPages,
 }
 
 /// Bytes that tell whether a file is a database of this or another format.
@@ -63,25 +181,37 @@ fn open_backend(
     path: String,
     kind: DatabaseKind,
     cache_size: usize,
+    check: Check,
 ) -> Result<Database, StoreError> {
     let head = read_start(&backend, HEAD_BYTES, &path)?;
-    reset_if_uninitialized(&backend, &head, &path)?;
     let opened = Builder::new()
         .set_cache_size(cache_size)
+        .set_check_integrity_on_open(check == Check::AllPages)
         .set_repair_callback({
             let path = path.clone();
             move |session| {
-                tracing::info!(
-                    path,
-                    progress = session.progress(),
-                    "Checking the database after an unclean stop"
-                );
+                if check == Check::None {
+                    tracing::info!(
+                        path,
+                        progress = session.progress(),
+                        "Checking the database after an unclean stop"
+                    );
+                }
             }
         })
         .create_with_backend(backend);
+    let damaged = |reason| StoreError::Damaged {
+        path: path.clone(),
+        reason,
+    };
     let database = opened.map_err(|error| match error {
         DatabaseError::DatabaseAlreadyOpen | DatabaseError::LockProtocolMismatch => {
             StoreError::Locked { path: path.clone() }
+        }
+        DatabaseError::Storage(StorageError::Io(source))
+            if source.kind() == io::ErrorKind::InvalidData && head.starts_with(REDB_MAGIC) =>
+        {
+            damaged(source.to_string())
         }
         DatabaseError::Storage(StorageError::Io(source)) if source.kind() == io::ErrorKind::InvalidData => {
             StoreError::Foreign {
@@ -94,10 +224,7 @@ fn open_backend(
             path: path.clone(),
             source,
         },
-        DatabaseError::Storage(StorageError::Corrupted(reason)) => StoreError::Damaged {
-            path: path.clone(),
-            reason,
-        },
+        DatabaseError::Storage(StorageError::Corrupted(reason)) => damaged(reason),
         other => StoreError::Database {
             doing: "open a database",
             source: Box::new(other.into()),
@@ -126,7 +253,8 @@ const MAX_UNINITIALIZED_BYTES: u64 = 1 << 20;
 
 /// Truncates a file whose initialization was interrupted: it contains only zeros. Any other content stays, because it may
 /// belong to another program or to a damaged database.
-fn reset_if_uninitialized(backend: &impl StorageBackend, head: &[u8], path: &str) -> Result<(), StoreError> {
+fn reset_if_uninitialized(backend: &impl StorageBackend, path: &str) -> Result<(), StoreError> {
+    let head = &read_start(backend, HEAD_BYTES, path)?;
     let is_empty = |bytes: &[u8]| bytes.iter().all(|&byte| byte == 0);
     if head.is_empty() || !is_empty(head) {
         return Ok(());
@@ -142,11 +270,7 @@ fn reset_if_uninitialized(backend: &impl StorageBackend, head: &[u8], path: &str
             path: path.to_owned(),
         });
     }
-    backend.set_len(0).map_err(|source| StoreError::File {
-        doing: "truncate",
-        path: path.to_owned(),
-        source,
-    })?;
+    backend.set_len(0).map_err(file_error("truncate", path))?;
     tracing::info!(path, "Database initialization was interrupted; starting over");
     Ok(())
 }
@@ -159,11 +283,7 @@ fn read_start(backend: &impl StorageBackend, max_bytes: u64, path: &str) -> Resu
         backend.read(0, &mut bytes)?;
         Ok(bytes)
     };
-    read().map_err(|source| StoreError::File {
-        doing: "read",
-        path: path.to_owned(),
-        source,
-    })
+    read().map_err(file_error("read", path))
 }
 
 /// Magic number at offset 16 of a bbolt file. The previous server used this format.

@@ -50,6 +50,11 @@ impl DiskSpace {
         self.available >= self.reserve
     }
 
+    /// Returns true if an incoming snapshot may grow. It may use more than files, because it frees the space of the old state.
+    pub const fn has_room_for_snapshot(&self) -> bool {
+        self.available >= self.reserve / 2
+    }
+
     /// Returns true if the log can grow at all.
     pub const fn has_room_for_log(&self) -> bool {
         self.available >= self.reserve / LAST_SHARE

@@ -36,24 +36,38 @@ const NODES_AT_ONCE: usize = 10_000;
 
 impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
     fn read<T>(&self, read: impl FnOnce(&State) -> Result<T, StoreError>) -> Result<At<T>, EngineError> {
+        self.check_trusted()?;
         let _reading = self.log.meter().stage(Stage::Reading);
         let state = self.store.read();
-        let value = read(&state).map_err(|error| store_error(&error))?;
+        let value = read(&state).map_err(|error| self.store_error(&error))?;
         Ok(At {
             index: applied(&state),
             value,
         })
     }
+
+    /// Fails if the other replicas have shown that the data of this one is wrong.
+    fn check_trusted(&self) -> Result<(), EngineError> {
+        self.lost_data.get().map_or(Ok(()), |reason| {
+            Err(EngineError::Unavailable {
+                reason: reason.clone(),
+            })
+        })
+    }
+
+    fn store_error(&self, error: &StoreError) -> EngineError {
+        match self.store.failure() {
+            // This replica is about to stop, and another one can answer.
+            Some(reason) => EngineError::Unavailable { reason },
+            None => EngineError::Failed {
+                reason: error.to_string(),
+            },
+        }
+    }
 }
 
 fn applied(state: &State) -> AppliedIndex {
     AppliedIndex::new(state.header().applied.map_or(0, |applied| applied.index))
-}
-
-fn store_error(error: &StoreError) -> EngineError {
-    EngineError::Failed {
-        reason: error.to_string(),
-    }
 }
 
 fn events_error(error: WatchError) -> EventsError {
@@ -265,10 +279,14 @@ impl<R: AsyncRuntime, D: Disk> Engine for RaftEngine<R, D> {
     }
 
     async fn dump(&self, take: &mut (dyn FnMut(Row) -> bool + Send)) -> Result<AppliedIndex, EngineError> {
-        self.store.flush().await.map_err(|error| store_error(&error))?;
-        let (header, mut batches) = self.store.dump().map_err(|error| store_error(&error))?;
+        self.check_trusted()?;
+        self.store
+            .flush()
+            .await
+            .map_err(|error| self.store_error(&error))?;
+        let (header, mut batches) = self.store.dump().map_err(|error| self.store_error(&error))?;
         while let Some(batch) = batches.next().await {
-            let batch = batch.map_err(|error| store_error(&error))?;
+            let batch = batch.map_err(|error| self.store_error(&error))?;
             if batch.is_empty() || !batch.into_iter().all(&mut *take) {
                 return Ok(AppliedIndex::new(
                     header.applied.map_or(0, |applied| applied.index),

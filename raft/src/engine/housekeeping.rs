@@ -107,10 +107,14 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         }
     }
 
-    /// Purges the log down to `limit` bytes if the state on disk covers the purged entries. Otherwise, a later call
+    /// Purges the log down to `limit` bytes and the configured number of entries if the state on disk covers the purged entries. Otherwise, a later call
     /// purges them.
     pub(crate) async fn limit_log(&self, limit: u64) {
-        let Some(index) = self.log.excess(limit) else {
+        // openraft counts entries only since the start, so frequent restarts would let the log grow forever.
+        let unneeded = self.applied_index().saturating_sub(self.timing.keep_entries);
+        let purged = self.log.purged_index().unwrap_or(0);
+        let is_overdue = unneeded.saturating_sub(purged) / 2 > self.timing.snapshot_every;
+        let Some(index) = self.log.excess(limit).max(is_overdue.then_some(unneeded)) else {
             return;
         };
         let snapshot = self.raft.metrics().borrow_watched().snapshot;

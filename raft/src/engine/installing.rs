@@ -17,7 +17,24 @@ use crate::machine::{Position, ReceiveError, SnapshotId};
 use crate::peers::{PeerError, Replies, Requests, wire};
 use crate::state::LogIdRecord;
 
+/// Free bytes and applied index at the start of a transfer.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct SnapshotAttempt {
+    available: u64,
+    applied: u64,
+}
+
 impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
+    /// Returns true if the last snapshot did not fit, and the next one will not either. Only a transfer shows the size: the
+    /// sender's file also contains free pages.
+    pub(super) fn lacks_space_for_snapshot(&self) -> bool {
+        let failed = *self.oversized_snapshot.lock();
+        failed.is_some_and(|failed| {
+            failed.applied == self.applied_index()
+                && self.disk.space().available <= failed.available.saturating_add(failed.available / 8)
+        })
+    }
+
     /// Receives a snapshot in parts and installs it when it is complete.
     pub(super) fn receive_snapshot(
         self: &Arc<Self>,
@@ -61,6 +78,13 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
             let ours = self.raft.server_metrics().borrow_watched().vote;
             return Ok(wire::ballot::<R>(&ours));
         }
+        if self.lacks_space_for_snapshot() {
+            return Err(no_space());
+        }
+        let attempt = SnapshotAttempt {
+            available: self.disk.space().available,
+            applied: self.applied_index(),
+        };
         let id = SnapshotId { sender, applied };
         let mut incoming = self.store.receive(id).await.map_err(peer_error)?;
         let resume = InstallReply {
@@ -72,6 +96,15 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         send.send(Ok(resume)).await.map_err(closed)?;
         let view = loop {
             match next(requests).await? {
+                Some(Step::Rows(_)) if !self.disk.space().has_room_for_snapshot() => {
+                    *self.oversized_snapshot.lock() = Some(attempt);
+                    self.store.abandon_snapshot();
+                    tracing::error!(
+                        available = attempt.available,
+                        "The disk cannot hold a snapshot beside the state, so this replica cannot catch up; add space"
+                    );
+                    return Err(no_space());
+                }
                 Some(Step::Rows(rows)) => incoming.take(rows).await.map_err(peer_error)?,
                 Some(Step::End(end)) => break incoming.finish(end).await.map_err(peer_error)?,
                 Some(Step::Start(_)) => {
@@ -94,6 +127,10 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         let response = installed.map_err(|fatal| PeerError::Stopped(fatal.to_string()))?;
         Ok(wire::ballot::<R>(&response.vote))
     }
+}
+
+fn no_space() -> PeerError {
+    PeerError::Broken("its disk has no space for the snapshot".to_owned())
 }
 
 async fn next(requests: &mut Requests<InstallRequest>) -> Result<Option<Step>, PeerError> {

@@ -86,10 +86,12 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         let leader = self.raft.server_metrics().borrow_watched().current_leader;
         match leader {
             Some(leader) if leader == self.raft_id => self.has_quorum(),
-            Some(_) => self
-                .leader_contact
-                .age()
-                .is_some_and(|age| age < self.timing.election.1),
+            Some(_) => {
+                self.leader_contact
+                    .age()
+                    .is_some_and(|age| age < self.timing.election.1)
+                    && !self.member_reports.lacks_quorum()
+            }
             None => false,
         }
     }

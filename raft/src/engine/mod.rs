@@ -13,6 +13,7 @@ mod options;
 mod peer_service;
 mod proposing;
 mod reading;
+mod scrub;
 mod start;
 mod status;
 mod takeover;
@@ -77,18 +78,24 @@ pub struct RaftEngine<R: AsyncRuntime, D> {
     stored_entries: StoredEntries,
     /// Set when another replica has shown that this one lost data. It does not take part any more.
     lost_data: OnceLock<String>,
+    /// Last conclusive comparison with the other replicas.
+    verdict: Mutex<Option<cluster::Verdict>>,
     versions: Versions<R::Instant>,
     /// Newest data version that this replica supports.
     newest_version: Version,
     /// Configured settings that decide about data.
     settings: String,
-    store: Arc<StateStore>,
+    pub(crate) store: Arc<StateStore>,
     pub(crate) log: LogStore<R>,
     pub(crate) disk: D,
     clock: Clock,
     /// Limits the bytes of pending commands, in units of [`proposing::ADMISSION_UNIT`].
     admission: Arc<Semaphore>,
     max_pending_bytes: usize,
+    /// Held while the scrub reads the log.
+    log_scrub: futures::lock::Mutex<()>,
+    /// The last snapshot that did not fit on the disk.
+    oversized_snapshot: Mutex<Option<installing::SnapshotAttempt>>,
     /// All entries that were committed before the start are applied again.
     recovered: AtomicBool,
 }
@@ -121,12 +128,39 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         voters.any(|id| id == self.raft_id)
     }
 
+    fn is_sole_voter(&self) -> bool {
+        let metrics = self.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        metrics
+            .membership_config
+            .membership()
+            .voter_ids()
+            .eq([self.raft_id])
+    }
+
+    /// Returns the reason why this replica cannot store what the leader sends.
+    fn space_problem(&self) -> Option<String> {
+        let space = self.disk.space();
+        let needed = if !space.has_room_for_log() {
+            "new log entries"
+        } else if self.lacks_space_for_snapshot() {
+            "the snapshot that it needs, beside its current state"
+        } else {
+            return None;
+        };
+        Some(format!(
+            "the disk of this replica has no space for {needed} ({} MiB left); free or add space",
+            space.available >> 20
+        ))
+    }
+
     /// Leaves the Raft protocol, answers pending commands, writes all rows to disk, and closes the files.
     ///
     /// # Errors
     /// If the rows cannot be written. Acknowledged commands are in the log in any case.
     pub async fn stop(&self) -> Result<(), StoreError> {
         self.admission.close();
+        drop(self.log_scrub.lock().await);
         if let Err(error) = self.raft.shutdown().await {
             tracing::warn!(%error, "The Raft task did not stop cleanly");
         }

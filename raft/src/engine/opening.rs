@@ -31,7 +31,11 @@ pub(super) struct OpenedData<R: AsyncRuntime> {
 pub(super) async fn open_data<R: AsyncRuntime, D: Disk>(
     options: &Options<D>,
 ) -> Result<OpenedData<R>, StartError> {
-    let (error, peers) = match open_files::<R, D>(options).await {
+    let mut opened = open_files::<R, D>(options).await;
+    if let Err(StartError::Store(StoreError::Suspect { .. })) = opened {
+        opened = open_files::<R, D>(options).await;
+    }
+    let (error, peers) = match opened {
         Ok(data) => match check_with_peers(options, &data).await {
             Ok(()) => return Ok(data),
             Err(problem) => {
@@ -96,9 +100,16 @@ fn open_state_of<R: AsyncRuntime, D: Disk>(
     if log.is_empty() && identity.is_joining() {
         // The replacement of lost data was interrupted before its last step.
         let header = read_header(disk)?;
-        if header.raft_id != 0 && header.raft_id != identity.raft_id {
+        if header.raft_id != identity.raft_id
+            && (header.raft_id != 0 || disk.exists(DatabaseKind::Outvoted)?)
+        {
             replace_state(disk)?;
         }
+    }
+    if disk.exists(DatabaseKind::Outvoted)? {
+        return Err(StoreError::Outvoted {
+            path: disk.name(DatabaseKind::State),
+        });
     }
     let store = open_state(
         disk,
@@ -186,12 +197,15 @@ fn owner_of_copy<'a>(membership: &'a MembershipRecord, identity: &Identity, name
 async fn former_peers<R: AsyncRuntime, D: Disk>(options: &Options<D>) -> Option<FormerPeers> {
     let header = readable(|| read_header(&options.disk)).unwrap_or_default();
     let log = readable(|| StoppedLog::<R>::open(&options.disk)).flatten();
+    let log = log.map(|log| (log.cluster_id().to_owned(), log.raft_id()));
+    let (log_cluster_id, log_raft_id) = log.unwrap_or_default();
     let identity = Identity {
-        cluster_id: header
-            .cluster_id
-            .or_else(|| log.map(|log| log.cluster_id().to_owned()))
-            .filter(|id| !id.is_empty())?,
-        raft_id: header.raft_id,
+        cluster_id: Some(header.cluster_id.unwrap_or(log_cluster_id)).filter(|id| !id.is_empty())?,
+        raft_id: if header.raft_id == 0 {
+            log_raft_id
+        } else {
+            header.raft_id
+        },
         is_founder: false,
     };
     let own = options.describe(&identity);

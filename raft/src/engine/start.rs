@@ -3,8 +3,8 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
-use openraft::Raft;
 use openraft::type_config::AsyncRuntime;
+use openraft::{Config, Raft};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
@@ -47,8 +47,12 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         } = options;
         let raft_id = log.identity().raft_id;
         store.write().header_mut().raft_id = raft_id;
-        let config = timing
-            .to_config(&peer.name)
+        // A sole voter with peers first looks for rivals.
+        let config = Config {
+            enable_elect: formation.is_alone(),
+            ..timing.to_config(&peer.name)
+        };
+        let config = config
             .validate()
             .map_err(|e| StartError::Settings(e.to_string()))?;
         let recent = Arc::new(Recent::default());
@@ -72,6 +76,20 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         let raft = Raft::new(raft_id, Arc::new(config), network, log.clone(), machine)
             .await
             .map_err(|fatal| StartError::Raft(fatal.to_string()))?;
+        let membership =
+            raft.with_raft_state(|state| state.membership_state.effective().membership().clone());
+        let membership = membership
+            .await
+            .map_err(|fatal| StartError::Raft(fatal.to_string()))?;
+        if membership
+            .get_node(&raft_id)
+            .is_some_and(|stored| stored.address != peer.address)
+        {
+            addresses.ignore_stored();
+        }
+        if !membership.voter_ids().eq([raft_id]) {
+            raft.runtime_config().elect(true);
+        }
         let flush_every = timing.flush;
         let request_timeout = timing.request_timeout();
         let engine = Arc::new_cyclic(|weak_self| Self {
@@ -97,6 +115,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
             own_report: Mutex::default(),
             stored_entries: StoredEntries::default(),
             lost_data: OnceLock::new(),
+            verdict: Mutex::default(),
             versions: Versions::default(),
             newest_version,
             settings,
@@ -106,9 +125,12 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
             clock,
             admission: Arc::new(Semaphore::new(max_pending_bytes / proposing::ADMISSION_UNIT)),
             max_pending_bytes,
+            log_scrub: futures::lock::Mutex::default(),
+            oversized_snapshot: Mutex::default(),
             recovered: AtomicBool::new(false),
         });
         start_housekeeping::<R, D>(&engine, flush_every);
+        engine.start_scrub();
         engine.maintain_membership();
         engine.log_leader_changes();
         engine.monitor_leader();

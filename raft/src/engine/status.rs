@@ -54,6 +54,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
             stalls: self.stalls.count(),
             members,
             foreign: self.foreign.get(),
+            comparison: self.comparison(),
             version,
             settings: String::new(),
             not_ready,
@@ -86,7 +87,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
                 raft_id: member.id,
                 voter: member.is_voter,
                 address: member.peer.address,
-                healthy,
+                healthy: healthy && !member.lacks_space,
                 lag,
                 newest_version: report.as_deref().map(newest_version),
                 program_version: text(|replica| &replica.program_version).unwrap_or_default(),
@@ -100,6 +101,10 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
 
     /// Returns the reason why this replica is not ready, apart from fatal errors.
     fn not_ready_reason(&self, metrics: &RaftMetrics<RaftTypes<R>>, members: &Members) -> Option<String> {
+        // A leader without space can still answer reads.
+        if let Some(reason) = self.space_problem().filter(|_| !members.leads) {
+            return Some(reason);
+        }
         if !self.has_membership() {
             let reason = self.join_status.reason();
             return Some(reason.unwrap_or_else(|| "searching for the other replicas".to_owned()));
@@ -107,6 +112,9 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         if let Some(reason) = self.missing_leader_reason(metrics, members) {
             // The join status may contain a more specific reason.
             return Some(self.join_status.reason().unwrap_or(reason));
+        }
+        if !members.leads && self.member_reports.lacks_quorum() {
+            return Some("the leader has no majority that answers and has disk space".to_owned());
         }
         if let Some(reason) = self.leader_contact.unknown_entry(CONTACT_TIMEOUT) {
             return Some(reason);

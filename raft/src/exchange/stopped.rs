@@ -126,7 +126,7 @@ impl StoppedReplica {
 fn apply_entry<R: AsyncRuntime>(state: &mut State, entry: &crate::log::Entry<R>) -> Result<(), StoreError> {
     let log_id = log_id_to_record(&entry.log_id);
     match &entry.payload {
-        EntryPayload::Blank => {}
+        EntryPayload::Blank | EntryPayload::Normal(LogData::Checkpoint { .. }) => {}
         EntryPayload::Membership(membership) => {
             state.header_mut().membership = Some((Some(log_id), membership_to_record(membership)));
         }

@@ -175,6 +175,7 @@ impl Base {
         transaction.commit().doing("commit the state")
     }
 
+    #[cfg(test)]
     pub(crate) fn get(&self, table: Table, key: &[u8]) -> Result<Option<Arc<[u8]>>, StoreError> {
         self.get_hashed(table, key, DelayedChanges::hash_of(table, key))
     }
@@ -243,6 +244,13 @@ impl Base {
         // Stops at the first change that is not taken.
         delayed.all(take);
         Ok(())
+    }
+
+    /// Reads every page of the tables.
+    pub(crate) fn read_all(&self) -> Result<(), StoreError> {
+        Table::ALL
+            .into_iter()
+            .try_for_each(|table| self.visit_after(table, None, |_, _| true))
     }
 
     /// Number of rows that older programs would find.

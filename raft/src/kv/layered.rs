@@ -26,6 +26,8 @@ pub(crate) struct LayeredTables {
     active: Layer,
     frozen: Option<Arc<Layer>>,
     base: Arc<Base>,
+    /// Checksum of the writes since it was last taken.
+    writes: u32,
 }
 
 impl LayeredTables {
@@ -35,6 +37,7 @@ impl LayeredTables {
             active: Layer::default(),
             frozen: None,
             base,
+            writes: 0,
         }
     }
 
@@ -49,11 +52,26 @@ impl LayeredTables {
     }
 
     pub(crate) fn put(&mut self, table: Table, key: &[u8], value: impl Into<Arc<[u8]>>) {
-        self.active.set(table, key, Some(value.into()));
+        self.set(table, key, Some(value.into()));
     }
 
     pub(crate) fn delete(&mut self, table: Table, key: &[u8]) {
-        self.active.set(table, key, None);
+        self.set(table, key, None);
+    }
+
+    fn set(&mut self, table: Table, key: &[u8], value: Option<Arc<[u8]>>) {
+        let parts = [
+            &[table as u8, value.is_some().into()],
+            key,
+            value.as_deref().unwrap_or_default(),
+        ];
+        self.writes = parts.into_iter().fold(self.writes, crc32c::crc32c_append);
+        self.active.set(table, key, value);
+    }
+
+    /// Returns a checksum of the writes since the last call.
+    pub(crate) fn take_writes(&mut self) -> u32 {
+        std::mem::take(&mut self.writes)
     }
 
     /// Key-value pairs in a range, in ascending order.

@@ -65,6 +65,12 @@ impl<R: AsyncRuntime> LogReader<R> {
         Ok(())
     }
 
+    /// Reads some entries from `start` to before `end`, and reports damage. Returns the index after them, if there were any.
+    pub(super) fn scrub(&self, start: u64, end: u64) -> Result<Option<u64>, StoreError> {
+        let entries = self.read_or_report(start, end, BATCH_BYTES)?;
+        Ok(entries.last().map(|last| last.log_id.index + 1))
+    }
+
     /// Reads the entries that openraft reads when it starts: the first and last ones of each leader.
     pub(super) async fn read_leaders(&mut self) -> io::Result<()> {
         let Some(last) = self.shared.tail().last else {

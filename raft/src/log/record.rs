@@ -40,6 +40,9 @@ enum EntryKind {
     /// A command of a later data version.
     VersionedCommand(Version),
     RaiseVersion(Version),
+    Checkpoint {
+        is_full: bool,
+    },
 }
 
 /// Stored vote.
@@ -76,6 +79,9 @@ pub(crate) fn encode_entry<R: AsyncRuntime>(entry: &Entry<R>) -> Result<Vec<u8>,
             [&head(kind)?, &bytes[..]].concat()
         }
         EntryPayload::Normal(LogData::RaiseVersion(version)) => head(EntryKind::RaiseVersion(*version))?,
+        EntryPayload::Normal(LogData::Checkpoint { is_full }) => {
+            head(EntryKind::Checkpoint { is_full: *is_full })?
+        }
         EntryPayload::Membership(membership) => {
             let mut bytes = head(EntryKind::Membership)?;
             bytes.extend(encode_membership(membership)?);
@@ -101,6 +107,7 @@ pub(crate) fn decode_entry<R: AsyncRuntime>(index: u64, bytes: &[u8]) -> Result<
         EntryKind::Command => command(Version::FIRST)?,
         EntryKind::VersionedCommand(version) => command(version)?,
         EntryKind::RaiseVersion(version) => EntryPayload::Normal(LogData::RaiseVersion(version)),
+        EntryKind::Checkpoint { is_full } => EntryPayload::Normal(LogData::Checkpoint { is_full }),
         EntryKind::Membership => EntryPayload::Membership(decode_membership(rest)?),
     };
     let leader_id = LeaderTerm::new(head.term);

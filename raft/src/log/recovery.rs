@@ -100,6 +100,8 @@ pub(crate) fn recover<R: AsyncRuntime, D: Disk>(
             Target::Journal(mut journal) => rebirth.write_to_journal(&mut journal, peer)?,
             Target::ReadOnly => {}
         }
+        // There is no majority any more that could know better.
+        disk.remove(DatabaseKind::Outvoted)?;
     }
     Ok(recovered)
 }

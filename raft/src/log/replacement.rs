@@ -47,6 +47,8 @@ pub(crate) fn replace_data<R: AsyncRuntime, D: Disk>(disk: &D, cluster_id: &str)
 /// The reason why it cannot be renamed.
 pub(crate) fn replace_state<D: Disk>(disk: &D) -> Result<(), StoreError> {
     replace(disk, DatabaseKind::State, DatabaseKind::DamagedState)?;
+    disk.remove(DatabaseKind::Checksums)?;
+    disk.remove(DatabaseKind::Outvoted)?;
     disk.sync_directory()
 }
 

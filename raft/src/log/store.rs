@@ -192,6 +192,14 @@ impl<R: AsyncRuntime> LogStore<R> {
         self.shared.damaged_index()
     }
 
+    /// Reads some entries from `start` to before `end`. Returns the index after them, if there were any.
+    ///
+    /// # Errors
+    /// Why they cannot be read. Damage is reported by [`Self::damaged_index`] too.
+    pub(crate) fn scrub(&self, start: u64, end: u64) -> Result<Option<u64>, StoreError> {
+        LogReader::new(Arc::clone(&self.shared), self.stored.clone()).scrub(start, end)
+    }
+
     /// Checks the entries that are needed for a start. `applied` is the last entry that the state on disk contains. If it or an
     /// earlier one is damaged, all of these are purged.
     ///

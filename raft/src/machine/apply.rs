@@ -72,6 +72,14 @@ impl<R: AsyncRuntime> Machine<R> {
                 Ok(Outcome::Nothing)
             }
             EntryPayload::Normal(LogData::Command(command)) => self.apply_command(log_id, command.envelope()),
+            EntryPayload::Normal(LogData::Checkpoint { .. }) => {
+                let mut state = self.store.write();
+                let digest = state.checkpoint()?;
+                self.finish_entry(&mut state, log_id, Vec::new());
+                drop(state);
+                self.store.digests().record_writes(log_id.index, digest);
+                Ok(Outcome::Nothing)
+            }
             EntryPayload::Normal(LogData::RaiseVersion(version)) => {
                 let mut state = self.store.write();
                 state.header_mut().raise_version(*version, self.newest_version)?;
@@ -149,6 +157,11 @@ impl<R: AsyncRuntime> RaftStateMachine<RaftTypes<R>> for Machine<R> {
             })?;
             if let Some(responder) = responder {
                 responder.send(outcome);
+            }
+            if let EntryPayload::Normal(LogData::Checkpoint { is_full: true }) = entry.payload {
+                // Readers must not wait for the disk.
+                self.store.notify_applied();
+                self.store.scan(entry.log_id.index).await?;
             }
             self.store.bound_memory().await?;
             let meter = self.store.meter();

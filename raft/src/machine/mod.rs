@@ -6,6 +6,7 @@
 mod apply;
 mod apply_waiters;
 mod decision;
+mod digests;
 mod events;
 mod log_durability;
 mod open;

@@ -4,7 +4,7 @@ use super::log_durability::LogDurability;
 use super::snapshot::SnapshotReceiver;
 use super::store::StateStore;
 use super::writer::StateWriter;
-use crate::disk::{DatabaseKind, Databases, Disk, open_database};
+use crate::disk::{CheckedDatabase, DatabaseKind, Databases, Disk, open_checked};
 use crate::error::StoreError;
 use crate::kv::{Base, RetiredDatabase};
 use crate::meter::Meter;
@@ -28,14 +28,22 @@ pub(crate) fn open_state<D: Disk>(
     disk.discard_incoming()?;
     // An interrupted import starts over.
     disk.remove(DatabaseKind::Staging)?;
-    let database = open_database(disk, DatabaseKind::State, cache_size)?;
-    Base::create(&database)?;
+    let CheckedDatabase { database, file } = open_checked(disk, DatabaseKind::State, cache_size)?;
     let retired = RetiredDatabase::default();
-    let base = Base::last_with(&database, &retired)?;
-    let state = State::open(Arc::new(base), &path)?;
+    let state = Base::create(&database)
+        .and_then(|()| Base::last_with(&database, &retired))
+        .and_then(|base| State::open(Arc::new(base), &path));
+    // Damage that was found has invalidated the checksums, so the next attempt checks the whole file.
+    let state = state.map_err(|error| {
+        file.damage().map_or(error, |reason| StoreError::Suspect {
+            path: path.clone(),
+            reason: reason.to_owned(),
+        })
+    })?;
     let receiver = SnapshotReceiver::new(Arc::new(disk.clone()), Arc::clone(workers), cache_size);
     let store = Arc::new(StateStore::new(
         state,
+        file,
         path.clone(),
         Arc::clone(workers),
         receiver,

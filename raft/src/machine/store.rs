@@ -10,9 +10,11 @@ use zephyrfs_core::row::Row;
 use zephyrfs_core::units::AppliedIndex;
 
 use super::apply_waiters::{ApplyWaiters, Closed};
+use super::digests::Digests;
 use super::events::{EventBuffer, TooOld};
 use super::snapshot::{IncomingSnapshot, ReceiveError, SnapshotId, SnapshotReceiver, SnapshotView};
 use super::writer::Job;
+use crate::disk::CheckedFile;
 use crate::error::StoreError;
 use crate::meter::Meter;
 use crate::queue::Queue;
@@ -22,6 +24,8 @@ use crate::workers::Workers;
 /// The state of a replica.
 pub(crate) struct StateStore {
     state: RwLock<State>,
+    file: Mutex<Arc<CheckedFile>>,
+    digests: Digests,
     jobs: Queue<Job>,
     /// False once the database is about to be closed. Locked while an entry is applied.
     accepts_entries: Mutex<bool>,
@@ -67,6 +71,7 @@ impl StateStore {
     /// `path` names the database in messages.
     pub(super) fn new(
         state: State,
+        file: Arc<CheckedFile>,
         path: String,
         workers: Arc<dyn Workers>,
         receiver: SnapshotReceiver,
@@ -77,6 +82,8 @@ impl StateStore {
             apply_waiters: ApplyWaiters::default(),
             events: EventBuffer::starting_at(applied),
             state: RwLock::new(state),
+            file: Mutex::new(file),
+            digests: Digests::default(),
             jobs: Queue::default(),
             accepts_entries: Mutex::new(true),
             failed: Mutex::new(None),
@@ -89,6 +96,20 @@ impl StateStore {
 
     pub(super) const fn meter(&self) -> &Meter {
         &self.meter
+    }
+
+    pub(crate) const fn digests(&self) -> &Digests {
+        &self.digests
+    }
+
+    /// The file of the current state.
+    pub(crate) fn file(&self) -> Arc<CheckedFile> {
+        Arc::clone(&self.file.lock())
+    }
+
+    pub(super) fn set_file(&self, file: Arc<CheckedFile>) {
+        // Dropped without the lock, because it may close a large deleted file.
+        let _replaced = std::mem::replace(&mut *self.file.lock(), file);
     }
 
     /// Locks the state for reading.
@@ -213,6 +234,11 @@ impl StateStore {
         self.receiver.begin(id, raft_id).await
     }
 
+    /// Deletes a partial snapshot as soon as no connection uses it.
+    pub(crate) fn abandon_snapshot(&self) {
+        self.receiver.abandon();
+    }
+
     async fn run(
         &self,
         job: impl FnOnce(oneshot::Sender<Result<(), StoreError>>) -> Job,
@@ -253,7 +279,13 @@ impl StateStore {
 
     /// Returns the reason why the state cannot be written any more.
     pub(crate) fn failure(&self) -> Option<String> {
-        self.failed.lock().clone()
+        let damage = self.file().damage().map(|reason| StoreError::Suspect {
+            path: self.path.clone(),
+            reason: reason.to_owned(),
+        });
+        damage
+            .map(|error| error.to_string())
+            .or_else(|| self.failed.lock().clone())
     }
 
     /// Writes everything and closes the database.

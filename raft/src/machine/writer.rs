@@ -190,9 +190,11 @@ impl StateWriter {
         let ReceivedState {
             state,
             database,
+            file,
             retired,
             ..
         } = received;
+        self.store.set_file(file);
         let old_database = std::mem::replace(&mut self.database, database);
         let old_retired = std::mem::replace(&mut self.retired, retired);
         // Readers of the old state, such as a dump, can finish.

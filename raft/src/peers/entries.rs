@@ -113,6 +113,8 @@ impl<R: AsyncRuntime> PeerLink<R> {
             is_purged: AtomicBool::new(false),
             unacknowledged: Unacknowledged::new(self.log.meter().clone(), self.peer.name.clone()),
         });
+        // Requests that wait for an acknowledgement can hold a lock of openraft, which the next stream needs.
+        let state = scopeguard::guard(state, |state| state.acknowledged.close());
         let replies = match self.check_not_replaced() {
             Ok(()) => {
                 let requests = self.requests(input, Arc::clone(&state));
@@ -172,7 +174,7 @@ impl<R: AsyncRuntime> PeerLink<R> {
                 }
                 let limit = *state.limit();
                 if limit.is_limited() {
-                    // `record` returns the permit. The semaphore is never closed.
+                    // `record` returns the permit.
                     state.acknowledged.acquire().await.ok()?.forget();
                 }
                 let batch = limit.take_batch::<R>(&mut request);

@@ -139,8 +139,7 @@ impl<R: AsyncRuntime> PeerLink<R> {
 
     /// Last known address of the peer.
     fn address(&self) -> String {
-        let address = self.addresses.find(self.target);
-        address.unwrap_or_else(|| self.peer.address.clone())
+        self.addresses.find(self.target, &self.peer.address)
     }
 
     /// Fails if the replica at the peer's address has another id. Heartbeats pass when their backoff allows it.

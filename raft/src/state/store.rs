@@ -5,7 +5,7 @@ use std::sync::Arc;
 use zephyrfs_core::event::{Change, Recorder};
 use zephyrfs_core::row::{ClusterRow, Row};
 use zephyrfs_core::store::RowStore;
-use zephyrfs_core::{Mutation, ReadSet, View};
+use zephyrfs_core::{Dumper, Mutation, ReadSet, View};
 
 use super::chunks::SegmentChanges;
 use super::dump;
@@ -28,6 +28,8 @@ pub(crate) struct State {
     /// Last applied entry on disk, and last applied entry of the layer that is being flushed.
     durable: Option<LogIdRecord>,
     flushing: Option<LogIdRecord>,
+    /// A checkpoint was applied since the state was opened.
+    has_checkpoint: bool,
 }
 
 impl State {
@@ -45,6 +47,7 @@ impl State {
             header,
             durable,
             flushing: durable,
+            has_checkpoint: false,
         })
     }
 
@@ -74,6 +77,46 @@ impl State {
             self.flushing = self.header.applied;
         }
         Ok(frozen)
+    }
+
+    /// Returns a digest of the writes since the last checkpoint; empty if some of them were made before the state was opened.
+    pub(crate) fn checkpoint(&mut self) -> Result<Vec<u8>, StoreError> {
+        let writes = self.tables.take_writes();
+        if !std::mem::replace(&mut self.has_checkpoint, true) {
+            return Ok(Vec::new());
+        }
+        self.digest_with(&writes.to_le_bytes())
+    }
+
+    /// Returns a digest of all rows, or `None` as soon as it is not wanted any more. Programs with different layouts agree on it.
+    pub(crate) fn digest(&self, is_wanted: impl Fn() -> bool) -> Result<Option<Vec<u8>>, StoreError> {
+        let mut dumper = Dumper::default();
+        for row in self.all_rows()? {
+            if !is_wanted() {
+                return Ok(None);
+            }
+            dumper
+                .add(&row?)
+                .map_err(|error| StoreError::corrupt("rows", error))?;
+        }
+        self.digest_with(dumper.digest().to_string().as_bytes()).map(Some)
+    }
+
+    /// Adds what the rules keep outside of the tables to a digest.
+    fn digest_with(&self, tables: &[u8]) -> Result<Vec<u8>, StoreError> {
+        let Header {
+            last_time,
+            totals,
+            cluster,
+            ..
+        } = &self.header;
+        let header = encode(Table::Meta, &(last_time, totals, cluster))?;
+        Ok(blake3::Hasher::new()
+            .update(tables)
+            .update(&header)
+            .finalize()
+            .as_bytes()
+            .to_vec())
     }
 
     /// The layer that is being written.

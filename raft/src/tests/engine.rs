@@ -304,3 +304,26 @@ async fn scan_page_is_limited_if_files_share_chunks() {
     assert!(parts > 40, "pages have {} segments on average", 101 / parts);
     engine.stop().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn log_is_purged_although_the_replica_restarts_before_each_snapshot() {
+    let disk = Memory::default();
+    for round in 0..20 {
+        let engine = start_with(disk.clone(), |timing| {
+            (timing.snapshot_every, timing.keep_entries) = (20, 5)
+        })
+        .await;
+        for number in 0..8 {
+            engine
+                .execute(node(&format!("n{round}-{number}")), TIMEOUT)
+                .await
+                .unwrap();
+        }
+        let began = std::time::Instant::now();
+        while engine.log.last_index() - engine.log.purged_index().unwrap_or(0) > 50 {
+            assert!(began.elapsed() < TIMEOUT, "the log keeps growing");
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        engine.stop().await.unwrap();
+    }
+}

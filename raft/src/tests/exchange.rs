@@ -241,7 +241,10 @@ async fn incomplete_rows_are_rejected_and_deleted() {
     let engine = start(disk.clone()).await;
     assert_eq!(engine.totals().value.files, 20);
     engine.stop().await.unwrap();
-    assert_eq!(names(), ["coordinator.db", "coordinator.log.db"]);
+    assert_eq!(
+        names(),
+        ["coordinator.checksums", "coordinator.db", "coordinator.log.db"]
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

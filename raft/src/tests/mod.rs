@@ -4,6 +4,7 @@ mod closing;
 mod cluster;
 mod conformance;
 mod damaged_journal;
+mod damaged_state;
 mod engine;
 mod events;
 mod exchange;

@@ -171,6 +171,11 @@ impl SimulatedDisk {
         file.sync_data().unwrap();
     }
 
+    /// Sets the free space that the disk reports, in percent of its reserve.
+    pub(super) fn set_available(&self, percent: u64) {
+        self.supply.available.store(percent, Ordering::Relaxed);
+    }
+
     fn log_directory(&self) -> SimulatedDirectory {
         self.journal(JournalKind::Log).unwrap().unwrap()
     }
@@ -250,6 +255,13 @@ impl Disk for SimulatedDisk {
         self.change_names(|names| drop(names.journals.remove(&kind)))
     }
 
+    fn space(&self) -> crate::disk::DiskSpace {
+        crate::disk::DiskSpace {
+            available: self.supply.available.load(Ordering::Relaxed),
+            reserve: 100,
+        }
+    }
+
     fn segment_bytes(&self) -> u32 {
         SEGMENT_BYTES
     }
@@ -260,6 +272,8 @@ impl Disk for SimulatedDisk {
 pub(super) struct PowerSupply {
     changes: AtomicU64,
     last: AtomicU64,
+    /// Free space that the disk reports.
+    available: AtomicU64,
 }
 
 impl Default for PowerSupply {
@@ -267,6 +281,7 @@ impl Default for PowerSupply {
         Self {
             changes: AtomicU64::new(0),
             last: AtomicU64::new(u64::MAX),
+            available: AtomicU64::new(u64::MAX),
         }
     }
 }

@@ -139,6 +139,8 @@ pub struct EngineStatus {
     pub members: Vec<Member>,
     /// Replicas of other clusters that answer at the addresses of this one.
     pub foreign: Vec<ForeignReplica>,
+    /// Last comparison of the rows of all replicas, if there was one since this replica started.
+    pub comparison: Option<Comparison>,
     /// Version of the cluster.
     pub version: ClusterVersion,
     /// Settings of the cluster that decide about data. The service adds them; empty before the first leader.
@@ -147,6 +149,24 @@ pub struct EngineStatus {
     pub not_ready: Option<String>,
     /// Reason why this process cannot continue without intervention; `None` if it can.
     pub failed: Option<String>,
+}
+
+impl EngineStatus {
+    /// Returns true if the replicas have different rows and no majority agrees. Nothing may be deleted then.
+    pub fn is_disputed(&self) -> bool {
+        self.comparison
+            .as_ref()
+            .is_some_and(|comparison| comparison.is_disputed)
+    }
+}
+
+/// Result of a comparison of the rows of all replicas.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Comparison {
+    /// Its age and result, in words.
+    pub summary: String,
+    /// The rows differ, and no majority agrees.
+    pub is_disputed: bool,
 }
 
 /// Version of the data that the cluster writes.
@@ -169,7 +189,7 @@ pub struct Member {
     pub voter: bool,
     /// Address for the other replicas.
     pub address: String,
-    /// The leader receives answers from it.
+    /// The leader receives answers from it, and it has disk space for new entries.
     pub healthy: bool,
     /// Number of log entries behind the leader.
     pub lag: u64,
@@ -210,6 +230,8 @@ pub enum ClusterChange {
         /// New number of voters.
         replicas: u32,
     },
+    /// Changes nothing, but compares the rows of all replicas.
+    Verify,
 }
 
 /// Error of a cluster change.

@@ -79,6 +79,20 @@ impl Service {
             .await
     }
 
+    /// Compares the rows of all replicas. Returns a description of the result.
+    ///
+    /// # Errors
+    /// [`ServiceError`]; `ClusterRefused` if they differ.
+    pub async fn verify_cluster(&self, context: RequestContext) -> Result<At<String>, ServiceError> {
+        let result = self
+            .engine
+            .change_cluster(ClusterChange::Verify, time_left(context.deadline))
+            .await;
+        let value = result.map_err(translate_cluster)?;
+        let index = self.engine.totals().index;
+        Ok(At { index, value })
+    }
+
     async fn change_cluster(
         &self,
         change: ClusterChange,

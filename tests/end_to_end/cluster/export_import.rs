@@ -2,7 +2,7 @@
 
 use serde_json::json;
 use tempfile::TempDir;
-use zephyrfs_tests::{ClusterOptions, TestCluster};
+use zephyrfs_tests::{ClusterOptions, TestCluster, until};
 
 use super::files::{assert_all_registered, assert_present, register};
 
@@ -48,4 +48,66 @@ async fn cluster_is_restored_from_backup_after_loss_of_all_disks() {
     register(cluster.replica("c").rest(), "afterwards").await;
     assert_all_registered(&cluster, &files).await;
     cluster.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn backup_that_is_restored_on_every_replica_starts_only_one_cluster() {
+    let mut cluster = TestCluster::start(ClusterOptions::new(3)).await;
+    cluster.until_healthy().await;
+    let (path, nothing) = ("/api/v1/admin/database/backup", json!({}));
+    let current = cluster.replica("b").rest().post(path, &nothing).await;
+    assert_eq!(current.body["message"], "Backup written", "{current:?}");
+    for name in ["a", "c"] {
+        cluster.replica_mut(name).kill().await;
+    }
+    let endpoint = cluster.replica("b").rest().base().to_owned();
+    let stale = cluster
+        .replica("b")
+        .command(&["backup", "create", "--endpoint", &endpoint])
+        .await;
+    assert!(stale.stdout.contains("may be stale"), "{stale:?}");
+    let kept = TempDir::new().unwrap();
+    let dump = kept.path().join("dump");
+    std::fs::copy(current.body["path"].as_str().unwrap(), &dump).unwrap();
+    cluster.replica_mut("b").kill().await;
+    for name in cluster.names() {
+        cluster.replica_mut(&name).wipe();
+        let imported = cluster
+            .replica(&name)
+            .command(&["import", dump.to_str().unwrap()])
+            .await;
+        assert_eq!(imported.code, Some(0), "{imported:?}");
+    }
+    for name in cluster.names() {
+        cluster.replica_mut(&name).start();
+    }
+    let waiting = until("two replicas give way", async || {
+        let mut names = cluster.names();
+        names.retain(|name| {
+            !cluster
+                .replica(name)
+                .events("This replica takes no requests")
+                .is_empty()
+        });
+        (names.len() == 2).then_some(names)
+    })
+    .await;
+    for name in waiting {
+        assert_eq!(cluster.replica(&name).probe("/ready").await, Some(503));
+        cluster.replica_mut(&name).kill().await;
+        cluster.replica_mut(&name).wipe();
+        cluster.replica_mut(&name).start();
+    }
+    assert_eq!(cluster.until_healthy().await.members.len(), 3);
+    let verified = cluster
+        .replica("c")
+        .command(&["cluster", "verify", "--endpoint", &endpoint])
+        .await;
+    assert!(
+        verified.stdout.contains("a, b, c have equal rows"),
+        "{verified:?}"
+    );
+    cluster
+        .end_expecting_error("This replica takes no requests")
+        .await;
 }

@@ -3,7 +3,7 @@
 use zephyrfs_tests::nemesis::Run;
 
 /// Number of faults of each run: every kind once.
-const FAULTS: usize = 11;
+const FAULTS: usize = 12;
 
 async fn run(seed: u64) {
     let report = Run { seed, faults: FAULTS }.execute().await;

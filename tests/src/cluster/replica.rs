@@ -153,6 +153,21 @@ impl TestReplica {
         wiped.unwrap_or_else(|error| panic!("cannot wipe {}: {error}", self.data.display()));
     }
 
+    /// Flips a bit in each page of the state of a stopped replica, except in the first one.
+    #[allow(clippy::panic, reason = "a fault that cannot be injected fails the test")]
+    pub(crate) fn damage_state(&self) {
+        let path = self.data.join("coordinator.db");
+        let damaged = fs::read(&path).and_then(|mut bytes| {
+            bytes
+                .iter_mut()
+                .skip(4096 + 20)
+                .step_by(4096)
+                .for_each(|byte| *byte ^= 1);
+            fs::write(&path, bytes)
+        });
+        damaged.unwrap_or_else(|error| panic!("cannot damage {}: {error}", path.display()));
+    }
+
     /// Runs a coordinator command in this replica's environment until it exits.
     pub async fn command(&self, arguments: &[&str]) -> ProcessOutput {
         run_command(&self.data, &self.launch, arguments).await

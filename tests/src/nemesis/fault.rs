@@ -24,6 +24,8 @@ pub(super) enum Fault {
     Stop,
     /// SIGKILL, then a restart without its data.
     Wipe,
+    /// SIGKILL, then a restart with a flipped bit in each page of its state.
+    Damage,
     /// Packets to and from the replica are dropped.
     Isolate,
     /// Packets from the replica are dropped.
@@ -50,11 +52,12 @@ pub(super) enum Target {
 }
 
 impl Fault {
-    const ALL: [Self; 11] = [
+    const ALL: [Self; 12] = [
         Self::Kill,
         Self::Freeze,
         Self::Stop,
         Self::Wipe,
+        Self::Damage,
         Self::Isolate,
         Self::CutOutgoing,
         Self::CutIncoming,
@@ -94,6 +97,7 @@ impl Fault {
             | Self::Freeze
             | Self::Stop
             | Self::Wipe
+            | Self::Damage
             | Self::Isolate
             | Self::CutOutgoing
             | Self::CutIncoming
@@ -120,6 +124,10 @@ impl Fault {
             Self::Wipe => {
                 cluster.replica_mut(target).kill().await;
                 cluster.replica_mut(target).wipe();
+            }
+            Self::Damage => {
+                cluster.replica_mut(target).kill().await;
+                cluster.replica(target).damage_state();
             }
             Self::KillOthers => {
                 for other in cluster.others(target) {
@@ -167,7 +175,7 @@ impl Fault {
     /// Ends the fault. Killed replicas are started, but may not be ready yet.
     pub(super) async fn end(self, cluster: &mut TestCluster, target: &str) {
         match self {
-            Self::Kill | Self::Stop | Self::Wipe => cluster.replica_mut(target).start(),
+            Self::Kill | Self::Stop | Self::Wipe | Self::Damage => cluster.replica_mut(target).start(),
             Self::Freeze => cluster.replica_mut(target).thaw().await,
             Self::KillOthers => {
                 for other in cluster.others(target) {

@@ -144,7 +144,13 @@ impl Run {
             .into_iter()
             .map(|name| (name.clone(), traffic.counts(&name)))
             .collect();
-        cluster.end().await;
+        if schedule.iter().any(|(fault, _)| *fault == Fault::Damage) {
+            cluster
+                .end_expecting_error("This replica has lost data; looking for the leader")
+                .await;
+        } else {
+            cluster.end().await;
+        }
         Report {
             run: self,
             checked,
@@ -205,7 +211,7 @@ async fn run_fault(
     let ended = Instant::now();
     until_commands(cluster, traffic, &all, &format!("after {fault:?} of {target}")).await;
     let recovery = ended.elapsed();
-    if fault == Fault::Wipe {
+    if matches!(fault, Fault::Wipe | Fault::Damage) {
         // The replica must vote again before the next fault, or that fault could cost the quorum.
         cluster.until_healthy().await;
     }

@@ -8,7 +8,7 @@ use openraft::type_config::AsyncRuntime;
 use zephyrfs_core::engine::{ClusterChange, ClusterError};
 use zephyrfs_proto::peer::change_cluster_reply::Outcome;
 use zephyrfs_proto::peer::change_cluster_request::Change;
-use zephyrfs_proto::peer::{ChangeClusterReply, ChangeClusterRequest, NoSuchMember, TransferTo};
+use zephyrfs_proto::peer::{ChangeClusterReply, ChangeClusterRequest, NoSuchMember, Started, TransferTo};
 
 use super::members::{MemberView, Members};
 use crate::disk::Disk;
@@ -74,6 +74,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
                 ClusterChange::TransferLeader { to: name } => Change::Transfer(TransferTo { name }),
                 ClusterChange::RemoveMember { name } => Change::Remove(name),
                 ClusterChange::Resize { replicas } => Change::Resize(replicas),
+                ClusterChange::Verify => Change::Verify(Started {}),
             }),
             within_ms: u64::try_from(within.as_millis()).unwrap_or(u64::MAX),
         };
@@ -110,6 +111,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
             Some(Change::Transfer(TransferTo { name })) => Some(ClusterChange::TransferLeader { to: name }),
             Some(Change::Remove(name)) => Some(ClusterChange::RemoveMember { name }),
             Some(Change::Resize(replicas)) => Some(ClusterChange::Resize { replicas }),
+            Some(Change::Verify(_)) => Some(ClusterChange::Verify),
             None => None,
         };
         let result = match change {
@@ -159,6 +161,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
             ClusterChange::TransferLeader { to } => self.transfer(to.as_deref(), &members, within).await,
             ClusterChange::RemoveMember { name } => self.remove(name, &members, within).await,
             ClusterChange::Resize { replicas } => self.resize(*replicas, &members, within).await,
+            ClusterChange::Verify => self.verify().await.map(ChangeStep::Done),
         }
     }
 
@@ -275,11 +278,11 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         if !Members::have_quorum(remaining.iter().copied()) {
             let unreachable: Vec<&str> = remaining
                 .iter()
-                .filter(|voter| !voter.in_contact)
+                .filter(|voter| !voter.can_commit())
                 .map(|voter| voter.peer.name.as_str())
                 .collect();
             return Err(refused(format!(
-                "too few of the {} remaining voters answer; start {} first",
+                "too few of the {} remaining voters answer and have disk space; start {} first",
                 remaining.len(),
                 unreachable.join(", ")
             )));
@@ -287,7 +290,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         if is_removed(self.raft_id) {
             let next = remaining
                 .iter()
-                .filter(|voter| voter.in_contact)
+                .filter(|voter| voter.can_commit())
                 .min_by_key(|voter| voter.lag)
                 .ok_or_else(no_leader)?;
             self.transfer_to(next, within).await?;

@@ -40,6 +40,10 @@ pub(in crate::engine) fn describe(
         newest_version: newest_version.0,
         settings: settings.to_owned(),
         program_version: env!("CARGO_PKG_VERSION").to_owned(),
+        lacks_space: false,
+        is_sole_voter: false,
+        writes: None,
+        rows: None,
     }
 }
 
@@ -78,14 +82,20 @@ pub(super) async fn resolve_peers<R: AsyncRuntime>(
 impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
     /// Describes this replica to others.
     pub(in crate::engine) fn describe_self(&self) -> Replica {
-        let has_log = !self.log.is_empty();
-        describe(
-            &self.peer,
-            &self.log.identity(),
-            has_log,
-            self.newest_version,
-            &self.settings,
-        )
+        let (has_log, digests) = (!self.log.is_empty(), self.store.digests().latest());
+        Replica {
+            lacks_space: self.space_problem().is_some(),
+            is_sole_voter: self.is_sole_voter(),
+            writes: digests.writes,
+            rows: digests.rows,
+            ..describe(
+                &self.peer,
+                &self.log.identity(),
+                has_log,
+                self.newest_version,
+                &self.settings,
+            )
+        }
     }
 
     /// Answers another replica that asks for this one's identity.
@@ -146,7 +156,8 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         let members = members.borrow_watched();
         let members = members.membership_config.membership();
         let others = members.nodes().filter(|(id, _)| **id != self.raft_id);
-        addresses.extend(others.map(|(_, peer)| peer.address.clone()));
+        addresses.extend(others.map(|(id, peer)| self.addresses.find(*id, &peer.address)));
+        addresses.remove("");
         (addresses, unreachable)
     }
 

@@ -34,3 +34,8 @@ impl ForeignReplicas {
         self.0.lock().clone()
     }
 }
+
+/// Returns true if a replica has data of another cluster than `ours`.
+pub(super) fn is_foreign(replica: &Replica, ours: &str) -> bool {
+    replica.has_log && !replica.cluster_id.is_empty() && replica.cluster_id != ours
+}

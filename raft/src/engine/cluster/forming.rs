@@ -15,6 +15,7 @@ use zephyrfs_proto::peer::{FormReply, FormRequest, GreetReply, Replica};
 
 use super::GREET_TIMEOUT;
 use super::discovery::DiscoveredPeers;
+use super::foreign::is_foreign;
 use crate::disk::Disk;
 use crate::engine::{RaftEngine, StartError};
 use crate::log::mint_cluster_id;
@@ -276,19 +277,52 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
 
     /// Starts an election immediately if this replica is the only voter, because no other one can be the leader.
     async fn elect_if_sole_voter(&self) -> Result<(), StartError> {
-        let is_alone = {
-            let metrics = self.raft.server_metrics();
-            let metrics = metrics.borrow_watched();
-            let voters: Vec<u64> = metrics.membership_config.membership().voter_ids().collect();
-            voters == [self.raft_id]
-        };
-        if is_alone {
+        if self.is_sole_voter() {
+            self.give_way_to_rivals().await;
             let elected = self.raft.trigger().elect(false).await;
             elected.map_err(|fatal| StartError::Raft(fatal.to_string()))?;
         }
+        self.raft.runtime_config().elect(true);
         self.join_status.clear();
         Ok(())
     }
+
+    /// Never returns if another cluster at the addresses of the peers takes precedence. That happens if a backup was restored on
+    /// several replicas. Clients know all addresses, so their writes would be split.
+    async fn give_way_to_rivals(&self) {
+        if self.formation.is_alone() {
+            return;
+        }
+        let own = self.describe_self();
+        // In the second round, a rival that has not seen this replica is the leader of its cluster.
+        for _ in 0..2 {
+            let mut others = self.discover_peers().await.replicas;
+            others.retain(|(other, _)| is_foreign(other, &own.cluster_id));
+            if others.is_empty() {
+                return;
+            }
+            if let Some(rival) = rival_of(&own, &others) {
+                let problem = format!(
+                    "{} belongs to another cluster, {}, so this replica does not start its own; restore a backup on only one \
+                     replica; delete the data of this one so that it joins, or stop {0} and restart this one",
+                    rival.name, rival.cluster_id
+                );
+                tracing::error!(problem, "This replica takes no requests");
+                self.join_status.set_lasting_problem(problem);
+                return std::future::pending().await;
+            }
+            R::sleep(GREET_TIMEOUT).await;
+        }
+    }
+}
+
+/// Returns a replica of another cluster that has a leader, or that is alone too and comes first.
+fn rival_of<'r>(own: &Replica, others: &'r [(Replica, GreetReply)]) -> Option<&'r Replica> {
+    let rival = others.iter().find(|(other, reply)| {
+        !reply.leader_address.is_empty()
+            || other.is_sole_voter && (&other.name, other.raft_id) < (&own.name, own.raft_id)
+    });
+    rival.map(|(other, _)| other)
 }
 
 /// Converts a message into an entry of the membership.

@@ -18,6 +18,8 @@ pub(in crate::engine) struct JoinStatus<I>(Mutex<Inner<I>>);
 #[derive(Debug)]
 struct Inner<I> {
     reason: Option<String>,
+    /// A reason that holds until the replica restarts.
+    lasting: Option<String>,
     last_logged: Option<I>,
     discovered: Vec<u64>,
 }
@@ -26,6 +28,7 @@ impl<I> Default for JoinStatus<I> {
     fn default() -> Self {
         Self(Mutex::new(Inner {
             reason: None,
+            lasting: None,
             last_logged: None,
             discovered: Vec::new(),
         }))
@@ -42,6 +45,11 @@ impl<I: Instant> JoinStatus<I> {
     /// Sets a reason that does not go away without an operator.
     pub(in crate::engine) fn set_problem(&self, reason: String) {
         self.set(reason, true);
+    }
+
+    /// Sets a reason that nothing replaces or clears.
+    pub(super) fn set_lasting_problem(&self, reason: String) {
+        self.inner().lasting = Some(reason);
     }
 
     fn set(&self, reason: String, is_problem: bool) {
@@ -69,7 +77,8 @@ impl<I: Instant> JoinStatus<I> {
 
     /// Returns the reason; `None` if this replica takes part.
     pub(in crate::engine) fn reason(&self) -> Option<String> {
-        self.inner().reason.clone()
+        let inner = self.inner();
+        inner.lasting.as_ref().or(inner.reason.as_ref()).cloned()
     }
 
     /// Raft ids of the empty replicas that the last discovery found, including this one, in ascending order.

@@ -105,6 +105,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         }
         let peer = peer_of(replica);
         if let Some(known) = members.find(replica.raft_id) {
+            self.addresses.record(replica.raft_id, &replica.address);
             if known.peer == peer {
                 return Outcome::ClusterId(ours);
             }

@@ -65,7 +65,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
     pub(super) fn most_up_to_date(&self, members: &Members) -> Option<MemberView> {
         let others = members
             .voters()
-            .filter(|voter| voter.id != self.raft_id && voter.in_contact);
+            .filter(|voter| voter.id != self.raft_id && voter.can_commit());
         others.min_by_key(|voter| voter.lag).cloned()
     }
 

@@ -13,12 +13,15 @@ use openraft::{ChangeMembers, Instant};
 use zephyrfs_proto::peer::join_reply::Outcome;
 use zephyrfs_proto::peer::{JoinRequest, Replica};
 
+use super::comparison::Checkpoints;
 use super::discovery::DiscoveredPeers;
+use super::foreign::is_foreign;
 use super::members::{MemberView, Members};
 use crate::disk::{DatabaseKind, Disk};
 use crate::engine::RaftEngine;
 use crate::error::StoreError;
 use crate::state::LogIdRecord;
+use crate::types::Peer;
 
 /// Interval between two checks.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -36,6 +39,9 @@ const CHECKS_PER_SEARCH: u32 = 20;
 /// State that is kept between checks.
 struct MaintenanceState<I> {
     checks: u32,
+    /// Description of this replica at the last check.
+    own: Replica,
+    checkpoints: Checkpoints,
     /// Time since which each learner has been caught up.
     caught_up_since: BTreeMap<u64, I>,
     /// Members that were logged as unreachable.
@@ -68,9 +74,18 @@ impl<I> MaintenanceState<I> {
 /// Returns the discovered replicas that belong to another cluster.
 fn foreign_replicas<'a>(discovered: &'a DiscoveredPeers, ours: &'a str) -> impl Iterator<Item = &'a Replica> {
     let replicas = discovered.replicas.iter().map(|(replica, _)| replica);
-    replicas.filter(move |replica| {
-        replica.has_log && !replica.cluster_id.is_empty() && replica.cluster_id != ours
-    })
+    replicas.filter(move |replica| is_foreign(replica, ours))
+}
+
+/// Returns the names of the voters that have returned without their data, if the others are no majority.
+fn lost_majority<'a>(members: &'a Members, discovered: &DiscoveredPeers) -> Option<Vec<&'a str>> {
+    let answers = || discovered.replicas.iter().map(|(replica, _)| replica);
+    let lost = members.voters().filter(|voter| {
+        answers().any(|replica| replica.name == voter.peer.name && !replica.has_log)
+            && answers().all(|replica| replica.raft_id != voter.id)
+    });
+    let lost: Vec<_> = lost.map(|voter| voter.peer.name.as_str()).collect();
+    (!lost.is_empty() && lost.len() * 2 >= members.voters().count()).then_some(lost)
 }
 
 impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
@@ -80,6 +95,8 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         drop(R::spawn(async move {
             let mut state = MaintenanceState {
                 checks: 0,
+                own: Replica::default(),
+                checkpoints: Checkpoints::default(),
                 caught_up_since: BTreeMap::new(),
                 unreachable: BTreeSet::new(),
                 unfinished_change: None,
@@ -106,7 +123,9 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         } else {
             leader.is_some() && self.has_leader_contact()
         };
-        if !has_leader || state.checks.is_multiple_of(CHECKS_PER_SEARCH) {
+        let own = self.describe_self();
+        let has_news = std::mem::replace(&mut state.own, own) != state.own;
+        if !has_leader || has_news || state.checks.is_multiple_of(CHECKS_PER_SEARCH) {
             // This also finds replicas that have moved.
             let discovered = self.discover_peers().await;
             let identity = self.log.identity();
@@ -117,9 +136,11 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
                 self.explain_missing_leader(&discovered).await;
             }
         }
+        self.judge_digests(&members, &state.own).await;
         self.maintain_version(&members).await;
         if members.leads {
             if has_leader {
+                self.keep_comparing(&members, &mut state.checkpoints).await;
                 self.join_status.clear();
             }
             self.leader_contact.record_request(Ok(()));
@@ -156,7 +177,11 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
             return;
         };
         let path = self.disk.name(DatabaseKind::Log);
-        let error = StoreError::OlderCopy { path, last, stored };
+        self.stop_for(&StoreError::OlderCopy { path, last, stored }).await;
+    }
+
+    /// Stops taking part, because the data of this replica is wrong.
+    pub(super) async fn stop_for(&self, error: &StoreError) {
         tracing::error!(%error, "This replica has lost data and stops");
         // It can be set only once.
         drop(self.lost_data.set(error.to_string()));
@@ -173,6 +198,13 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
             return self.join_status.set_problem(format!(
                 "{name} belongs to another cluster, {cluster_id}; the data here belongs to {ours}; if {cluster_id} is \
                  the right cluster, stop this replica and delete its data so that it joins"
+            ));
+        }
+        if let Some(lost) = lost_majority(&self.members(), discovered) {
+            return self.join_status.set_problem(format!(
+                "there can be no leader, because these voters have lost their data: {}; give them their disks back, or see \
+                 `coordinator recover`",
+                lost.join(", ")
             ));
         }
         let leader = discovered.replicas.iter().find_map(|(replica, reply)| {
@@ -211,6 +243,27 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         }
     }
 
+    /// Returns the members whose stored address this replica does not trust, with an empty one.
+    fn members_without_address(&self, members: &Members) -> Option<BTreeMap<u64, Peer>> {
+        let missing = members.all.iter().filter(|MemberView { id, peer, .. }| {
+            *id != self.raft_id
+                && !peer.address.is_empty()
+                && self.addresses.find(*id, &peer.address).is_empty()
+        });
+        let missing: BTreeMap<_, _> = missing
+            .map(|member| {
+                (
+                    member.id,
+                    Peer {
+                        address: String::new(),
+                        ..member.peer.clone()
+                    },
+                )
+            })
+            .collect();
+        (!missing.is_empty()).then_some(missing)
+    }
+
     async fn maintain_as_leader(&self, members: &Members, state: &mut MaintenanceState<R::Instant>) {
         state
             .caught_up_since
@@ -233,6 +286,17 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
             }
             tracing::info!("Completing an unfinished membership change");
             Some(ChangeMembers::AddVoterIds(BTreeSet::new()))
+        } else if let Some(missing) = self.members_without_address(members) {
+            // Before the own address is updated, because the next start would trust the others again.
+            if !members.can_tell_unreachable() {
+                return;
+            }
+            let names: Vec<_> = missing.values().map(|peer| &peer.name).collect();
+            tracing::warn!(
+                ?names,
+                "This replica has moved and cannot find these members in CLUSTER_PEERS; forgetting their addresses until they make contact"
+            );
+            Some(ChangeMembers::SetNodes(missing))
         } else if let Some(own) = members.find(self.raft_id).filter(|own| own.peer != self.peer) {
             Some(ChangeMembers::SetNodes(BTreeMap::from([(
                 own.id,
@@ -254,12 +318,12 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
 }
 
 fn is_caught_up(member: &MemberView) -> bool {
-    !member.is_voter && member.in_contact && member.lag <= MAX_PROMOTION_LAG
+    !member.is_voter && member.can_commit() && member.lag <= MAX_PROMOTION_LAG
 }
 
 /// Returns the change that makes a learner a voter. It replaces an unreachable voter of the same name. `None` while the
 /// change would not be safe.
-fn promotion(learner: &MemberView, members: &Members) -> Option<ChangeMembers<u64, crate::types::Peer>> {
+fn promotion(learner: &MemberView, members: &Members) -> Option<ChangeMembers<u64, Peer>> {
     let same_name = |voter: &&MemberView| voter.peer.name == learner.peer.name;
     let replaced = members.voters().find(same_name);
     if replaced.is_some_and(|voter| voter.in_contact || !members.can_tell_unreachable()) {

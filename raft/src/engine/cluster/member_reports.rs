@@ -20,6 +20,7 @@ struct LeaderReport<I> {
     received: I,
     /// For each member, whether it was reachable and its lag.
     members: BTreeMap<u64, (bool, u64)>,
+    lacks_quorum: bool,
     /// Empty if there is none.
     of_service: Arc<[u8]>,
 }
@@ -34,6 +35,11 @@ impl<I: Instant> MemberReports<I> {
     /// Returns whether a member was reachable for the leader, and its lag. `None` if there is no recent report.
     pub(in crate::engine) fn find(&self, raft_id: u64) -> Option<(bool, u64)> {
         self.read(|latest| latest.members.get(&raft_id).copied())
+    }
+
+    /// Returns true if the leader has recently said that it cannot commit.
+    pub(in crate::engine) fn lacks_quorum(&self) -> bool {
+        self.read(|latest| Some(latest.lacks_quorum)) == Some(true)
     }
 
     /// Returns the report of the leader's service. `None` if there is no recent one.
@@ -60,6 +66,7 @@ impl<I: Instant> MemberReports<I> {
         let latest = LeaderReport {
             received: I::now(),
             members: members.collect(),
+            lacks_quorum: reply.lacks_quorum,
             of_service: reply.report.into(),
         };
         *self.0.lock() = Some(latest);

@@ -28,6 +28,8 @@ pub(in crate::engine) struct MemberView {
     pub(in crate::engine) is_voter: bool,
     /// The member has answered recently.
     pub(in crate::engine) in_contact: bool,
+    /// Its disk cannot take new entries.
+    pub(in crate::engine) lacks_space: bool,
     /// Number of entries that the member is behind the leader.
     pub(in crate::engine) lag: u64,
     /// Otherwise `lag` is the whole log.
@@ -37,6 +39,11 @@ pub(in crate::engine) struct MemberView {
 }
 
 impl MemberView {
+    /// Returns true if the member counts for a quorum.
+    pub(in crate::engine) const fn can_commit(&self) -> bool {
+        self.in_contact && !self.lacks_space
+    }
+
     /// Lag in entries for operators; 0 while it is unknown.
     pub(in crate::engine) const fn shown_lag(&self) -> u64 {
         if self.is_lag_known { self.lag } else { 0 }
@@ -74,12 +81,12 @@ impl Members {
         self.leader_for >= self.contact_timeout
     }
 
-    /// Returns true if a majority of these voters is reachable.
+    /// Returns true if a majority of these voters can store new entries.
     pub(in crate::engine) fn have_quorum<'a>(voters: impl Iterator<Item = &'a MemberView>) -> bool {
         let (mut all, mut up) = (0_usize, 0_usize);
         for voter in voters {
             all += 1;
-            up += usize::from(voter.in_contact);
+            up += usize::from(voter.can_commit());
         }
         up * 2 > all
     }
@@ -119,6 +126,13 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
                 is_voter: voters.contains(&id),
                 in_contact: is_self
                     || acknowledged.is_some_and(|acknowledged| acknowledged.elapsed() < contact_timeout),
+                lacks_space: if is_self {
+                    self.space_problem().is_some()
+                } else {
+                    self.versions
+                        .report_of(id)
+                        .is_some_and(|report| report.lacks_space)
+                },
                 lag: last.saturating_sub(matched),
                 is_lag_known,
                 stored_index: if is_self {
@@ -229,6 +243,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         if !members.leads {
             return DescribeReply::default();
         }
+        let lacks_quorum = members.can_tell_unreachable() && !Members::have_quorum(members.voters());
         let members = members.all.into_iter().map(|member| MemberReport {
             raft_id: member.id,
             in_contact: member.in_contact,
@@ -240,6 +255,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         let (of_term, report) = own_report.clone();
         DescribeReply {
             members: members.collect(),
+            lacks_quorum,
             report: Some(report).filter(|_| of_term == term).unwrap_or_default(),
         }
     }

@@ -4,6 +4,7 @@
 //! its name with a new raft id, so it cannot vote twice in one term under the same id.
 
 mod change;
+mod comparison;
 mod discovery;
 mod foreign;
 mod forming;
@@ -18,6 +19,7 @@ mod stored_entries;
 mod upgrade;
 mod versions;
 
+pub(super) use comparison::Verdict;
 pub(super) use discovery::describe;
 pub(super) use foreign::ForeignReplicas;
 pub(super) use join_status::JoinStatus;

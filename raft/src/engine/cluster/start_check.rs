@@ -41,7 +41,14 @@ impl FormerPeers {
         let (mut addresses, _) = resolve_peers::<R>(&*options.transport, &options.formation.peers).await;
         let members = membership.map_or(&[][..], |membership| &membership.members);
         let others = members.iter().filter(|(id, ..)| *id != own.raft_id);
-        addresses.extend(others.clone().map(|(_, _, address, _)| address.clone()));
+        // At another address, the data may be a copy that must not contact its original cluster.
+        if members
+            .iter()
+            .any(|(id, _, address, _)| *id == own.raft_id && *address == own.address)
+        {
+            addresses.extend(others.clone().map(|(_, _, address, _)| address.clone()));
+        }
+        addresses.remove("");
         addresses.remove(&own.address);
         let others = others.count();
         (!addresses.is_empty()).then(|| Self {
@@ -57,7 +64,11 @@ impl FormerPeers {
         let requests = self.addresses.iter().map(async |address| {
             let service = transport.reach(address, ConnectionPurpose::Requests, GREET_TIMEOUT);
             let request = GreetRequest {
-                sender: (self.own.raft_id != 0).then(|| self.own.clone()),
+                // Without its address, which the others would use even if this turns out to be a copy.
+                sender: (self.own.raft_id != 0).then(|| Replica {
+                    address: String::new(),
+                    ..self.own.clone()
+                }),
             };
             greet::<R>(&*service, request).await
         });

@@ -16,6 +16,7 @@ use super::CHANGE_TIMEOUT;
 use super::members::Members;
 use crate::disk::Disk;
 use crate::engine::RaftEngine;
+use crate::types::LogData;
 
 /// Returns the names of the members by raft id.
 fn names(members: &Members) -> BTreeMap<u64, &str> {
@@ -81,6 +82,6 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         };
         *attempted = version;
         // If this fails, the next check retries.
-        drop(R::timeout(CHANGE_TIMEOUT, self.propose_version(version)).await);
+        drop(R::timeout(CHANGE_TIMEOUT, self.propose_entry(LogData::RaiseVersion(version))).await);
     }
 }

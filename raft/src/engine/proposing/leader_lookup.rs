@@ -20,7 +20,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         Some(Leader {
             id,
             term: metrics.vote.leader_id.term,
-            address: self.addresses.find(id).unwrap_or_else(|| peer.address.clone()),
+            address: self.addresses.find(id, &peer.address),
             client_address: peer.client_address.clone(),
         })
     }

@@ -246,14 +246,13 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         })
     }
 
-    /// As the leader, raises the version of the cluster. The state shows whether this was successful.
-    pub(super) async fn propose_version(&self, version: Version) {
+    /// As the leader, appends an entry that is no command. The state shows whether this was successful.
+    pub(super) async fn propose_entry(&self, data: LogData) {
         let Some(leader) = self.leader().filter(|leader| leader.id == self.raft_id) else {
             return;
         };
         if let Ok(permit) = self.admit(1) {
-            self.append(LogData::RaiseVersion(version), leader.term, Arc::new(permit))
-                .await;
+            self.append(data, leader.term, Arc::new(permit)).await;
         }
     }
 

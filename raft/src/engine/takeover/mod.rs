@@ -190,7 +190,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
                 (wire::ballot::<R>(&metrics.vote), others.collect::<Vec<_>>())
             };
             let reports = others.into_iter().map(async |(id, address)| {
-                let address = engine.addresses.find(id).unwrap_or(address);
+                let address = engine.addresses.find(id, &address);
                 let report = StallReport {
                     route: Some(engine.routes.route_to(id)),
                     leader: Some(leader),

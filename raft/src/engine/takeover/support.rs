@@ -89,10 +89,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
             let votes = configs.iter().any(|voters| voters.contains(id));
             votes && **id != self.raft_id && **id != leader.ballot.node
         });
-        let others = others.map(|(id, peer)| {
-            let address = self.addresses.find(*id);
-            (*id, address.unwrap_or_else(|| peer.address.clone()))
-        });
+        let others = others.map(|(id, peer)| (*id, self.addresses.find(*id, &peer.address)));
         Some(Electorate {
             leader: metrics.vote,
             others: others.collect(),

@@ -3,10 +3,9 @@
 use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
-use redb::Database;
 
 use super::error::ReceiveError;
-use crate::disk::{DatabaseKind, Databases};
+use crate::disk::{CheckedDatabase, DatabaseKind, Databases};
 use crate::error::StoreError;
 
 /// The file of incoming snapshots. A newer snapshot takes it from an older one.
@@ -101,10 +100,9 @@ impl FileLease {
     }
 
     /// Opens the file, which is empty or has the content written so far.
-    pub(super) fn open(&self, cache_size: usize) -> Result<Database, ReceiveError> {
+    pub(super) fn open(&self, cache_size: usize) -> Result<CheckedDatabase, ReceiveError> {
         let _current = self.valid()?;
-        let kind = DatabaseKind::Incoming;
-        Ok(self.file.databases.open_database(kind, cache_size)?)
+        Ok(self.file.databases.open_incoming(cache_size)?)
     }
 
     /// Marks the snapshot as complete. No other snapshot can start until this one is installed or dropped.

@@ -79,6 +79,11 @@ impl SnapshotReceiver {
         Ok(writer)
     }
 
+    /// Ends the writer of a partial snapshot, which deletes it.
+    pub(crate) fn abandon(&self) {
+        *self.last() = None;
+    }
+
     /// Rejects all further snapshots and deletes a partial one.
     pub(crate) fn close(&self) -> Result<(), StoreError> {
         let mut last = self.last();

@@ -10,6 +10,7 @@ use redb::Database;
 use super::incoming_file::FileLease;
 use super::part::{Position, SnapshotId};
 use super::part_stream::PartStream;
+use crate::disk::CheckedFile;
 use crate::error::StoreError;
 use crate::kv::{Base, RetiredDatabase};
 use crate::log::{log_id_from_record, membership_from_record};
@@ -31,6 +32,7 @@ pub(in crate::machine) struct ReceivedState {
     // The lease is dropped last, because it deletes the file.
     pub(in crate::machine) state: Box<State>,
     pub(in crate::machine) database: Database,
+    pub(in crate::machine) file: Arc<CheckedFile>,
     pub(in crate::machine) retired: RetiredDatabase,
     pub(super) lease: FileLease,
 }

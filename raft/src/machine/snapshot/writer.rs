@@ -10,6 +10,7 @@ use super::incoming_file::FileLease;
 use super::part::{Position, SnapshotId, invalid};
 use super::rows::{Rows, read_end};
 use super::view::{ReceivedState, SnapshotView};
+use crate::disk::CheckedDatabase;
 use crate::error::Doing;
 use crate::kv::{Base, BulkLoader, Layer, LayerMetadata, RetiredDatabase};
 use crate::state::State;
@@ -98,7 +99,7 @@ impl SnapshotWriter {
     }
 
     fn begin(lease: FileLease, id: SnapshotId, options: StateOptions) -> Result<Self, ReceiveError> {
-        let bulk = BulkLoader::begin(lease.open(CACHE_BYTES)?)?;
+        let bulk = BulkLoader::begin(lease.open(CACHE_BYTES)?.database)?;
         Ok(Self {
             bulk,
             id,
@@ -151,7 +152,7 @@ impl SnapshotWriter {
         drop(base);
         database.close().doing("close a snapshot")?;
 
-        let database = lease.open(options.cache_size)?;
+        let CheckedDatabase { database, file } = lease.open(options.cache_size)?;
         let retired = RetiredDatabase::default();
         let base = Arc::new(Base::last_with(&database, &retired)?);
         let state = State::open(Arc::clone(&base), &path)?;
@@ -159,6 +160,7 @@ impl SnapshotWriter {
         let received = ReceivedState {
             state: Box::new(state),
             database,
+            file,
             retired,
             lease,
         };

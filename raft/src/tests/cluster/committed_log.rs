@@ -51,7 +51,7 @@ impl CommittedLog {
         let log = entries.into_iter().map(|entry| {
             let command = match &entry.payload {
                 EntryPayload::Normal(LogData::Command(command)) => Some(command.envelope().clone()),
-                EntryPayload::Normal(LogData::RaiseVersion(_))
+                EntryPayload::Normal(LogData::RaiseVersion(_) | LogData::Checkpoint { .. })
                 | EntryPayload::Blank
                 | EntryPayload::Membership(_) => None,
             };

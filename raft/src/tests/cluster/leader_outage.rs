@@ -159,3 +159,25 @@ fn replica_that_cannot_reach_the_leader_is_not_ready_and_accepts_no_heartbeats()
         assert_eq!(look_up(&sim, &blocked).await, Ok(()));
     });
 }
+
+#[test]
+fn follower_of_a_leader_without_a_quorum_answers_quickly_and_is_not_ready() {
+    each_seed(0..2, |seed| async move {
+        let (mut sim, leader) = super::membership::ready(seed, 5).await;
+        let mut others = sim.names();
+        others.retain(|name| *name != leader);
+        let survivor = others.remove(0);
+        for name in others {
+            sim.crash(&name, Crash::Kill);
+        }
+        sim.advance(NOTICE_TIME).await;
+        let started = now();
+        let written = sim.call(&survivor, |engine| {
+            Box::pin(async move { engine.execute(node("n9"), LONG).await.map(drop) })
+        });
+        written.await.unwrap().unwrap_err();
+        assert!(now() - started < NOTICE_TIME);
+        assert!(sim.status(&survivor).not_ready.is_some());
+        look_up(&sim, &survivor).await.unwrap_err();
+    });
+}

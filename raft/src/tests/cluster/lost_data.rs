@@ -2,10 +2,13 @@
 
 use std::time::Duration;
 
+use redb::StorageBackend as _;
 use zephyrfs_core::encoding::Version;
 
 use super::each_seed;
-use super::membership::{assert_writable_everywhere, follower, ready, voters};
+use super::membership::{
+    assert_equal_rows, assert_writable_everywhere, follower, ready, voters, write_everywhere,
+};
 use super::simulation::{Crash, Simulation};
 use crate::disk::{DatabaseKind, Disk, JournalKind};
 use crate::tests::simulated_disk::SimulatedDisk;
@@ -13,7 +16,7 @@ use crate::tests::simulated_disk::SimulatedDisk;
 const LONG: Duration = Duration::from_secs(40);
 
 /// Starts three replicas and waits until their logs are in journals.
-async fn ready_with_journals(seed: u64) -> (Simulation, String) {
+pub(super) async fn ready_with_journals(seed: u64) -> (Simulation, String) {
     let (sim, leader) = ready(seed, 3).await;
     sim.wait_until("the data version has risen", LONG, |sim| {
         let names = sim.names();
@@ -28,7 +31,12 @@ async fn ready_with_journals(seed: u64) -> (Simulation, String) {
 }
 
 /// Waits until a replica is a voter under another id than `old`, and checks that the old id has not voted again.
-async fn wait_rejoined(sim: &Simulation, name: &str, old: u64, old_vote: Option<(u64, u64, bool)>) {
+pub(super) async fn wait_rejoined(
+    sim: &Simulation,
+    name: &str,
+    old: u64,
+    old_vote: Option<(u64, u64, bool)>,
+) {
     sim.wait_until("the replica is a voter under a new id", LONG, |sim| {
         let new = sim.raft_id(name);
         let knows = |at: &String| {
@@ -226,5 +234,90 @@ fn replica_does_not_start_on_a_copy_of_another_replica() {
         sim.replace_disk("new-host", copy);
         let error = sim.try_start("new-host").await.unwrap_err().to_string();
         assert!(error.contains("runs with the same data"), "{error}");
+    });
+}
+
+#[test]
+fn every_kind_of_damage_to_the_state_heals() {
+    each_seed(0..6, |seed| async move {
+        let mut sim = Simulation::new(seed, 3);
+        (sim.timing.snapshot_every, sim.timing.keep_entries) = (5, 1);
+        sim.start_all().await;
+        let leader = sim.wait_ready(LONG).await;
+        super::workload::register_nodes(&sim).await;
+        for round in 0..4 {
+            write_everywhere(&sim, round).await;
+            sim.advance(Duration::from_secs(1)).await;
+        }
+        let victim = follower(&sim, &leader);
+        let old = sim.raft_id(&victim);
+        sim.stop(&victim).await;
+        let (vote, disk) = (sim.safety_checker().vote_of(old), sim.disk(&victim));
+        let file = disk.open(DatabaseKind::State).unwrap();
+        let length = file.len().unwrap();
+        match seed {
+            0 => disk.remove(DatabaseKind::State).unwrap(),
+            1 => file.set_len(0).unwrap(),
+            2 => file.set_len(5_000).unwrap(),
+            3 => file.write(0, &[0; 4096]).unwrap(),
+            4 => file.write(0, &vec![0; length as usize]).unwrap(),
+            _ => file.write(4096, &vec![1; length as usize - 4096]).unwrap(),
+        }
+        sim.start(&victim).await;
+        wait_rejoined(&sim, &victim, old, vote).await;
+        assert_equal_rows(&sim).await;
+    });
+}
+
+#[test]
+fn survivor_of_a_lost_majority_names_the_way_out() {
+    each_seed(0..2, |seed| async move {
+        let (mut sim, _) = ready(seed, 3).await;
+        for name in ["a", "b"] {
+            sim.crash(name, Crash::Kill);
+            sim.wipe(name);
+        }
+        for name in ["a", "b"] {
+            sim.start(name).await;
+        }
+        sim.wait_until("the reason names recover", LONG, |sim| {
+            sim.status("c")
+                .not_ready
+                .is_some_and(|reason| reason.contains("`coordinator recover`"))
+        })
+        .await;
+    });
+}
+
+#[test]
+fn copies_at_other_addresses_never_contact_the_original_cluster() {
+    each_seed(0..3, |seed| async move {
+        let (mut sim, _) = ready_with_journals(seed).await;
+        for name in ["b", "c"] {
+            sim.crash(name, Crash::Kill);
+            sim.move_to(name, &format!("copy-{name}:8092"));
+        }
+        sim.advance(Duration::from_secs(2)).await;
+        let before = sim.engine("a").log.last_index();
+        sim.set_peers(["copy-b:8092", "copy-c:8092"]);
+        // At the second start, the data has the new addresses.
+        for _ in 0..2 {
+            for name in ["b", "c"] {
+                sim.start(name).await;
+            }
+            sim.advance(Duration::from_secs(15)).await;
+            for name in ["b", "c"] {
+                assert_eq!(sim.status(name).not_ready, None);
+            }
+            for name in ["b", "c"] {
+                sim.crash(name, Crash::Kill);
+            }
+            assert_eq!(sim.engine("a").log.last_index(), before);
+        }
+        // If they have really moved, the third replica follows as soon as it is told.
+        sim.crash("a", Crash::Kill);
+        sim.start_all().await;
+        sim.wait_ready(LONG).await;
+        assert_writable_everywhere(&sim, seed).await;
     });
 }

@@ -23,7 +23,11 @@ pub(super) async fn ready(seed: u64, replicas: usize) -> (Simulation, String) {
     (sim, leader)
 }
 
-async fn change(sim: &Simulation, at: &str, change: ClusterChange) -> Result<String, ClusterError> {
+pub(super) async fn change(
+    sim: &Simulation,
+    at: &str,
+    change: ClusterChange,
+) -> Result<String, ClusterError> {
     let result = sim.call(at, |engine| {
         Box::pin(async move { engine.change_cluster(change, Duration::from_secs(10)).await })
     });
@@ -333,4 +337,23 @@ fn stopping_leader_transfers_leadership_first() {
         sim.wait_ready(LONG).await;
         assert_writable_everywhere(&sim, seed + 1_000).await;
     });
+}
+
+/// Writes a file at each running replica. Unlike [`assert_writable_everywhere`], this does not need the whole log.
+pub(super) async fn write_everywhere(sim: &Simulation, round: u64) {
+    for name in sim.running() {
+        let proposal = crate::tests::support::file(&format!("{name}-{round}"), 1);
+        let written = sim.call(&name, |engine| {
+            Box::pin(async move { engine.execute(proposal, LONG).await })
+        });
+        written.await.unwrap().unwrap();
+    }
+    sim.assert_no_failures();
+}
+
+/// Checks that all three replicas take writes and have the same rows.
+pub(super) async fn assert_equal_rows(sim: &Simulation) {
+    write_everywhere(sim, 100).await;
+    let result = change(sim, "a", ClusterChange::Verify).await.unwrap();
+    assert!(result.starts_with("a, b, c have equal rows"), "{result}");
 }

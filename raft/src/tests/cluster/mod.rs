@@ -3,7 +3,9 @@
 
 mod clocks;
 mod committed_log;
+mod comparison;
 mod forming;
+mod full_disks;
 mod invalid_messages;
 mod leader_outage;
 mod leader_reports;
@@ -40,7 +42,7 @@ const SEED: &str = "SIMULATION_SEED";
 /// Environment variable with the number of seeds per test. The default takes about a minute.
 const SEEDS: &str = "SIMULATION_SEEDS";
 
-/// Prints the log of all replicas with simulated time if this environment variable is set.
+/// Prints the log of all replicas with simulated time if this environment variable is 1, or a filter such as `openraft=debug`.
 const LOG: &str = "SIMULATION_LOG";
 
 /// Clock of the simulation, for log lines.
@@ -71,11 +73,14 @@ fn each_seed<F: Future<Output = ()>>(seeds: Range<u64>, test: impl Fn(u64) -> F)
 
 fn run<T>(seed: u64, test: impl Future<Output = T>) -> T {
     let mut runtime = SimRuntime::with_seed(seed);
-    let _logging = std::env::var_os(LOG).map(|_| {
+    let _logging = std::env::var(LOG).ok().map(|filter| {
         let log = tracing_subscriber::fmt()
             .with_timer(SimulatedTime)
             .with_ansi(false);
-        tracing::subscriber::set_default(log.with_env_filter("zephyrfs_raft=debug").finish())
+        tracing::subscriber::set_default(
+            log.with_env_filter(format!("zephyrfs_raft=debug,{filter}").trim_end_matches(",1"))
+                .finish(),
+        )
     });
     catch_unwind(AssertUnwindSafe(|| runtime.block_on(test))).unwrap_or_else(|panic| {
         let name = std::thread::current()

@@ -342,7 +342,7 @@ impl Simulation {
     }
 
     /// Sets the configured peer addresses of replicas that start later.
-    pub(super) fn set_peers(&mut self, addresses: [&str; 3]) {
+    pub(super) fn set_peers<const N: usize>(&mut self, addresses: [&str; N]) {
         self.peers = addresses.map(str::to_owned).to_vec();
     }
 
@@ -479,6 +479,21 @@ impl Simulation {
         }
         let failures = self.failures.lock().unwrap();
         assert!(failures.is_empty(), "{failures:?}");
+    }
+
+    /// Waits until a replica has stopped by itself, ends its process, and returns the reason.
+    pub(super) async fn expect_failure(&mut self, name: &str, timeout: Duration) -> String {
+        self.wait_until("the replica stops", timeout, |sim| {
+            sim.engine(name).failure().is_some()
+        })
+        .await;
+        let reason = self.engine(name).failure().unwrap();
+        self.crash(name, Crash::Kill);
+        self.failures
+            .lock()
+            .unwrap()
+            .retain(|failure| *failure != format!("{name}: {reason}"));
+        reason
     }
 
     fn describe(&self) -> String {

@@ -48,8 +48,8 @@ fn readers_of_the_old_state_finish_before_its_space_is_freed() {
         assert_eq!(digest(&sender), digest(&receiver));
         assert_eq!(
             deleted_open_files(directory.path()),
-            1,
-            "the old state is not open"
+            2,
+            "the old state and its checksums are not open"
         );
 
         while let Some(batch) = dump.next().await {

@@ -70,6 +70,7 @@ static OPERATIONS: &[Operation] = &[
     operation("TransferLeader", Operate),
     operation("RemoveMember", Operate),
     operation("ResizeCluster", Operate),
+    operation("VerifyCluster", Operate),
     operation("ApplySettings", Operate),
     operation("BackupDatabase", Operate),
     operation("CreateToken", Operate),

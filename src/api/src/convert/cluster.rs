@@ -34,6 +34,7 @@ impl ResponseMessage<EngineStatus> for wire::GetClusterStatusResponse {
             stalls: _,
             members,
             foreign,
+            comparison,
             version: ClusterVersion { current, pending },
             settings,
             not_ready,
@@ -53,6 +54,9 @@ impl ResponseMessage<EngineStatus> for wire::GetClusterStatusResponse {
             stalled_ms: stalled.map_or(0, to_millis),
             data_version: current.0,
             upgrade: pending.unwrap_or_default(),
+            verification: comparison
+                .map(|comparison| comparison.summary)
+                .unwrap_or_default(),
             settings,
             foreign_replicas: foreign.into_iter().map(foreign_replica).collect(),
         }
@@ -80,6 +84,7 @@ pub(crate) fn cluster_status(status: EngineStatus, open_addresses: Vec<String>) 
         stalls: _,
         members,
         foreign,
+        comparison,
         version: ClusterVersion { current, pending },
         settings,
         not_ready,
@@ -99,6 +104,7 @@ pub(crate) fn cluster_status(status: EngineStatus, open_addresses: Vec<String>) 
         stalled_ms: stalled.map_or(0, to_millis),
         data_version: current.0,
         upgrade: pending,
+        verification: comparison.map(|comparison| comparison.summary),
         settings,
         open_addresses,
         members: members.into_iter().map(cluster_member).collect(),
@@ -138,10 +144,15 @@ impl Convert<WrittenBackup> for BackupResponse {
             bytes,
             rows,
             digest,
+            is_stale,
         } = backup;
         Self {
             success: true,
-            message: "Backup written".to_owned(),
+            message: if is_stale {
+                "Backup written, but it may be stale: this replica could not confirm with a leader that it has all acknowledged writes"
+            } else {
+                "Backup written"
+            }.to_owned(),
             path,
             size_bytes: bytes,
             rows,
@@ -252,6 +263,7 @@ mod tests {
             stalls: 3,
             members: vec![member("a", true), member("b", false)],
             foreign: Vec::new(),
+            comparison: None,
             version: ClusterVersion {
                 current: Version(3),
                 pending: None,

@@ -284,6 +284,14 @@ impl CoordinatorService for Handlers {
         respond_or_reject(self.service.resize_cluster(replicas.into(), context).await)
     }
 
+    async fn verify_cluster(
+        &self,
+        request: Request<wire::VerifyClusterRequest>,
+    ) -> RpcResult<wire::ClusterChangeResponse> {
+        let (context, wire::VerifyClusterRequest {}) = accept(request)?;
+        respond_or_reject(self.service.verify_cluster(context).await)
+    }
+
     async fn report_inventory(
         &self,
         request: Request<Streaming<wire::InventoryPage>>,

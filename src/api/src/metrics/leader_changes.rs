@@ -78,6 +78,7 @@ mod tests {
             stalls: 0,
             members: Vec::new(),
             foreign: Vec::new(),
+            comparison: None,
             version: ClusterVersion::default(),
             settings: String::new(),
             not_ready: None,

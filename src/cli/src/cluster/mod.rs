@@ -13,7 +13,7 @@ use zephyrfs_proto::rest::Success;
 use crate::arguments::ClientArgs;
 use crate::display;
 use crate::exit::CliError;
-use crate::session::Session;
+use crate::session::{Session, post_request};
 use crate::values;
 
 pub(crate) use status::render;
@@ -52,6 +52,8 @@ pub(crate) enum ClusterAction {
     },
     /// Apply the settings of the responding replica that decide about data, without waiting for the others
     ApplySettings,
+    /// Have all replicas read their rows, and compare them; exit code 2 if they differ [default timeout: 1h]
+    Verify,
     /// Change the number of voting replicas
     Resize {
         /// Number of voting replicas
@@ -119,6 +121,14 @@ impl ClusterAction {
                         render,
                     )
                     .await
+            }
+            Self::Verify => {
+                session.set_default_timeout(Duration::from_hours(1));
+                let request = post_request(&["cluster", "verify"], &json!({}), RetrySafety::Idempotent)?;
+                let response = session.send(&request.retry_for(Duration::from_secs(30))).await?;
+                session
+                    .output
+                    .response(&response, |done: Success| display::text(&done.message) + "\n")
             }
             Self::Resize { replicas } => {
                 let body = json!({ "replicas": replicas });

@@ -38,6 +38,9 @@ pub(crate) fn render(status: &ClusterStatus) -> String {
             },
         ));
     }
+    if let Some(verification) = &status.verification {
+        fields.push(("Compared", display::text(verification)));
+    }
     if !status.settings.is_empty() {
         fields.push(("Data settings", display::text(&status.settings)));
         for member in &status.members {

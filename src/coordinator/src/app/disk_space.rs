@@ -28,6 +28,7 @@ pub(super) async fn watch(
 ) {
     let mut ticks = tokio::time::interval(INTERVAL);
     let mut had_room = true;
+    let mut had_room_for_snapshot = true;
     let mut has_handed_over = false;
     while stop.run_until_cancelled(ticks.tick()).await.is_some() {
         let (path, files) = (path.clone(), files.clone());
@@ -52,6 +53,16 @@ pub(super) async fn watch(
             tracing::info!(available, "The disk has enough space again");
         }
         had_room = space.has_room();
+        // A snapshot is about as large as the state, and is stored beside it.
+        let fits_snapshot =
+            available.saturating_sub(reserve / 2) >= state || engine.status().members.len() < 2;
+        if std::mem::replace(&mut had_room_for_snapshot, fits_snapshot) && !fits_snapshot {
+            tracing::warn!(
+                available,
+                state,
+                "The disk may not hold a snapshot, which this replica needs if it falls behind; add space"
+            );
+        }
         // Only once, because the others may have no space either.
         has_handed_over = !had_room && (has_handed_over || hand_over(&*engine).await);
     }

@@ -392,6 +392,7 @@ impl Engine for ScriptedEngine {
                 member("d", false, true, 900),
             ],
             foreign: Vec::new(),
+            comparison: None,
             not_ready: script.not_ready.map(str::to_owned),
             failed: None,
             version: ClusterVersion::default(),

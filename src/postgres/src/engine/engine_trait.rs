@@ -272,6 +272,9 @@ impl Engine for PostgresEngine {
             }
             ClusterChange::RemoveMember { .. } => "stop the instance; it is removed automatically",
             ClusterChange::Resize { .. } => "start or stop instances",
+            ClusterChange::Verify => {
+                "all instances use the same rows, so verify the database with its own tools"
+            }
         };
         Err(ClusterError::Refused {
             reason: format!("not applicable: engine postgres; {instead}"),

@@ -42,6 +42,7 @@ impl PostgresEngine {
                 .map(|instance| member(instance, is_healthy(instance)))
                 .collect(),
             foreign: Vec::new(),
+            comparison: None,
             version: self.version_status(&seen),
             settings: String::new(),
             not_ready,

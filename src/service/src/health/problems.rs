@@ -78,6 +78,8 @@ problem_kinds! {
         "They return with their nodes or disks. List the files with `coordinator fsck --unhealthy`.";
     RepairStopped, "repair_stopped", Critical, "Repair is stopped, because many nodes failed together",
         "Bring the nodes back. If they are lost, run `coordinator repair release`.";
+    ReplicasDiffer, "replicas_differ", Critical, "The replicas have different data, and no majority agrees",
+        "No chunk is deleted. Start missing replicas, and see `coordinator cluster verify`.";
     HealthUnknown, "health_unknown", Warning, "The health of the files is not known yet",
         "The leader has no current counts. `coordinator fsck` checks the files directly.";
     UnderReplicated, "under_replicated", Warning, "Chunks stay under-replicated",
@@ -212,6 +214,11 @@ impl Service {
         if cluster.is_some_and(|cluster| cluster.repair.is_paused) {
             found.push(Problem::new(ProblemKind::RepairPaused, 1, ""));
         }
+        found.push(Problem::new(
+            ProblemKind::ReplicasDiffer,
+            self.engine.status().is_disputed().into(),
+            "",
+        ));
         let unknown = statistics.map_or(0, |statistics| statistics.waiting_deletions);
         found.push(Problem::new(
             ProblemKind::UnknownChunks,

@@ -99,12 +99,14 @@ impl Service {
         }
         let view = self.engine.view(all.clone(), Freshness::default());
         let At { index, value: view } = self.read("the nodes' tasks", deadline, view).await?;
+        let status = self.engine.status();
         let mut delivery = Delivery {
             view,
             node_map,
             wanted: self.policy().replication_factor as usize,
             now: self.engine.now(),
-            cluster_id: self.engine.status().cluster_id,
+            is_disputed: status.is_disputed(),
+            cluster_id: status.cluster_id,
         };
         if let Some(index) = self.start_deletions(&delivery, index, deadline).await? {
             let view = self.engine.view(all, local_at(index));
@@ -156,6 +158,8 @@ struct Delivery {
     /// Desired copies of each chunk.
     wanted: usize,
     now: Timestamp,
+    /// The replicas disagree about the rows.
+    is_disputed: bool,
     cluster_id: String,
 }
 
@@ -216,7 +220,8 @@ impl Delivery {
             return false;
         }
         let may_delete = |cluster: &ClusterRow| cluster.may_tell_deletion(&self.cluster_id, task.created_at);
-        task.kind != TaskKind::Delete || self.view.cluster.as_ref().is_none_or(may_delete)
+        task.kind != TaskKind::Delete
+            || !self.is_disputed && self.view.cluster.as_ref().is_none_or(may_delete)
     }
 
     /// Returns true if a task can still be delivered. A copy that was surplus when the task was planned may be needed

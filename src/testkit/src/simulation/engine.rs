@@ -51,6 +51,8 @@ pub(super) struct Shared {
     pub(super) clock_error: i64,
     /// Configured settings of all replicas.
     pub(super) settings: String,
+    /// The replicas report that they have different rows.
+    pub(super) is_disputed: bool,
     registry_version: u64,
     report: Option<(u64, Arc<[u8]>)>,
     clock: ClusterClock,
@@ -317,6 +319,10 @@ impl Engine for MemoryEngine {
             stalls: 0,
             members: (0..REPLICAS).map(member).collect(),
             foreign: Vec::new(),
+            comparison: shared.is_disputed.then(|| zephyrfs_core::engine::Comparison {
+                summary: "simulated dispute".to_owned(),
+                is_disputed: true,
+            }),
             version: ClusterVersion {
                 current: Version::NEWEST,
                 pending: None,

@@ -93,6 +93,11 @@ impl Simulation {
         logs
     }
 
+    /// Lets the replicas report that they have different rows, or ends that.
+    pub fn set_disputed(&self, is_disputed: bool) {
+        self.cluster.shared.lock().is_disputed = is_disputed;
+    }
+
     fn add_empty(&mut self, origin: Kind) -> usize {
         let number = self.nodes.len();
         let disks = if number % 3 == 2 && !self.plan.is_foreign {

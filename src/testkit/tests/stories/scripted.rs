@@ -486,6 +486,25 @@ fn restarted_node_replaces_another_only_once_it_was_read_at_its_address() {
 }
 
 #[test]
+fn node_that_only_fetched_its_copies_at_a_wrong_address_replaces_no_other() {
+    in_virtual_time(async {
+        let mut scene = Scene::of(2, 2, false).await;
+        scene.put("f", 3).await;
+        scene
+            .post(&["nodes", "n1", "drain"], json!({"force": true}))
+            .await;
+        scene.suffer(Kind::WrongAddress, 0, 0).await;
+        let mut had_copies = false;
+        for _ in 0..240 {
+            sleep(MINUTE / 60).await;
+            had_copies |= scene.copies() == 9;
+            assert!(!scene.can_stop(0).await);
+        }
+        assert!(had_copies);
+    });
+}
+
+#[test]
 fn rolling_restart_is_possible_while_repair_is_paused_and_nothing_is_copied() {
     in_virtual_time(async {
         let mut scene = Scene::of(2, 2, false).await;
@@ -500,5 +519,25 @@ fn rolling_restart_is_possible_while_repair_is_paused_and_nothing_is_copied() {
         let copies = scene.copies();
         sleep(MINUTE * 10).await;
         assert!(copies < 6 && scene.copies() == copies);
+    });
+}
+
+#[test]
+fn nothing_is_deleted_while_the_replicas_disagree() {
+    in_virtual_time(async {
+        let mut scene = Scene::of(2, 2, false).await;
+        scene.put("f", 3).await;
+        scene.world.set_disputed(true);
+        let delete = Request::delete(["files", "f"], zephyrfs_client::RetrySafety::Idempotent);
+        scene.world.operator().send(&delete, MINUTE).await.unwrap();
+        sleep(MINUTE * 20).await;
+        assert_eq!(
+            scene.get(&["repair"]).await["problems"][0]["kind"],
+            "replicas_differ"
+        );
+        assert_eq!(scene.copies(), 6);
+        scene.world.set_disputed(false);
+        sleep(MINUTE * 10).await;
+        assert_eq!(scene.copies(), 0);
     });
 }

@@ -5,7 +5,7 @@ use utoipa_axum::{router::OpenApiRouter, routes};
 
 use crate::rest::api_error::ApiError;
 use crate::rest::dto::{self, ClusterStatus, ErrorBody, Id, ResizeRequest, Success, TransferLeaderRequest};
-use crate::rest::request::{Deadline, JsonBody, OptionalJsonBody, PathId};
+use crate::rest::request::{ClientDeadline, Deadline, JsonBody, OptionalJsonBody, PathId};
 use crate::rest::response::{ApiResult, respond};
 use crate::rest::state::RestState;
 
@@ -15,6 +15,7 @@ pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
         .routes(routes!(transfer_leader))
         .routes(routes!(remove_member))
         .routes(routes!(resize))
+        .routes(routes!(verify))
         .routes(routes!(apply_settings))
 }
 
@@ -85,6 +86,25 @@ pub(in crate::rest) async fn apply_settings(
     deadline: Deadline,
 ) -> ApiResult<Success> {
     respond(state.service.apply_settings(deadline.into()).await, Success::new)
+}
+
+/// Have all replicas read their rows, and compare them
+///
+/// The header `Request-Timeout` allows more time than other requests have.
+#[utoipa::path(
+    post, path = "/api/v1/cluster/verify", operation_id = "verify_cluster", tag = "cluster",
+    responses(
+        (status = 200, description = "The replicas that answer have equal rows. The message names those that do not answer.", body = Success),
+        (status = 409, description = "The rows differ, or cannot be compared.", body = ErrorBody),
+    ),
+)]
+pub(in crate::rest) async fn verify(
+    State(state): State<RestState>,
+    Deadline(default): Deadline,
+    ClientDeadline(chosen): ClientDeadline,
+) -> ApiResult<Success> {
+    let deadline = Deadline(chosen.unwrap_or(default));
+    respond(state.service.verify_cluster(deadline.into()).await, Success::new)
 }
 
 /// Set the number of voting replicas
