@@ -303,6 +303,7 @@ async fn next_leader_continues_scheduled_backups() {
 async fn backups_that_moved_with_the_data_directory_are_restored_as_the_manual_says() {
     let root = TempDir::new().unwrap();
     let (data, old) = (root.path().join("data"), root.path().join("data.old"));
+    std::fs::create_dir(&data).unwrap();
     let mut node = TestNode::start_at(&data).await;
     node.register_nodes(3).await;
     register(&node, "kept").await;

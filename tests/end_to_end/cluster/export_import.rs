@@ -2,7 +2,7 @@
 
 use serde_json::json;
 use tempfile::TempDir;
-use zephyrfs_tests::{ClusterOptions, TestCluster, until};
+use zephyrfs_tests::{ClusterOptions, TestCluster, run_to_end, until};
 
 use super::files::{assert_all_registered, assert_present, register};
 
@@ -61,10 +61,7 @@ async fn backup_that_is_restored_on_every_replica_starts_only_one_cluster() {
         cluster.replica_mut(name).kill().await;
     }
     let endpoint = cluster.replica("b").rest().base().to_owned();
-    let stale = cluster
-        .replica("b")
-        .command(&["backup", "create", "--endpoint", &endpoint])
-        .await;
+    let stale = run_to_end("coordinator", &["backup", "create", "--endpoint", &endpoint], &[]).await;
     assert!(stale.stdout.contains("may be stale"), "{stale:?}");
     let kept = TempDir::new().unwrap();
     let dump = kept.path().join("dump");
@@ -99,10 +96,12 @@ async fn backup_that_is_restored_on_every_replica_starts_only_one_cluster() {
         cluster.replica_mut(&name).start();
     }
     assert_eq!(cluster.until_healthy().await.members.len(), 3);
-    let verified = cluster
-        .replica("c")
-        .command(&["cluster", "verify", "--endpoint", &endpoint])
-        .await;
+    let verified = run_to_end(
+        "coordinator",
+        &["cluster", "verify", "--endpoint", &endpoint],
+        &[],
+    )
+    .await;
     assert!(
         verified.stdout.contains("a, b, c have equal rows"),
         "{verified:?}"

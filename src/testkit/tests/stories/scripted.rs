@@ -489,7 +489,7 @@ fn restarted_node_replaces_another_only_once_it_was_read_at_its_address() {
 fn node_that_only_fetched_its_copies_at_a_wrong_address_replaces_no_other() {
     in_virtual_time(async {
         let mut scene = Scene::of(2, 2, false).await;
-        scene.put("f", 3).await;
+        scene.put("f", 1).await;
         scene
             .post(&["nodes", "n1", "drain"], json!({"force": true}))
             .await;
@@ -497,7 +497,7 @@ fn node_that_only_fetched_its_copies_at_a_wrong_address_replaces_no_other() {
         let mut had_copies = false;
         for _ in 0..240 {
             sleep(MINUTE / 60).await;
-            had_copies |= scene.copies() == 9;
+            had_copies |= !scene.world.disks(2).iter().all(|disk| disk.chunks().is_empty());
             assert!(!scene.can_stop(0).await);
         }
         assert!(had_copies);
