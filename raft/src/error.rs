@@ -77,8 +77,8 @@ pub enum StoreError {
     },
     /// A database cannot be read.
     #[error(
-        "{path} is damaged: {reason}; this replica copies the data of the others if they have a leader when it starts; if there \
-         are no others, move the data directory away and run `coordinator backup restore`"
+        "{path} is damaged: {reason}; this replica copies the data of the others if they have a leader when it starts; if a \
+         majority is damaged, see `coordinator recover`; if there are no others, move the data directory away and run `coordinator backup restore`"
     )]
     Damaged {
         /// Path of the file.
@@ -145,8 +145,8 @@ pub enum StoreError {
     },
     /// The log and the state in the data directory belong to different replicas.
     #[error(
-        "{log} and {state} belong to different replicas: one of them was replaced; restore the missing one, \
-         or move both away so that this replica rejoins; if an import was interrupted, run it again"
+        "{state} and the Raft log beside it belong to different replicas: one of them was replaced; restore the missing one, \
+         or move the whole data directory away so that this replica rejoins; if an import was interrupted, run it again"
     )]
     Mismatched {
         /// Path of the log.
@@ -216,7 +216,7 @@ pub enum StoreError {
     },
     /// A file of a running replica has disappeared.
     #[error(
-        "{path} was deleted or moved while this replica was running; put the data directory back, or start this replica again \
+        "{path} was deleted or moved, or replaced by another file, while this replica was running; put the original back, or start this replica again \
          so that it copies the data of the others; if there are no others, run `coordinator backup restore`"
     )]
     Deleted {

@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -39,6 +40,8 @@ pub struct Files {
     checksums: PathBuf,
     incoming_checksums: PathBuf,
     space: Arc<Mutex<Option<(Instant, DiskSpace)>>>,
+    /// Device and inode of the state that was opened or installed last.
+    state_inode: Arc<Mutex<Option<(u64, u64)>>>,
 }
 
 impl Files {
@@ -69,6 +72,7 @@ impl Files {
             checksums: state.with_extension("checksums"),
             incoming_checksums: state.with_extension("incoming.checksums"),
             space: Arc::default(),
+            state_inode: Arc::default(),
             state,
         })
     }
@@ -112,6 +116,13 @@ impl Disk for Files {
         space
     }
 
+    fn is_state_replaced(&self) -> bool {
+        let known = self.state_inode.lock();
+        known
+            .zip(inode(&self.state))
+            .is_some_and(|(known, found)| known != found)
+    }
+
     fn open(&self, kind: DatabaseKind) -> Result<DatabaseFile, StoreError> {
         let path = self.path(kind);
         let file = File::options()
@@ -124,6 +135,9 @@ impl Disk for Files {
         // A power cut can remove a new file until its directory is synced. The process that created the file may not
         // have done that.
         sync_directory(path)?;
+        if kind == DatabaseKind::State {
+            *self.state_inode.lock() = inode(path);
+        }
         DatabaseFile::new(file).doing("open a database file")
     }
 
@@ -135,7 +149,12 @@ impl Disk for Files {
 
     fn rename(&self, from: DatabaseKind, to: DatabaseKind) -> Result<(), StoreError> {
         let path = self.path(from);
-        std::fs::rename(path, self.path(to)).map_err(|source| file_error("rename", path, source))
+        let mut known = self.state_inode.lock();
+        std::fs::rename(path, self.path(to)).map_err(|source| file_error("rename", path, source))?;
+        if to == DatabaseKind::State {
+            *known = inode(&self.state);
+        }
+        Ok(())
     }
 
     fn remove(&self, kind: DatabaseKind) -> Result<(), StoreError> {
@@ -189,6 +208,13 @@ impl Disk for Files {
             _ => Ok(()),
         }
     }
+}
+
+/// Returns `None` if it is unknown.
+fn inode(path: &Path) -> Option<(u64, u64)> {
+    std::fs::metadata(path)
+        .ok()
+        .map(|found| (found.dev(), found.ino()))
 }
 
 /// Total size of the files in a directory; zero if unknown.

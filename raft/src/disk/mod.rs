@@ -169,6 +169,11 @@ pub trait Disk: Clone + Send + Sync + 'static {
     /// [`StoreError::File`].
     fn remove_journal(&self, kind: JournalKind) -> Result<(), StoreError>;
 
+    /// Returns true if another program has put a different file in place of the open state.
+    fn is_state_replaced(&self) -> bool {
+        false
+    }
+
     /// Free space for the databases and the journal.
     fn space(&self) -> DiskSpace {
         DiskSpace::UNLIMITED

@@ -83,6 +83,13 @@ async fn open_files<R: AsyncRuntime, D: Disk>(options: &Options<D>) -> Result<Op
             return Err(error.into());
         }
     };
+    if let Err(error) = data.check_pair(options) {
+        // Nothing may be written to such a state. Its writer has to end, because it keeps the log locked.
+        data.store.fail(error.to_string());
+        drop(data.store.close().await);
+        data.log.close().await;
+        return Err(error.into());
+    }
     let applied = data.store.read().header().applied;
     if let Err(error) = data.log.check_entries(applied).await {
         data.close().await;
@@ -111,23 +118,32 @@ fn open_state_of<R: AsyncRuntime, D: Disk>(
             path: disk.name(DatabaseKind::State),
         });
     }
-    let store = open_state(
+    open_state(
         disk,
         options.cache_size,
         &options.workers,
         Arc::new(log.clone()),
         log.meter().clone(),
-    )?;
-    let header = store.read().header().clone();
-    check_same_replica(disk, identity.raft_id, log.is_purged(), header.raft_id)?;
-    let (version, newest) = (header.version(), options.newest_version);
-    if version > newest {
-        return Err(StoreError::UnsupportedVersion { version, newest });
-    }
-    Ok(store)
+    )
 }
 
 impl<R: AsyncRuntime> OpenedData<R> {
+    /// Checks that the state belongs to the log, and that this program supports its version.
+    fn check_pair<D: Disk>(&self, options: &Options<D>) -> Result<(), StoreError> {
+        let header = self.store.read().header().clone();
+        check_same_replica(
+            &options.disk,
+            self.log.identity().raft_id,
+            self.log.is_purged(),
+            header.raft_id,
+        )?;
+        let (version, newest) = (header.version(), options.newest_version);
+        if version > newest {
+            return Err(StoreError::UnsupportedVersion { version, newest });
+        }
+        Ok(())
+    }
+
     async fn close(&self) {
         if let Err(error) = self.store.close().await {
             tracing::warn!(%error, "Cannot close the state");

@@ -49,7 +49,18 @@ impl StateStore {
         let work = async move {
             let began = store.meter().now();
             let is_wanted = || store.digests().wanted.load(Ordering::Relaxed) == index;
-            let digest = State::open(base, store.path()).and_then(|state| state.digest(is_wanted));
+            // The rows may come from memory, but an operator's check is also about the disk.
+            let digest = store
+                .file()
+                .scrub(0, u64::MAX)
+                .map_err(|source| StoreError::File {
+                    doing: "read",
+                    path: store.path().to_owned(),
+                    source,
+                });
+            let digest = digest
+                .and_then(|_| State::open(base, store.path()))
+                .and_then(|state| state.digest(is_wanted));
             let digest = digest.unwrap_or_else(|error| {
                 tracing::warn!(%error, "Cannot read the state for a comparison with the other replicas");
                 // Invalid rows must agree with no other replica.

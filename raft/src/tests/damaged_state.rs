@@ -203,10 +203,30 @@ async fn file_of_another_program_in_place_of_the_state_is_no_damage() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn replica_stops_if_its_directory_is_deleted() {
-    let directory = TempDir::new().unwrap();
-    let engine = start(disk(&directory.path().join("data"))).await;
-    std::fs::rename(directory.path().join("data"), directory.path().join("trash")).unwrap();
-    let failure = failure_of(&engine).await;
-    assert!(failure.contains("was deleted or moved"), "{failure}");
+async fn replica_stops_if_its_directory_is_deleted_or_replaced() {
+    for is_replaced in [false, true] {
+        let directory = TempDir::new().unwrap();
+        let [data, copy, trash] = ["data", "copy", "trash"].map(|name| directory.path().join(name));
+        start(disk(&copy)).await.stop().await.unwrap();
+        let engine = start(disk(&data)).await;
+        std::fs::rename(&data, trash).unwrap();
+        if is_replaced {
+            std::fs::rename(copy, data).unwrap();
+        }
+        let failure = failure_of(&engine).await;
+        assert!(failure.contains("was deleted or moved"), "{failure}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn log_beside_a_wrong_state_can_be_read_to_find_its_cluster() {
+    let (directory, other) = (stopped().await, stopped().await);
+    std::fs::copy(other.path().join(STATE), directory.path().join(STATE)).unwrap();
+    let error = try_start(disk(directory.path())).await.err().unwrap();
+    assert!(
+        matches!(error, StartError::Store(StoreError::Mismatched { .. })),
+        "{error}"
+    );
+    let log = crate::log::StoppedLog::<openraft::TokioRuntime>::open(&disk(directory.path()));
+    assert!(!log.unwrap().unwrap().cluster_id().is_empty());
 }
