@@ -154,6 +154,7 @@ async fn every_alert_fires_when_its_fault_happens() {
     let store = store_with_broken_disk(&mut prometheus).await;
     let thin = too_few_nodes_and_paused_repair(&mut prometheus).await;
     lose_replicas(&mut prometheus).await;
+    replicas_with_different_rows(&mut prometheus).await;
     let all = names();
     let all: Vec<&str> = all.iter().map(String::as_str).collect();
     prometheus.until_fired(&all).await;
@@ -292,4 +293,46 @@ async fn lose_replicas(prometheus: &mut Prometheus) {
     cluster.until_healthy().await;
     cluster.end().await;
     drop(disk);
+}
+
+/// One replica lacks rows, and the one that could decide is down.
+async fn replicas_with_different_rows(prometheus: &mut Prometheus) {
+    let mut cluster = TestCluster::start(ClusterOptions::new(3)).await;
+    cluster.register_nodes(1).await;
+    let rest = cluster.replica("a").rest().clone();
+    let verify = async |status: u16| {
+        until_ok("the replicas are compared", async || {
+            let answer = rest.send("POST", "/api/v1/cluster/verify", None).await;
+            let is_done = answer.as_ref().is_ok_and(|answer| answer.status == status);
+            is_done.then_some(()).ok_or_else(|| format!("{answer:?}"))
+        })
+        .await;
+    };
+    verify(200).await;
+    for name in ["c", "b"] {
+        assert_eq!(cluster.replica_mut(name).stop().await, Some(0));
+    }
+    let state = redb::Database::open(cluster.replica("b").data().join("coordinator.db")).unwrap();
+    let transaction = state.begin_write().unwrap();
+    let beats = redb::TableDefinition::<&[u8], &[u8]>::new("beats");
+    transaction
+        .open_table(beats)
+        .unwrap()
+        .retain(|_, _| false)
+        .unwrap();
+    transaction.commit().unwrap();
+    drop(state);
+    cluster.replica_mut("b").start();
+    verify(409).await;
+    let endpoints = ["a", "b"].map(|name| *cluster.replica(name).endpoints());
+    prometheus
+        .watch(
+            "different",
+            &endpoints.map(|endpoints| address(endpoints.host, endpoints.health)),
+        )
+        .await;
+    prometheus.until_fired(&["CoordinatorReplicasDiffer"]).await;
+    cluster
+        .end_expecting_error("The replicas have different data")
+        .await;
 }
