@@ -52,6 +52,8 @@ struct Attached {
     identity: Identity,
     mount: Mount,
     lock: Box<dyn Lock>,
+    /// Lock of the directory of chunks, once that exists.
+    chunks_lock: Mutex<Option<Box<dyn Lock>>>,
 }
 
 impl Volume {
@@ -149,6 +151,7 @@ impl Volume {
             Some(disk) => disk,
             None => Arc::new(self.claim(found, level, node_id)?),
         };
+        self.lock_chunks(&disk)?;
         let mut state = self.state();
         if let Some(former) = &mut state.former {
             former.clone_from(&disk.mount);
@@ -157,6 +160,28 @@ impl Volume {
         state.was_attached = true;
         state.attached = Some(disk);
         Ok(is_other)
+    }
+
+    /// Fails if a link leads to the chunks of another node. Each would take the other's copy for a second one, and delete it.
+    fn lock_chunks(&self, disk: &Attached) -> Result<(), DiskError> {
+        let (path, mut held) = (self.root.join("chunks"), disk.chunks_lock.lock());
+        if held.as_ref().is_some_and(|lock| lock.is_in_place()) {
+            return Ok(());
+        }
+        *held = None;
+        match self
+            .files
+            .list(&path)
+            .and_then(|_| self.files.lock(&path.join(".")))
+        {
+            Ok(lock) => *held = Some(lock),
+            Err(error) if error.kind() == ErrorKind::WouldBlock => return Err(DiskError::InUse { path }),
+            // It may not exist yet, and some network file systems cannot lock directories.
+            Err(error) => {
+                tracing::debug!(%error, path = %path.display(), "Cannot lock the directory of chunks")
+            }
+        }
+        Ok(())
     }
 
     /// Returns the identity and the mount level of what is there now, unless that shows that the disk is missing.
@@ -230,6 +255,7 @@ impl Volume {
             mount: Mount::new(level, &identity.disk_id),
             identity,
             lock,
+            chunks_lock: Mutex::default(),
         })
     }
 

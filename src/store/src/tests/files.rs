@@ -199,3 +199,17 @@ fn disk_is_unusable_while_a_directory_refuses_chunks() {
     assert_eq!(check(&disks), [true]);
     store(&disks, b"hello");
 }
+
+#[test]
+fn link_to_the_chunks_of_another_node_is_refused() {
+    let roots = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let [one, other] = roots.each_ref().map(|root| [root.path().to_owned()]);
+    for root in [&one, &other] {
+        store(&open(root, None).unwrap(), b"hello");
+    }
+    fs::remove_dir_all(other[0].join("chunks")).unwrap();
+    std::os::unix::fs::symlink(one[0].join("chunks"), other[0].join("chunks")).unwrap();
+    let _running = open(&one, None).unwrap();
+    let error = open(&other, None).unwrap_err();
+    assert!(matches!(error, DiskError::InUse { .. }), "{error}");
+}
