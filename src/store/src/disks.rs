@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, HashSet};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use rand::RngExt as _;
@@ -21,8 +20,8 @@ pub(crate) struct Disks {
     node_id: OnceLock<String>,
     /// Limit for the size of all chunks, in bytes.
     max_size: Option<u64>,
-    /// Bytes of chunks that are being written.
-    reserved: AtomicU64,
+    /// Bytes of chunks that are being written. Locked while one of them is placed, so that it counts exactly once.
+    reserved: parking_lot::Mutex<u64>,
     /// Cluster that this process has registered in.
     cluster: parking_lot::Mutex<String>,
     pub(crate) random: Random,
@@ -73,7 +72,7 @@ impl Disks {
                 .collect(),
             node_id: id.map_or_else(OnceLock::new, |id| id.to_owned().into()),
             max_size,
-            reserved: AtomicU64::new(0),
+            reserved: parking_lot::Mutex::default(),
             cluster: parking_lot::Mutex::default(),
             random,
         };
@@ -353,7 +352,10 @@ impl NewChunk {
     /// Stores the chunk durably, and returns its size.
     pub(crate) fn finish(self, id: ChunkId) -> Result<u64, DiskError> {
         let size = self.incoming.size();
-        self.directory.finish(id, self.incoming)?;
+        self.incoming.complete(id)?;
+        self.reservation
+            .release_after(|| self.directory.place(id, self.incoming))?;
+        self.directory.sync_name(id)?;
         Ok(size)
     }
 }
@@ -365,24 +367,29 @@ impl Reservation {
         let Some(max_size) = self.disks.max_size.filter(|_| more > 0) else {
             return Ok(());
         };
-        self.bytes += more;
-        // In this order, a chunk that is completed in between counts twice instead of not at all.
-        let reserved = self
-            .disks
-            .reserved
-            .fetch_add(more, Ordering::SeqCst)
-            .saturating_add(more);
+        let mut reserved = self.disks.reserved.lock();
         let used = self.disks.usage().ok_or(DiskError::NotReady)?.used;
-        if used.saturating_add(reserved) > max_size {
-            Err(DiskError::Limit)
-        } else {
-            Ok(())
+        if used.saturating_add(*reserved).saturating_add(more) > max_size {
+            return Err(DiskError::Limit);
         }
+        *reserved += more;
+        self.bytes += more;
+        Ok(())
+    }
+
+    /// Returns the space in the same step in which `place` uses it.
+    fn release_after<T>(mut self, place: impl FnOnce() -> T) -> T {
+        let reserved = (self.bytes > 0).then(|| self.disks.reserved.lock());
+        let placed = place();
+        if let Some(mut reserved) = reserved {
+            *reserved -= std::mem::take(&mut self.bytes);
+        }
+        placed
     }
 }
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        self.disks.reserved.fetch_sub(self.bytes, Ordering::SeqCst);
+        *self.disks.reserved.lock() -= self.bytes;
     }
 }

@@ -224,6 +224,10 @@ impl FileSystem for Machine {
         Ok(Box::new(found))
     }
 
+    fn is_link(&self, _: &Path) -> bool {
+        false
+    }
+
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Lock>> {
         Ok(Box::new(Locked(
             self.clone(),

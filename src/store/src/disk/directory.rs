@@ -11,7 +11,7 @@ use parking_lot::{Mutex, MutexGuard};
 use zephyrfs_runtime::Random;
 
 use super::error::DiskError;
-use super::file_system::{FileSystem, Space, optional};
+use super::file_system::{FileSystem, OpenFile, Space, optional};
 use super::incoming::Incoming;
 use super::reader::ChunkReader;
 use super::totals::{Totals, TotalsByPrefix};
@@ -65,8 +65,8 @@ struct Patrol {
 /// Reason why a chunk cannot be read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Cause {
-    /// Trying again is cheap, so each check does.
-    Permission,
+    /// It has the wrong permissions, or is behind a link. Trying again is cheap, so each check does.
+    Forbidden,
     /// It was unreadable before a restart. The next patrol tries again.
     Earlier,
     /// Trying again may strain a failing disk, so it waits for a client or the scrub.
@@ -159,7 +159,7 @@ impl Directory {
         let unreadable = self.unreadable().clone();
         for (id, _) in unreadable
             .into_iter()
-            .filter(|(_, cause)| *cause == Cause::Permission)
+            .filter(|(_, cause)| *cause == Cause::Forbidden)
         {
             self.verify(id)?;
         }
@@ -258,13 +258,8 @@ impl Directory {
         Ok(())
     }
 
-    /// Stores a complete chunk durably. Replaces an existing copy, which may be damaged.
-    pub(crate) fn finish(&self, id: ChunkId, incoming: Incoming) -> Result<(), DiskError> {
-        let found = incoming.hash();
-        if !id.is_hash(&found) {
-            return Err(DiskError::WrongContent { chunk: id, found });
-        }
-        incoming.sync()?;
+    /// Gives a durable chunk its name, which [`Self::sync_name`] makes durable. Replaces an existing copy, which may be damaged.
+    pub(crate) fn place(&self, id: ChunkId, incoming: Incoming) -> Result<(), DiskError> {
         self.change(id, || {
             // A directory with its name would keep the chunk out for good.
             let path = self.path_of(id);
@@ -278,8 +273,7 @@ impl Directory {
             self.volume.place(incoming, id.prefix(), &id.to_string())?;
             self.unreadable().remove(&id);
             Ok(())
-        })?;
-        self.sync_name(id)
+        })
     }
 
     /// Makes the name of a chunk durable.
@@ -300,7 +294,7 @@ impl Directory {
         self.files()
             .size(&self.path_of(id))
             .ok()
-            .filter(|_| !self.is_unreadable(id))
+            .filter(|_| !self.is_unreadable(id) && self.refuse_links(id).is_ok())
     }
 
     /// Returns true if the last attempt to verify a chunk failed.
@@ -310,19 +304,25 @@ impl Directory {
 
     /// Returns true if chunks may be intact, but the node cannot list them or may not read them.
     pub(crate) fn has_hidden_chunks(&self) -> bool {
-        let is_forbidden = |cause: &Cause| *cause == Cause::Permission;
+        let is_forbidden = |cause: &Cause| *cause == Cause::Forbidden;
         !self.unlisted.lock().is_empty() || self.unreadable().values().any(is_forbidden)
     }
 
     /// Opens a chunk; `None` if it is not here.
     pub(crate) fn read(&self, id: ChunkId) -> Result<Option<ChunkReader>, DiskError> {
+        let reader = self.open(id)?.map(|file| ChunkReader::new(id, file));
+        reader.transpose().map_err(DiskError::at(&self.path_of(id)))
+    }
+
+    fn open(&self, id: ChunkId) -> Result<Option<Box<dyn OpenFile>>, DiskError> {
         let path = self.path_of(id);
-        optional(
-            self.files()
-                .open(&path)
-                .and_then(|file| ChunkReader::new(id, file)),
-        )
-        .map_err(DiskError::at(&path))
+        let file = optional(self.files().open(&path)).map_err(DiskError::at(&path))?;
+        file.map(|file| self.refuse_links(id).map(|()| file)).transpose()
+    }
+
+    fn refuse_links(&self, id: ChunkId) -> Result<(), DiskError> {
+        self.volume.refuse_link(&self.volume.directory_of(id.prefix()))?;
+        self.volume.refuse_link(&self.path_of(id))
     }
 
     /// Reads a whole chunk. A damaged one is moved away, where an operator can still look at it.
@@ -349,7 +349,7 @@ impl Directory {
         // After any other error, the content may be good, and the last copy.
         let is_wrong = error.is(ErrorKind::InvalidData);
         let aside = self.volume.root.join(DAMAGED).join(id.to_string());
-        let (is_new, is_forbidden) = (!self.is_unreadable(id), error.is(ErrorKind::PermissionDenied));
+        let (is_new, is_forbidden) = (!self.is_unreadable(id), error.is_forbidden());
         self.change(id, || {
             let is_moved = is_wrong
                 && self.is_current()
@@ -379,13 +379,13 @@ impl Directory {
 
     /// Stops counting a copy that stays in place.
     fn note_unreadable(&self, id: ChunkId, error: &DiskError) {
-        let cause = if error.is(ErrorKind::PermissionDenied) {
-            Cause::Permission
+        let cause = if error.is_forbidden() {
+            Cause::Forbidden
         } else {
             Cause::Other
         };
-        if cause == Cause::Permission && !self.has_hidden_chunks() {
-            tracing::error!(%error, "Chunks may not be read, and are copied from other nodes; correct their owner and permissions");
+        if cause == Cause::Forbidden && !self.has_hidden_chunks() {
+            tracing::error!(%error, "Chunks may not be read, and are copied from other nodes; they must be real files with the right owner and permissions");
         }
         let mut unreadable = self.unreadable();
         if unreadable.len() < MAX_UNREADABLE {
@@ -403,8 +403,12 @@ impl Directory {
         {
             return Ok(false);
         }
-        self.change(id, || self.files().remove(&path))
-            .map_err(DiskError::at(&path))
+        let deleted = self.volume.refuse_link(&self.volume.directory_of(id.prefix()));
+        deleted
+            .and_then(|()| {
+                self.change(id, || self.files().remove(&path))
+                    .map_err(DiskError::at(&path))
+            })
             .inspect_err(|_| self.volume.suspect(id.prefix()))?;
         Ok(true)
     }
@@ -412,7 +416,7 @@ impl Directory {
     /// Deletes a chunk that was just verified in `kept`.
     pub(crate) fn delete_duplicate(&self, id: ChunkId, kept: &Self) -> Result<(), DiskError> {
         kept.sync_name(id)?;
-        // Links or a union mount can make both paths lead to one file. So the other copy must survive a move of this one.
+        // A union mount can make both paths lead to one file. So the other copy must survive a move of this one.
         let path = self.path_of(id);
         let moved = path.with_extension("duplicate");
         let deleted = self.change(id, || {
@@ -485,15 +489,12 @@ impl Directory {
         for id in ids.filter(|id| id.prefix() == prefix && !self.is_unreadable(*id)) {
             // A wrong owner usually affects many chunks, and only opening each one finds them all.
             let path = self.path_of(id);
-            match self.files().open(&path).and_then(|file| file.size()) {
-                Ok(size) => chunks.push(StoredChunk { id, size }),
-                Err(error) if error.kind() == ErrorKind::NotFound => {}
+            let size = |file: Box<dyn OpenFile>| file.size().map_err(DiskError::at(&path));
+            match self.open(id).and_then(|file| file.map(size).transpose()) {
+                Ok(size) => chunks.extend(size.map(|size| StoredChunk { id, size })),
+                Err(error) if error.is_overload() => return Err(error),
                 Err(error) => {
-                    let error = DiskError::at(&path)(error);
-                    if error.is_overload() {
-                        return Err(error);
-                    }
-                    if !error.is(ErrorKind::PermissionDenied) {
+                    if !error.is_forbidden() {
                         tracing::warn!(%error, "Cannot open a chunk; it is copied from another node");
                     }
                     self.note_unreadable(id, &error);

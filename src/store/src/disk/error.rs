@@ -39,6 +39,18 @@ pub(crate) enum DiskError {
         /// The directory.
         path: PathBuf,
     },
+    /// A chunk, or its directory, is a symbolic link.
+    #[error("{} is a symbolic link, and what it leads to does not count as a copy; replace it with the real files", path.display())]
+    Link {
+        /// The link.
+        path: PathBuf,
+    },
+    /// Files cannot be moved within the data directory.
+    #[error("{} is on another file system than its data directory; mount or link the disk as the whole directory", path.display())]
+    OtherFileSystem {
+        /// The target of the move.
+        path: PathBuf,
+    },
     /// A file identifies the directory, but cannot be understood.
     #[error("{} is damaged: {reason}; restore it, or delete it and restart with --id: the chunks are kept", path.display())]
     Identity {
@@ -89,6 +101,11 @@ impl DiskError {
         matches!(self, Self::Io { source, .. } if source.kind() == kind)
     }
 
+    /// Returns true if the chunk may be intact, but the node must not use it until an operator has acted.
+    pub(super) fn is_forbidden(&self) -> bool {
+        matches!(self, Self::Link { .. }) || self.is(io::ErrorKind::PermissionDenied)
+    }
+
     /// Returns true if the process lacks descriptors or memory, which says nothing about a disk or a chunk.
     pub(super) fn is_overload(&self) -> bool {
         matches!(self, Self::Io { source, .. } if matches!(Errno::from_io_error(source), Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM)))
@@ -98,6 +115,9 @@ impl DiskError {
     pub(super) fn at(path: &Path) -> impl Fn(io::Error) -> Self + '_ {
         |source| match Errno::from_io_error(&source) {
             Some(Errno::NOSPC | Errno::DQUOT) => Self::Full,
+            Some(Errno::XDEV) => Self::OtherFileSystem {
+                path: path.to_owned(),
+            },
             _ => Self::Io {
                 path: path.to_owned(),
                 source,

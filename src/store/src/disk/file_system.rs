@@ -60,6 +60,10 @@ impl FileSystem for LocalFileSystem {
             .ok_or_else(|| ErrorKind::NotFound.into())
     }
 
+    fn is_link(&self, path: &Path) -> bool {
+        path.is_symlink()
+    }
+
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         fs::rename(from, to)
     }

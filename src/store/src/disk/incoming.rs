@@ -7,6 +7,7 @@ use blake3::Hasher;
 
 use super::error::DiskError;
 use super::file_system::{FileSystem, OpenFile};
+use crate::chunk_id::ChunkId;
 
 /// Directory of temporary files. It exists only on the disk, so writes fail once the disk is unmounted.
 pub(super) const INCOMING: &str = "incoming";
@@ -48,8 +49,13 @@ impl Incoming {
         self.hasher.count()
     }
 
-    pub(super) fn hash(&self) -> blake3::Hash {
-        self.hasher.finalize()
+    /// Makes the content durable if it is that of this chunk.
+    pub(crate) fn complete(&self, id: ChunkId) -> Result<(), DiskError> {
+        let found = self.hasher.finalize();
+        if !id.is_hash(&found) {
+            return Err(DiskError::WrongContent { chunk: id, found });
+        }
+        self.sync()
     }
 
     /// Makes the content durable. The file does not have its final name yet.

@@ -278,7 +278,10 @@ impl Volume {
     pub(super) fn probe(&self) -> Result<(), DiskError> {
         if !self.state().is_prepared {
             self.prepare().map_err(self.error())?;
-            self.state().is_prepared = true;
+            let mut state = self.state();
+            state.is_prepared = true;
+            // Only a move shows that the chunks are on another file system.
+            state.failed_prefix.get_or_insert(0);
         }
         // The acceptance must not cover a later absence of the disk.
         if self.is_accepted() && self.state().former.is_some() {
@@ -299,11 +302,22 @@ impl Volume {
     /// Moves a complete file into a directory of chunks, and returns its path.
     pub(super) fn place(&self, file: Incoming, prefix: u8, name: &str) -> Result<PathBuf, DiskError> {
         let path = self.directory_of(prefix).join(name);
-        file.rename(&path).inspect_err(|error| {
+        let placed = self.refuse_link(&self.directory_of(prefix));
+        placed.and_then(|()| file.rename(&path)).inspect_err(|error| {
             self.note_failure(error);
             self.suspect(prefix);
         })?;
         Ok(path)
+    }
+
+    /// Fails for a symbolic link. It may lead to the copy of another node, which would then count twice.
+    pub(super) fn refuse_link(&self, path: &Path) -> Result<(), DiskError> {
+        if self.files.is_link(path) {
+            return Err(DiskError::Link {
+                path: path.to_owned(),
+            });
+        }
+        Ok(())
     }
 
     /// Makes the next probes include a directory of chunks that refused a change.

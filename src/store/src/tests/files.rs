@@ -213,3 +213,67 @@ fn link_to_the_chunks_of_another_node_is_refused() {
     let error = open(&other, None).unwrap_err();
     assert!(matches!(error, DiskError::InUse { .. }), "{error}");
 }
+
+#[test]
+fn links_to_the_files_of_another_node_are_no_copies() {
+    for is_directory in [false, true] {
+        let roots = [(); 2].map(|()| TempDir::new().unwrap());
+        let [owner, other] = roots
+            .each_ref()
+            .map(|root| open(&[root.path().to_owned()], None).unwrap());
+        let id = store(&owner, b"hello");
+        let [mut original, mut link] = roots.each_ref().map(|root| file_of(root, id));
+        if is_directory {
+            assert!(original.pop() && link.pop());
+            fs::remove_dir(&link).unwrap();
+        }
+        std::os::unix::fs::symlink(&original, &link).unwrap();
+
+        assert!(matches!(other.read(id), Err(DiskError::Link { .. })));
+        assert_eq!(scan(&other), 0);
+        assert_eq!(other.verify(id).unwrap(), [Finding::Absent]);
+        assert_eq!(other.fault(), Some("missing"));
+        assert_eq!(super::try_store(&other, b"hello").is_err(), is_directory);
+        assert_eq!(other.delete(id).is_err(), is_directory);
+        assert_eq!(content(&owner, id).unwrap(), b"hello");
+
+        if is_directory {
+            assert_eq!(check(&other), [false]);
+            fs::remove_file(&link).unwrap();
+            fs::create_dir(&link).unwrap();
+        }
+        fs::write(file_of(&roots[1], id), "hello").unwrap();
+        assert_eq!(
+            (check(&other), scan(&other), other.fault()),
+            (vec![true], 1, None)
+        );
+    }
+}
+
+#[test]
+fn concurrent_chunks_fill_the_maximum_size_exactly() {
+    let root = TempDir::new().unwrap();
+    let files: Arc<dyn FileSystem> = Arc::new(LocalFileSystem);
+    let disks = Disks::open(
+        &files,
+        &[root.path().to_owned()],
+        None,
+        Some(1_600),
+        zephyrfs_runtime::Random::default(),
+    )
+    .unwrap();
+    disks.recall(&Mounts::default()).unwrap();
+    check(&disks);
+    std::thread::scope(|scope| {
+        for byte in 0..16 {
+            let disks = &disks;
+            scope.spawn(move || {
+                for _ in 0..20 {
+                    assert!(disks.delete(store(disks, &[byte; 100])).unwrap());
+                }
+            });
+        }
+    });
+    store(&disks, &[0; 1_600]);
+    assert!(matches!(super::try_store(&disks, b"x"), Err(DiskError::Limit)));
+}
