@@ -6,7 +6,9 @@ use std::time::Instant;
 use zephyrfs_core::engine::{At, ChunkScan, Freshness};
 use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::repair::{DrainProgress, NodeLookup as _, check_room, judge, progress};
-use zephyrfs_core::row::{AfterDrain, ChunkRow, DesiredState, Drain, NodeRow, NodeStatus, ReplicaState};
+use zephyrfs_core::row::{
+    AfterDrain, CHUNKS_HTTP, ChunkRow, DesiredState, Drain, NodeRow, NodeStatus, ReplicaState,
+};
 use zephyrfs_core::units::{AppliedIndex, ByteSize};
 use zephyrfs_core::{ReadSet, Rejection, View};
 
@@ -198,9 +200,9 @@ impl Service {
     pub(crate) async fn drain_blocker(
         &self,
         node: &NodeId,
+        node_map: &NodeMap,
         deadline: Option<Instant>,
     ) -> Result<Option<TooFewNodes>, ServiceError> {
-        let node_map = self.fresh_node_map(Freshness::default(), deadline).await?;
         let others = node_map.candidates.iter().filter(|other| other.id != *node);
         let others = others.filter(|other| other.unfit.is_none()).count();
         let wanted = self.policy().replication_factor as usize;
@@ -215,6 +217,22 @@ impl Service {
         let view = self.read("what lies on the node", deadline, view).await?.value;
         let has_chunks = view.usage.get(node).is_some_and(|usage| !usage.is_empty());
         Ok(has_chunks.then_some(TooFewNodes { others, wanted }))
+    }
+
+    /// Returns a warning if too few of the other nodes can fetch chunks from this one.
+    pub(crate) fn protocol_warning(&self, node: &NodeId, node_map: &NodeMap) -> Option<String> {
+        let wanted = self.policy().replication_factor as usize;
+        let others = node_map
+            .candidates
+            .iter()
+            .filter(|other| other.id != *node && other.unfit.is_none() && other.exchanges_over_http)
+            .count();
+        (node_map.node(node)?.exchanges_over_http() && others < wanted).then(|| {
+            format!(
+                "only {others} other nodes in service have the capability {CHUNKS_HTTP}, which they need to \
+                 take over its chunks; the drain may not finish until you add such nodes"
+            )
+        })
     }
 
     /// Returns remaining chunks of a node, as far as they are found shortly before the deadline.

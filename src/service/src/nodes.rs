@@ -250,10 +250,16 @@ impl Service {
             self.check_drain(&node, then, others_needed, context.deadline)
                 .await?;
         }
-        let blocker = match change {
-            NodeStateChange::Drain { .. } => self.drain_blocker(&node, context.deadline).await?,
-            _ => None,
-        };
+        let (mut blocker, mut warnings) = (None, Vec::new());
+        if matches!(change, NodeStateChange::Drain { .. }) {
+            let node_map = self
+                .fresh_node_map(Freshness::default(), context.deadline)
+                .await?;
+            blocker = self.drain_blocker(&node, &node_map, context.deadline).await?;
+            if blocker.is_none() {
+                warnings.extend(self.protocol_warning(&node, &node_map));
+            }
+        }
         let is_maintenance = matches!(change, NodeStateChange::Maintain { .. });
         let ends_drain = is_maintenance && {
             let view = self
@@ -270,7 +276,6 @@ impl Service {
             return Err(unexpected_response("set_node_state"));
         };
         info!(node_id = %node, ?change, %status, "Node state set");
-        let mut warnings = Vec::new();
         if ends_drain {
             warnings.push(
                 "this has ended the node's drain, so it gets new chunks afterwards unless you drain it again"

@@ -278,3 +278,23 @@ async fn repeated_drain_request_succeeds_after_another_node_fails() {
     );
     server.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn drain_warns_if_the_other_nodes_speak_another_protocol() {
+    let (server, _) = with_nodes(3).await;
+    let node = json!({
+        "node_id": "new", "addresses": ["new:9000"], "storage_capacity": 1_000_000_000,
+        "capabilities": {"chunks-http": "1"},
+    });
+    assert!(
+        server
+            .post("/api/v1/nodes/register", node)
+            .await
+            .status
+            .is_success()
+    );
+    let started = server.post_nothing("/api/v1/nodes/new/drain").await;
+    let warning = "WARNING: only 0 other nodes in service have the capability chunks-http";
+    assert!(text(&started.body["message"]).contains(warning), "{started:?}");
+    server.end().await;
+}
