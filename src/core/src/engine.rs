@@ -111,7 +111,7 @@ impl EngineError {
 }
 
 /// Status of the cluster as one replica sees it.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct EngineStatus {
     /// `raft` or `postgres`.
     pub engine: &'static str,

@@ -252,9 +252,6 @@ mod tests {
         let response = wire::GetClusterStatusResponse::success(EngineStatus {
             engine: "raft",
             cluster_id: "id".to_owned(),
-            leader: None,
-            leader_address: None,
-            leads: false,
             term: 3,
             committed: AppliedIndex::new(5),
             applied: AppliedIndex::new(4),
@@ -262,15 +259,12 @@ mod tests {
             stalled: Some(Duration::from_millis(700)),
             stalls: 3,
             members: vec![member("a", true), member("b", false)],
-            foreign: Vec::new(),
-            comparison: None,
             version: ClusterVersion {
                 current: Version(3),
                 pending: None,
             },
-            settings: String::new(),
             not_ready: Some("starting".to_owned()),
-            failed: None,
+            ..EngineStatus::default()
         });
         assert_eq!(response.not_ready, "starting");
         assert_eq!((response.data_version, response.upgrade.as_str()), (3, ""));

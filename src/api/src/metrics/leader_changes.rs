@@ -58,31 +58,16 @@ impl LeaderChanges {
 
 #[cfg(test)]
 mod tests {
-    use zephyrfs_core::engine::{ClusterVersion, EngineStatus};
-    use zephyrfs_core::units::AppliedIndex;
+    use zephyrfs_core::engine::EngineStatus;
 
     use super::LeaderChanges;
 
     fn status(term: u64, leader: Option<&str>) -> EngineStatus {
         EngineStatus {
             engine: "raft",
-            cluster_id: String::new(),
             leader: leader.map(str::to_owned),
-            leader_address: None,
-            leads: false,
             term,
-            committed: AppliedIndex::new(0),
-            applied: AppliedIndex::new(0),
-            failure_tolerance: 0,
-            stalled: None,
-            stalls: 0,
-            members: Vec::new(),
-            foreign: Vec::new(),
-            comparison: None,
-            version: ClusterVersion::default(),
-            settings: String::new(),
-            not_ready: None,
-            failed: None,
+            ..EngineStatus::default()
         }
     }
 

@@ -8,9 +8,8 @@ use async_trait::async_trait;
 use tokio::sync::Notify;
 use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{
-    At, ChunkScan, ClusterChange, ClusterError, ClusterVersion, Consistency, EngineError, EngineStatus,
-    Events, EventsError, Freshness, KnownNode, Member, NodeWithHeartbeat, Page, ScanCursor, StorageReport,
-    TaskKey,
+    At, ChunkScan, ClusterChange, ClusterError, Consistency, EngineError, EngineStatus, Events, EventsError,
+    Freshness, KnownNode, Member, NodeWithHeartbeat, Page, ScanCursor, StorageReport, TaskKey,
 };
 use zephyrfs_core::event::{Change, ClusterChanged, EventGroup};
 use zephyrfs_core::id::{ChunkId, FileId, NodeId, RequestId};
@@ -391,12 +390,8 @@ impl Engine for ScriptedEngine {
                 member("c", true, false, 40),
                 member("d", false, true, 900),
             ],
-            foreign: Vec::new(),
-            comparison: None,
             not_ready: script.not_ready.map(str::to_owned),
-            failed: None,
-            version: ClusterVersion::default(),
-            settings: String::new(),
+            ..EngineStatus::default()
         }
     }
 

@@ -33,20 +33,15 @@ impl PostgresEngine {
             committed: index,
             applied: index,
             failure_tolerance: u32::try_from(healthy.saturating_sub(1)).unwrap_or(u32::MAX),
-            // The database commits, so a slow leader does not stall writes.
-            stalled: None,
-            stalls: 0,
             members: seen
                 .instances
                 .iter()
                 .map(|instance| member(instance, is_healthy(instance)))
                 .collect(),
-            foreign: Vec::new(),
-            comparison: None,
             version: self.version_status(&seen),
-            settings: String::new(),
             not_ready,
             failed: seen.startup_error,
+            ..EngineStatus::default()
         }
     }
 }

@@ -309,16 +309,11 @@ impl Engine for MemoryEngine {
             engine: "memory",
             cluster_id: shared.stored.cluster_id.clone(),
             leader: Some(leader.to_string()),
-            leader_address: None,
             leads: leader == self.replica,
             term: shared.term,
             committed: applied,
             applied,
-            failure_tolerance: 0,
-            stalled: None,
-            stalls: 0,
             members: (0..REPLICAS).map(member).collect(),
-            foreign: Vec::new(),
             comparison: shared.is_disputed.then(|| zephyrfs_core::engine::Comparison {
                 summary: "simulated dispute".to_owned(),
                 is_disputed: true,
@@ -327,9 +322,7 @@ impl Engine for MemoryEngine {
                 current: Version::NEWEST,
                 pending: None,
             },
-            settings: String::new(),
-            not_ready: None,
-            failed: None,
+            ..EngineStatus::default()
         }
     }
 
