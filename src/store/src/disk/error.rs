@@ -39,8 +39,8 @@ pub(crate) enum DiskError {
         /// The directory.
         path: PathBuf,
     },
-    /// A chunk, or its directory, is a symbolic link.
-    #[error("{} is a symbolic link, and what it leads to does not count as a copy; replace it with the real files", path.display())]
+    /// A chunk, or its directory, is a symbolic link or a mount point.
+    #[error("{} is a symbolic link or a mount point, and what it leads to does not count as a copy; replace it with the real files", path.display())]
     Link {
         /// The link.
         path: PathBuf,

@@ -61,6 +61,16 @@ impl FileSystem for LocalFileSystem {
     }
 
     fn is_link(&self, path: &Path) -> bool {
+        // A bind mount has the device number of its source, so only this attribute shows it.
+        #[cfg(target_os = "linux")]
+        {
+            use rustix::fs::{AtFlags, CWD, FileType, StatxAttributes, StatxFlags, statx};
+
+            if let Ok(found) = statx(CWD, path, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::TYPE) {
+                return FileType::from_raw_mode(found.stx_mode.into()) == FileType::Symlink
+                    || found.stx_attributes.contains(StatxAttributes::MOUNT_ROOT);
+            }
+        }
         path.is_symlink()
     }
 

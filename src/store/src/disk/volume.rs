@@ -310,7 +310,7 @@ impl Volume {
         Ok(path)
     }
 
-    /// Fails for a symbolic link. It may lead to the copy of another node, which would then count twice.
+    /// Fails for a symbolic link or a mount point. It may lead to the copy of another node, which would then count twice.
     pub(super) fn refuse_link(&self, path: &Path) -> Result<(), DiskError> {
         if self.files.is_link(path) {
             return Err(DiskError::Link {

@@ -277,3 +277,11 @@ fn concurrent_chunks_fill_the_maximum_size_exactly() {
     store(&disks, &[0; 1_600]);
     assert!(matches!(super::try_store(&disks, b"x"), Err(DiskError::Limit)));
 }
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs statx")]
+fn mount_point_is_treated_like_a_link() {
+    let root = TempDir::new().unwrap();
+    assert!(LocalFileSystem.is_link("/proc".as_ref()));
+    assert!(!LocalFileSystem.is_link(root.path()));
+}
