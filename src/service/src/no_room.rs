@@ -5,6 +5,7 @@ use std::time::Instant;
 
 use zephyrfs_core::Rejection;
 use zephyrfs_core::engine::At;
+use zephyrfs_core::row::NodeStatus;
 use zephyrfs_core::units::AppliedIndex;
 
 use crate::error::ServiceError;
@@ -47,7 +48,13 @@ fn states_of(nodes: &[NodeDetails], capability: &str) -> String {
     }
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     for node in nodes.iter().filter(is_capable) {
-        *counts.entry(node.status().as_str()).or_default() += 1;
+        let is_faulty = node.status() == NodeStatus::Active && node.node.disk_fault().is_some();
+        let state = if is_faulty {
+            "active with a faulty disk"
+        } else {
+            node.status().as_str()
+        };
+        *counts.entry(state).or_default() += 1;
     }
     let mut states = counts.iter();
     match (states.next(), states.next()) {

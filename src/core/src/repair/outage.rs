@@ -86,6 +86,8 @@ impl<'a, N: NodeLookup> Outage<'a, N> {
             _ if node.disk.needs_inventory => {
                 "the other copy on a node that has stopped or owes an inventory"
             }
+            // The inventory that says which copies are gone can take long.
+            _ if node.disk_fault().is_some() => "the other copy on a node with a faulty disk",
             _ if !node.proves_copy(chunk.created_at) => "the other copy unproven since a restart or restore",
             _ if stopped.exchanges_over_http() && !node.exchanges_over_http() => {
                 "the other copy on a node that cannot be verified"
@@ -126,7 +128,7 @@ pub fn blind_spot(node: &NodeRow, reported: u64, known: u64) -> Option<&'static 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::row::{CHUNKS_HTTP, Contact, DesiredState, DiskState, ObservedState};
+    use crate::row::{CHUNKS_HTTP, Contact, DISK_FAULT, DesiredState, DiskState, ObservedState};
     use crate::units::ByteSize;
 
     /// Equal nodes, and those of them that verify.
@@ -192,6 +194,13 @@ mod tests {
                 is_trusted,
                 "{verifiers:?}, {has_audits}: {doubt:?}"
             );
+            let mut faulty = nodes;
+            faulty
+                .0
+                .capabilities
+                .insert(DISK_FAULT.to_owned(), "missing".to_owned());
+            let outage = Outage::new(&faulty, None, BTreeMap::new(), has_audits);
+            assert!(outage.doubt(&chunk, &"n1".into(), &node).is_some());
         }
     }
 
