@@ -19,7 +19,7 @@ use zephyrfs_core::id::{ChunkId, FileId};
 use zephyrfs_core::row::{ChunkRow, ClusterRow, FileRow, Row};
 use zephyrfs_core::store::RowStore;
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
-use zephyrfs_core::{Dumper, Mutation, ReadSet};
+use zephyrfs_core::{DumpDigest, Dumper, Mutation, ReadSet};
 
 use super::staging::{Staged, StagedRows, StagingWriter};
 use crate::disk::{DatabaseKind, Databases, Disk, Files};
@@ -29,7 +29,7 @@ use crate::log::{NewLog, log_id_from_record};
 use crate::state::{LogIdRecord, State};
 use crate::types::Peer;
 
-const CACHE_BYTES: usize = 32 << 20;
+const CACHE_BYTES: usize = 64 << 20;
 
 /// Bytes to collect in memory before a commit.
 const COMMIT_BYTES: usize = 32 << 20;
@@ -54,7 +54,7 @@ pub struct Importer<D: Disk = Files> {
     database: Database,
     staging: StagingState,
     pending: Vec<Mutation>,
-    added: Dumper,
+    added: u64,
     latest: Timestamp,
     // Dropped after the databases, because it deletes their files.
     temporary: TemporaryFiles<D>,
@@ -96,12 +96,18 @@ impl Importer {
     }
 
     /// Makes the imported rows the durable state of a new cluster with one member. Their index is the one after
-    /// `index`. Watchers of the previous service must start over, because no earlier events are available.
+    /// `index`. Watchers of the previous service must start over, because no earlier events are available. `digest` is that of the
+    /// added rows, which their reader has computed already.
     ///
     /// # Errors
     /// [`StoreError::Unfit`] if the rows are inconsistent or incomplete; other errors if they cannot be written.
-    pub fn finish(self, index: AppliedIndex, peer: &Peer) -> Result<Imported, StoreError> {
-        self.finish_on::<TokioRuntime>(index, peer)
+    pub fn finish(
+        self,
+        index: AppliedIndex,
+        digest: DumpDigest,
+        peer: &Peer,
+    ) -> Result<Imported, StoreError> {
+        self.finish_on::<TokioRuntime>(index, digest, peer)
     }
 }
 
@@ -122,7 +128,7 @@ impl<D: Disk> Importer<D> {
             database,
             staging,
             pending: Vec::new(),
-            added: Dumper::default(),
+            added: 0,
             latest: Timestamp::EPOCH,
             temporary,
             log,
@@ -134,7 +140,7 @@ impl<D: Disk> Importer<D> {
     /// # Errors
     /// [`StoreError::Unfit`] if the row contradicts earlier ones; other errors if it cannot be written.
     pub fn add(&mut self, row: Row) -> Result<(), StoreError> {
-        self.added.add(&row).map_err(inconsistent)?;
+        self.added += 1;
         self.latest = self.latest.max(row.latest_time());
         let is_late = matches!(
             row,
@@ -288,6 +294,7 @@ impl<D: Disk> Importer<D> {
     pub(crate) fn finish_on<R: AsyncRuntime>(
         mut self,
         index: AppliedIndex,
+        digest: DumpDigest,
         peer: &Peer,
     ) -> Result<Imported, StoreError> {
         self.write_staged()?;
@@ -296,7 +303,7 @@ impl<D: Disk> Importer<D> {
             self.write_pending(0)?;
         }
         self.commit()?;
-        self.check()?;
+        self.check(digest)?;
         let applied = LogIdRecord {
             term: TERM,
             index: index
@@ -326,7 +333,7 @@ impl<D: Disk> Importer<D> {
     }
 
     /// Checks that the written rows are equal to the added ones.
-    fn check(&self) -> Result<(), StoreError> {
+    fn check(&self, digest: DumpDigest) -> Result<(), StoreError> {
         let mut read = Dumper::default();
         let mut failed = None;
         self.state.dump(&mut |row| {
@@ -336,12 +343,12 @@ impl<D: Disk> Importer<D> {
         if let Some(error) = failed {
             return Err(inconsistent(error));
         }
-        if read.digest() == self.added.digest() {
+        if read.digest() == digest {
             return Ok(());
         }
         Err(inconsistent(format!(
             "{} rows were added, but the {} rows that were read back differ",
-            self.added.rows(),
+            self.added,
             read.rows()
         )))
     }

@@ -29,7 +29,7 @@ fn import<D: Disk>(disk: &D, rows: &[Row], index: u64) -> Result<Imported, Store
         importer.add(row.clone())?;
     }
     let peer = options((), timing()).peer;
-    importer.finish_on::<TokioRuntime>(AppliedIndex::new(index), &peer)
+    importer.finish_on::<TokioRuntime>(AppliedIndex::new(index), digest_of(rows), &peer)
 }
 
 fn rows_of<D: Disk>(disk: &D) -> Vec<Row> {
@@ -289,7 +289,9 @@ async fn import_locks_the_data_directory() {
     let server = try_start(disk.clone()).await.err().unwrap().to_string();
     assert!(server.contains("is locked"), "{server}");
     let peer = options((), timing()).peer;
-    importer.finish(AppliedIndex::new(9), &peer).unwrap();
+    importer
+        .finish(AppliedIndex::new(9), digest_of(&rows), &peer)
+        .unwrap();
     assert_eq!(digest_of(&rows_of(&disk)), digest_of(&rows));
 }
 

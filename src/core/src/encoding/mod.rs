@@ -78,7 +78,8 @@ pub enum DecodeError {
 /// # Errors
 /// [`EncodeError`].
 pub fn encode<T: Serialize + ?Sized>(value: &T) -> Result<Encoded, EncodeError> {
-    let mut encoder = Encoder::new(Vec::new());
+    // Enough for the row of a chunk. Growing to that size in steps takes longer than the encoding.
+    let mut encoder = Encoder::new(Vec::with_capacity(192));
     value.serialize(&mut encoder).map_err(EncodeError)?;
     let (version, bytes) = encoder.finish();
     Ok(Encoded { version, bytes })

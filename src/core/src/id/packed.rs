@@ -15,8 +15,6 @@ const TEXT: u8 = 0;
 const HEX: u8 = 1;
 const UUID: u8 = 2;
 
-const DIGITS: &[u8; 16] = b"0123456789abcdef";
-
 /// Positions of the hyphens in the 36 characters of a UUID.
 const UUID_HYPHENS: [usize; 4] = [8, 13, 18, 23];
 
@@ -28,15 +26,19 @@ pub struct PackError;
 /// Packs a text id.
 pub fn pack(text: &str) -> Vec<u8> {
     let bytes = text.as_bytes();
-    if let Some(packed) = pack_digits(HEX, bytes.len() / 2, bytes.iter().copied()) {
+    if let Some(packed) = pack_digits(HEX, bytes) {
         return packed;
     }
     if bytes.len() == 36 && UUID_HYPHENS.iter().all(|&at| bytes[at] == b'-') {
-        let digits = bytes
-            .iter()
-            .enumerate()
-            .filter(|(at, _)| !UUID_HYPHENS.contains(at));
-        if let Some(packed) = pack_digits(UUID, 16, digits.map(|(_, &digit)| digit)) {
+        let digits = [
+            &bytes[..8],
+            &bytes[9..13],
+            &bytes[14..18],
+            &bytes[19..23],
+            &bytes[24..],
+        ]
+        .concat();
+        if let Some(packed) = pack_digits(UUID, &digits) {
             return packed;
         }
     }
@@ -47,26 +49,20 @@ pub fn pack(text: &str) -> Vec<u8> {
 }
 
 /// Packs digits, if all of them are lower-case hex digits and their number is even and not zero.
-fn pack_digits(tag: u8, len: usize, mut digits: impl Iterator<Item = u8>) -> Option<Vec<u8>> {
-    let mut packed = Vec::with_capacity(1 + len);
-    packed.push(tag);
-    while let Some(high) = digits.next() {
-        packed.push(digit_value(high)? << 4 | digit_value(digits.next()?)?);
-    }
-    (packed.len() > 1).then_some(packed)
-}
-
-fn digit_value(digit: u8) -> Option<u8> {
-    // In a hash, a branch between digits and letters could not be predicted.
-    const VALUES: [u8; 256] = {
-        let (mut values, mut value) = ([u8::MAX; 256], 0);
-        while value < 16 {
-            values[DIGITS[value as usize] as usize] = value;
-            value += 1;
-        }
-        values
+fn pack_digits(tag: u8, digits: &[u8]) -> Option<Vec<u8>> {
+    let (pairs @ [_, ..], []) = digits.as_chunks::<2>() else {
+        return None;
     };
-    Some(VALUES[usize::from(digit)]).filter(|value| *value < 16)
+    // These loops have no branches, so they compile to vector instructions.
+    let is_digit = |digit: &u8| (digit.wrapping_sub(b'0') < 10) | (digit.wrapping_sub(b'a') < 6);
+    if !digits.iter().fold(true, |all, digit| all & is_digit(digit)) {
+        return None;
+    }
+    let value = |digit: u8| (digit & 15) + 9 * (digit >> 6);
+    let mut packed = Vec::with_capacity(1 + pairs.len());
+    packed.push(tag);
+    packed.extend(pairs.iter().map(|&[high, low]| value(high) << 4 | value(low)));
+    Some(packed)
 }
 
 /// Unpacks a text id.
@@ -75,25 +71,26 @@ fn digit_value(digit: u8) -> Option<u8> {
 /// [`PackError`] if the first byte is no known encoding or the rest does not match it.
 pub fn unpack(packed: &[u8]) -> Result<Arc<str>, PackError> {
     let (&tag, rest) = packed.split_first().ok_or(PackError)?;
-    let text: Cow<'_, str> = match tag {
-        TEXT => std::str::from_utf8(rest).map_err(|_| PackError)?.into(),
-        HEX => unpack_digits(rest, &[]).into(),
-        UUID if rest.len() == 16 => unpack_digits(rest, &UUID_HYPHENS).into(),
+    let text: Cow<'_, [u8]> = match tag {
+        TEXT => rest.into(),
+        HEX => unpack_digits(rest).into(),
+        UUID if rest.len() == 16 => {
+            let mut digits = unpack_digits(rest);
+            UUID_HYPHENS.into_iter().for_each(|at| digits.insert(at, b'-'));
+            digits.into()
+        }
         _ => return Err(PackError),
     };
-    Ok(text.into())
+    Ok(str::from_utf8(&text).map_err(|_| PackError)?.into())
 }
 
-fn unpack_digits(bytes: &[u8], hyphens: &[usize]) -> String {
-    let mut text = String::with_capacity(bytes.len() * 2 + hyphens.len());
-    for byte in bytes {
-        if hyphens.contains(&text.len()) {
-            text.push('-');
-        }
-        text.push(char::from(DIGITS[usize::from(byte >> 4)]));
-        text.push(char::from(DIGITS[usize::from(byte & 15)]));
-    }
-    text
+fn unpack_digits(bytes: &[u8]) -> Vec<u8> {
+    let digit = |value: u8| value + if value < 10 { b'0' } else { b'a' - 10 };
+    let pairs: Vec<_> = bytes
+        .iter()
+        .map(|byte| [digit(byte >> 4), digit(byte & 15)])
+        .collect();
+    pairs.into_flattened()
 }
 
 pub(super) fn serialize<S: Serializer>(text: &str, serializer: S) -> Result<S::Ok, S::Error> {

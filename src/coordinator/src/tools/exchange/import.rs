@@ -211,7 +211,7 @@ fn into_replica(config: &Config, mut source: Source) -> Result<Imported, CliErro
         }
     };
     let imported = importer
-        .finish(summary.index, &settings::peer(config))
+        .finish(summary.index, summary.digest, &settings::peer(config))
         .map_err(rejected)?;
     source.bar.finish_and_clear();
     let next_step = format!(
