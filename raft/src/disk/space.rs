@@ -50,9 +50,9 @@ impl DiskSpace {
         self.available >= self.reserve
     }
 
-    /// Returns true if an incoming snapshot may grow. It may use more than files, because it frees the space of the old state.
-    pub const fn has_room_for_snapshot(&self) -> bool {
-        self.available >= self.reserve / 2
+    /// Returns the bytes that a new state may take beside the old one. It may use more than files, because it frees the old one.
+    pub const fn for_snapshot(&self) -> u64 {
+        self.available.saturating_sub(self.reserve / 2)
     }
 
     /// Returns true if the log can grow at all.

@@ -12,27 +12,57 @@ use zephyrfs_proto::peer::install_request::Step;
 use zephyrfs_proto::peer::{Ballot, InstallReply, InstallRequest, InstallStart};
 
 use super::RaftEngine;
-use crate::disk::Disk;
+use crate::disk::{DatabaseKind, Disk};
 use crate::machine::{Position, ReceiveError, SnapshotId};
 use crate::peers::{PeerError, Replies, Requests, wire};
 use crate::state::LogIdRecord;
 
-/// Free bytes and applied index at the start of a transfer.
+/// A snapshot that did not fit.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct SnapshotAttempt {
-    available: u64,
+pub(super) struct OversizedSnapshot {
+    /// It takes at least this many bytes.
+    needed: u64,
+    /// Applied index of this replica at that time.
     applied: u64,
+    /// A transfer has shown that, and not only the sender's estimate.
+    was_tried: bool,
 }
 
 impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
-    /// Returns true if the last snapshot did not fit, and the next one will not either. Only a transfer shows the size: the
-    /// sender's file also contains free pages.
+    /// Returns true if the last snapshot did not fit, and the next one will not either.
     pub(super) fn lacks_space_for_snapshot(&self) -> bool {
         let failed = *self.oversized_snapshot.lock();
         failed.is_some_and(|failed| {
-            failed.applied == self.applied_index()
-                && self.disk.space().available <= failed.available.saturating_add(failed.available / 8)
+            failed.applied == self.applied_index() && self.room_for_snapshot() < failed.needed
         })
+    }
+
+    /// Includes the space of a partial snapshot, which is continued or replaced.
+    fn room_for_snapshot(&self) -> u64 {
+        self.disk
+            .space()
+            .for_snapshot()
+            .saturating_add(self.disk.size(DatabaseKind::Incoming))
+    }
+
+    /// Records that a snapshot does not fit, and returns the error for its sender.
+    fn refuse_snapshot(&self, needed: u64, was_tried: bool) -> PeerError {
+        let was_known = self.lacks_space_for_snapshot();
+        let applied = self.applied_index();
+        *self.oversized_snapshot.lock() = Some(OversizedSnapshot {
+            needed,
+            applied,
+            was_tried,
+        });
+        self.store.abandon_snapshot();
+        if !was_known {
+            tracing::error!(
+                available = self.disk.space().available,
+                needed,
+                "The disk cannot hold a snapshot beside the state, so this replica cannot catch up; add space"
+            );
+        }
+        no_space()
     }
 
     /// Receives a snapshot in parts and installs it when it is complete.
@@ -66,7 +96,12 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
                 "a snapshot stream must begin with a start message",
             ));
         };
-        let InstallStart { route, ballot, last } = start;
+        let InstallStart {
+            route,
+            ballot,
+            last,
+            min_bytes,
+        } = start;
         let sender = self.routes.check(route.as_ref())?;
         let vote = wire::vote_from::<R>(ballot)?;
         let applied = last.map(|last| LogIdRecord {
@@ -78,13 +113,18 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
             let ours = self.raft.server_metrics().borrow_watched().vote;
             return Ok(wire::ballot::<R>(&ours));
         }
-        if self.lacks_space_for_snapshot() {
+        let was_tried = self
+            .oversized_snapshot
+            .lock()
+            .is_some_and(|failed| failed.was_tried);
+        if was_tried && self.lacks_space_for_snapshot() {
             return Err(no_space());
         }
-        let attempt = SnapshotAttempt {
-            available: self.disk.space().available,
-            applied: self.applied_index(),
-        };
+        let room = self.room_for_snapshot();
+        if min_bytes > room {
+            return Err(self.refuse_snapshot(min_bytes, false));
+        }
+        *self.oversized_snapshot.lock() = None;
         let id = SnapshotId { sender, applied };
         let mut incoming = self.store.receive(id).await.map_err(peer_error)?;
         let resume = InstallReply {
@@ -96,14 +136,8 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         send.send(Ok(resume)).await.map_err(closed)?;
         let view = loop {
             match next(requests).await? {
-                Some(Step::Rows(_)) if !self.disk.space().has_room_for_snapshot() => {
-                    *self.oversized_snapshot.lock() = Some(attempt);
-                    self.store.abandon_snapshot();
-                    tracing::error!(
-                        available = attempt.available,
-                        "The disk cannot hold a snapshot beside the state, so this replica cannot catch up; add space"
-                    );
-                    return Err(no_space());
+                Some(Step::Rows(_)) if self.disk.space().for_snapshot() == 0 => {
+                    return Err(self.refuse_snapshot(room.saturating_add(room / 8 + 1), true));
                 }
                 Some(Step::Rows(rows)) => incoming.take(rows).await.map_err(peer_error)?,
                 Some(Step::End(end)) => break incoming.finish(end).await.map_err(peer_error)?,

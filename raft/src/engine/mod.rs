@@ -2,6 +2,7 @@
 
 mod clock;
 mod cluster;
+mod compacting;
 mod engine_trait;
 mod housekeeping;
 mod installing;
@@ -95,7 +96,8 @@ pub struct RaftEngine<R: AsyncRuntime, D> {
     /// Held while the scrub reads the log.
     log_scrub: futures::lock::Mutex<()>,
     /// The last snapshot that did not fit on the disk.
-    oversized_snapshot: Mutex<Option<installing::SnapshotAttempt>>,
+    oversized_snapshot: Mutex<Option<installing::OversizedSnapshot>>,
+    compaction: Mutex<zephyrfs_proto::peer::Compaction>,
     /// All entries that were committed before the start are applied again.
     recovered: AtomicBool,
 }
@@ -118,24 +120,19 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         self.recovered.load(Ordering::Acquire)
     }
 
-    /// Returns true if this replica has a vote in its cluster.
-    fn is_voter(&self) -> bool {
-        use openraft::async_runtime::WatchReceiver;
-
+    fn voter_ids(&self) -> Vec<u64> {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
-        let mut voters = metrics.membership_config.membership().voter_ids();
-        voters.any(|id| id == self.raft_id)
+        metrics.membership_config.membership().voter_ids().collect()
+    }
+
+    /// Returns true if this replica has a vote in its cluster.
+    fn is_voter(&self) -> bool {
+        self.voter_ids().contains(&self.raft_id)
     }
 
     fn is_sole_voter(&self) -> bool {
-        let metrics = self.raft.server_metrics();
-        let metrics = metrics.borrow_watched();
-        metrics
-            .membership_config
-            .membership()
-            .voter_ids()
-            .eq([self.raft_id])
+        self.voter_ids() == [self.raft_id]
     }
 
     /// Returns the reason why this replica cannot store what the leader sends.

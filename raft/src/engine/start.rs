@@ -127,10 +127,12 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
             max_pending_bytes,
             log_scrub: futures::lock::Mutex::default(),
             oversized_snapshot: Mutex::default(),
+            compaction: Mutex::default(),
             recovered: AtomicBool::new(false),
         });
         start_housekeeping::<R, D>(&engine, flush_every);
         engine.start_scrub();
+        engine.start_compacting();
         engine.maintain_membership();
         engine.log_leader_changes();
         engine.monitor_leader();

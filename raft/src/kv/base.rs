@@ -253,16 +253,21 @@ impl Base {
             .try_for_each(|table| self.visit_after(table, None, |_, _| true))
     }
 
-    /// Number of rows that older programs would find.
-    #[cfg(test)]
-    pub(super) fn written_rows(&self, table: Table) -> u64 {
-        self.tables[table as usize].len().unwrap()
+    /// Number of rows in a table without its delayed changes, as older programs would find it.
+    pub(crate) fn written_rows(&self, table: Table) -> Result<u64, StoreError> {
+        self.tables[table as usize].len().doing("count rows")
+    }
+
+    /// Size of these rows on full pages. Reads the whole table.
+    pub(crate) fn written_bytes(&self, table: Table) -> Result<u64, StoreError> {
+        let stats = self.tables[table as usize].stats().doing("measure a table")?;
+        Ok(stats.stored_bytes() + stats.metadata_bytes())
     }
 
     /// Number of rows in a table. Counts them one by one if some changes are delayed.
     pub(crate) fn rows(&self, table: Table) -> Result<u64, StoreError> {
         if self.delayed.count(table) == 0 {
-            return self.tables[table as usize].len().doing("count rows");
+            return self.written_rows(table);
         }
         let mut rows = 0;
         self.visit_after(table, None, |_, _| {

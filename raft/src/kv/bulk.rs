@@ -5,8 +5,8 @@ use std::ops::Bound;
 
 use redb::{Database, Durability, WriteTransaction};
 
-use super::base::Base;
-use super::layer::Table;
+use super::base::{Base, write_changes};
+use super::layer::{Change, Table};
 use crate::error::{Doing, StoreError};
 
 /// Commit after this many bytes, because a transaction tracks every page that it allocates.
@@ -33,16 +33,7 @@ impl BulkLoader {
 
     /// Appends rows to a table. Their keys must be ascending and greater than the existing ones.
     pub(crate) fn append(&mut self, table: Table, rows: &[(&[u8], &[u8])]) -> Result<(), StoreError> {
-        let transaction = match &mut self.transaction {
-            Some(transaction) => transaction,
-            None => {
-                let mut transaction = self.database.begin_write().doing("begin writing a snapshot")?;
-                transaction
-                    .set_durability(Durability::None)
-                    .doing("set the durability of a commit")?;
-                self.transaction.insert(transaction)
-            }
-        };
+        let transaction = self.transaction()?;
         {
             let mut open = transaction.open_table(table.definition()).doing("open a table")?;
             let mut end = open
@@ -51,10 +42,40 @@ impl BulkLoader {
             for &(key, value) in rows {
                 end.insert_before(key, value)
                     .map_err(|error| StoreError::corrupt(table.name(), error))?;
-                self.uncommitted += key.len() + value.len();
             }
             end.close().doing("append rows")?;
         }
+        self.count(rows.iter().map(|(key, value)| key.len() + value.len()).sum())
+    }
+
+    /// Changes rows that were appended before.
+    pub(crate) fn change<'a>(
+        &mut self,
+        table: Table,
+        changes: impl Iterator<Item = Change<'a>>,
+    ) -> Result<(), StoreError> {
+        let mut bytes = 0;
+        let changes = changes.inspect(|(key, value)| bytes += key.len() + value.map_or(0, <[u8]>::len));
+        write_changes(self.transaction()?, table, changes)?;
+        self.count(bytes)
+    }
+
+    fn transaction(&mut self) -> Result<&WriteTransaction, StoreError> {
+        let transaction = match self.transaction.take() {
+            Some(transaction) => transaction,
+            None => {
+                let mut transaction = self.database.begin_write().doing("begin writing a snapshot")?;
+                transaction
+                    .set_durability(Durability::None)
+                    .doing("set the durability of a commit")?;
+                transaction
+            }
+        };
+        Ok(self.transaction.insert(transaction))
+    }
+
+    fn count(&mut self, bytes: usize) -> Result<(), StoreError> {
+        self.uncommitted += bytes;
         if self.uncommitted > COMMIT_BYTES {
             self.commit()?;
         }

@@ -88,7 +88,7 @@ impl Table {
 }
 
 /// A key with its new value, or without one if it is deleted.
-pub(super) type Change<'a> = (&'a [u8], Option<&'a [u8]>);
+pub(crate) type Change<'a> = (&'a [u8], Option<&'a [u8]>);
 
 /// Values by key. `None` hides the value of a lower layer.
 pub(crate) type Entries = BTreeMap<Key, Option<Arc<[u8]>>>;
@@ -131,7 +131,7 @@ impl Layer {
         &self.tables[table as usize]
     }
 
-    pub(super) fn changes(&self, table: Table) -> impl Iterator<Item = Change<'_>> {
+    pub(crate) fn changes(&self, table: Table) -> impl Iterator<Item = Change<'_>> {
         let changes = self.table(table).iter();
         changes.map(|(key, value)| (key.as_slice(), value.as_deref()))
     }

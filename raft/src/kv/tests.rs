@@ -128,16 +128,16 @@ fn changes_reach_their_table_in_time() {
         base.commit(&database, &layer).unwrap()
     };
     base = commit(&base, 0..200);
-    assert!((1..200).contains(&base.written_rows(Table::ChunkIndex)));
+    assert!((1..200).contains(&base.written_rows(Table::ChunkIndex).unwrap()));
     for key in 200..240 {
         base = commit(&base, key..key + 1);
     }
-    assert!(base.written_rows(Table::ChunkIndex) > 200);
+    assert!(base.written_rows(Table::ChunkIndex).unwrap() > 200);
     let mut layer = Layer::default();
     layer.set(Table::ChunkIndex, &[0], None);
     base = base.commit(&database, &layer).unwrap();
     assert_eq!(
-        base.written_rows(Table::ChunkIndex),
+        base.written_rows(Table::ChunkIndex).unwrap(),
         239,
         "older programs see all rows"
     );

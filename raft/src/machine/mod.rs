@@ -5,6 +5,7 @@
 
 mod apply;
 mod apply_waiters;
+mod compaction;
 mod decision;
 mod digests;
 mod events;
@@ -24,3 +25,4 @@ pub use snapshot::SnapshotView;
 pub(crate) use snapshot::{IncomingSnapshot, test_parts};
 pub(crate) use snapshot::{Part, Position, ReceiveError, SnapshotId};
 pub(crate) use store::{StateStore, WatchError};
+pub(crate) use writer::CompactionStep;

@@ -1,6 +1,7 @@
 //! The state, shared by the state machine, readers, and the worker that writes it to disk.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use futures::SinkExt;
 use futures::channel::{mpsc, oneshot};
@@ -13,7 +14,7 @@ use super::apply_waiters::{ApplyWaiters, Closed};
 use super::digests::Digests;
 use super::events::{EventBuffer, TooOld};
 use super::snapshot::{IncomingSnapshot, ReceiveError, SnapshotId, SnapshotReceiver, SnapshotView};
-use super::writer::Job;
+use super::writer::{CompactionStep, Job};
 use crate::disk::CheckedFile;
 use crate::error::StoreError;
 use crate::meter::Meter;
@@ -35,8 +36,10 @@ pub(crate) struct StateStore {
     events: EventBuffer,
     path: String,
     workers: Arc<dyn Workers>,
-    receiver: Arc<SnapshotReceiver>,
+    pub(super) receiver: Arc<SnapshotReceiver>,
     meter: Meter,
+    /// Size of the rows when they were last measured; 0 before that.
+    pub(crate) row_bytes: AtomicU64,
 }
 
 /// Error when reading changes.
@@ -91,6 +94,7 @@ impl StateStore {
             workers,
             receiver: Arc::new(receiver),
             meter,
+            row_bytes: AtomicU64::new(0),
         }
     }
 
@@ -232,6 +236,18 @@ impl StateStore {
     pub(crate) async fn receive(&self, id: SnapshotId) -> Result<IncomingSnapshot, ReceiveError> {
         let raft_id = self.read().header().raft_id;
         self.receiver.begin(id, raft_id).await
+    }
+
+    /// Begins, continues or ends a compaction. Returns true when the compacted file has replaced the old one.
+    ///
+    /// # Errors
+    /// The reason why the compaction has ended early.
+    pub(crate) async fn compact(&self, step: CompactionStep) -> Result<bool, ReceiveError> {
+        let (reply, response) = oneshot::channel();
+        self.jobs
+            .push(Job::Compact(step, reply))
+            .map_err(|_| self.stopped())?;
+        response.await.unwrap_or_else(|_| Err(self.stopped().into()))
     }
 
     /// Deletes a partial snapshot as soon as no connection uses it.

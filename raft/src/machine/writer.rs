@@ -3,9 +3,11 @@ use std::sync::Arc;
 use futures::channel::oneshot;
 use redb::Database;
 
+use super::compaction::Compaction;
 use super::log_durability::LogDurability;
-use super::snapshot::{ReceivedState, SnapshotView};
+use super::snapshot::{ReceiveError, ReceivedState, SnapshotView};
 use super::store::StateStore;
+use crate::disk::{CheckedDatabase, CheckedFile};
 use crate::error::StoreError;
 use crate::kv::{Base, Layer, LayerMetadata, RetiredDatabase};
 use crate::state::{Header, State};
@@ -17,6 +19,7 @@ pub(super) struct StateWriter {
     retired: RetiredDatabase,
     store: Arc<StateStore>,
     log: Arc<dyn LogDurability>,
+    compaction: Option<Compaction>,
 }
 
 /// The previous state. Dropping it may close a large deleted file, which takes time.
@@ -37,6 +40,7 @@ impl StateWriter {
             retired,
             store,
             log,
+            compaction: None,
         }
     }
 
@@ -51,10 +55,12 @@ impl StateWriter {
         while let Some(jobs) = self.store.jobs().take_all(true).await {
             let mut flushes = Vec::new();
             let mut installs = Vec::new();
+            let mut compactions = Vec::new();
             let mut close = None;
             for job in jobs {
                 match job {
                     Job::Flush(reply) => flushes.push(reply),
+                    Job::Compact(step, reply) => compactions.push((step, reply)),
                     Job::Close(reply) => close = Some(reply),
                     Job::Install(snapshot, header, reply) => installs.push((*snapshot, *header, reply)),
                 }
@@ -87,6 +93,11 @@ impl StateWriter {
                 send_result(reply, reason.as_deref());
                 // Dropped after the reply, because this may be slow.
                 drop(replaced);
+            }
+            for (step, reply) in compactions {
+                // The caller may no longer be waiting.
+                drop(reply.send(self.compact(step)));
+                done = done.and_then(|()| self.check_not_failed());
             }
             self.update_key_filter();
             if done.is_err() || close.is_some() {
@@ -130,7 +141,9 @@ impl StateWriter {
             retired: _,
             store,
             log,
+            compaction,
         } = self;
+        drop(compaction);
         store.jobs().close();
         store.reject_entries();
         // Closed before the reply, because the caller may reopen the files at once.
@@ -153,7 +166,7 @@ impl StateWriter {
         }
     }
 
-    async fn flush(&self) -> Result<(), StoreError> {
+    async fn flush(&mut self) -> Result<(), StoreError> {
         self.check_not_failed()?;
         let frozen = self.store.write().freeze()?;
         if let Some(layer) = frozen {
@@ -165,8 +178,54 @@ impl StateWriter {
             let base = base.commit(&self.database, &layer)?;
             meter.observer().state_committed(meter.since(start));
             self.store.write().flushed(base);
+            if let Some(Err(error)) = self.compaction.as_mut().map(|copy| copy.follow(&layer)) {
+                tracing::warn!(%error, "Cannot write the compacted state; starting over");
+                self.compaction = None;
+            }
         }
         Ok(())
+    }
+
+    fn compact(&mut self, step: CompactionStep) -> Result<bool, ReceiveError> {
+        let begun = self.compaction.take();
+        self.check_not_failed()?;
+        let CompactionStep::Copy { bytes } = step else {
+            return Err(ReceiveError::Discarded("the disk is nearly full".to_owned()));
+        };
+        let mut compaction = match begun {
+            Some(begun) => begun,
+            None => Compaction::begin(self.store.receiver.lend_file()?)?,
+        };
+        let old = self.store.read().base();
+        if !compaction.step(&old, bytes)? {
+            self.compaction = Some(compaction);
+            return Ok(false);
+        }
+        let (CheckedDatabase { database, file }, lease) =
+            compaction.finish(&old, self.store.receiver.cache_size)?;
+        let retired = RetiredDatabase::default();
+        let base = Base::last_with(&database, &retired)?;
+        // After a failure, it is not known which file the next start finds.
+        let promoted = lease.promote();
+        self.record_failure(&promoted);
+        promoted?;
+        let _old_database = self.use_file(database, file, retired);
+        self.store.write().flushed(base);
+        Ok(true)
+    }
+
+    /// Writes to another file from now on. Returns what keeps the old one open.
+    fn use_file(
+        &mut self,
+        database: Database,
+        file: Arc<CheckedFile>,
+        retired: RetiredDatabase,
+    ) -> RetiredDatabase {
+        self.store.set_file(file);
+        let old_retired = std::mem::replace(&mut self.retired, retired);
+        // Readers of the old state, such as a dump, can finish.
+        old_retired.keep(std::mem::replace(&mut self.database, database));
+        old_retired
     }
 
     async fn install(
@@ -175,6 +234,7 @@ impl StateWriter {
         header: &Header,
     ) -> Result<ReplacedState, StoreError> {
         self.check_not_failed()?;
+        self.compaction = None;
         // openraft truncates entries that contradict the snapshot before it installs the snapshot.
         self.log.until_durable().await?;
         match snapshot.into_content() {
@@ -194,11 +254,7 @@ impl StateWriter {
             retired,
             ..
         } = received;
-        self.store.set_file(file);
-        let old_database = std::mem::replace(&mut self.database, database);
-        let old_retired = std::mem::replace(&mut self.retired, retired);
-        // Readers of the old state, such as a dump, can finish.
-        old_retired.keep(old_database);
+        let old_retired = self.use_file(database, file, retired);
         Ok(self.swap_state(*state, old_retired))
     }
 
@@ -229,12 +285,23 @@ impl StateWriter {
     }
 }
 
+/// Next step of a compaction.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum CompactionStep {
+    /// Copy about this much.
+    Copy { bytes: usize },
+    /// Delete the partial copy, because its space is needed.
+    Abandon,
+}
+
 /// A request, and a channel for its result.
 pub(crate) enum Job {
     /// Make everything applied so far durable.
     Flush(Option<oneshot::Sender<Result<(), StoreError>>>),
     /// Make everything applied so far durable, then stop.
     Close(oneshot::Sender<Result<(), StoreError>>),
+    /// Take a step of a compaction.
+    Compact(CompactionStep, oneshot::Sender<Result<bool, ReceiveError>>),
     /// Replace the state by a snapshot with this header.
     Install(
         Box<SnapshotView>,
@@ -247,7 +314,7 @@ impl Job {
     /// Fails the request.
     pub(super) fn reject(self, reason: &str) {
         match self {
-            Self::Flush(None) => {}
+            Self::Flush(None) | Self::Compact(..) => {}
             Self::Flush(Some(reply)) | Self::Close(reply) | Self::Install(_, _, reply) => {
                 send_result(reply, Some(reason))
             }

@@ -97,6 +97,7 @@ impl<R: AsyncRuntime> SnapshotTransfer<'_, R> {
             route: Some(self.routes.route_to(self.target)),
             ballot: Some(wire::ballot::<R>(&self.vote)),
             last: self.snapshot.meta.last_log_id.as_ref().map(wire::log_id::<R>),
+            min_bytes: self.snapshot.snapshot.min_bytes(),
         });
         // The channel has room for one message, which the call consumes.
         send.try_send(InstallRequest { step: Some(start) })

@@ -172,8 +172,8 @@ impl SimulatedDisk {
     }
 
     /// Sets the free space that the disk reports, in percent of its reserve.
-    pub(super) fn set_available(&self, percent: u64) {
-        self.supply.available.store(percent, Ordering::Relaxed);
+    pub(super) fn set_available(&self, bytes: u64) {
+        self.supply.available.store(bytes, Ordering::Relaxed);
     }
 
     fn log_directory(&self) -> SimulatedDirectory {
@@ -229,8 +229,12 @@ impl Disk for SimulatedDisk {
         format!("{kind:?} on a simulated disk")
     }
 
-    fn size(&self, _kind: DatabaseKind) -> u64 {
-        0
+    fn size(&self, kind: DatabaseKind) -> u64 {
+        let file = self
+            .names()
+            .last()
+            .and_then(|names| names.databases.get(&kind).cloned());
+        file.and_then(|file| file.len().ok()).unwrap_or(0)
     }
 
     fn journal(&self, kind: JournalKind) -> Result<Option<SimulatedDirectory>, StoreError> {

@@ -133,6 +133,12 @@ pub(super) fn file(id: &str, chunks: u32) -> Proposal {
     }))
 }
 
+pub(super) fn deletion(id: &str) -> Proposal {
+    proposal(Command::DeleteFile(zephyrfs_core::command::DeleteFile {
+        file: id.into(),
+    }))
+}
+
 pub(super) fn disk(directory: &Path) -> Files {
     Files::new(directory.join("coordinator.db")).unwrap()
 }

@@ -190,26 +190,9 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
             .iter()
             .filter(|(member, digest)| member.is_voter && digest.as_ref() == Some(&rows.digest));
         let is_outvoted = agreeing.count() * 2 <= members.voters().count();
-        let verdict = Verdict {
-            at: self.store.digests().latest().scanned.unwrap_or_default().0,
-            ..Verdict::of(rows.index, &digests)
-        };
+        let verdict = Verdict::of(rows.index, &digests);
         let is_outvoted = is_outvoted && verdict.has_majority;
-        {
-            let mut last = self.verdict.lock();
-            // Until a majority agrees, a dispute is not over.
-            if !verdict.has_majority && !verdict.is_disputed() || last.as_ref() == Some(&verdict) {
-                return;
-            }
-            if !verdict.different.is_empty()
-                && last
-                    .as_ref()
-                    .is_none_or(|last| last.different != verdict.different)
-            {
-                tracing::error!(result = verdict.describe(), "The replicas have different data");
-            }
-            *last = Some(verdict);
-        }
+        self.record_verdict(verdict);
         if is_outvoted {
             if let Err(error) = self.disk.open(DatabaseKind::Outvoted) {
                 tracing::error!(%error, "Cannot mark the data of this replica as wrong; delete it before the next start");
@@ -219,6 +202,26 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
             })
             .await;
         }
+    }
+
+    fn record_verdict(&self, mut verdict: Verdict) {
+        // Until a majority agrees, a dispute is not over.
+        if !verdict.has_majority && !verdict.is_disputed() {
+            return;
+        }
+        verdict.at = self.store.digests().latest().scanned.unwrap_or_default().0;
+        let mut last = self.verdict.lock();
+        if last.as_ref().is_some_and(|last| last.index > verdict.index) {
+            return;
+        }
+        if !verdict.different.is_empty()
+            && last
+                .as_ref()
+                .is_none_or(|last| last.different != verdict.different)
+        {
+            tracing::error!(result = verdict.describe(), "The replicas have different data");
+        }
+        *last = Some(verdict);
     }
 
     /// Returns the last result for operators.
@@ -248,6 +251,9 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         let members = self.members();
         loop {
             R::sleep(POLL_INTERVAL).await;
+            if let Some(reason) = self.failure() {
+                return Err(ClusterError::Refused { reason });
+            }
             let current = self.members();
             if let Some(rows) = self
                 .store
@@ -263,6 +269,8 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
                     .all(|(member, digest)| digest.is_some() || !is_awaited(member.id))
                 {
                     let verdict = Verdict::of(rows.index, &digests);
+                    // So that the status shows the result at once.
+                    self.record_verdict(verdict.clone());
                     let reason = verdict.describe();
                     return if verdict.has_majority && verdict.different.is_empty() {
                         Ok(reason)
@@ -272,9 +280,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
                 }
             }
             if !current.leads {
-                let reason = self
-                    .failure()
-                    .unwrap_or_else(|| "the leader changed during the comparison; try again".to_owned());
+                let reason = "the leader changed during the comparison; try again".to_owned();
                 return Err(ClusterError::Unavailable { reason });
             }
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use openraft::async_runtime::WatchReceiver;
 use openraft::type_config::AsyncRuntime;
 use zephyrfs_core::encoding::Version;
-use zephyrfs_proto::peer::{GreetReply, GreetRequest, Replica};
+use zephyrfs_proto::peer::{Compaction, GreetReply, GreetRequest, Replica};
 
 use super::GREET_TIMEOUT;
 use crate::disk::Disk;
@@ -44,6 +44,7 @@ pub(in crate::engine) fn describe(
         is_sole_voter: false,
         writes: None,
         rows: None,
+        compaction: Compaction::None.into(),
     }
 }
 
@@ -88,6 +89,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
             is_sole_voter: self.is_sole_voter(),
             writes: digests.writes,
             rows: digests.rows,
+            compaction: self.compaction().into(),
             ..describe(
                 &self.peer,
                 &self.log.identity(),

@@ -7,7 +7,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use openraft::async_runtime::WatchReceiver;
 use openraft::error::{InitializeError, RaftError};
 use openraft::type_config::AsyncRuntime;
 use zephyrfs_proto::peer::form_reply::Outcome;
@@ -71,14 +70,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
 
     /// Returns true if the log of this replica contains the membership of its cluster.
     pub(in crate::engine) fn has_membership(&self) -> bool {
-        let metrics = self.raft.server_metrics();
-        let metrics = metrics.borrow_watched();
-        metrics
-            .membership_config
-            .membership()
-            .voter_ids()
-            .next()
-            .is_some()
+        !self.voter_ids().is_empty()
     }
 
     fn next_step(&self, discovered: DiscoveredPeers) -> NextStep {

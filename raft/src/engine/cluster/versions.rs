@@ -62,6 +62,13 @@ impl<I: Instant> Versions<I> {
             .map(|(replica, _)| Arc::clone(replica))
     }
 
+    /// Returns the last report of a replica that still answers.
+    pub(in crate::engine) fn recent_report_of(&self, raft_id: u64) -> Option<Arc<Replica>> {
+        let reports = self.reports();
+        let (replica, at) = reports.replicas.get(&raft_id)?;
+        (at.elapsed() < MAX_REPORT_AGE).then(|| Arc::clone(replica))
+    }
+
     /// Records that this replica is a founding member of a new cluster.
     pub(super) fn cluster_formed(&self) {
         self.reports().is_new_cluster = true;

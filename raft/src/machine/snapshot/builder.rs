@@ -2,6 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use openraft::RaftSnapshotBuilder;
 use openraft::storage::Snapshot;
@@ -23,6 +24,7 @@ impl SnapshotView {
             path: store.path().to_owned(),
             workers: store.workers(),
             received: None,
+            row_bytes: store.row_bytes.load(Ordering::Relaxed),
         };
         Ok(Snapshot {
             meta: view.meta::<R>()?,

@@ -53,10 +53,20 @@ impl IncomingFile {
 
     /// Empties the file for a new snapshot, which replaces one that is being received.
     pub(super) fn lease(self: &Arc<Self>) -> Result<FileLease, ReceiveError> {
+        self.lease_if(|_| true)
+    }
+
+    /// Returns the file unless a snapshot uses it.
+    pub(super) fn lease_if_unused(self: &Arc<Self>) -> Result<FileLease, ReceiveError> {
+        self.lease_if(|stage| stage == Stage::Empty)
+    }
+
+    fn lease_if(self: &Arc<Self>, may_take: fn(Stage) -> bool) -> Result<FileLease, ReceiveError> {
         let mut current = self.current();
         match current.stage {
             Stage::Closed => return Err(ReceiveError::Stopping),
             Stage::Complete => return Err(ReceiveError::Busy),
+            stage if !may_take(stage) => return Err(ReceiveError::Busy),
             Stage::Receiving | Stage::Empty => {}
         }
         current.number += 1;
@@ -83,7 +93,7 @@ impl IncomingFile {
 }
 
 /// The right to use the file of an incoming snapshot. Dropping it deletes the file, unless a newer snapshot uses it.
-pub(super) struct FileLease {
+pub(in crate::machine) struct FileLease {
     file: Arc<IncomingFile>,
     number: u64,
 }
@@ -95,24 +105,24 @@ impl FileLease {
     }
 
     /// Returns true if no newer snapshot has started.
-    pub(super) fn is_valid(&self) -> bool {
+    pub(in crate::machine) fn is_valid(&self) -> bool {
         self.file.current().number == self.number
     }
 
     /// Opens the file, which is empty or has the content written so far.
-    pub(super) fn open(&self, cache_size: usize) -> Result<CheckedDatabase, ReceiveError> {
+    pub(in crate::machine) fn open(&self, cache_size: usize) -> Result<CheckedDatabase, ReceiveError> {
         let _current = self.valid()?;
         Ok(self.file.databases.open_incoming(cache_size)?)
     }
 
     /// Marks the snapshot as complete. No other snapshot can start until this one is installed or dropped.
-    pub(super) fn complete(&self) -> Result<(), ReceiveError> {
+    pub(in crate::machine) fn complete(&self) -> Result<(), ReceiveError> {
         self.valid()?.stage = Stage::Complete;
         Ok(())
     }
 
     /// Replaces the state's file by this one.
-    pub(super) fn promote(&self) -> Result<(), StoreError> {
+    pub(in crate::machine) fn promote(&self) -> Result<(), StoreError> {
         let mut current = self
             .valid()
             .map_err(|error| StoreError::Stopped(error.to_string()))?;

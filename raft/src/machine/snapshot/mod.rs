@@ -21,6 +21,7 @@ mod writer;
 pub(crate) use builder::SnapshotBuilder;
 pub(crate) use error::ReceiveError;
 pub(crate) use incoming::IncomingSnapshot;
+pub(super) use incoming_file::FileLease;
 pub(crate) use part::{Part, Position, SnapshotId};
 pub(crate) use receiver::SnapshotReceiver;
 pub use view::SnapshotView;

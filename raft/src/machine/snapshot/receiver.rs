@@ -7,7 +7,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::error::ReceiveError;
 use super::incoming::{IncomingSnapshot, WriterHandle};
-use super::incoming_file::IncomingFile;
+use super::incoming_file::{FileLease, IncomingFile};
 use super::part::SnapshotId;
 use super::writer::{SnapshotWriter, StateOptions};
 use crate::disk::Databases;
@@ -22,7 +22,7 @@ pub(crate) struct SnapshotReceiver {
     file: Arc<IncomingFile>,
     workers: Arc<dyn Workers>,
     /// Cache size of the database that replaces the state.
-    cache_size: usize,
+    pub(in crate::machine) cache_size: usize,
     /// The last snapshot and its writer, which may have stopped.
     last: Mutex<Option<(SnapshotId, WriterHandle)>>,
 }
@@ -77,6 +77,11 @@ impl SnapshotReceiver {
                 source,
             })?;
         Ok(writer)
+    }
+
+    /// Lends the file of incoming snapshots until the next one needs it.
+    pub(in crate::machine) fn lend_file(&self) -> Result<FileLease, ReceiveError> {
+        self.file.lease_if_unused()
     }
 
     /// Ends the writer of a partial snapshot, which deletes it.

@@ -25,6 +25,8 @@ pub struct SnapshotView {
     pub(super) path: String,
     pub(super) workers: Arc<dyn Workers>,
     pub(super) received: Option<ReceivedState>,
+    /// Size of the rows when they were last measured.
+    pub(super) row_bytes: u64,
 }
 
 /// A complete state in a file of its own. Dropping it deletes the file unless the state was installed.
@@ -57,7 +59,13 @@ impl SnapshotView {
             path,
             workers,
             received: Some(received),
+            row_bytes: 0,
         }
+    }
+
+    /// Returns the disk space that a receiver needs at least. Rows may have been deleted since they were measured.
+    pub(crate) const fn min_bytes(&self) -> u64 {
+        self.row_bytes / 4 * 3
     }
 
     /// Reads the rows after a position, or all rows, in parts for sending.
@@ -98,6 +106,7 @@ impl SnapshotView {
             path: self.path.clone(),
             workers,
             received: None,
+            row_bytes: self.row_bytes,
         }
     }
 

@@ -1,11 +1,16 @@
-//! Replicas that answer, but cannot store what the leader sends.
+//! Replicas that lack disk space, and replicas that give it back.
 
 use std::time::Duration;
+
+use zephyrfs_core::{Command, Engine as _, Proposal};
+use zephyrfs_proto::peer::Compaction;
 
 use super::each_seed;
 use super::membership::{assert_equal_rows, follower, write_everywhere};
 use super::simulation::Simulation;
 use super::workload::register_nodes;
+use crate::disk::{DatabaseKind, Disk as _};
+use crate::tests::support::{deletion, file};
 
 const LONG: Duration = Duration::from_secs(30);
 
@@ -37,12 +42,92 @@ fn follower_without_space_is_not_ready_and_does_not_count() {
         for name in sim.names() {
             assert_eq!(sim.status(&name).failure_tolerance, 0, "{name}");
         }
-        sim.engine(&full).disk.set_available(1_000);
+        sim.engine(&full).disk.set_available(1 << 30);
         sim.wait_ready(LONG).await;
         sim.wait_until("it counts again", LONG, |sim| {
             sim.status(&leader).failure_tolerance == 1
         })
         .await;
+        assert_equal_rows(&sim).await;
+    });
+}
+
+async fn execute(sim: &Simulation, name: &str, proposal: Proposal) {
+    let written = sim.call(name, |engine| {
+        Box::pin(async move { engine.execute(proposal, LONG).await })
+    });
+    written.await.unwrap().unwrap();
+}
+
+/// Registers files that take 60 kB each.
+async fn register_large_files(sim: &Simulation, leader: &str, count: u32) {
+    for number in 0..count {
+        let mut proposal = file(&format!("f{number}"), 0);
+        if let Command::RegisterFile(file) = &mut proposal.command {
+            file.name = "x".repeat(60_000);
+        }
+        execute(sim, leader, proposal).await;
+    }
+}
+
+#[test]
+fn snapshot_that_cannot_fit_is_refused_before_its_rows_are_sent() {
+    each_seed(0..1, |seed| async move {
+        let mut sim = Simulation::new(seed, 3);
+        (sim.timing.snapshot_every, sim.timing.keep_entries) = (5, 1);
+        sim.start_all().await;
+        let leader = sim.wait_ready(LONG).await;
+        register_nodes(&sim).await;
+        let full = follower(&sim, &leader);
+        sim.stop(&full).await;
+        register_large_files(&sim, &leader, 20).await;
+        for round in 0..40 {
+            write_everywhere(&sim, round).await;
+            sim.advance(Duration::from_secs(1)).await;
+        }
+        // The simulated free space does not fall, so a transfer would succeed.
+        sim.disk(&full).set_available(300_000);
+        sim.start(&full).await;
+        sim.advance(Duration::from_secs(5)).await;
+        let reason = sim.status(&full).not_ready.unwrap();
+        assert!(reason.contains("no space for the snapshot"), "{reason}");
+        sim.engine(&full).disk.set_available(2_000_000);
+        sim.wait_ready(LONG).await;
+        assert_equal_rows(&sim).await;
+    });
+}
+
+#[test]
+fn replicas_give_space_back_one_at_a_time_while_they_serve() {
+    each_seed(0..1, |seed| async move {
+        let mut sim = Simulation::new(seed, 3);
+        sim.start_all().await;
+        let leader = sim.wait_ready(LONG).await;
+        register_nodes(&sim).await;
+        register_large_files(&sim, &leader, 200).await;
+        sim.advance(Duration::from_secs(20)).await;
+        let names = sim.names();
+        let size = |name: &String| sim.engine(name).disk.size(DatabaseKind::State);
+        let before: Vec<_> = names.iter().map(size).collect();
+        for number in (0..200).filter(|number| number % 20 != 0) {
+            execute(&sim, &leader, deletion(&format!("f{number}"))).await;
+        }
+        let mut compacted = std::collections::BTreeSet::new();
+        for round in 0.. {
+            assert!(round < 600, "only {compacted:?}");
+            execute(&sim, &leader, file(&format!("small{round}"), 0)).await;
+            sim.advance(Duration::from_millis(300)).await;
+            let is_running = |name: &&String| sim.engine(name).compaction() == Compaction::Running;
+            let running: Vec<_> = names.iter().filter(is_running).collect();
+            assert!(running.len() <= 1, "{running:?}");
+            if running.is_empty() && compacted.len() == names.len() {
+                break;
+            }
+            compacted.extend(running);
+        }
+        for (name, before) in names.iter().zip(before) {
+            assert!(size(name) < before / 4, "{name}: {} of {before}", size(name));
+        }
         assert_equal_rows(&sim).await;
     });
 }

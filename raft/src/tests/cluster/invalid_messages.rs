@@ -252,6 +252,11 @@ async fn send_random_message(peer: &dyn PeerService, route: Option<Route>, rando
                 route,
                 ballot: ballot(random),
                 last: log_id(random),
+                min_bytes: if random.random_bool(0.2) {
+                    random.random()
+                } else {
+                    0
+                },
             };
             let steps = vec![
                 Some(install_request::Step::Start(start)),

@@ -1,5 +1,6 @@
 //! Tests of snapshots: creation, transfer and installation.
 
+mod compaction;
 mod install;
 mod invalid;
 mod pace;

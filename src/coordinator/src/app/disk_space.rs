@@ -54,8 +54,7 @@ pub(super) async fn watch(
         }
         had_room = space.has_room();
         // A snapshot is about as large as the state, and is stored beside it.
-        let fits_snapshot =
-            available.saturating_sub(reserve / 2) >= state || engine.status().members.len() < 2;
+        let fits_snapshot = space.for_snapshot() >= state || engine.status().members.len() < 2;
         if std::mem::replace(&mut had_room_for_snapshot, fits_snapshot) && !fits_snapshot {
             tracing::warn!(
                 available,
