@@ -43,6 +43,7 @@ def check(root: Path) -> tuple[list[str], int]:
     for folder in folders:
         problems += check_kustomization(root, folder)
     problems += check_chart(root)
+    problems += [f"{kustomization.RESTORE}: {problem}" for problem in kustomization.check_restore(root, Facts(root))]
     if not folders:
         problems.append("k8s: no kustomization.yaml found")
     return problems, len(folders)

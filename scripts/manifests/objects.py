@@ -13,9 +13,9 @@ class Objects:
 
     def __init__(self, documents: list[dict[str, Any]]) -> None:
         self.all = documents
-        workloads = self.of_kind("StatefulSet") + self.of_kind("Deployment")
+        workloads = self.of_kind("StatefulSet") + self.of_kind("Deployment") + self.of_kind("Job")
         if len(workloads) != 1:
-            raise SystemExit(f"check-manifests: {len(workloads)} StatefulSets and Deployments rendered, expected one")
+            raise SystemExit(f"check-manifests: {len(workloads)} workloads rendered, expected one")
         self.workload = workloads[0]
         self.template: dict[str, Any] = self.workload["spec"]["template"]
         self.pod: dict[str, Any] = self.template["spec"]
