@@ -324,3 +324,82 @@ async fn backups_that_moved_with_the_data_directory_are_restored_as_the_manual_s
     let restored = TestNode::start_at(&data).await;
     assert_eq!(restored.rest().get("/api/v1/files/kept").await.status, 200);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn copy_of_a_cluster_leaves_the_backups_of_the_original_alone() {
+    let [location, original, copy] = [(); 3].map(|()| TempDir::new().unwrap());
+    let place = ("BACKUP_LOCATION", location.path().to_str().unwrap());
+    let start = async |data: &TempDir, interval| {
+        let data = ("DATA_PATH", data.path().to_str().unwrap());
+        TestNode::start_with(
+            &[place, data, ("BACKUP_INTERVAL", interval), ("BACKUP_KEEP", "1")],
+            &[],
+        )
+        .await
+    };
+    let mut node = start(&original, "1h").await;
+    let kept = until("there is a backup", async || {
+        list(&[place])
+            .await
+            .into_iter()
+            .find(|backup| backup["is_verified"] == true)
+    })
+    .await;
+    assert_eq!(node.stop().await, Some(0));
+    let copied = std::process::Command::new("cp")
+        .arg("-R")
+        .args([&original.path().join("."), copy.path()])
+        .status();
+    assert!(copied.unwrap().success());
+
+    let mut node = start(&copy, "200ms").await;
+    until("the copy deletes its own backups", async || {
+        node.log()
+            .iter()
+            .any(|line| line.contains("Old backup deleted"))
+            .then_some(())
+    })
+    .await;
+    assert_eq!(node.stop().await, Some(0));
+    assert_eq!(list(&[place]).await.last(), Some(&kept));
+    let refused = backup(
+        &["restore", "latest", "--dry-run", "--against", "latest"],
+        &[place],
+    )
+    .await;
+    assert!(
+        refused.stderr.contains("from a copy of the cluster"),
+        "{refused:?}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_replica_shows_failing_backups_until_they_work_again() {
+    let root = TempDir::new().unwrap();
+    let location = root.path().join("backups");
+    std::fs::write(&location, "not a directory").unwrap();
+    let options = ClusterOptions::new(3)
+        .set("backup.location", location.to_str().unwrap())
+        .set("backup.interval", "1s");
+    let cluster = TestCluster::start(options).await;
+    for is_failing in [true, false] {
+        for replica in cluster.replicas() {
+            until("the status is current", async || {
+                let status = run_to_end(
+                    "coordinator",
+                    &["status", "--endpoint", replica.rest().base()],
+                    &[],
+                )
+                .await;
+                (status.stdout.contains("problems")
+                    && status.stdout.contains("backups_failing") == is_failing)
+                    .then_some(())
+            })
+            .await;
+        }
+        if is_failing {
+            std::fs::remove_file(&location).unwrap();
+        }
+    }
+    cluster.end_expecting_error("ackup").await;
+}

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
-use tracing::{error, info};
+use tracing::{error, info, warn};
 use zephyrfs_core::engine::{At, EngineError, Freshness};
 use zephyrfs_core::row::Row;
 use zephyrfs_core::units::Timestamp;
@@ -51,11 +51,21 @@ impl From<WriteFailed> for ServiceError {
 pub(crate) struct Backups {
     engine: Arc<dyn Engine>,
     location: Location,
+    /// Where this replica runs.
+    origin: String,
     /// Allows one backup at a time.
     permit: Arc<Semaphore>,
 }
 
 impl Service {
+    /// Sets where this replica runs, usually its address. The schedule leaves the backups of other origins alone: they may belong to
+    /// the cluster that this one was copied from.
+    #[must_use]
+    pub fn with_backup_origin(mut self, origin: String) -> Self {
+        self.backups.origin = origin;
+        self
+    }
+
     /// Writes a consistent backup of this replica's state. It is complete and verified when this returns; if the deadline
     /// passes first, nothing is kept.
     ///
@@ -101,18 +111,22 @@ impl Backups {
         Self {
             engine,
             location,
+            origin: String::new(),
             permit: Arc::new(Semaphore::new(1)),
         }
     }
 
     async fn last_scheduled(&self) -> Result<Option<Timestamp>, ServiceError> {
-        let (location, cluster_id, now) = self.backup_context();
+        let (location, cluster_id, origin, now) = self.backup_context();
         in_thread(async move || {
             location.prepare()?;
             let stored = BackupStore::open(&location)?.list().await?;
             let verified = stored.into_iter().filter_map(|backup| backup.description);
-            let own = verified
-                .filter(|description| description.is_scheduled && description.cluster_id == cluster_id);
+            let own = verified.filter(|description| {
+                description.is_scheduled
+                    && description.cluster_id == cluster_id
+                    && description.is_from(&origin)
+            });
             let times = own.map(|description| description.created_at());
             Ok(times.filter(|time| *time <= now).max())
         })
@@ -120,10 +134,22 @@ impl Backups {
     }
 
     async fn delete_surplus_backups(&self, keep: usize) -> Result<(), ServiceError> {
-        let (location, cluster_id, now) = self.backup_context();
+        let (location, cluster_id, origin, now) = self.backup_context();
         in_thread(async move || {
             let store = BackupStore::open(&location)?;
-            for name in surplus(&store.list().await?, &cluster_id, keep, now) {
+            let mut stored = store.list().await?;
+            let listed = stored.len();
+            stored.retain(|backup| {
+                let description = backup.description.as_ref();
+                description.is_none_or(|found| !found.is_scheduled || found.cluster_id != cluster_id || found.is_from(&origin))
+            });
+            if stored.len() < listed {
+                warn!(
+                    backups = listed - stored.len(),
+                    "Backups of this cluster were written at other addresses, and are kept. Give a copy of the cluster its own backup.location; after a move, delete them by hand"
+                );
+            }
+            for name in surplus(&stored, &cluster_id, keep, now) {
                 store.delete(&name).await?;
                 info!(name, "Old backup deleted");
             }
@@ -132,9 +158,25 @@ impl Backups {
         .await
     }
 
-    fn backup_context(&self) -> (Location, String, Timestamp) {
+    fn backup_context(&self) -> (Location, String, String, Timestamp) {
         let cluster_id = self.engine.status().cluster_id;
-        (self.location.clone(), cluster_id, self.engine.now())
+        (
+            self.location.clone(),
+            cluster_id,
+            self.origin.clone(),
+            self.engine.now(),
+        )
+    }
+
+    fn describe(&self, is_scheduled: bool) -> Description {
+        let status = self.engine.status();
+        let mut description = Description::new(status.cluster_id, self.engine.now(), is_scheduled);
+        description.origins = status.members.into_iter().map(|member| member.address).collect();
+        // The members of a copy have the addresses of the original at first.
+        if !description.origins.contains(&self.origin) {
+            description.origins = vec![self.origin.clone()];
+        }
+        description
     }
 
     async fn write_backup(&self, is_scheduled: bool) -> Result<At<WrittenBackup>, ServiceError> {
@@ -144,12 +186,13 @@ impl Backups {
                 reason: "another backup is being written; retry when it is complete".to_owned(),
             })?;
         let (engine, location) = (Arc::clone(&self.engine), self.location.clone());
+        let description = self.describe(is_scheduled);
         let waiting = AbandonOnDrop::default();
         let abandoned = Arc::clone(&waiting.abandoned);
         let written = in_thread(async move || {
             // Held until the thread ends, even if the caller no longer waits.
             let _permit = permit;
-            write(&*engine, &location, is_scheduled, &abandoned).await
+            write(&*engine, &location, description, &abandoned).await
         })
         .await?;
         info!(
@@ -179,11 +222,9 @@ async fn in_thread<T: Send + 'static>(
 async fn write(
     engine: &dyn Engine,
     location: &Location,
-    is_scheduled: bool,
+    mut description: Description,
     abandoned: &AtomicBool,
 ) -> Result<At<WrittenBackup>, WriteFailed> {
-    let now = engine.now();
-    let mut description = Description::new(engine.status().cluster_id, now, is_scheduled);
     // Without a leader, a backup is needed most.
     let caught_up = timeout(
         CATCH_UP_TIME,
@@ -193,7 +234,9 @@ async fn write(
     description.is_stale = !matches!(caught_up, Ok(Ok(_)));
     location.prepare()?;
     let store = BackupStore::open(location)?;
-    let mut backup = store.create(now).map_err(BackupError::from)?;
+    let mut backup = store
+        .create(description.created_at())
+        .map_err(BackupError::from)?;
     let mut failed = None;
     let mut take = |row: Row| {
         let result = if abandoned.load(Ordering::Relaxed) {

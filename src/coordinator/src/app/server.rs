@@ -134,14 +134,17 @@ pub(super) async fn run(config: &Config, mut signals: StopSignals) -> Result<(),
         })
         .await;
     });
-    let service = Arc::new(Service::new(
-        Arc::clone(&engine),
-        settings::limits(config),
-        settings::policy(config),
-        config.backup_location(),
-        IdSource::random(),
-        metrics.commands(),
-    ));
+    let service = Arc::new(
+        Service::new(
+            Arc::clone(&engine),
+            settings::limits(config),
+            settings::policy(config),
+            config.backup_location(),
+            IdSource::random(),
+            metrics.commands(),
+        )
+        .with_backup_origin(config.backup_origin()),
+    );
     gate.read_tokens_from(Arc::clone(&service));
     metrics.observe_watchers(service.watchers())?;
     metrics.observe_repair(&service)?;

@@ -29,6 +29,9 @@ pub struct Description {
     /// The replica had no leader, so acknowledged writes may be missing.
     #[serde(default)]
     pub is_stale: bool,
+    /// Where the replicas of the cluster ran. A copy of a cluster has the same id, but runs elsewhere. Older programs name none.
+    #[serde(default)]
+    pub origins: Vec<String>,
 }
 
 impl Description {
@@ -45,6 +48,7 @@ impl Description {
             bytes: 0,
             digest: String::new(),
             is_stale: false,
+            origins: Vec::new(),
         }
     }
 
@@ -52,6 +56,11 @@ impl Description {
     pub(super) fn parse(json: &[u8], length: u64) -> Option<Self> {
         let description: Self = serde_json::from_slice(json).ok()?;
         (description.format == FORMAT && description.bytes == length).then_some(description)
+    }
+
+    /// Returns true unless the backup was written by a cluster that did not run at this origin.
+    pub fn is_from(&self, origin: &str) -> bool {
+        self.origins.is_empty() || self.origins.iter().any(|own| own == origin)
     }
 
     /// Returns the time of the backup.

@@ -108,6 +108,8 @@ problem_kinds! {
         "Add nodes or disks, or delete files.";
     DrainsBlocked, "drains_blocked", Warning, "Too few nodes can take the chunks of draining nodes",
         "Add nodes or space, or run `coordinator node cancel-drain ID`.";
+    BackupsFailing, "backups_failing", Warning, "Scheduled backups fail",
+        "`coordinator backup create` and the log of the leader show the reason.";
     FilesDegraded, "files_degraded", Notice, "Chunks of files have too few copies",
         "The files can be read. `coordinator repair status` shows the progress.";
     FilesUnconfirmed, "files_unconfirmed", Notice, "Chunks of files have no confirmed copy",
@@ -219,6 +221,9 @@ impl Service {
             self.engine.status().is_disputed().into(),
             "",
         ));
+        if statistics.is_some_and(|statistics| statistics.backups_are_failing) {
+            found.push(Problem::new(ProblemKind::BackupsFailing, 1, ""));
+        }
         let unknown = statistics.map_or(0, |statistics| statistics.waiting_deletions);
         found.push(Problem::new(
             ProblemKind::UnknownChunks,

@@ -7,8 +7,8 @@ use async_trait::async_trait;
 use zephyrfs_core::units::Timestamp;
 
 use super::runner::{Job, JobError};
-use crate::Service;
 use crate::backups::{BackupMetrics, is_due};
+use crate::{Service, ServiceError};
 
 /// Limits of the interval between checks, and so between attempts after a failure.
 const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -37,6 +37,20 @@ impl ScheduledBackups {
         }
     }
 
+    async fn write_if_due(&mut self) -> Result<(), ServiceError> {
+        if is_due(self.last, self.interval, self.service.now()) {
+            // Another replica may have written one as the leader.
+            if let Some(last) = self.service.last_scheduled_backup().await? {
+                self.completed(last);
+            }
+        }
+        if is_due(self.last, self.interval, self.service.now()) {
+            let written = self.service.scheduled_backup(self.keep).await?;
+            self.completed(written);
+        }
+        Ok(())
+    }
+
     fn completed(&mut self, at: Timestamp) {
         self.last = Some(at);
         self.metrics.completed(at);
@@ -54,16 +68,11 @@ impl Job for ScheduledBackups {
     }
 
     async fn run(&mut self, _: Duration) -> Result<(), JobError> {
-        if is_due(self.last, self.interval, self.service.now()) {
-            // Another replica may have written one as the leader.
-            if let Some(last) = self.service.last_scheduled_backup().await? {
-                self.completed(last);
-            }
+        let result = self.write_if_due().await;
+        // A backup by hand only delays this one.
+        if !matches!(result, Err(ServiceError::Overloaded { .. })) {
+            self.service.repair_state.set_backups_failing(result.is_err());
         }
-        if is_due(self.last, self.interval, self.service.now()) {
-            let written = self.service.scheduled_backup(self.keep).await?;
-            self.completed(written);
-        }
-        Ok(())
+        Ok(result?)
     }
 }

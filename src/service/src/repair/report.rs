@@ -36,6 +36,8 @@ pub struct RepairReport {
     pub rebalances: bool,
     /// Maximum number of concurrent non-urgent copies, adjusted so that clients are hardly affected.
     pub window: usize,
+    /// The last attempt at a scheduled backup failed.
+    pub backups_are_failing: bool,
 }
 
 /// Counts of all chunks. A pass establishes them, and each round updates them.
@@ -103,6 +105,11 @@ impl RepairState {
         self.lock().report.unproven_nodes = nodes;
     }
 
+    /// Stores the result of the last scheduled backup, which the other replicas learn with the statistics.
+    pub(crate) fn set_backups_failing(&self, are_failing: bool) {
+        self.lock().report.backups_are_failing = are_failing;
+    }
+
     /// Stores the maximum number of concurrent non-urgent copies.
     pub(super) fn set_window(&self, window: usize) {
         self.lock().report.window = window;
@@ -153,6 +160,7 @@ impl TermReport {
             report: RepairReport {
                 since: Some(clock::now()),
                 bytes_assigned,
+                backups_are_failing: self.report.backups_are_failing,
                 ..RepairReport::default()
             },
         };
@@ -206,6 +214,8 @@ pub struct RepairStatistics {
     pub rebalances: bool,
     /// Unknown chunks that are kept until an operator decides.
     pub waiting_deletions: u64,
+    /// The last attempt at a scheduled backup failed.
+    pub backups_are_failing: bool,
 }
 
 /// A pass that has not finished.
@@ -228,6 +238,7 @@ impl From<RepairReport> for RepairStatistics {
             }),
             rebalances: report.rebalances,
             waiting_deletions: report.waiting_deletions,
+            backups_are_failing: report.backups_are_failing,
         }
     }
 }

@@ -7,6 +7,7 @@ use clap::Args;
 use zephyrfs_cli::display;
 use zephyrfs_cli::exit::CliError;
 use zephyrfs_cli::output::Output;
+use zephyrfs_core::units::Millis;
 use zephyrfs_service::backups::{BackupStore, StoredBackup};
 use zephyrfs_service::dump_file::{DumpEntry, DumpReadError, DumpReader};
 
@@ -18,6 +19,9 @@ use crate::tools::settings;
 
 /// Name that stands for the newest verified backup.
 const LATEST: &str = "latest";
+
+/// A cluster at other addresses whose last backup is older than this has moved, and does not run beside the newest one.
+const RIVAL_AGE: Millis = Millis::from_seconds(7 * 24 * 3_600);
 
 /// Create a new service from a backup in the configured `backup.location`
 ///
@@ -147,6 +151,16 @@ fn doubt_about_newest(backups: &[StoredBackup]) -> Option<(&StoredBackup, String
             )
         } else if newest.is_stale && earlier.cluster_id == newest.cluster_id && earlier.index > newest.index {
             "contains later writes".to_owned()
+        } else if earlier.cluster_id == newest.cluster_id
+            && newest.created_at().since(earlier.created_at()) < RIVAL_AGE
+            && !newest.origins.is_empty()
+            && !newest.origins.iter().any(|origin| earlier.is_from(origin))
+        {
+            format!(
+                "was written at {}, not at {}, so one of them may be from a copy of the cluster",
+                display::escaped(&earlier.origins.join(", ")),
+                display::escaped(&newest.origins.join(", "))
+            )
         } else {
             return None;
         };
