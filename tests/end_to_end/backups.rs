@@ -122,6 +122,14 @@ async fn backup_on_s3_is_restored_after_a_dry_run() {
     assert_eq!(restored.rest().get("/api/v1/files?limit=100").await.body, before);
     let log = node.log().join("\n");
     assert!(!log.contains(S3Server::secret()), "{log}");
+
+    // Programs before 0.10 escaped the name of the folder.
+    variables.truncate(environment.len());
+    let [escaped, configured] = ["s3://backups/%C3%B6", "s3://backups/ö"]
+        .map(|location| [&variables[..], &[("BACKUP_LOCATION", location)]].concat());
+    let older = TestNode::start_with(&escaped, &[]).await;
+    succeeded(&backup(&["create"], &[("COORDINATOR_ENDPOINT", older.rest().base())]).await);
+    assert_eq!(list(&configured).await.len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]

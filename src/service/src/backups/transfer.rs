@@ -229,3 +229,35 @@ async fn download(
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write as _;
+
+    use super::{Location, PART_BYTES, Upload};
+
+    #[test]
+    fn upload_in_parts_leaves_nothing_unless_it_is_finished() {
+        let directory = tempfile::tempdir().unwrap();
+        for is_finished in [false, true] {
+            let mut upload =
+                Upload::begin(&Location::Directory(directory.path().to_owned()), "dump").unwrap();
+            upload.write_all(&vec![7; PART_BYTES + 1]).unwrap();
+            if is_finished {
+                upload.finish().unwrap();
+            } else {
+                drop(upload);
+            }
+            let sizes: Vec<_> = directory
+                .path()
+                .read_dir()
+                .unwrap()
+                .map(|file| file.unwrap().metadata().unwrap().len())
+                .collect();
+            assert_eq!(
+                sizes,
+                Vec::from_iter(is_finished.then_some(PART_BYTES as u64 + 1))
+            );
+        }
+    }
+}
