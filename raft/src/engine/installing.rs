@@ -58,7 +58,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         if !was_known {
             tracing::error!(
                 available = self.disk.space().available,
-                needed,
+                at_least = needed.saturating_add(self.disk.space().reserve / 2),
                 "The disk cannot hold a snapshot beside the state, so this replica cannot catch up; add space"
             );
         }

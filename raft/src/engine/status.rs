@@ -113,8 +113,10 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
             // The join status may contain a more specific reason.
             return Some(self.join_status.reason().unwrap_or(reason));
         }
-        if !members.leads && self.member_reports.lacks_quorum() {
-            return Some("the leader has no majority that answers and has disk space".to_owned());
+        if self.stalls.is_lasting() || !members.leads && self.member_reports.lacks_quorum() {
+            return Some(
+                "the leader has no majority that answers, is up to date and has disk space".to_owned(),
+            );
         }
         if let Some(reason) = self.leader_contact.unknown_entry(CONTACT_TIMEOUT) {
             return Some(reason);

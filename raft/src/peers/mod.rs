@@ -22,5 +22,6 @@ pub(crate) use backoff::retry_delay;
 pub(crate) use connections::Connections;
 pub(crate) use network::{ConnectionTimeouts, PeerNetwork};
 pub(crate) use routes::Routes;
+pub(crate) use snapshots::LASTING_STALL;
 pub(crate) use transport::UnreachablePeer;
 pub use transport::{ConnectionPurpose, NoTransport, Transport};

@@ -33,7 +33,10 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// Maximum delay of a part while heartbeats are late. Snapshots must make progress on any link.
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 
-/// Polling interval during that delay.
+/// If pauses have not ended a stall in this time, it has another cause. Usually the quorum needs the receiver of the snapshot.
+pub(crate) const LASTING_STALL: Duration = Duration::from_secs(5);
+
+/// Polling interval during a pause.
 const PAUSE_STEP: Duration = Duration::from_millis(20);
 
 /// Parameters of a snapshot transfer.
@@ -80,7 +83,8 @@ impl<R: AsyncRuntime> SnapshotTransfer<'_, R> {
     /// Pauses while heartbeats or entries are late, because they may share a slow link with the snapshot.
     async fn pause_while_late(&self) {
         let until = <R::Instant as Instant>::now() + MAX_PAUSE;
-        while self.stalled_ms.load(Ordering::Relaxed) >= self.late_ms
+        let late = u128::from(self.late_ms)..LASTING_STALL.as_millis();
+        while late.contains(&self.stalled_ms.load(Ordering::Relaxed).into())
             && <R::Instant as Instant>::now() < until
         {
             R::sleep(PAUSE_STEP).await;

@@ -243,7 +243,8 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         if !members.leads {
             return DescribeReply::default();
         }
-        let lacks_quorum = members.can_tell_unreachable() && !Members::have_quorum(members.voters());
+        let lacks_quorum = self.stalls.is_lasting()
+            || members.can_tell_unreachable() && !Members::have_quorum(members.voters());
         let members = members.all.into_iter().map(|member| MemberReport {
             raft_id: member.id,
             in_contact: member.in_contact,

@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use zephyrfs_proto::peer::Ballot;
 
 use super::forwards::PendingForwards;
+use crate::peers::LASTING_STALL;
 
 /// Bounds memory. The oldest sample is the one that counts.
 const MAX_SAMPLES: usize = 100;
@@ -67,6 +68,11 @@ impl<I: Instant> Stalls<I> {
     /// Number of times this replica stalled as the leader.
     pub(in crate::engine) fn count(&self) -> u64 {
         self.count.load(Ordering::Relaxed)
+    }
+
+    /// Returns true if this leader has been unable to commit for so long that clients should not wait for it.
+    pub(in crate::engine) fn is_lasting(&self) -> bool {
+        self.own() >= LASTING_STALL
     }
 
     pub(super) fn own(&self) -> Duration {

@@ -98,6 +98,31 @@ fn snapshot_that_cannot_fit_is_refused_before_its_rows_are_sent() {
 }
 
 #[test]
+fn snapshot_that_the_quorum_needs_is_not_delayed() {
+    each_seed(0..1, |seed| async move {
+        let mut sim = Simulation::new(seed, 3);
+        (sim.timing.snapshot_every, sim.timing.keep_entries) = (5, 1);
+        sim.start_all().await;
+        let leader = sim.wait_ready(LONG).await;
+        register_nodes(&sim).await;
+        let full = follower(&sim, &leader);
+        sim.stop(&full).await;
+        register_large_files(&sim, &leader, 60).await;
+        sim.advance(Duration::from_secs(20)).await;
+        sim.disk(&full).set_available(40);
+        sim.start(&full).await;
+        sim.stop(&leader).await;
+        sim.advance(Duration::from_secs(15)).await;
+        for name in sim.running() {
+            assert!(sim.status(&name).not_ready.is_some(), "{name}");
+        }
+        sim.engine(&full).disk.set_available(1 << 30);
+        sim.wait_ready(Duration::from_secs(15)).await;
+        write_everywhere(&sim, 0).await;
+    });
+}
+
+#[test]
 fn replicas_give_space_back_one_at_a_time_while_they_serve() {
     each_seed(0..1, |seed| async move {
         let mut sim = Simulation::new(seed, 3);
