@@ -360,6 +360,15 @@ async fn copy_of_a_cluster_leaves_the_backups_of_the_original_alone() {
         .status();
     assert!(copied.unwrap().success());
 
+    // Older programs name no origin.
+    let file = |name: &str, extension| location.path().join(format!("{name}.{extension}"));
+    let name = kept["name"].as_str().unwrap();
+    let older = std::fs::read_to_string(file(name, "json"))
+        .unwrap()
+        .replace("origins", "ignored");
+    std::fs::write(file("older", "json"), older).unwrap();
+    std::fs::copy(file(name, "dump"), file("older", "dump")).unwrap();
+
     let mut node = start(&copy, "200ms").await;
     until("the copy deletes its own backups", async || {
         node.log()
@@ -370,6 +379,7 @@ async fn copy_of_a_cluster_leaves_the_backups_of_the_original_alone() {
     .await;
     assert_eq!(node.stop().await, Some(0));
     assert_eq!(list(&[place]).await.last(), Some(&kept));
+    assert!(file("older", "dump").exists());
     let refused = backup(
         &["restore", "latest", "--dry-run", "--against", "latest"],
         &[place],

@@ -58,9 +58,9 @@ impl Description {
         (description.format == FORMAT && description.bytes == length).then_some(description)
     }
 
-    /// Returns true unless the backup was written by a cluster that did not run at this origin.
+    /// Returns true if the backup says that its cluster ran at this origin.
     pub fn is_from(&self, origin: &str) -> bool {
-        self.origins.is_empty() || self.origins.iter().any(|own| own == origin)
+        self.origins.iter().any(|own| own == origin)
     }
 
     /// Returns the time of the backup.

@@ -109,7 +109,7 @@ problem_kinds! {
     DrainsBlocked, "drains_blocked", Warning, "Too few nodes can take the chunks of draining nodes",
         "Add nodes or space, or run `coordinator node cancel-drain ID`.";
     BackupsFailing, "backups_failing", Warning, "Scheduled backups fail",
-        "`coordinator backup create` and the log of the leader show the reason.";
+        "The log of the leader shows the reason.";
     FilesDegraded, "files_degraded", Notice, "Chunks of files have too few copies",
         "The files can be read. `coordinator repair status` shows the progress.";
     FilesUnconfirmed, "files_unconfirmed", Notice, "Chunks of files have no confirmed copy",

@@ -36,6 +36,7 @@ struct ListedBackup {
     index: Option<u64>,
     digest: Option<String>,
     cluster_id: Option<String>,
+    origins: Option<Vec<String>>,
 }
 
 impl ListCommand {
@@ -66,6 +67,7 @@ impl From<StoredBackup> for ListedBackup {
             index: description.map(|description| description.index),
             digest: description.map(|description| description.digest.clone()),
             cluster_id: description.map(|description| description.cluster_id.clone()),
+            origins: description.map(|description| description.origins.clone()),
         }
     }
 }

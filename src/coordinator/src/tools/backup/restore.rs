@@ -149,11 +149,11 @@ fn doubt_about_newest(backups: &[StoredBackup]) -> Option<(&StoredBackup, String
                 "is from another cluster and has {} files instead of {}",
                 earlier.files, newest.files
             )
-        } else if newest.is_stale && earlier.cluster_id == newest.cluster_id && earlier.index > newest.index {
+        } else if earlier.cluster_id == newest.cluster_id && earlier.index > newest.index {
             "contains later writes".to_owned()
-        } else if earlier.cluster_id == newest.cluster_id
-            && newest.created_at().since(earlier.created_at()) < RIVAL_AGE
+        } else if newest.created_at().since(earlier.created_at()) < RIVAL_AGE
             && !newest.origins.is_empty()
+            && !earlier.origins.is_empty()
             && !newest.origins.iter().any(|origin| earlier.is_from(origin))
         {
             format!(
@@ -214,10 +214,19 @@ mod tests {
             (("a", 0, 60, false), false),
             (("a", 20, 50, true), false),
             (("a", 20, 49, true), true),
+            (("a", 20, 49, false), true),
         ] {
             let backups = [newest, ("a", 20, 50, false), ("a", 900, 40, false)].map(backup);
             assert_eq!(find(&backups, LATEST).is_err(), is_refused, "{newest:?}");
             assert!(find(&backups, &backups[0].name).is_ok());
+        }
+        for (origins, is_refused) in [(&["y", "z"][..], false), (&[], false), (&["drill"], true)] {
+            let mut backups = [("recovered", 20, 60, false), ("a", 20, 50, false)].map(backup);
+            for (backup, origins) in backups.iter_mut().zip([origins, &["x", "y"]]) {
+                backup.description.as_mut().unwrap().origins =
+                    origins.iter().map(|&one| one.to_owned()).collect();
+            }
+            assert_eq!(find(&backups, LATEST).is_err(), is_refused, "{origins:?}");
         }
     }
 }
