@@ -94,7 +94,7 @@ pub struct RaftEngine<R: AsyncRuntime, D> {
     admission: Arc<Semaphore>,
     max_pending_bytes: usize,
     /// Held while the scrub reads the log.
-    log_scrub: futures::lock::Mutex<()>,
+    log_scrub: Arc<futures::lock::Mutex<()>>,
     /// The last snapshot that did not fit on the disk.
     oversized_snapshot: Mutex<Option<installing::OversizedSnapshot>>,
     compaction: Mutex<zephyrfs_proto::peer::Compaction>,

@@ -4,11 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::channel::oneshot;
+use futures::lock::OwnedMutexGuard;
 use openraft::type_config::AsyncRuntime;
 
 use super::RaftEngine;
 use crate::disk::{DatabaseKind, Disk, JournalKind};
 use crate::error::StoreError;
+use crate::log::LogStore;
+use crate::machine::StateStore;
 
 /// Interval between two steps.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -38,9 +41,25 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
                 if engine.admission.is_closed() || engine.failure().is_some() {
                     return;
                 }
+                let log = match stage {
+                    Stage::Log { .. } => Some((
+                        engine.log.clone(),
+                        Arc::clone(&engine.log_scrub).lock_owned().await,
+                    )),
+                    Stage::Pause { .. } | Stage::State { .. } => None,
+                };
+                if engine.admission.is_closed() {
+                    return;
+                }
                 let (send, next) = oneshot::channel();
                 let workers = engine.store.workers();
-                let step = async move { drop(send.send(engine.scrub(stage).await)) };
+                let scrub = Scrub {
+                    store: Arc::clone(&engine.store),
+                    disk: engine.disk.clone(),
+                    log,
+                };
+                drop(engine);
+                let step = async move { drop(send.send(scrub.step(stage))) };
                 if let Err(error) = workers.start("scrub", Box::pin(step)) {
                     tracing::warn!(%error, "Cannot start a thread; the scrub starts over");
                 }
@@ -48,15 +67,25 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
             }
         }));
     }
+}
 
+/// What a step needs. It does not keep the engine, whose log must be closed before the process exits.
+struct Scrub<R: AsyncRuntime, D> {
+    store: Arc<StateStore>,
+    disk: D,
+    /// Only while the log is read. A stop waits for the guard, which is dropped last.
+    log: Option<(LogStore<R>, OwnedMutexGuard<()>)>,
+}
+
+impl<R: AsyncRuntime, D: Disk> Scrub<R, D> {
     /// Takes a step. Blocks.
-    async fn scrub(&self, stage: Stage) -> Stage {
+    fn step(self, stage: Stage) -> Stage {
         let next = match (self.check_files(), stage) {
             (Err(error), _) => Err(error),
             (Ok(()), Stage::Pause { steps: 0 }) => self.scrub_state(0, Vec::new()),
             (Ok(()), Stage::Pause { steps }) => Ok(Stage::Pause { steps: steps - 1 }),
             (Ok(()), Stage::State { page, suspects }) => self.scrub_state(page, suspects),
-            (Ok(()), Stage::Log { index, end }) => self.scrub_log(index, end).await,
+            (Ok(()), Stage::Log { index, end }) => self.scrub_log(index, end),
         };
         next.unwrap_or_else(|error| {
             // Damage was recorded where it was found: the replica stops, or purges the log.
@@ -99,16 +128,15 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
             file.acquit(&suspects);
         }
         // Later entries are in memory.
-        let end = self.applied_index() + 1;
+        let end = self.store.applied_index() + 1;
         Ok(Stage::Log { index: 0, end })
     }
 
-    async fn scrub_log(&self, index: u64, end: u64) -> Result<Stage, StoreError> {
-        let _reading = self.log_scrub.lock().await;
-        if self.admission.is_closed() {
+    fn scrub_log(&self, index: u64, end: u64) -> Result<Stage, StoreError> {
+        let Some((log, _)) = &self.log else {
             return Ok(Stage::Pause { steps: PAUSE });
-        }
-        Ok(match self.log.scrub(index, end)? {
+        };
+        Ok(match log.scrub(index, end)? {
             Some(index) if index < end => Stage::Log { index, end },
             _ => Stage::Pause { steps: PAUSE },
         })

@@ -125,7 +125,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
             clock,
             admission: Arc::new(Semaphore::new(max_pending_bytes / proposing::ADMISSION_UNIT)),
             max_pending_bytes,
-            log_scrub: futures::lock::Mutex::default(),
+            log_scrub: Arc::default(),
             oversized_snapshot: Mutex::default(),
             compaction: Mutex::default(),
             recovered: AtomicBool::new(false),
