@@ -100,7 +100,8 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         );
         let space = self.disk.space();
         if self.compaction() != Compaction::Running {
-            let is_due = rows > 0 && file > rows * MAX_OVERHEAD + MIN_GAIN && space.for_snapshot() > rows * 2;
+            let used = rows + self.store.read().base().delayed_bytes();
+            let is_due = rows > 0 && file > used * MAX_OVERHEAD + MIN_GAIN && space.for_snapshot() > used * 2;
             return match self.compaction() {
                 _ if !is_due => Compaction::None,
                 Compaction::Due if self.is_next_to_compact() => Compaction::Running,

@@ -264,6 +264,11 @@ impl Base {
         Ok(stats.stored_bytes() + stats.metadata_bytes())
     }
 
+    /// Size of the changes that are not in their tables yet.
+    pub(crate) fn delayed_bytes(&self) -> u64 {
+        self.delayed.bytes() as u64
+    }
+
     /// Number of rows in a table. Counts them one by one if some changes are delayed.
     pub(crate) fn rows(&self, table: Table) -> Result<u64, StoreError> {
         if self.delayed.count(table) == 0 {

@@ -115,6 +115,11 @@ impl DelayedChanges {
         index(table).map_or(0, count)
     }
 
+    /// Size of all runs.
+    pub(super) fn bytes(&self) -> usize {
+        self.runs.iter().map(|run| run.bytes()).sum()
+    }
+
     /// The delayed change of a key. `None` if there is none.
     pub(super) fn get(&self, table: Table, key: &[u8], hash: KeyHash) -> Option<Option<Arc<[u8]>>> {
         let table = index(table)?;
@@ -189,8 +194,7 @@ impl DelayedChanges {
         let Some(newest) = self.runs.last() else {
             return 0;
         };
-        let bytes: usize = self.runs.iter().map(|run| run.bytes()).sum();
-        let typical = newest.bytes().max(bytes / self.runs.len()).max(1);
+        let typical = newest.bytes().max(self.bytes() / self.runs.len()).max(1);
         let rounds = (MAX_BYTES / typical).clamp(1, MAX_RUNS);
         let changes = self.runs.iter().flat_map(|run| &run.changes);
         changes.map(SortedChanges::len).sum::<usize>().div_ceil(rounds)
