@@ -49,7 +49,7 @@ pub enum Exclusion {
         /// Space available for new chunks.
         free: ByteSize,
     },
-    /// The node already has a replica of the chunk, in any state.
+    /// The node already has a replica of the chunk that is not missing.
     AlreadyHolds,
     /// The node shares a failure domain with a copy, and a node that does not is available.
     SharesDomain {

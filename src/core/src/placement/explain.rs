@@ -19,7 +19,8 @@ pub fn explain(
     purpose: Purpose,
 ) -> Vec<(NodeId, Result<(), Exclusion>)> {
     let kept = chunk.replicas.iter();
-    let kept = kept.filter(|replica| replica.state != ReplicaState::Deleting);
+    let kept =
+        kept.filter(|replica| !matches!(replica.state, ReplicaState::Deleting | ReplicaState::Missing));
     let kept: Vec<NodeId> = kept.map(|replica| replica.node.clone()).collect();
     let over_http = candidates
         .iter()
@@ -40,7 +41,11 @@ pub fn explain(
         Some(group.shared)
     };
     let filtered = |candidate: &Candidate| {
-        if chunk.replica_on(&candidate.id).is_some() {
+        // A missing copy can be fetched again.
+        if chunk
+            .state_on(&candidate.id)
+            .is_some_and(|state| state != ReplicaState::Missing)
+        {
             return Some(Exclusion::AlreadyHolds);
         }
         if over_http && !candidate.exchanges_over_http {

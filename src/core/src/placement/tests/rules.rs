@@ -236,10 +236,12 @@ fn explain_returns_the_reason_of_each_filter() {
         index: 0,
         sharers: 0,
         unreferenced_since: None,
-        replicas: vec![Replica {
-            node: "holder".into(),
-            state: ReplicaState::Stored,
-        }],
+        replicas: [("holder", ReplicaState::Stored), ("fine", ReplicaState::Missing)]
+            .map(|(node, state)| Replica {
+                node: node.into(),
+                state,
+            })
+            .into(),
         is_lost: false,
     };
     let too_full = Exclusion::TooFull {
