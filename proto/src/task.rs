@@ -18,7 +18,7 @@ pub struct Task {
     /// In bytes.
     #[serde(default)]
     pub size: u64,
-    /// Nodes to copy from, in the order to try them.
+    /// Nodes to copy from, in the order to try them. For a verification or a verified deletion, the nodes whose copies remain.
     #[serde(default)]
     pub sources: Vec<Source>,
     /// Unix time in seconds.

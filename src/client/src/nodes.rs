@@ -123,7 +123,19 @@ impl NodeClient {
     /// # Errors
     /// [`NodeError`].
     pub async fn confirm(&self, address: &str, chunk: &str) -> Result<bool, NodeError> {
-        let request = self.request(Method::POST, address, chunk).timeout(STALL_TIMEOUT);
+        self.ask(Method::POST, address, chunk).await
+    }
+
+    /// Returns true if a node has a file for a chunk. The content is not read.
+    ///
+    /// # Errors
+    /// [`NodeError`].
+    pub async fn has(&self, address: &str, chunk: &str) -> Result<bool, NodeError> {
+        self.ask(Method::HEAD, address, chunk).await
+    }
+
+    async fn ask(&self, method: Method, address: &str, chunk: &str) -> Result<bool, NodeError> {
+        let request = self.request(method, address, chunk).timeout(STALL_TIMEOUT);
         match self.http.send(request).await {
             Ok(response) if response.status() == StatusCode::NOT_FOUND => Ok(false),
             Ok(response) => accepted(address, response).await.map(|_| true),

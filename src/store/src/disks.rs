@@ -157,7 +157,7 @@ impl Disks {
         }
     }
 
-    /// Returns the reason why inventories leave out a disk, as of its last check.
+    /// Returns the reason why inventories leave out a disk or cannot be trusted, as of its last check.
     pub(crate) fn fault(&self) -> Option<&'static str> {
         let unusable = self.directories.iter().filter(|directory| !directory.is_usable());
         unusable
@@ -170,6 +170,10 @@ impl Disks {
                     .iter()
                     .any(|directory| directory.has_hidden_chunks())
                     .then_some("missing")
+            })
+            .or_else(|| {
+                let is_rotting = self.directories.iter().any(|directory| directory.is_rotting());
+                is_rotting.then_some("damaged")
             })
     }
 
@@ -286,6 +290,18 @@ impl Disks {
     pub(crate) fn delete(&self, id: ChunkId) -> Result<bool, DiskError> {
         self.current()
             .try_fold(false, |any, directory| Ok(directory.delete(id)? || any))
+    }
+
+    /// Stores a deleted chunk again, from its open file.
+    pub(crate) fn put_back(self: &Arc<Self>, id: ChunkId, mut deleted: ChunkReader) -> Result<(), DiskError> {
+        let (mut chunk, mut part) = (self.begin(id, Some(deleted.size()))?, Vec::new());
+        loop {
+            deleted.read(&mut part).map_err(chunk.directory.volume.error())?;
+            if part.is_empty() {
+                return chunk.finish(id).map(drop);
+            }
+            chunk.write(&part)?;
+        }
     }
 
     /// Lists the chunks on usable disks whose ids begin with this byte.

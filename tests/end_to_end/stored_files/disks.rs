@@ -39,6 +39,32 @@ async fn damaged_copy_is_never_returned_and_is_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn one_damaged_chunk_reveals_the_others_on_its_disk() {
+    let network = StorageNetwork::start(3).await;
+    let content = network.create("f", 24 << 16);
+    let options = ["--chunk-size", "64KiB", "--durability", "3"];
+    network.put("f", &options).await;
+    let store = &network.stores[0];
+    let chunks = store.chunks();
+    assert_eq!(chunks.len(), 24);
+    chunks.values().for_each(|path| flip_bit(path));
+    let first = format!("{}/chunks/{}", store.address(), chunk_ids(&content, 1 << 16)[0]);
+    assert_eq!(network.http().post(first).send().await.unwrap().status(), 404);
+    until("all copies are replaced", async || {
+        let is_good = |(id, path)| fs::read(path).is_ok_and(|found| blake3::hash(&found).to_string() == id);
+        chunks.clone().into_iter().all(is_good).then_some(())
+    })
+    .await;
+    until_ok("the node counts again", async || {
+        let others = [1, 2].map(|at| network.stores[at].id());
+        let checked = network.run(&["node", "ok-to-stop", others[0], others[1]]).await;
+        (checked.code == Some(0)).then_some(()).ok_or(checked.stdout)
+    })
+    .await;
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn idle_damage_is_found_by_reading_all_chunks() {
     let mut network = StorageNetwork::start(2).await;
     network

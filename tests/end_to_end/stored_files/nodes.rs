@@ -1,6 +1,11 @@
 //! Nodes that fail, move or leave.
 
-use zephyrfs_tests::until_ok;
+use std::fs;
+
+use axum::Router;
+use axum::http::StatusCode;
+use tokio::net::TcpListener;
+use zephyrfs_tests::{TestStore, until, until_ok};
 
 use super::{StorageNetwork, chunk_ids};
 
@@ -61,6 +66,33 @@ async fn drained_node_gives_up_all_chunks_and_deleted_files_disappear() {
     // The same content can be stored again.
     network.put("f", &["--chunk-size", "1MiB"]).await;
     assert_eq!(network.get("f").await, content);
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn chunk_is_put_back_if_the_other_nodes_only_serve_its_file() {
+    let mut network = StorageNetwork::start(1).await;
+    let content = network.create("f", 100_000);
+    network.put("f", &["--durability", "1"]).await;
+    let path = network.stores[0].chunks().into_values().next().unwrap();
+    // Three addresses lead to that one file, as links or a network file system would.
+    for _ in 0..3 {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = format!("http://{}", listener.local_addr().unwrap());
+        let path = path.clone();
+        let read = async move || fs::read(&path).map_err(|_| StatusCode::NOT_FOUND);
+        tokio::spawn(axum::serve(listener, Router::new().fallback(read)).into_future());
+        let store = TestStore::start(&network.urls(), &["--advertise", &address]).await;
+        network.stores.push(store);
+    }
+    let drained = network.run(&["node", "drain", network.stores[0].id()]).await;
+    assert_eq!(drained.code, Some(0), "{drained:?}");
+    until("the chunk is put back", async || {
+        let log = network.stores[0].log();
+        let is_back = log.iter().any(|line| line.contains("so it was put back"));
+        (is_back && fs::read(&path).is_ok_and(|found| found == content)).then_some(())
+    })
+    .await;
     network.end().await;
 }
 

@@ -94,7 +94,7 @@ problem_kinds! {
         "Give each node its own address.";
     SharedId, "shared_id", Warning, "Several processes use one node id",
         "Stop one of them, or give it its own id.";
-    DiskFault, "disk_fault", Warning, "Storage nodes have a failed or read-only disk, or chunks that they may not read",
+    DiskFault, "disk_fault", Warning, "Storage nodes have a failed or read-only disk, or chunks that are damaged or that they may not read",
         "The node's log names the disk or file. Correct its permissions, or repair or replace the disk.";
     DiskLost, "disk_lost", Warning, "Storage nodes have lost their chunks",
         "Check that the node's disks are mounted.";

@@ -276,9 +276,10 @@ fn by_urgency<'a>(node: &NodeId, view: &'a View) -> Vec<(&'a TaskKey, &'a TaskRo
 fn task_message(node: &NodeId, chunk: &ChunkId, task: &TaskRow, view: &View) -> Option<Task> {
     let row = view.chunks.get(chunk)?;
     let sources = match task.kind {
-        TaskKind::Delete => Vec::new(),
-        TaskKind::Verify => {
-            let others = holders_to_verify(row, view).filter(|id| Some(*id) != task.source.as_ref());
+        TaskKind::Delete if !task.is_verified_deletion() => Vec::new(),
+        TaskKind::Delete | TaskKind::Verify => {
+            let leaving = task.source.as_ref().filter(|_| task.kind == TaskKind::Verify);
+            let others = holders_to_verify(row, view).filter(|id| Some(*id) != leaving);
             others
                 .filter_map(|id| Some(source((id, view.nodes.get(id)?))))
                 .collect()

@@ -59,7 +59,9 @@ impl From<NodeError> for ApiError {
             NodeError::Disk(DiskError::WrongContent { .. }) | NodeError::Incomplete(_) => {
                 StatusCode::BAD_REQUEST
             }
-            NodeError::Rejected | NodeError::Needed { .. } | NodeError::Expired => StatusCode::CONFLICT,
+            NodeError::Rejected | NodeError::Needed { .. } | NodeError::Expired | NodeError::LastCopy => {
+                StatusCode::CONFLICT
+            }
             NodeError::Unrecorded(_) | NodeError::Unanswered(_) | NodeError::Disk(DiskError::NotReady) => {
                 StatusCode::SERVICE_UNAVAILABLE
             }

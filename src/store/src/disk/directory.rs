@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::mem::{Discriminant, discriminant};
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, MutexGuard};
@@ -41,6 +41,8 @@ pub(crate) struct Directory {
     is_usable: AtomicBool,
     /// Chunks have appeared or disappeared without a report to the coordinator.
     has_news: AtomicBool,
+    /// Number of damaged chunks that were found since the disk last passed a sample.
+    damaged: AtomicU64,
     /// Bad copies that are still in place. They do not count.
     unreadable: Mutex<BTreeMap<ChunkId, Cause>>,
     /// Prefixes whose chunks could not be listed. Each patrol tries again.
@@ -99,6 +101,7 @@ impl Directory {
             totals: TotalsByPrefix::unknown(),
             is_usable: AtomicBool::new(false),
             has_news: AtomicBool::new(false),
+            damaged: AtomicU64::new(0),
             unreadable: Mutex::default(),
             unlisted: Mutex::default(),
             changed: Mutex::default(),
@@ -120,6 +123,21 @@ impl Directory {
     /// Returns true once if the coordinator needs an inventory.
     pub(crate) fn take_news(&self) -> bool {
         self.has_news.swap(false, Ordering::Relaxed)
+    }
+
+    /// Returns the number of damaged chunks that were found since the disk last passed a sample.
+    pub(crate) fn damaged(&self) -> u64 {
+        self.damaged.load(Ordering::Relaxed)
+    }
+
+    /// Returns true if the damage is no single case, so that the chunks that were not read yet are in doubt.
+    pub(crate) fn is_rotting(&self) -> bool {
+        self.damaged() > 1
+    }
+
+    /// Records that a sample found no damage beyond this number of chunks.
+    pub(crate) fn pass_sample(&self, damaged: u64) {
+        self.damaged.fetch_sub(damaged, Ordering::Relaxed);
     }
 
     /// Checks if the disk is there and can be written, and logs changes. The error says why it cannot be used.
@@ -374,6 +392,7 @@ impl Directory {
             return Ok(Finding::Absent);
         }
         tracing::error!(%error, chunk_id = %id, "A chunk is damaged, and is copied from another node; if this happens often, replace the disk");
+        self.damaged.fetch_add(1, Ordering::Relaxed);
         Ok(Finding::Damaged)
     }
 

@@ -334,7 +334,9 @@ impl Volume {
                 tracing::debug!(%error, "Cannot delete an incomplete chunk");
             }
         }
-        self.files.create_directory(&damaged)?;
+        if let Err(error) = self.files.create_directory(&damaged) {
+            tracing::warn!(%error, path = %damaged.display(), "Cannot create a directory, so damaged chunks stay in place");
+        }
         self.files.create_directory(&chunks)?;
         for prefix in 0..=u8::MAX {
             self.files.create_directory(&self.directory_of(prefix))?;
@@ -372,7 +374,7 @@ impl Volume {
         }
     }
 
-    pub(super) fn error(&self) -> impl Fn(io::Error) -> DiskError {
+    pub(crate) fn error(&self) -> impl Fn(io::Error) -> DiskError {
         DiskError::at(&self.root)
     }
 

@@ -11,13 +11,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::stream::FuturesUnordered;
 use futures::{Stream, StreamExt as _};
 use rand::RngExt;
 use tokio::sync::{Mutex, MutexGuard, Notify, watch};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use tonic::Status;
+use zephyrfs_client::NodeClient;
 use zephyrfs_client::agent::{Confirmations, Links, Process, SharedLinks, Storage, Unconfirmed};
 use zephyrfs_proto::coordinator as wire;
+use zephyrfs_proto::task::Source;
 use zephyrfs_runtime::panics::{self, Panicked};
 
 use crate::chunk_id::ChunkId;
@@ -34,6 +37,9 @@ const PART: usize = 256 << 10;
 /// Interval between heartbeats if the coordinator names none.
 const DEFAULT_HEARTBEAT: Duration = Duration::from_secs(10);
 
+/// Time for another node to say if it has a chunk.
+const ANSWER_TIME: Duration = Duration::from_secs(2);
+
 /// Further chunks that cannot be read are left to the next read, or to the scrub.
 const MAX_SUSPECTS: usize = 10_000;
 
@@ -47,6 +53,8 @@ pub(crate) struct Node {
     metrics: Metrics,
     /// Chunks that could not be read, and were not examined yet.
     suspects: watch::Sender<BTreeSet<ChunkId>>,
+    /// Changes when a damaged chunk is found.
+    damage: watch::Sender<()>,
     needs_inventory: Notify,
     /// The last registration named a fault of a disk.
     has_registered_fault: AtomicBool,
@@ -80,6 +88,9 @@ pub(crate) enum NodeError {
         /// Id of the file.
         file: String,
     },
+    /// The other nodes served this node's file, through a link or a shared file system.
+    #[error("no other node has a copy of its own")]
+    LastCopy,
     /// The task is too old.
     #[error("the task has expired")]
     Expired,
@@ -105,6 +116,7 @@ impl Node {
             confirmations,
             locks: ChunkLocks::default(),
             suspects: watch::Sender::default(),
+            damage: watch::Sender::default(),
             needs_inventory: Notify::new(),
             has_registered_fault: AtomicBool::new(false),
             heartbeat: watch::Sender::new(DEFAULT_HEARTBEAT),
@@ -190,15 +202,48 @@ impl Node {
             .send_if_modified(|suspects| suspects.len() < MAX_SUSPECTS && suspects.insert(id));
     }
 
-    /// Deletes a chunk for the coordinator. After `deadline`, the coordinator may have changed its mind.
-    async fn delete(&self, id: ChunkId, deadline: Instant) -> Result<(), NodeError> {
+    /// Deletes a chunk for the coordinator, unless the copies on `others` vanish with it. After `deadline`, the coordinator may
+    /// have changed its mind.
+    async fn delete(&self, id: ChunkId, others: &[Source], deadline: Instant) -> Result<(), NodeError> {
         let _permit = self.process.permit_deletion().await;
         let _lock = self.locks.lock(id).await;
         if Instant::now() >= deadline {
             return Err(NodeError::Expired);
         }
-        self.on_disks(move |disks| disks.delete(id)).await??;
+        // An open file keeps its content. One that cannot be opened is no good copy.
+        let deleted = self.on_disks(move |disks| {
+            let kept = disks.read(id).ok().flatten();
+            disks.delete(id).map(|is_deleted| kept.filter(|_| is_deleted))
+        });
+        if let Some(kept) = deleted.await??
+            && self.are_gone(id, others).await
+        {
+            self.on_disks(move |disks| disks.put_back(id, kept)).await??;
+            self.needs_inventory.notify_one();
+            let nodes: Vec<_> = others.iter().map(|other| &other.node_id).collect();
+            tracing::error!(chunk_id = %id, ?nodes, "Other copies vanished when a chunk was deleted here, so it was put back; give these nodes files of their own");
+            return Err(NodeError::LastCopy);
+        }
         self.report_removal(id).await
+    }
+
+    /// Returns true if a node denies having a chunk, and none has it. They were just verified, so silence is no denial.
+    async fn are_gone(&self, id: ChunkId, others: &[Source]) -> bool {
+        let links = self.links();
+        let ask = async |other: &Source| {
+            let chunk = NodeClient::on_node(&id.to_string(), &other.node_id);
+            timeout(ANSWER_TIME, links.nodes.has(&other.address, &chunk)).await
+        };
+        let mut answers: FuturesUnordered<_> = others.iter().map(ask).collect();
+        let mut is_denied = false;
+        while let Some(answer) = answers.next().await {
+            match answer {
+                Ok(Ok(true)) => return false,
+                Ok(Ok(false)) => is_denied = true,
+                failure => tracing::debug!(?failure, chunk_id = %id, "Cannot ask for a remaining copy"),
+            }
+        }
+        is_denied
     }
 
     /// Deletes a chunk for an operator, unless a file needs it. Returns false if the node does not have it.
@@ -237,6 +282,7 @@ impl Node {
     async fn verify(&self, id: ChunkId) -> Result<Finding, NodeError> {
         let findings = self.on_disks(move |disks| disks.verify(id)).await??;
         if findings.contains(&Finding::Damaged) {
+            self.damage.send_replace(());
             self.metrics.damaged.inc();
         }
         let best = findings.into_iter().max().unwrap_or(Finding::Absent);

@@ -88,7 +88,10 @@ impl Tasks {
 
     async fn delete(&self, task: &Task, deadline: Instant) -> Result<(), TaskError> {
         let _turn = self.deletions.acquire().await;
-        Ok(self.node.delete(task.chunk_id.parse()?, deadline).await?)
+        Ok(self
+            .node
+            .delete(task.chunk_id.parse()?, &task.sources, deadline)
+            .await?)
     }
 
     async fn verify(&self, task: &Task, begin_by: Instant) -> Result<(), TaskError> {

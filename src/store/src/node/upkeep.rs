@@ -18,6 +18,9 @@ use crate::disk::{Directory, Finding};
 /// Delay before another attempt to use a disk.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
+/// After damage, a disk is read until this many chunks in a row are good.
+const SAMPLE: usize = 200;
+
 /// Suspect chunks that are examined at the same time.
 const EXAMINATIONS: usize = 4;
 
@@ -27,6 +30,7 @@ pub(crate) async fn keep_up(node: &Node, scrub_period: Duration) {
         tokio::join!(
             supervise("disk check", || watch(node, directory)),
             supervise("scrub", || scrub(node, directory, scrub_period)),
+            supervise("sample", || sample_after_damage(node, directory)),
         );
     });
     tokio::join!(
@@ -97,6 +101,42 @@ async fn scrub_while_usable(
         steps.tick().await;
     }
     Ok(())
+}
+
+/// Damage seldom comes alone, and the scrub may take weeks to find the rest.
+async fn sample_after_damage(node: &Node, directory: &Arc<Directory>) {
+    let mut damage = node.damage.subscribe();
+    loop {
+        while directory.damaged() == 0 {
+            // Damage on a disk that cannot be used is not announced.
+            let _has_changed = timeout(DEFAULT_HEARTBEAT, damage.changed()).await;
+        }
+        match sample(node, directory).await {
+            Ok(damaged) => directory.pass_sample(damaged),
+            Err(error) => {
+                tracing::warn!(%error, "Cannot look for further damage yet");
+                sleep(RETRY_DELAY).await;
+            }
+        }
+    }
+}
+
+/// Reads chunks until [`SAMPLE`] in a row are good or all were read. Returns the amount of damage that this covers.
+async fn sample(node: &Node, directory: &Arc<Directory>) -> Result<u64, NodeError> {
+    let first: u8 = node.disks.random.draw(|rng| rng.random());
+    let (mut damaged, mut good) = (directory.damaged(), 0);
+    for prefix in (0..=u8::MAX).map(|step| first.wrapping_add(step)) {
+        let disk = Arc::clone(directory);
+        for chunk in blocking(move || disk.scan(prefix)).await?? {
+            examine(node, chunk.id).await;
+            let before = std::mem::replace(&mut damaged, directory.damaged());
+            good = if damaged == before { good + 1 } else { 0 };
+            if good == SAMPLE {
+                return Ok(damaged);
+            }
+        }
+    }
+    Ok(damaged)
 }
 
 async fn examine_suspects(node: &Node) {
