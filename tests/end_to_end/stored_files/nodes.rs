@@ -70,6 +70,26 @@ async fn drained_node_gives_up_all_chunks_and_deleted_files_disappear() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn content_is_stored_again_while_its_chunks_are_being_deleted() {
+    let network = StorageNetwork::start(3).await;
+    let content = network.create("f", 1 << 20);
+    let options = ["--chunk-size", "16KiB", "--durability", "3"];
+    let chunk = format!("/api/v1/chunks/{}/explain", chunk_ids(&content, 16 << 10)[0]);
+    network.put("f", &options).await;
+    for _ in 0..3 {
+        assert_eq!(network.run(&["file", "delete", "f"]).await.code, Some(0));
+        until("the deletion has begun", async || {
+            let explained = network.rest().get(&chunk).await;
+            (explained.status == 404 || explained.body.to_string().contains("\"deleting\"")).then_some(())
+        })
+        .await;
+        network.put("f", &options).await;
+        assert_eq!(network.get("f").await, content);
+    }
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn chunk_is_put_back_if_the_other_nodes_only_serve_its_file() {
     let mut network = StorageNetwork::start(1).await;
     let content = network.create("f", 100_000);

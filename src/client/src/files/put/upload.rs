@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::Uploads;
 use super::local_files::{self, HashedFile, LocalChunk};
@@ -27,6 +27,10 @@ const MIN_EXTRA_TIME: Duration = Duration::from_secs(1);
 
 /// Failures of one chunk after which no further node is tried.
 const MAX_FAILURES: usize = 12;
+
+/// Time for which one call waits for nodes that are still deleting the same content, and the pause between attempts.
+const DELETION_TIME: Duration = Duration::from_secs(60);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 impl Uploads {
     /// Stores the chunks of a file. Equal ones are sent once.
@@ -67,7 +71,7 @@ impl Uploads {
             .iter()
             .filter_map(|id| known.find(id).filter(|node| node.is_active).cloned())
             .collect();
-        let (mut holders, mut failures) = (Vec::new(), Vec::new());
+        let (mut holders, mut deleting, mut failures) = (Vec::new(), Vec::new(), Vec::new());
         let begin = Instant::now();
         loop {
             let mut sending: FuturesUnordered<_> = next
@@ -91,6 +95,12 @@ impl Uploads {
                             change: reason,
                         });
                     }
+                    Err(NodeError::Refused {
+                        status: StatusCode::CONFLICT,
+                        ..
+                    }) if self.first_conflict.get_or_init(Instant::now).elapsed() < DELETION_TIME => {
+                        deleting.push(node)
+                    }
                     Err(error) => failures.push(error.to_string()),
                 }
                 if holders.len() >= self.durability {
@@ -105,6 +115,11 @@ impl Uploads {
             while holders.len() + next.len() < self.durability {
                 let substitute = nodes.substitute(&tried, &holders, &self.transfer.files.random);
                 let Some(node) = substitute.filter(|_| failures.len() < MAX_FAILURES) else {
+                    if !deleting.is_empty() {
+                        sleep(RETRY_DELAY).await;
+                        next.append(&mut deleting);
+                        break;
+                    }
                     return Err(TransferError::TooFewCopies {
                         copies: holders.len(),
                         durability: self.durability,
