@@ -1,8 +1,8 @@
 //! Access to the coordinator and to storage nodes while files are transferred.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use rand::seq::SliceRandom as _;
@@ -25,6 +25,9 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// Minimum time between two requests for the list of nodes.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 
+/// Time for which one call waits for nodes that are still deleting the content to store.
+const DELETION_TIME: Duration = Duration::from_secs(60);
+
 /// Memory for chunks in transit, in units.
 const UNITS: u32 = 48;
 
@@ -42,6 +45,8 @@ pub(super) struct Transfer {
     known: Mutex<(Option<Instant>, Arc<Nodes>)>,
     /// Set once no coordinator could be reached for long. Thousands of files would wait for each of them otherwise.
     has_given_up: AtomicBool,
+    /// Time at which a deletion first held up a chunk.
+    first_held_up: OnceLock<Instant>,
     memory: Semaphore,
 }
 
@@ -67,6 +72,7 @@ impl Transfer {
             total_bytes: AtomicU64::new(0),
             known: Mutex::default(),
             has_given_up: AtomicBool::new(false),
+            first_held_up: OnceLock::new(),
             memory: Semaphore::new(UNITS as usize),
         }
     }
@@ -93,6 +99,11 @@ impl Transfer {
             Err(ClientError::Rejected { status, .. }) if status == StatusCode::NOT_FOUND => Ok(None),
             response => response?.read().map(Some),
         }
+    }
+
+    /// Returns true if a chunk whose old copies are being deleted is worth another attempt. All chunks share the time.
+    pub(super) fn may_await_deletions(&self) -> bool {
+        self.first_held_up.get_or_init(Instant::now).elapsed() < DELETION_TIME
     }
 
     pub(super) fn new_key(&self) -> RetrySafety {

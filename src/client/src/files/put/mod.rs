@@ -8,14 +8,12 @@ mod registration;
 mod upload;
 
 use std::path::PathBuf;
-use std::sync::OnceLock;
 use std::sync::atomic::AtomicU64;
 
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, stream};
 use serde::Serialize;
-use tokio::time::Instant;
 
 use super::{Files, MAX_CHUNK, Transfer, TransferError};
 pub use local_files::LocalFiles;
@@ -75,8 +73,6 @@ struct Uploads {
     transfer: Transfer,
     durability: usize,
     sent: AtomicU64,
-    /// Time at which a node first refused a chunk that it is about to delete.
-    first_conflict: OnceLock<Instant>,
 }
 
 impl Files {
@@ -106,7 +102,6 @@ impl Files {
             transfer: Transfer::new(self),
             durability: options.durability,
             sent: AtomicU64::new(0),
-            first_conflict: OnceLock::new(),
         };
         uploads
             .transfer

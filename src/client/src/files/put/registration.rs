@@ -21,7 +21,7 @@ const MAX_CHUNKS: usize = 5_000;
 
 /// Maximum time for which files are registered again that no leader could take.
 const RETRY_TIME: Duration = Duration::from_secs(60);
-const RETRY_DELAY: Duration = Duration::from_millis(500);
+pub(super) const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Nodes by chunk.
 pub(super) type Placements = HashMap<String, Vec<String>>;
@@ -86,6 +86,10 @@ pub(super) async fn register(
                             is_delayed = true;
                             left.push_back(file);
                         }
+                        Some(Err(TransferError::Rejected(reason))) if awaits_deletion(transfer, &reason) => {
+                            is_delayed = true;
+                            left.push_back(file);
+                        }
                         None => done.push((file, Err(no_leader()))),
                         Some(result) => done.push((file, result)),
                     }
@@ -107,6 +111,11 @@ pub(super) async fn register(
         }
     }
     done
+}
+
+/// Returns true if a refusal ends once old copies are gone. Its status is that of a full network, so only the text tells.
+fn awaits_deletion(transfer: &Transfer, reason: &str) -> bool {
+    reason.ends_with("retry when they are gone") && transfer.may_await_deletions()
 }
 
 fn no_leader() -> TransferError {
@@ -153,13 +162,23 @@ pub(super) async fn register_alone(
     file: &HashedFile,
     replaces: Option<&str>,
 ) -> Result<Placements, TransferError> {
-    let request = post(
-        &["files", "register"],
-        &describe(file, replaces),
-        transfer.new_key(),
-    )?;
-    let response: RegisterFileResponse = transfer.ask(&request).await?.read()?;
-    Ok(nodes_by_chunk(response.chunk_placements))
+    loop {
+        let request = post(
+            &["files", "register"],
+            &describe(file, replaces),
+            transfer.new_key(),
+        )?;
+        match transfer.ask(&request).await {
+            Err(ClientError::Rejected { reason, .. }) if awaits_deletion(transfer, &reason) => {
+                sleep(RETRY_DELAY).await
+            }
+            response => {
+                return Ok(nodes_by_chunk(
+                    response?.read::<RegisterFileResponse>()?.chunk_placements,
+                ));
+            }
+        }
+    }
 }
 
 /// Returns the hash of a file that exists; empty if it was deleted.

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::Uploads;
 use super::local_files::{self, HashedFile, LocalChunk};
-use super::registration::Placements;
+use super::registration::{Placements, RETRY_DELAY};
 use crate::TransferError;
 use crate::files::transfer::Node;
 use crate::{NodeError, StatusCode};
@@ -27,10 +27,6 @@ const MIN_EXTRA_TIME: Duration = Duration::from_secs(1);
 
 /// Failures of one chunk after which no further node is tried.
 const MAX_FAILURES: usize = 12;
-
-/// Time for which one call waits for nodes that are still deleting the same content, and the pause between attempts.
-const DELETION_TIME: Duration = Duration::from_secs(60);
-const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 impl Uploads {
     /// Stores the chunks of a file. Equal ones are sent once.
@@ -98,9 +94,7 @@ impl Uploads {
                     Err(NodeError::Refused {
                         status: StatusCode::CONFLICT,
                         ..
-                    }) if self.first_conflict.get_or_init(Instant::now).elapsed() < DELETION_TIME => {
-                        deleting.push(node)
-                    }
+                    }) if self.transfer.may_await_deletions() => deleting.push(node),
                     Err(error) => failures.push(error.to_string()),
                 }
                 if holders.len() >= self.durability {
