@@ -40,6 +40,12 @@ impl Context {
         self.version >= Version(8)
     }
 
+    /// Returns true if a node from another cluster keeps all chunks that it brought. Before version 9, it lost those that a file
+    /// here referenced for a while.
+    pub fn keeps_foreign_chunks(&self) -> bool {
+        self.version >= Version(9)
+    }
+
     /// Returns true if a file with this hash meets the condition of a request. An empty `expected` means that the file must
     /// not exist. Before version 6, it also matched a file without a hash.
     pub(crate) fn is_expected_hash(&self, hash: &ContentHash, expected: &ContentHash) -> bool {

@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use tracing::{info, warn};
 use zephyrfs_core::command::{NodeStateChange, RegisterNode, ReviewDisks, SetNodeState, UnregisterNode};
+use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{At, Freshness, NodeWithHeartbeat};
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::row::{AfterDrain, HeartbeatRow, NodeRow, NodeStatus};
@@ -120,6 +121,12 @@ impl Service {
         let cluster_id = self.engine.status().cluster_id;
         let last_cluster = capabilities.get(CLUSTER_ID).filter(|id| is_cluster_id(id));
         let is_foreign = last_cluster.is_some_and(|last| *last != cluster_id);
+        // A new cluster has the first data version for a moment, which cannot record where a node came from.
+        if is_foreign && self.rules_context().version == Version::FIRST && self.engine.totals().files == 0 {
+            return Err(ServiceError::Unavailable {
+                reason: "the cluster is still being formed".to_owned(),
+            });
+        }
         let is_ahead = is_foreign || self.detect_rollback(&context).await?;
         let tracks_copies = (is_foreign || context.process.is_some()) && self.rules_context().tracks_copies();
         if is_ahead {

@@ -140,7 +140,7 @@ pub enum Command {
     RevokeDeletions(RevokeDeletions),
     /// Deletes a remembered request.
     #[cfg(any(test, feature = "next-version"))]
-    #[serde(rename = "ForgetRequest@9")]
+    #[serde(rename = "ForgetRequest@10")]
     ForgetRequest(ForgetRequest),
 }
 

@@ -12,7 +12,7 @@ use crate::effects::{Effects, Mutation};
 use crate::id::{ChunkId, ContentHash, NodeId};
 use crate::rejection::Rejection;
 use crate::response::Response;
-use crate::row::{ChunkRow, ClusterRow, NodeRow, Replica, ReplicaState};
+use crate::row::{ChunkRow, ClusterRow, DiskEvidence, NodeRow, Replica, ReplicaState};
 use crate::units::{ByteSize, Millis};
 use crate::view::{ReadSet, View};
 
@@ -170,6 +170,14 @@ impl RecordInventory {
         }
         if counts.has_upload && node.disk.reach.is_untested() && context.tests_all_addresses() {
             changed.get_or_insert_with(|| NodeRow::clone(node)).disk.reach = node.disk.reach.cleared();
+        }
+        let may_have_brought =
+            counts.quarantined > 0 || node.disk.evidence == DiskEvidence::Restored && !self.held.is_empty();
+        if may_have_brought && node.disk.foreign_since.is_some() && context.keeps_foreign_chunks() {
+            changed
+                .get_or_insert_with(|| NodeRow::clone(node))
+                .disk
+                .foreign_since = Some(context.now);
         }
         mutations.extend(changed.map(|row| Mutation::PutNode(self.node.clone(), Box::new(row))));
         Ok(Effects {
@@ -346,14 +354,16 @@ impl RecordInventory {
 mod tests {
     use super::{HeldChunk, RecordInventory};
     use crate::command::LocationChange::{Add, Remove};
-    use crate::command::{Command, FinishDrains, UpdateCluster};
+    use crate::command::{Command, FinishDrains, RegisterNode, UpdateCluster};
     use crate::id::ContentHash;
     use crate::rejection::Rejection;
     use crate::repair::{Hold, hold};
     use crate::response::Response;
     use crate::row::ReplicaState::{self, Assigned, Stored};
     use crate::row::TaskKind;
-    use crate::testing::{DRAIN, NewFile, World, delete, delete_copies, locations, set_state, unregister};
+    use crate::testing::{
+        DRAIN, NewFile, World, delete, delete_copies, locations, register, set_state, unregister,
+    };
     use crate::units::{ByteSize, Millis};
 
     const DAY: Millis = Millis::from_seconds(86_400);
@@ -397,6 +407,30 @@ mod tests {
     fn state(world: &World, chunk: &str, node: &str) -> Option<ReplicaState> {
         let row = world.chunk(chunk).unwrap();
         row.replica_on(&node.into()).map(|replica| replica.state)
+    }
+
+    #[test]
+    fn node_from_another_cluster_keeps_a_chunk_that_a_file_here_has_released() {
+        let mut world = World::with_nodes([]);
+        let Command::RegisterNode(node) = register("n1") else {
+            panic!()
+        };
+        let foreign = RegisterNode {
+            is_foreign: true,
+            ..node
+        };
+        world.apply(Command::RegisterNode(foreign)).unwrap();
+        world.advance(Millis::new(5));
+        world.apply(inventory("n1", vec![held("a", "a")], &[])).unwrap();
+        world.advance(Millis::new(5));
+        world.apply(NewFile::new("f", ["a", "new"]).on(["n1"])).unwrap();
+        let may_be_foreign = |chunk| {
+            world
+                .node("n1")
+                .disk
+                .may_be_foreign(world.chunk(chunk).unwrap().created_at)
+        };
+        assert!(may_be_foreign("a") && !may_be_foreign("new"));
     }
 
     #[test]

@@ -74,14 +74,14 @@ impl<'a, N: NodeLookup> Outage<'a, N> {
             NodeStatus::Draining => "the other copy on a draining node",
             _ if self.nodes.is_late(id) => "the other copy on a node with overdue heartbeats",
             _ if self.endpoints.contains(&node.endpoint()) => "the other copy at the same address",
-            _ if node.is_unreachable() || node.disk.reach.failures > 0 => {
-                "the other copy on an unreachable node, or at an untested address"
-            }
             _ if node.exchanges_over_http() && !self.has_audits => {
                 "the other copy at an address that cannot be tested before data version 7 (see `coordinator cluster status`)"
             }
             _ if node.exchanges_over_http() && !self.has_verifier_for(id) => {
                 "the other copy at an address that only another running `store` of 0.9 or newer could test"
+            }
+            _ if node.is_unreachable() || node.disk.reach.failures > 0 => {
+                "the other copy on an unreachable node, or at an untested address"
             }
             _ if node.disk.needs_inventory => {
                 "the other copy on a node that has stopped or owes an inventory"

@@ -46,7 +46,7 @@ pub struct DiskState {
     /// The node is told to register again, which makes it send an inventory.
     #[serde(default, rename = "needs_inventory@7")]
     pub needs_inventory: bool,
-    /// Time at which the node came from another cluster, until an operator approves deletions.
+    /// Time at which the node came from another cluster, or last reported chunks from there; until an operator approves deletions.
     #[serde(default, rename = "foreign_since@7")]
     pub foreign_since: Option<Timestamp>,
     /// Whether others can read from the node.
