@@ -112,6 +112,28 @@ pub enum StoreError {
         /// Index of the last entry that was stored.
         stored: u64,
     },
+    /// The state ends before the log begins.
+    #[error(
+        "{path} ends before the Raft log beside it begins: it is an older copy; put the current file back, or wait until the \
+         other replicas have a leader and start this one again, so that it copies their data; if there are no others, run \
+         `coordinator backup restore`"
+    )]
+    OlderState {
+        /// Path of the state database.
+        path: String,
+    },
+    /// The leader lacks committed entries.
+    #[error(
+        "the leader lacks writes that {path} has at index {index}: another replica was started on an older copy of its data; \
+         save these writes with `coordinator export`, then either run `coordinator recover` here, or delete the data of this \
+         replica so that it joins without them"
+    )]
+    Forgotten {
+        /// Path of the state database.
+        path: String,
+        /// Index of an entry that differs.
+        index: u64,
+    },
     /// The journal of the log failed.
     #[error(transparent)]
     Journal(zephyrfs_journal::Error),
@@ -216,7 +238,7 @@ pub enum StoreError {
     },
     /// A file of a running replica has disappeared.
     #[error(
-        "{path} was deleted or moved, or replaced by another file, while this replica was running; put the original back, or start this replica again \
+        "{path} was deleted, emptied or moved, or replaced by another file, while this replica was running; put the original back, or start this replica again \
          so that it copies the data of the others; if there are no others, run `coordinator backup restore`"
     )]
     Deleted {
@@ -233,6 +255,7 @@ impl StoreError {
             Self::Damaged { .. }
                 | Self::DamagedLog { .. }
                 | Self::OlderCopy { .. }
+                | Self::OlderState { .. }
                 | Self::Mismatched { .. }
                 | Self::Corrupt { .. }
                 | Self::Outvoted { .. }

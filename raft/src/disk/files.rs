@@ -37,6 +37,7 @@ pub struct Files {
     damaged_log: PathBuf,
     damaged_journal: PathBuf,
     outvoted: PathBuf,
+    yielded: PathBuf,
     checksums: PathBuf,
     incoming_checksums: PathBuf,
     space: Arc<Mutex<Option<(Instant, DiskSpace)>>>,
@@ -69,6 +70,7 @@ impl Files {
             damaged_log: state.with_extension("damaged.log.db"),
             damaged_journal: state.with_extension("damaged.journal"),
             outvoted: state.with_extension("outvoted"),
+            yielded: state.with_extension("yielded"),
             checksums: state.with_extension("checksums"),
             incoming_checksums: state.with_extension("incoming.checksums"),
             space: Arc::default(),
@@ -87,6 +89,7 @@ impl Files {
             DatabaseKind::DamagedLog => &self.damaged_log,
             DatabaseKind::DamagedState => &self.damaged_state,
             DatabaseKind::Outvoted => &self.outvoted,
+            DatabaseKind::Yielded => &self.yielded,
             DatabaseKind::Checksums => &self.checksums,
             DatabaseKind::IncomingChecksums => &self.incoming_checksums,
         }

@@ -65,6 +65,8 @@ pub enum DatabaseKind {
     IncomingChecksums,
     /// An empty file that says that the state differs from that of the majority.
     Outvoted,
+    /// An empty file that says that this replica has given way to another cluster.
+    Yielded,
 }
 
 impl DatabaseKind {

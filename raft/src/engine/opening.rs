@@ -141,6 +141,17 @@ impl<R: AsyncRuntime> OpenedData<R> {
         if version > newest {
             return Err(StoreError::UnsupportedVersion { version, newest });
         }
+        let purged = self.log.purged_index();
+        if purged > header.applied.map(|applied| applied.index) {
+            return Err(StoreError::OlderState {
+                path: options.disk.name(DatabaseKind::State),
+            });
+        }
+        let last = self.log.last_index().max(purged.unwrap_or_default());
+        if let Some(stored) = header.logged_index().filter(|stored| *stored > last) {
+            let path = format!("the Raft log beside {}", options.disk.name(DatabaseKind::State));
+            return Err(StoreError::OlderCopy { path, last, stored });
+        }
         Ok(())
     }
 

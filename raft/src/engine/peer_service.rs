@@ -18,7 +18,10 @@ use zephyrfs_proto::peer::{
 
 use super::RaftEngine;
 use crate::disk::Disk;
+use crate::error::StoreError;
+use crate::log::log_id_to_record;
 use crate::peers::{PeerError, PeerService, Replies, Requests, wire};
+use crate::state::LogIdRecord;
 
 /// Implements the peer service for an engine.
 struct LocalPeerService<R: AsyncRuntime, D>(Arc<RaftEngine<R, D>>);
@@ -50,6 +53,10 @@ where
         let routes = Arc::clone(&self.0.routes);
         let leader_contact = Arc::clone(&self.0.leader_contact);
         let disk = self.0.disk.clone();
+        let store = Arc::clone(&self.0.store);
+        // In this order: the entry was committed in the term of the vote at the latest, so each leader since then must have it.
+        let applied = store.read().header().applied;
+        let term = self.0.log.vote().map_or(0, |vote| vote.leader_id.term);
         let readable = requests.scan((), move |(), request| {
             // Without entries, the request only shows that there is a leader. The leader repeats others until there is space.
             if !request.entries.is_empty() && !disk.space().has_room_for_log() {
@@ -64,6 +71,25 @@ where
                 if let PeerError::UnknownEntry(reason) = error {
                     leader_contact.record_unknown_entry(reason.clone());
                 }
+            }
+            // openraft takes committed entries for equal, and would append the leader's log to another history.
+            let contradiction = read
+                .as_ref()
+                .ok()
+                .filter(|request| request.vote.leader_id.term >= term)
+                .and_then(|request| {
+                    let ids = request
+                        .prev_log_id
+                        .iter()
+                        .chain(request.entries.iter().map(|entry| &entry.log_id));
+                    ids.map(log_id_to_record).find(|id| {
+                        applied.is_some_and(|applied| id.index <= applied.index && id.term > applied.term)
+                    })
+                });
+            if let Some(LogIdRecord { index, .. }) = contradiction {
+                let path = store.path().to_owned();
+                store.fail(StoreError::Forgotten { path, index }.to_string());
+                return std::future::ready(None);
             }
             std::future::ready(read.ok())
         });

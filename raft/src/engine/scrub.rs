@@ -97,10 +97,15 @@ impl<R: AsyncRuntime, D: Disk> Scrub<R, D> {
     /// Writes to deleted or replaced files succeed, but the next start would not find them.
     fn check_files(&self) -> Result<(), StoreError> {
         // In this order, because the database is deleted after the journal has replaced it.
-        let has_log = self.disk.exists(DatabaseKind::Log)? || self.disk.journal(JournalKind::Log)?.is_some();
+        let has_database = self.disk.exists(DatabaseKind::Log)?;
+        let journal = self.disk.journal(JournalKind::Log)?;
+        let has_log = has_database || journal.is_some();
         let has_state = self.disk.exists(DatabaseKind::State)? && !self.disk.is_state_replaced();
         let missing = match (has_state, has_log) {
-            (true, true) => return Ok(()),
+            (true, true) => match journal.map(zephyrfs_journal::missing_file).transpose()?.flatten() {
+                Some(path) => path,
+                None => return Ok(()),
+            },
             (true, false) => format!("the Raft log beside {}", self.store.path()),
             (false, _) => self.store.path().to_owned(),
         };

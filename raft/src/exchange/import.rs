@@ -118,6 +118,7 @@ impl<D: Disk> Importer<D> {
         let disk = &temporary.0;
         disk.discard_incoming()?;
         disk.remove(DatabaseKind::Outvoted)?;
+        disk.remove(DatabaseKind::Yielded)?;
         let database = disk.open_incoming(CACHE_BYTES)?.database;
         Base::create(&database)?;
         let base = Arc::new(Base::last(&database)?);

@@ -102,6 +102,7 @@ pub(crate) fn recover<R: AsyncRuntime, D: Disk>(
         }
         // There is no majority any more that could know better.
         disk.remove(DatabaseKind::Outvoted)?;
+        disk.remove(DatabaseKind::Yielded)?;
     }
     Ok(recovered)
 }

@@ -49,6 +49,7 @@ pub(crate) fn replace_state<D: Disk>(disk: &D) -> Result<(), StoreError> {
     replace(disk, DatabaseKind::State, DatabaseKind::DamagedState)?;
     disk.remove(DatabaseKind::Checksums)?;
     disk.remove(DatabaseKind::Outvoted)?;
+    disk.remove(DatabaseKind::Yielded)?;
     disk.sync_directory()
 }
 

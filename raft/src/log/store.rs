@@ -167,6 +167,11 @@ impl<R: AsyncRuntime> LogStore<R> {
         self.shared.tail().last
     }
 
+    /// The last vote that was stored.
+    pub(crate) fn vote(&self) -> Option<Vote<R>> {
+        self.shared.tail().vote
+    }
+
     /// Index of the last entry, durable or not; zero if there is none.
     pub(crate) fn last_index(&self) -> u64 {
         self.last_log_id().map_or(0, |last| last.index)

@@ -17,6 +17,9 @@ const FIRST_FORMAT: u32 = 3;
 /// First version whose programs read delayed changes.
 const DELAYED_CHANGES: Version = Version(3);
 
+/// First version whose states record that they came as a snapshot.
+const INSTALLED_SNAPSHOTS: Version = Version(9);
+
 const FORMAT_KEY: &[u8] = b"format";
 /// Version of the program that wrote the state, except in the first format. Programs that cannot read the state tell the
 /// operator this version, so the key must not change.
@@ -47,6 +50,9 @@ pub(crate) struct Header {
     pub(crate) cluster_id: Option<String>,
     #[serde(default, rename = "node_index@7")]
     pub(crate) node_index: NodeIndex,
+    /// Index of the last snapshot that this replica received. Only at that index can the state be ahead of the log.
+    #[serde(default, rename = "installed@9")]
+    installed: Option<u64>,
 }
 
 /// Stored id of a log entry.
@@ -88,6 +94,19 @@ impl Header {
     /// Version of the cluster.
     pub(crate) fn version(&self) -> Version {
         self.risen_version.unwrap_or(Version::FIRST)
+    }
+
+    /// Records that this state is a received snapshot.
+    pub(crate) fn mark_installed(&mut self) {
+        if self.version() >= INSTALLED_SNAPSHOTS {
+            self.installed = self.applied.map(|applied| applied.index);
+        }
+    }
+
+    /// Returns an index that the log on disk had reached when this state was committed, if one is known.
+    pub(crate) fn logged_index(&self) -> Option<u64> {
+        let applied = self.applied.map(|applied| applied.index);
+        applied.filter(|_| self.version() >= INSTALLED_SNAPSHOTS && self.installed != applied)
     }
 
     /// Raises the version of the cluster. Does nothing if it is not older.

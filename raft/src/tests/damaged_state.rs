@@ -214,7 +214,7 @@ async fn replica_stops_if_its_directory_is_deleted_or_replaced() {
             std::fs::rename(copy, data).unwrap();
         }
         let failure = failure_of(&engine).await;
-        assert!(failure.contains("was deleted or moved"), "{failure}");
+        assert!(failure.contains("was deleted, emptied or moved"), "{failure}");
     }
 }
 

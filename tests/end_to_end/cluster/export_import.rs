@@ -89,7 +89,31 @@ async fn backup_that_is_restored_on_every_replica_starts_only_one_cluster() {
         (names.len() == 2).then_some(names)
     })
     .await;
+    // The other cluster is not forgotten while it is down.
+    let names = cluster.names();
+    let serving = names.iter().find(|name| !waiting.contains(name)).unwrap();
+    cluster.replica_mut(serving).kill().await;
+    for name in &waiting {
+        cluster.replica_mut(name).kill().await;
+    }
+    cluster.replica_mut(&waiting[0]).start();
+    until("it still gives way", async || {
+        let status = cluster
+            .replica(&waiting[0])
+            .rest()
+            .send("GET", "/api/v1/files/any", None)
+            .await
+            .ok()?;
+        status.body.to_string().contains("has given way").then_some(())
+    })
+    .await;
+    cluster.replica_mut(serving).start();
+    cluster.replica_mut(&waiting[1]).start();
     for name in waiting {
+        until("it answers", async || {
+            cluster.replica(&name).probe("/ready").await
+        })
+        .await;
         assert_eq!(cluster.replica(&name).probe("/ready").await, Some(503));
         cluster.replica_mut(&name).kill().await;
         cluster.replica_mut(&name).wipe();

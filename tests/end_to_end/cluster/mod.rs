@@ -8,6 +8,7 @@ mod idempotency;
 mod leader_loss;
 mod membership;
 mod nemesis;
+mod older_copies;
 mod partitions;
 mod quorum;
 mod recover;

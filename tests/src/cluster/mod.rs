@@ -266,6 +266,11 @@ impl TestCluster {
     /// # Panics
     /// If a registration fails.
     pub async fn register_nodes(&self, count: usize) {
+        let running: Vec<_> = self
+            .replicas
+            .iter()
+            .filter(|replica| replica.is_running())
+            .collect();
         for number in 1..=count {
             let body = json!({
                 "node_id": format!("n{number}"),
@@ -273,7 +278,7 @@ impl TestCluster {
                 "storage_capacity": 1_u64 << 50,
                 "capabilities": {"zone": format!("z{}", number % 3)},
             });
-            let replica = &self.replicas[number % self.replicas.len()];
+            let replica = running[number % running.len()];
             let response = replica.rest().post("/api/v1/nodes/register", &body).await;
             assert_eq!(response.status, 200, "{response:?}");
         }
@@ -297,7 +302,10 @@ impl TestCluster {
     }
 
     /// Like [`Self::end`], for runs that may cause these errors.
-    pub(crate) async fn end_allowing_errors(self, allowed: &[&str]) {
+    ///
+    /// # Panics
+    /// Like [`Self::end`].
+    pub async fn end_allowing_errors(self, allowed: &[&str]) {
         self.end_after(allowed, false).await;
     }
 

@@ -8,7 +8,7 @@ use zephyrfs_core::encoding::Version;
 use zephyrfs_proto::peer::{Compaction, GreetReply, GreetRequest, Replica};
 
 use super::GREET_TIMEOUT;
-use crate::disk::Disk;
+use crate::disk::{DatabaseKind, Disk};
 use crate::engine::RaftEngine;
 use crate::log::Identity;
 use crate::peers::{PeerService, Transport};
@@ -86,7 +86,9 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         let (has_log, digests) = (!self.log.is_empty(), self.store.digests().latest());
         Replica {
             lacks_space: self.space_problem().is_some(),
-            is_sole_voter: self.is_sole_voter(),
+            // One that has given way must not make the other cluster give way in turn.
+            is_sole_voter: self.is_sole_voter()
+                && !matches!(self.disk.exists(DatabaseKind::Yielded), Ok(true)),
             writes: digests.writes,
             rows: digests.rows,
             compaction: self.compaction().into(),

@@ -15,7 +15,7 @@ use zephyrfs_proto::peer::{FormReply, FormRequest, GreetReply, Replica};
 use super::GREET_TIMEOUT;
 use super::discovery::DiscoveredPeers;
 use super::foreign::is_foreign;
-use crate::disk::Disk;
+use crate::disk::{DatabaseKind, Disk};
 use crate::engine::{RaftEngine, StartError};
 use crate::log::mint_cluster_id;
 use crate::types::Peer;
@@ -270,6 +270,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
     /// Starts an election immediately if this replica is the only voter, because no other one can be the leader.
     async fn elect_if_sole_voter(&self) -> Result<(), StartError> {
         if self.is_sole_voter() {
+            self.outlast_former_rivals().await?;
             self.give_way_to_rivals().await;
             let elected = self.raft.trigger().elect(false).await;
             elected.map_err(|fatal| StartError::Raft(fatal.to_string()))?;
@@ -277,6 +278,32 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         self.raft.runtime_config().elect(true);
         self.join_status.clear();
         Ok(())
+    }
+
+    /// Waits until the cluster to which this replica once gave way is certainly gone. It may only be restarting.
+    async fn outlast_former_rivals(&self) -> Result<(), StartError> {
+        if !self.disk.exists(DatabaseKind::Yielded)? {
+            return Ok(());
+        }
+        let cluster_id = self.log.identity().cluster_id;
+        while !self.formation.is_alone() {
+            let peers = self.discover_peers().await;
+            if peers.unreachable.is_empty()
+                && !peers
+                    .replicas
+                    .iter()
+                    .any(|(other, _)| is_foreign(other, &cluster_id))
+            {
+                break;
+            }
+            self.join_status.set_problem(format!(
+                "this replica has given way to another cluster, which may have newer writes; delete its data so that it joins, \
+                 or delete the data of all others and start them; to start it without them, delete {} and restart it",
+                self.disk.name(DatabaseKind::Yielded)
+            ));
+            R::sleep(GREET_TIMEOUT).await;
+        }
+        Ok(self.disk.remove(DatabaseKind::Yielded)?)
     }
 
     /// Never returns if another cluster at the addresses of the peers takes precedence. That happens if a backup was restored on
@@ -296,9 +323,12 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
             if let Some(rival) = rival_of(&own, &others) {
                 let problem = format!(
                     "{} belongs to another cluster, {}, so this replica does not start its own; restore a backup on only one \
-                     replica; delete the data of this one so that it joins, or stop {0} and restart this one",
+                     replica; delete the data of this one so that it joins, or delete that of all others and restart all",
                     rival.name, rival.cluster_id
                 );
+                if let Err(error) = self.disk.open(DatabaseKind::Yielded) {
+                    tracing::error!(%error, "Cannot record that this replica has given way; do not restart it before the others");
+                }
                 tracing::error!(problem, "This replica takes no requests");
                 self.join_status.set_lasting_problem(problem);
                 return std::future::pending().await;

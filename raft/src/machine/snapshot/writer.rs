@@ -145,6 +145,7 @@ impl SnapshotWriter {
             return Err(invalid("its content does not match its replica and index"));
         }
         header.raft_id = options.raft_id;
+        header.mark_installed();
         let mut metadata = Layer::default();
         header.write_to(&mut metadata)?;
         // The first durable commit. It includes all rows.
