@@ -122,7 +122,10 @@ impl Service {
         let last_cluster = capabilities.get(CLUSTER_ID).filter(|id| is_cluster_id(id));
         let is_foreign = last_cluster.is_some_and(|last| *last != cluster_id);
         // A new cluster has the first data version for a moment, which cannot record where a node came from.
-        if is_foreign && self.rules_context().version == Version::FIRST && self.engine.totals().files == 0 {
+        if is_foreign
+            && self.rules_context().version == Version::FIRST
+            && self.engine.totals().value.files == 0
+        {
             return Err(ServiceError::Unavailable {
                 reason: "the cluster is still being formed".to_owned(),
             });

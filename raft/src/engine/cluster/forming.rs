@@ -285,7 +285,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         if !self.disk.exists(DatabaseKind::Yielded)? {
             return Ok(());
         }
-        let cluster_id = self.log.identity().cluster_id;
+        let cluster_id = self.log.identity().cluster_id.clone();
         while !self.formation.is_alone() {
             let peers = self.discover_peers().await;
             if peers.unreachable.is_empty()
