@@ -98,13 +98,13 @@ async fn backup_that_is_restored_on_every_replica_starts_only_one_cluster() {
     }
     cluster.replica_mut(&waiting[0]).start();
     until("it still gives way", async || {
-        let status = cluster
+        let events = cluster
             .replica(&waiting[0])
-            .rest()
-            .send("GET", "/api/v1/files/any", None)
-            .await
-            .ok()?;
-        status.body.to_string().contains("has given way").then_some(())
+            .events("This replica does not take part");
+        events
+            .iter()
+            .any(|event| event.to_string().contains("has given way"))
+            .then_some(())
     })
     .await;
     cluster.replica_mut(serving).start();
