@@ -40,8 +40,8 @@ impl Context {
         self.version >= Version(8)
     }
 
-    /// Returns true if a node from another cluster keeps all chunks that it brought. Before version 9, it lost those that a file
-    /// here referenced for a while.
+    /// Returns true if a node from another cluster keeps all chunks that it brought, and they replace no others. Before version 9,
+    /// it lost those that a file here referenced for a while.
     pub fn keeps_foreign_chunks(&self) -> bool {
         self.version >= Version(9)
     }

@@ -304,11 +304,15 @@ impl Service {
         let is_enough = health.missing == 0 && health.sure.len() >= self.policy().replication_factor as usize;
         if is_enough && health.has_source && node_map.brake.is_none() {
             // A silent node cannot be given a task.
-            let next = if node_map
-                .node(node)
-                .is_some_and(|node| node.disk.may_be_foreign(row.created_at))
-            {
+            let is_foreign = |id| {
+                node_map
+                    .node(id)
+                    .is_some_and(|node| node.disk.may_be_foreign(row.created_at))
+            };
+            let next = if is_foreign(node) {
                 "another cluster may need this one, see `coordinator deletions status`"
+            } else if health.sure.iter().any(is_foreign) {
+                "some are on nodes from another cluster, see `coordinator deletions status`"
             } else if !node_map.verifiers().is_empty() {
                 "they have to be read at their addresses before this one is given up"
             } else if health.forgettable.contains(node) {

@@ -97,7 +97,7 @@ impl RecordVerifications {
                     .and_then(|leaving| view.nodes.get_key_value(leaving))
                 {
                     Some((leaving, node))
-                        if self.can_spare(&row, (leaving, node), result, view)
+                        if self.can_spare(&row, (leaving, node), result, view, context)
                             && !has_counterpart(id, leaving, view) =>
                     {
                         started += 1;
@@ -142,7 +142,13 @@ impl RecordVerifications {
         (id, leaving): (&NodeId, &NodeRow),
         result: &Verification,
         view: &View,
+        context: &Context,
     ) -> bool {
+        let counts = if context.keeps_foreign_chunks() {
+            NodeRow::keeps_copy
+        } else {
+            NodeRow::proves_copy
+        };
         // Nodes behind one address count once, and not at all if it is the address of the copy to give up.
         let mut addresses = BTreeSet::from_iter(leaving.serves_reads().then(|| leaving.endpoint()));
         let others = row
@@ -150,7 +156,7 @@ impl RecordVerifications {
             .filter(|other| *other != id)
             .filter_map(|other| view.nodes.get_key_value(other));
         let good = others.filter(|(other, node)| {
-            node.proves_copy(row.created_at)
+            counts(node, row.created_at)
                 && if node.exchanges_over_http() {
                     result.good.contains(other) && addresses.insert(node.endpoint())
                 } else {

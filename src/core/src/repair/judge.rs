@@ -35,7 +35,8 @@ pub struct ChunkHealth {
     pub kept: Vec<NodeId>,
     /// Nodes with a healthy copy: it is stored, and the node is active and neither draining nor removed.
     pub sure: Vec<NodeId>,
-    /// Nodes whose copies justify the deletion of others: those of `sure` that are in service and certainly have the copy.
+    /// Nodes whose copies justify the deletion of others: those of `sure` that are in service, certainly have the copy, and have it for
+    /// this cluster.
     pub proven: Vec<NodeId>,
     /// Draining nodes that still serve a stored copy.
     pub draining: Vec<NodeId>,
@@ -123,7 +124,7 @@ pub fn judge(
         if replica.state == ReplicaState::Stored {
             if node.has_available_copies() {
                 health.sure.push(replica.node.clone());
-                if node.proves_copy(chunk.created_at) {
+                if node.keeps_copy(chunk.created_at) {
                     health.proven.push(replica.node.clone());
                 }
             } else if node.serves_reads() && node.drain().is_some() {
@@ -230,7 +231,7 @@ impl Reachable {
                 ReplicaState::Stored if node.is_unreachable() => reachable.possible += 1,
                 ReplicaState::Stored => {
                     reachable.stored += 1;
-                    reachable.proven += usize::from(node.proves_copy(chunk.created_at));
+                    reachable.proven += usize::from(node.keeps_copy(chunk.created_at));
                     reachable.on_draining += usize::from(node.drain().is_some());
                 }
                 state => reachable.possible += usize::from(node.may_serve(chunk, state)),

@@ -164,6 +164,11 @@ impl NodeRow {
             && !self.is_unreachable()
     }
 
+    /// Like [`Self::proves_copy`], but false if the node may return to another cluster with the copy.
+    pub fn keeps_copy(&self, registered_at: Timestamp) -> bool {
+        self.proves_copy(registered_at) && !self.disk.may_be_foreign(registered_at)
+    }
+
     /// Returns the row of a silent node after a heartbeat at `now`; `None` if the node was not silent. A node counts as
     /// silent after `inactive_after`.
     pub fn reactivated(&self, now: Timestamp, inactive_after: Millis) -> Option<Self> {

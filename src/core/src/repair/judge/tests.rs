@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::{ChunkHealth, RepairPolicy, judge};
 use crate::id::NodeId;
 use crate::row::{
-    ChunkRow, Contact, DesiredState, NodeRow, ObservedState, Replica, ReplicaState, TaskReason,
+    ChunkRow, Contact, DesiredState, DiskState, NodeRow, ObservedState, Replica, ReplicaState, TaskReason,
 };
 use crate::testing;
 use crate::units::{ByteSize, Millis, Timestamp};
@@ -44,6 +44,10 @@ impl ChunkHealth {
 
 /// Determines the health of a chunk that was registered at the epoch, with copies on nodes in these states.
 fn health_of(copies: &[(ReplicaState, DesiredState, ObservedState)]) -> ChunkHealth {
+    health_on(DiskState::default(), copies)
+}
+
+fn health_on(disk: DiskState, copies: &[(ReplicaState, DesiredState, ObservedState)]) -> ChunkHealth {
     let mut nodes = BTreeMap::new();
     let mut replicas = Vec::new();
     for (number, (state, desired, observed)) in copies.iter().enumerate() {
@@ -56,7 +60,7 @@ fn health_of(copies: &[(ReplicaState, DesiredState, ObservedState)]) -> ChunkHea
             desired: desired.clone(),
             observed: *observed,
             contact: Contact::default(),
-            disk: crate::row::DiskState::default(),
+            disk,
         };
         nodes.insert(id.clone(), node);
         replicas.push(Replica {
@@ -221,4 +225,16 @@ fn waits_until_is_the_end_of_the_repair_delay() {
         Some(until),
         "then the normal delay applies"
     );
+}
+
+#[test]
+fn copy_on_a_node_from_another_cluster_justifies_no_deletion() {
+    let copies = [(Stored, DesiredState::InService, ObservedState::Active)];
+    assert_eq!(health_of(&copies).proven.len(), 1);
+    let visitor = DiskState {
+        foreign_since: Some(NOW),
+        ..DiskState::default()
+    };
+    let health = health_on(visitor, &copies);
+    assert_eq!((health.sure.len(), health.proven.len()), (1, 0));
 }
