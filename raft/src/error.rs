@@ -124,15 +124,13 @@ pub enum StoreError {
     },
     /// The leader lacks committed entries.
     #[error(
-        "the leader lacks writes that {path} has at index {index}: another replica was started on an older copy of its data; \
-         save these writes with `coordinator export`, then either run `coordinator recover` here, or delete the data of this \
-         replica so that it joins without them"
+        "the leader lacks writes that {path} has: other replicas were started on older copies of their data; save both sides \
+         with `coordinator export` or a backup; to keep only this side, run `coordinator recover` here, although its term is \
+         lower; to keep only the other, move the data directory of this replica away so that it joins"
     )]
     Forgotten {
         /// Path of the state database.
         path: String,
-        /// Index of an entry that differs.
-        index: u64,
     },
     /// The journal of the log failed.
     #[error(transparent)]

@@ -25,6 +25,12 @@ pub(crate) trait Databases: Send + Sync {
     /// [`StoreError::File`]. After a power cut, the state is then either the old or the new one.
     fn promote_incoming(&self) -> Result<(), StoreError>;
 
+    /// Deletes the files that keep a replica from starting on its data.
+    ///
+    /// # Errors
+    /// [`StoreError::File`].
+    fn remove_marks(&self) -> Result<(), StoreError>;
+
     fn database_name(&self, kind: DatabaseKind) -> String;
 }
 
@@ -43,6 +49,11 @@ impl<D: Disk> Databases for D {
         // After a crash in between, the checksums are those of another database, which the next start notices.
         self.rename(DatabaseKind::IncomingChecksums, DatabaseKind::Checksums)?;
         self.sync_directory()
+    }
+
+    fn remove_marks(&self) -> Result<(), StoreError> {
+        let marks = [DatabaseKind::Outvoted, DatabaseKind::Yielded, DatabaseKind::Ahead];
+        marks.into_iter().try_for_each(|mark| self.remove(mark))
     }
 
     fn database_name(&self, kind: DatabaseKind) -> String {

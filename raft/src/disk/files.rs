@@ -38,6 +38,7 @@ pub struct Files {
     damaged_journal: PathBuf,
     outvoted: PathBuf,
     yielded: PathBuf,
+    ahead: PathBuf,
     checksums: PathBuf,
     incoming_checksums: PathBuf,
     space: Arc<Mutex<Option<(Instant, DiskSpace)>>>,
@@ -71,6 +72,7 @@ impl Files {
             damaged_journal: state.with_extension("damaged.journal"),
             outvoted: state.with_extension("outvoted"),
             yielded: state.with_extension("yielded"),
+            ahead: state.with_extension("ahead"),
             checksums: state.with_extension("checksums"),
             incoming_checksums: state.with_extension("incoming.checksums"),
             space: Arc::default(),
@@ -90,6 +92,7 @@ impl Files {
             DatabaseKind::DamagedState => &self.damaged_state,
             DatabaseKind::Outvoted => &self.outvoted,
             DatabaseKind::Yielded => &self.yielded,
+            DatabaseKind::Ahead => &self.ahead,
             DatabaseKind::Checksums => &self.checksums,
             DatabaseKind::IncomingChecksums => &self.incoming_checksums,
         }

@@ -67,6 +67,8 @@ pub enum DatabaseKind {
     Outvoted,
     /// An empty file that says that this replica has given way to another cluster.
     Yielded,
+    /// An empty file that says that the state has writes that the leader lacks.
+    Ahead,
 }
 
 impl DatabaseKind {

@@ -31,6 +31,10 @@ pub(super) struct OpenedData<R: AsyncRuntime> {
 pub(super) async fn open_data<R: AsyncRuntime, D: Disk>(
     options: &Options<D>,
 ) -> Result<OpenedData<R>, StartError> {
+    if options.disk.exists(DatabaseKind::Ahead)? {
+        let path = options.disk.name(DatabaseKind::State);
+        return Err(StoreError::Forgotten { path }.into());
+    }
     let mut opened = open_files::<R, D>(options).await;
     if let Err(StartError::Store(StoreError::Suspect { .. })) = opened {
         opened = open_files::<R, D>(options).await;
@@ -149,8 +153,7 @@ impl<R: AsyncRuntime> OpenedData<R> {
         }
         let last = self.log.last_index().max(purged.unwrap_or_default());
         if let Some(stored) = header.logged_index().filter(|stored| *stored > last) {
-            let path = format!("the Raft log beside {}", options.disk.name(DatabaseKind::State));
-            return Err(StoreError::OlderCopy { path, last, stored });
+            return Err(older_log(&options.disk, last, stored));
         }
         Ok(())
     }
@@ -202,11 +205,15 @@ async fn check_with_peers<R: AsyncRuntime, D: Disk>(
     if stored <= last {
         return Ok(());
     }
-    let path = options.disk.name(DatabaseKind::Log);
     Err(Problem::Loss(
-        StoreError::OlderCopy { path, last, stored },
+        older_log(&options.disk, last, stored),
         Box::new(peers),
     ))
+}
+
+fn older_log(disk: &impl Disk, last: u64, stored: u64) -> StoreError {
+    let path = format!("the Raft log beside {}", disk.name(DatabaseKind::State));
+    StoreError::OlderCopy { path, last, stored }
 }
 
 /// Returns the name of the replica to which the data belongs, if it was copied to this one: the cluster knows both names, under

@@ -17,11 +17,10 @@ use zephyrfs_proto::peer::{
 };
 
 use super::RaftEngine;
-use crate::disk::Disk;
+use crate::disk::{DatabaseKind, Disk};
 use crate::error::StoreError;
 use crate::log::log_id_to_record;
 use crate::peers::{PeerError, PeerService, Replies, Requests, wire};
-use crate::state::LogIdRecord;
 
 /// Implements the peer service for an engine.
 struct LocalPeerService<R: AsyncRuntime, D>(Arc<RaftEngine<R, D>>);
@@ -86,9 +85,13 @@ where
                         applied.is_some_and(|applied| id.index <= applied.index && id.term > applied.term)
                     })
                 });
-            if let Some(LogIdRecord { index, .. }) = contradiction {
+            if contradiction.is_some() {
+                // Otherwise a snapshot would replace these writes after some restart.
+                if let Err(error) = disk.open(DatabaseKind::Ahead) {
+                    tracing::error!(%error, "Cannot mark the data of this replica; copy it before the next start");
+                }
                 let path = store.path().to_owned();
-                store.fail(StoreError::Forgotten { path, index }.to_string());
+                store.fail(StoreError::Forgotten { path }.to_string());
                 return std::future::ready(None);
             }
             std::future::ready(read.ok())

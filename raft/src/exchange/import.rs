@@ -117,8 +117,7 @@ impl<D: Disk> Importer<D> {
         let temporary = TemporaryFiles(disk);
         let disk = &temporary.0;
         disk.discard_incoming()?;
-        disk.remove(DatabaseKind::Outvoted)?;
-        disk.remove(DatabaseKind::Yielded)?;
+        disk.remove_marks()?;
         let database = disk.open_incoming(CACHE_BYTES)?.database;
         Base::create(&database)?;
         let base = Arc::new(Base::last(&database)?);

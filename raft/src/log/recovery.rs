@@ -24,7 +24,7 @@ use super::stopped::stopped_journal;
 use super::tail::Tail;
 use super::write::Change;
 use super::{Entry, LogId, Vote};
-use crate::disk::{DatabaseKind, Disk, open_database, open_database_read_only};
+use crate::disk::{DatabaseKind, Databases as _, Disk, open_database, open_database_read_only};
 use crate::error::{Doing, StoreError};
 use crate::state::read_header;
 use crate::types::{LeaderTerm, Peer};
@@ -101,8 +101,7 @@ pub(crate) fn recover<R: AsyncRuntime, D: Disk>(
             Target::ReadOnly => {}
         }
         // There is no majority any more that could know better.
-        disk.remove(DatabaseKind::Outvoted)?;
-        disk.remove(DatabaseKind::Yielded)?;
+        disk.remove_marks()?;
     }
     Ok(recovered)
 }

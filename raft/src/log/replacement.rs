@@ -7,7 +7,7 @@ use openraft::type_config::AsyncRuntime;
 
 use super::database::CACHE_BYTES;
 use super::identity::Identity;
-use crate::disk::{DatabaseKind, Disk, JournalKind, open_database};
+use crate::disk::{DatabaseKind, Databases as _, Disk, JournalKind, open_database};
 use crate::error::StoreError;
 
 /// Renames the data of a replica and creates an empty log that belongs to the cluster `cluster_id`.
@@ -48,8 +48,7 @@ pub(crate) fn replace_data<R: AsyncRuntime, D: Disk>(disk: &D, cluster_id: &str)
 pub(crate) fn replace_state<D: Disk>(disk: &D) -> Result<(), StoreError> {
     replace(disk, DatabaseKind::State, DatabaseKind::DamagedState)?;
     disk.remove(DatabaseKind::Checksums)?;
-    disk.remove(DatabaseKind::Outvoted)?;
-    disk.remove(DatabaseKind::Yielded)?;
+    disk.remove_marks()?;
     disk.sync_directory()
 }
 

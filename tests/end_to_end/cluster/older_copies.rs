@@ -117,6 +117,13 @@ async fn replica_stops_and_keeps_the_writes_that_a_majority_has_forgotten() {
     let replica = cluster.replica_mut("a");
     replica.start();
     assert_eq!(replica.wait_for_exit().await, Some(1));
+    // It stays out without a leader to compare with, so no snapshot can replace its writes.
+    for name in &others {
+        cluster.replica_mut(name).kill().await;
+    }
+    let replica = cluster.replica_mut("a");
+    replica.start();
+    assert_eq!(replica.wait_for_exit().await, Some(1));
     let dump = saved.path().join("dump");
     let exported = replica.command(&["export", dump.to_str().unwrap()]).await;
     assert_eq!(exported.code, Some(0), "{exported:?}");
