@@ -81,7 +81,9 @@ where
                         .prev_log_id
                         .iter()
                         .chain(request.entries.iter().map(|entry| &entry.log_id));
-                    ids.map(log_id_to_record).find(|id| {
+                    // No leader has an entry of a later term than its own.
+                    let ids = ids.map(log_id_to_record);
+                    ids.filter(|id| id.term <= request.vote.leader_id.term).find(|id| {
                         applied.is_some_and(|applied| id.index <= applied.index && id.term > applied.term)
                     })
                 });
