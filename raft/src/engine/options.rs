@@ -52,7 +52,8 @@ pub enum StartError {
     /// The data was copied from another replica.
     #[error(
         "{path} is a copy of the data of {owner}, but this replica is {name}; two replicas with the same data could vote \
-         twice; delete the data of {name} so that it joins the cluster again"
+         twice; check that this is the right volume and REPLICA_NAME; if {owner} has its own data, move this copy away so \
+         that {name} joins the cluster again"
     )]
     Copied {
         /// Path of the data.

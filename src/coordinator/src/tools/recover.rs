@@ -91,7 +91,8 @@ fn report(recovered: &Recovered, name: &str, is_done: bool) -> String {
         let _ = writeln!(text, "  new cluster {new_cluster}");
     } else {
         text.push_str(
-            "Compare all remaining replicas. Choose the highest term and, among those, the highest index.\n",
+            "Compare all remaining replicas. Choose the highest term and, among those, the highest index.\n\
+             The exception is a replica that refuses to start because the leader lacks its writes.\n",
         );
     }
     text
