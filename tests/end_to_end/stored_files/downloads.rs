@@ -121,6 +121,20 @@ async fn other_content_under_a_hash_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn folder_is_no_substitute_for_the_file_with_a_hash() {
+    let network = StorageNetwork::start(2).await;
+    let id = blake3::hash(b"hello").to_string();
+    fs::create_dir(network.path(&id)).unwrap();
+    fs::write(network.path(&id).join("report"), "other").unwrap();
+    network.put(&id, &[]).await;
+    network.get_to(&id, "copy", &[], 3).await;
+    assert!(!network.path("copy").exists());
+    network.get_to(&format!("{id}/"), "copy", &[], 0).await;
+    assert_eq!(network.read("copy/report"), b"other");
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn copies_are_read_whatever_the_coordinator_says_about_their_node() {
     let network = StorageNetwork::start(1).await;
     let content = network.create("f", 100);

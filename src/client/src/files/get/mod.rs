@@ -58,6 +58,12 @@ impl Files {
     pub async fn get(&self, id: &str, to: &Path, options: &GetOptions) -> Result<ReadFiles, TransferError> {
         let downloads = Downloads::new(self, *options);
         let Some(file) = downloads.transfer.file(id).await? else {
+            // Anybody could store a folder under the hash of a file that is gone, and nothing in it could be checked.
+            if blake3::Hash::from_hex(id).is_ok() && !options.opaque_id {
+                return Err(TransferError::NotFound(format!(
+                    "there is no file {id}; for a folder with this name, add a slash"
+                )));
+            }
             return downloads.read_folder(id, to).await;
         };
         let destination = Destination::of_file(to, &file.file_name, id)?;
