@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use clap::error::{ContextKind, ContextValue};
 use clap::{Command, CommandFactory as _, FromArgMatches as _, Parser, Subcommand as _, ValueEnum};
 use tonic::transport::Uri;
 use zephyrfs_server::help_files::HelpFiles;
@@ -38,7 +39,7 @@ pub(crate) struct Args {
     )]
     pub(crate) listen: SocketAddr,
     /// Host and port at which clients and other nodes reach this one [default: the host name, or the --listen address]
-    #[arg(long, env = "STORE_ADVERTISE", value_name = "HOST:PORT")]
+    #[arg(long, env = "STORE_ADVERTISE", value_name = "HOST:PORT", value_parser = address)]
     pub(crate) advertise: Option<String>,
     /// Id of the node [default: a random one, which its disks keep]
     #[arg(long, env = "STORE_ID", value_name = "ID")]
@@ -100,12 +101,30 @@ pub(crate) enum Request {
 /// # Errors
 /// Invalid arguments, `--help` and `--version`.
 pub(crate) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Request, clap::Error> {
-    let matches = command().try_get_matches_from(arguments)?;
+    let matches = command().try_get_matches_from(arguments).map_err(name_variable)?;
     if matches.subcommand_name().is_some() {
         HelpFiles::from_arg_matches(&matches).map(Request::Help)
     } else {
         Args::from_arg_matches(&matches).map(|args| Request::Run(Box::new(args)))
     }
+}
+
+/// Adds the environment variable to an error that names only its option.
+fn name_variable(mut error: clap::Error) -> clap::Error {
+    let command = command();
+    let variable = error.get(ContextKind::InvalidArg).and_then(|named| {
+        let named = named.to_string();
+        let long = named.strip_prefix("--")?.split(' ').next()?;
+        command
+            .get_arguments()
+            .find(|arg| arg.get_long() == Some(long))?
+            .get_env()
+    });
+    if let Some(variable) = variable {
+        let tip = format!("the variable {} also sets this option", variable.display());
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
+    }
+    error
 }
 
 /// Returns the definition of the command line.
@@ -132,6 +151,22 @@ fn coordinator(text: &str) -> Result<Uri, String> {
         return Err("must be a URL such as http://localhost:8080".to_owned());
     }
     Ok(uri)
+}
+
+fn address(text: &str) -> Result<String, String> {
+    let text = text.trim();
+    let rest = text.split_once("://").map_or(text, |(_, rest)| rest);
+    let uri = format!("http://{rest}").parse::<Uri>().ok();
+    uri.as_ref()
+        .and_then(Uri::authority)
+        .filter(|found| !found.host().is_empty())
+        .filter(|found| {
+            found
+                .port_u16()
+                .map_or(found.as_str().ends_with(found.host()), |port| port > 0)
+        })
+        .map(|_| text.to_owned())
+        .ok_or_else(|| "must be a host and a port, such as node1:9000".to_owned())
 }
 
 fn size(text: &str) -> Result<u64, String> {
@@ -179,6 +214,31 @@ mod tests {
             "store completions",
         ] {
             assert!(request(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn impossible_address_is_refused_with_the_name_of_its_variable() {
+        let request = |address| {
+            parse(
+                [
+                    "store",
+                    "--coordinator",
+                    "x:1",
+                    "--data",
+                    "/a",
+                    "--advertise",
+                    address,
+                ]
+                .map(OsString::from),
+            )
+        };
+        for right in ["node1:9000", "node1", "[::1]:9000", "https://node1/store"] {
+            assert!(request(right).is_ok(), "{right}");
+        }
+        for wrong in ["", ":9000", "node1:0", "node1:99999", "node1:9ooo", "node 1:9000"] {
+            let error = request(wrong).unwrap_err().to_string();
+            assert!(error.contains("STORE_ADVERTISE"), "{wrong}: {error}");
         }
     }
 
