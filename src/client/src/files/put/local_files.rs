@@ -106,15 +106,17 @@ impl LocalFiles {
             Some(id) => id.trim_end_matches('/').to_owned(),
             None => {
                 let whole = fs::canonicalize(path).map_err(unreadable)?;
-                let name = whole
+                // A link keeps its own name. That of its target could be the name of another stored folder.
+                let name = path
                     .file_name()
+                    .or(whole.file_name())
                     .and_then(|name| name.to_str())
                     .map(str::to_owned);
                 name.ok_or_else(|| TransferError::UnnamedFolder(path.to_owned()))?
             }
         };
         let (mut files, mut skipped) = (Vec::new(), Vec::new());
-        for entry in WalkDir::new(path).sort_by_file_name() {
+        for entry in WalkDir::new(path).min_depth(1).sort_by_file_name() {
             let entry = entry.map_err(|error| unreadable(error.into()))?;
             if entry.file_type().is_dir() {
                 continue;
@@ -232,6 +234,23 @@ mod tests {
             name
         );
         assert!(LocalFiles::find(&folder.path().join("missing"), None).is_err());
+    }
+
+    #[test]
+    fn link_to_a_folder_is_stored_under_its_own_name() {
+        let folder = tempfile::tempdir().unwrap();
+        fs::create_dir_all(folder.path().join("data/sub")).unwrap();
+        fs::write(folder.path().join("data/db"), "").unwrap();
+        std::os::unix::fs::symlink("data", folder.path().join("photos")).unwrap();
+        for (path, id) in [
+            ("photos", "photos/db"),
+            ("photos/", "photos/db"),
+            ("data/sub/..", "data/db"),
+        ] {
+            let found = LocalFiles::find(&folder.path().join(path), None).unwrap();
+            let ids: Vec<_> = found.files.iter().filter_map(|file| file.id.as_deref()).collect();
+            assert_eq!((ids, found.skipped.len()), (vec![id], 0), "{path}");
+        }
     }
 
     #[test]
