@@ -291,6 +291,9 @@ impl<N: NodeLookup> Planner<'_, N> {
             let full = sure.iter().find(|node| self.imbalance.excess.contains_key(*node));
             (full?, TaskReason::Rebalance)
         };
+        if self.is_last_own_copy(from, &sure) {
+            return None;
+        }
         let from = from.clone();
         Some(ChunkToCopy {
             id,

@@ -19,11 +19,12 @@ impl<N: NodeLookup> Planner<'_, N> {
             .filter(|node| !is_late(node))
             .cloned()
             .collect();
+        // A late node is about to send a heartbeat or to become inactive, and only the latter is an event. Doubts may last.
         if left.len() < wanted {
-            // A late node is about to send a heartbeat or to become inactive. Doubts may last.
             self.finding.has_work |= health.proven.len() >= wanted;
             return;
         }
+        self.finding.has_work |= left.len() < health.proven.len();
         for node in &health.draining {
             self.drop_copy(id, row, node, TaskReason::Draining);
         }
@@ -39,7 +40,7 @@ impl<N: NodeLookup> Planner<'_, N> {
         }
         let surplus = left.len() - wanted;
         if surplus == 0 {
-            if health.kept.len() > health.sure.len() {
+            if health.kept.len() > health.sure.len() || health.proven.len() > wanted {
                 self.memory.keep_surplus(id);
             } else {
                 self.memory.clear_surplus(id);
@@ -78,10 +79,27 @@ impl<N: NodeLookup> Planner<'_, N> {
             else {
                 break;
             };
+            let other = left.iter().find(|other| **other != node);
+            let node = other
+                .filter(|_| self.is_last_own_copy(&node, &left))
+                .cloned()
+                .unwrap_or(node);
             let node = unverifiable.filter(|_| self.is_verifiable(&node)).unwrap_or(node);
             self.drop_copy(id, row, &node, TaskReason::Surplus);
             left.retain(|other| *other != node);
         }
+    }
+
+    /// Returns true if there are other `holders`, and all of them may return to another cluster.
+    pub(super) fn is_last_own_copy(&self, node: &NodeId, holders: &[NodeId]) -> bool {
+        let is_foreign = |id| {
+            let node = self.round.nodes.node(id);
+            node.is_some_and(|node| node.disk.foreign_since.is_some())
+        };
+        holders.len() > 1
+            && holders
+                .iter()
+                .all(|holder| is_foreign(holder) != (holder == node))
     }
 
     pub(super) fn is_verifiable(&self, node: &NodeId) -> bool {
@@ -145,5 +163,103 @@ impl<N: NodeLookup> Planner<'_, N> {
             node: node.clone(),
             reason,
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use crate::command::LocationChange;
+    use crate::id::NodeId;
+    use crate::placement::{Candidate, PlacementPolicy, Topology};
+    use crate::repair::{
+        Imbalance, NodeLookup, RepairMemory, RepairPlan, RepairPolicy, RepairRound, TaskLimits, Workload,
+        plan,
+    };
+    use crate::row::NodeRow;
+    use crate::testing::{NewFile, World, locations};
+    use crate::units::{ByteSize, Millis, Timestamp};
+
+    const NODES: [&str; 3] = ["n1", "n2", "n3"];
+
+    struct Nodes<'a> {
+        rows: BTreeMap<NodeId, NodeRow>,
+        late: &'a [&'a str],
+    }
+
+    impl NodeLookup for Nodes<'_> {
+        fn node(&self, id: &NodeId) -> Option<&NodeRow> {
+            self.rows.get(id)
+        }
+
+        fn is_late(&self, id: &NodeId) -> bool {
+            self.late.contains(&id.as_str())
+        }
+
+        fn verifiers(&self) -> &[NodeId] {
+            &[]
+        }
+    }
+
+    /// Plans a chunk with three copies, of which one is wanted.
+    fn plan_with(late: &[&str], foreign: &[&str]) -> RepairPlan {
+        let mut world = World::with_nodes(NODES);
+        world.advance(Millis::new(1));
+        world.apply(NewFile::new("f", ["a"]).on(NODES)).unwrap();
+        world.apply(locations("a", LocationChange::Add, NODES)).unwrap();
+        let chunk = world.chunk("a").unwrap();
+        let rows = NODES.map(|id| {
+            let mut row = world.node(id).clone();
+            row.disk.foreign_since = foreign.contains(&id).then_some(Timestamp::EPOCH);
+            (NodeId::from(id), row)
+        });
+        let now = chunk.created_at;
+        let candidate =
+            |(id, row): &(NodeId, NodeRow)| Candidate::new(id.clone(), row, None, ByteSize::ZERO, now);
+        let delay = Millis::new(0);
+        let round = RepairRound {
+            topology: &Topology::new(rows.iter().map(candidate)),
+            nodes: &Nodes {
+                rows: rows.into(),
+                late,
+            },
+            policy: &RepairPolicy {
+                wanted: 1,
+                delay,
+                delay_few: delay,
+                delay_last: delay,
+            },
+            placement: PlacementPolicy {
+                geographic_spread: true,
+            },
+            trim_after: delay,
+            now,
+            seed: 0,
+            promised: &BTreeMap::new(),
+        };
+        plan(
+            &[("a".into(), chunk)],
+            &round,
+            &mut Workload::new(TaskLimits::default()),
+            &mut RepairMemory::default(),
+            &mut Imbalance::default(),
+        )
+    }
+
+    #[test]
+    fn surplus_copies_on_late_nodes_are_planned_again() {
+        let plan = plan_with(&["n2", "n3"], &[]);
+        assert!(plan.trims.is_empty() && plan.findings[0].has_work);
+    }
+
+    #[test]
+    fn last_copy_on_an_own_node_is_not_given_up_for_those_of_another_cluster() {
+        for foreign in [["n1", "n2"], ["n1", "n3"], ["n2", "n3"]] {
+            let plan = plan_with(&[], &foreign);
+            let mut trimmed: Vec<_> = plan.trims.iter().map(|trim| trim.node.as_str()).collect();
+            trimmed.sort_unstable();
+            assert_eq!(trimmed, foreign);
+        }
     }
 }
