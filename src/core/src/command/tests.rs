@@ -2,7 +2,8 @@
 
 use super::{
     AssignVerifications, Command, HeldChunk, LocationChange, RecordInventory, RecordVerifications,
-    RegisterNode, ReportOrder, RevokeDeletions, TaskRef, UpdateCluster, Verification, VerificationPlan,
+    RegisterNode, ReportOrder, ReviewDisks, RevokeDeletions, TaskRef, UpdateCluster, Verification,
+    VerificationPlan,
 };
 use crate::id::NodeId;
 use crate::repair::{Condition, Hold, hold};
@@ -161,6 +162,31 @@ fn late_verification_deletes_nothing() {
     world.advance(TASK_TIME.times(2));
     world.apply(report).unwrap();
     assert_eq!(states(&world), [Stored; 3]);
+}
+
+#[test]
+fn copy_that_another_cluster_may_need_is_kept_and_replaces_no_other() {
+    for node in ["n1", "n3"] {
+        let mut world = world();
+        let foreign = process(node, "2", |node| node.is_foreign = true);
+        world.apply(foreign).unwrap();
+        let trusted = |world: &mut World, trusted: Vec<NodeId>| {
+            let review = ReviewDisks {
+                trusted,
+                compared: vec![(node.into(), world.now())],
+                by_inventory: true,
+                ..ReviewDisks::default()
+            };
+            world.apply(Command::ReviewDisks(review)).unwrap();
+        };
+        trusted(&mut world, Vec::new());
+        assert!(world.node(node).proves_copy(world.chunk("a").unwrap().created_at));
+        let mut world = after_verification(world, &["n2", "n3"], &[]);
+        assert_eq!(states(&world), [Stored; 3], "{node}");
+        trusted(&mut world, vec![node.into()]);
+        let world = after_verification(world, &["n2", "n3"], &[]);
+        assert_eq!(states(&world), [Deleting, Stored, Stored], "{node}");
+    }
 }
 
 #[test]

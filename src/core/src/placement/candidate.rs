@@ -27,6 +27,8 @@ pub struct Candidate {
     pub load: u16,
     /// The node is held down because it was flapping: last resort for new chunks, excluded from repair.
     pub is_held: bool,
+    /// The node comes from another cluster and may return there: last resort for all copies, and not rebalanced.
+    pub is_foreign: bool,
     /// The node exchanges chunks with others over HTTP.
     pub exchanges_over_http: bool,
 }
@@ -131,6 +133,7 @@ impl Candidate {
             free: free.minus(reserved),
             load: load(&stats),
             is_held: node.contact.is_held(now),
+            is_foreign: node.disk.foreign_since.is_some(),
             exchanges_over_http: node.exchanges_over_http(),
         }
     }
@@ -164,7 +167,13 @@ impl Candidate {
 
     pub(super) fn headroom(&self) -> Headroom {
         let headroom = Headroom::new(self.capacity, self.used, self.free);
-        if self.is_held { headroom.held() } else { headroom }
+        if self.is_held {
+            headroom.held()
+        } else if self.is_foreign {
+            headroom.last_resort()
+        } else {
+            headroom
+        }
     }
 }
 

@@ -76,6 +76,14 @@ impl Headroom {
         }
     }
 
+    /// Makes the node a last resort at any fill level.
+    pub(super) const fn last_resort(self) -> Self {
+        Self {
+            last_resort_after: 0,
+            ..self
+        }
+    }
+
     /// Initial free space.
     pub(super) const fn free(&self) -> u64 {
         self.free

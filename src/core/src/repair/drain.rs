@@ -274,6 +274,7 @@ mod tests {
             free: ByteSize::new(capacity - used),
             load: 0,
             is_held: false,
+            is_foreign: false,
             exchanges_over_http: false,
         }
     }

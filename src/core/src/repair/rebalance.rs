@@ -27,7 +27,9 @@ impl Imbalance {
     pub fn of<'a>(candidates: impl IntoIterator<Item = &'a Candidate>, rebalances: bool) -> Self {
         let fit: Vec<&Candidate> = candidates
             .into_iter()
-            .filter(|one| one.unfit.is_none() && !one.is_held && one.capacity > ByteSize::ZERO)
+            .filter(|one| {
+                one.unfit.is_none() && !one.is_held && !one.is_foreign && one.capacity > ByteSize::ZERO
+            })
             .collect();
         let sum = |of: fn(&Candidate) -> ByteSize| -> u128 {
             fit.iter().map(|candidate| u128::from(of(candidate).get())).sum()
@@ -94,6 +96,7 @@ mod tests {
             free: ByteSize::new(capacity - used),
             load: 0,
             is_held: false,
+            is_foreign: false,
             exchanges_over_http: false,
         }
     }
@@ -138,5 +141,8 @@ mod tests {
         let nodes = [full, node("a", 1_000, 100), node("b", 0, 0)];
         assert!(Imbalance::of(&nodes, true).is_even());
         assert!(Imbalance::of(&[], true).is_even());
+        let mut foreign = node("foreign", 1_000, 0);
+        foreign.is_foreign = true;
+        assert!(Imbalance::of(&[foreign, node("a", 1_000, 800)], true).is_even());
     }
 }

@@ -22,6 +22,7 @@ fn candidate<const N: usize>(id: &str, capacity: u64, used: u64, domain: [(&str,
         free: ByteSize::new(capacity.saturating_sub(used)),
         load: 0,
         is_held: false,
+        is_foreign: false,
         exchanges_over_http: false,
     }
 }

@@ -43,6 +43,7 @@ fn candidates() -> impl Strategy<Value = Vec<Candidate>> {
             free: ByteSize::new(free),
             load,
             is_held: false,
+            is_foreign: false,
             exchanges_over_http: false,
         };
         all.into_iter().enumerate().map(candidate).collect()

@@ -157,6 +157,17 @@ fn held_down_node_is_last_resort_and_excluded_from_repair() {
 }
 
 #[test]
+fn node_from_another_cluster_is_last_resort() {
+    let mut foreign = candidate("foreign", 1_000_000, 0, []);
+    foreign.is_foreign = true;
+    let topology = Topology::new([foreign, candidate("own", 1_000, 0, [])]);
+    for (copies, nodes) in [(1, &ids(["own"])[..]), (2, &ids(["own", "foreign"]))] {
+        let plan = topology.plan(&[ByteSize::new(1); 50], copies, SPREAD, 1, &BTreeMap::new());
+        assert_eq!(plan.nodes, nodes);
+    }
+}
+
+#[test]
 fn ineligible_nodes_are_skipped() {
     let topology = Topology::new(zones());
     let copy = CopyRequest {
