@@ -47,7 +47,7 @@ pub(crate) struct Directory {
     unreadable: Mutex<BTreeMap<ChunkId, Cause>>,
     /// Prefixes whose chunks could not be listed. Each patrol tries again.
     unlisted: Mutex<BTreeSet<u8>>,
-    /// Prefixes that another program has changed. Their chunks may come back, so the patrol lists them even if they are empty.
+    /// Prefixes that have lost chunks to damage or to another program. These may be put back, so the patrol lists them even if they are empty.
     changed: Mutex<BTreeSet<u8>>,
     patrol: Mutex<Patrol>,
     /// Kind of the problem that was logged last. Locked during a check.
@@ -379,6 +379,7 @@ impl Directory {
                     .is_ok();
             if is_moved {
                 self.unreadable().remove(&id);
+                self.changed.lock().insert(id.prefix());
             } else {
                 self.note_unreadable(id, &error);
             }

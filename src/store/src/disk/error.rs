@@ -11,7 +11,7 @@ use crate::chunk_id::ChunkId;
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DiskError {
     /// The disk has too little space.
-    #[error("no usable disk has enough space")]
+    #[error("no disk has enough space, or those with space have failed")]
     Full,
     /// The chunk would exceed `--max-size`.
     #[error("the node has reached its --max-size")]

@@ -243,3 +243,28 @@ fn patrol_finds_a_chunk_that_is_put_back() {
         assert!(disks.take_news());
     }
 }
+
+#[test]
+fn patrol_finds_a_good_chunk_in_place_of_a_damaged_one() {
+    let machine = Machine::new(1);
+    let disks = start(&machine);
+    let id = store(&disks, b"hello");
+    machine.disk(0).set_chunk(&id.to_string(), Some(b"wrong".into()));
+    assert_eq!(disks.verify(id).unwrap(), [Finding::Damaged]);
+    disks.take_news();
+    machine.disk(0).set_chunk(&id.to_string(), Some(b"hello".into()));
+    disks.directories()[0].patrol().unwrap();
+    assert!(disks.take_news());
+}
+
+#[test]
+fn series_of_damaged_chunks_is_a_fault_of_the_disk() {
+    let machine = Machine::new(1);
+    let disks = start(&machine);
+    for (content, fault) in [(b"one", None), (b"two", Some("damaged"))] {
+        let id = store(&disks, content);
+        machine.disk(0).set_chunk(&id.to_string(), Some(b"bad".into()));
+        assert_eq!(disks.verify(id).unwrap(), [Finding::Damaged]);
+        assert_eq!(disks.fault(), fault);
+    }
+}
