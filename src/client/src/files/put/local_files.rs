@@ -104,16 +104,7 @@ impl LocalFiles {
         }
         let folder = match id {
             Some(id) => id.trim_end_matches('/').to_owned(),
-            None => {
-                let whole = fs::canonicalize(path).map_err(unreadable)?;
-                // A link keeps its own name. That of its target could be the name of another stored folder.
-                let name = path
-                    .file_name()
-                    .or(whole.file_name())
-                    .and_then(|name| name.to_str())
-                    .map(str::to_owned);
-                name.ok_or_else(|| TransferError::UnnamedFolder(path.to_owned()))?
-            }
+            None => name_of(path, Path::new(&std::env::var_os("PWD").unwrap_or_default()))?,
         };
         let (mut files, mut skipped) = (Vec::new(), Vec::new());
         for entry in WalkDir::new(path).min_depth(1).sort_by_file_name() {
@@ -140,6 +131,20 @@ impl LocalFiles {
             skipped,
         })
     }
+}
+
+/// Returns the name by which the user knows a folder. `current` is the working directory as the shell shows it.
+///
+/// A link keeps its own name, because that of its target could be the name of another stored folder.
+fn name_of(folder: &Path, current: &Path) -> Result<String, TransferError> {
+    let real = fs::canonicalize(folder).map_err(|error| chunking::cannot_read(folder, error))?;
+    let typed = current.join(folder);
+    // For `.` and `..`: the nearest path that is the same folder. So a wrong `current` does no harm.
+    let is_same = |path: &&Path| fs::canonicalize(path).is_ok_and(|path| path == real);
+    let known = || typed.ancestors().filter(is_same).find_map(Path::file_name);
+    let name = folder.file_name().or_else(known).or(real.file_name());
+    let name = name.and_then(|name| name.to_str()).map(str::to_owned);
+    name.ok_or_else(|| TransferError::UnnamedFolder(folder.to_owned()))
 }
 
 /// Returns the path below a folder, with slashes.
@@ -214,7 +219,7 @@ pub(super) async fn read(file: &HashedFile, chunk: &LocalChunk) -> Result<Bytes,
 mod tests {
     use std::fs;
 
-    use super::{CHUNK_SIZE, LocalFiles, chunk_size_for};
+    use super::{CHUNK_SIZE, LocalFiles, chunk_size_for, name_of};
 
     #[test]
     fn files_of_a_folder_are_named_by_their_path() {
@@ -246,10 +251,25 @@ mod tests {
             ("photos", "photos/db"),
             ("photos/", "photos/db"),
             ("data/sub/..", "data/db"),
+            ("photos/sub/..", "photos/db"),
         ] {
             let found = LocalFiles::find(&folder.path().join(path), None).unwrap();
             let ids: Vec<_> = found.files.iter().filter_map(|file| file.id.as_deref()).collect();
             assert_eq!((ids, found.skipped.len()), (vec![id], 0), "{path}");
+        }
+    }
+
+    #[test]
+    fn working_directory_has_the_name_that_the_shell_shows() {
+        let folder = tempfile::tempdir().unwrap();
+        let (here, link) = (std::env::current_dir().unwrap(), folder.path().join("photos"));
+        std::os::unix::fs::symlink(&here, &link).unwrap();
+        assert_eq!(name_of(".".as_ref(), &link).unwrap(), "photos");
+        for outdated in [folder.path(), "".as_ref()] {
+            assert_eq!(
+                *name_of(".".as_ref(), outdated).unwrap(),
+                *here.file_name().unwrap()
+            );
         }
     }
 
