@@ -48,11 +48,12 @@ fn states_of(nodes: &[NodeDetails], capability: &str) -> String {
     }
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     for node in nodes.iter().filter(is_capable) {
-        let is_faulty = node.status() == NodeStatus::Active && node.node.disk_fault().is_some();
-        let state = if is_faulty {
-            "active with a faulty disk"
-        } else {
-            node.status().as_str()
+        let state = match node.status() {
+            NodeStatus::Active if node.node.disk_fault().is_some() => "active with a faulty disk",
+            NodeStatus::Active if node.node.is_unreachable() => "active but unreachable",
+            NodeStatus::Active if node.node.disk.shared_at.is_some() => "active on two machines",
+            NodeStatus::Active => "active but too full",
+            status => status.as_str(),
         };
         *counts.entry(state).or_default() += 1;
     }

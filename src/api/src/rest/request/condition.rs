@@ -39,7 +39,11 @@ impl Condition {
     ) -> Result<FileRegistration, ApiError> {
         match self {
             Self::Always => {}
-            Self::Exists => return Err(no_hash()),
+            Self::Exists => {
+                return Err(ApiError::invalid(
+                    "If-Match: * is supported only for deletions; send the hash of the file to replace",
+                ));
+            }
             Self::Hash(hash) => {
                 if registration.replaces.get_or_insert_with(|| hash.clone()) != hash {
                     return Err(contradiction("the header and the field `replaces`"));
