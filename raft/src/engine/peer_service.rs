@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::StreamExt;
+use openraft::raft::AppendEntriesRequest;
 use openraft::type_config::AsyncRuntime;
 use zephyrfs_core::engine::EngineError;
 use zephyrfs_proto::peer::{
@@ -21,6 +22,8 @@ use crate::disk::{DatabaseKind, Disk};
 use crate::error::StoreError;
 use crate::log::log_id_to_record;
 use crate::peers::{PeerError, PeerService, Replies, Requests, wire};
+use crate::state::LogIdRecord;
+use crate::types::RaftTypes;
 
 /// Implements the peer service for an engine.
 struct LocalPeerService<R: AsyncRuntime, D>(Arc<RaftEngine<R, D>>);
@@ -37,6 +40,23 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
 
 fn stopped(error: &dyn std::fmt::Display) -> PeerError {
     PeerError::Stopped(format!("this replica is stopping: {error}"))
+}
+
+/// Returns true if a leader of `term` or later has an entry at a position up to `applied` that cannot be the one applied here.
+/// openraft takes committed entries for equal, and would append the leader's log to another history.
+fn lacks_applied_entry<R: AsyncRuntime>(
+    request: &AppendEntriesRequest<RaftTypes<R>>,
+    applied: Option<LogIdRecord>,
+    term: u64,
+) -> bool {
+    let leader_term = request.vote.leader_id.term;
+    let Some(applied) = applied.filter(|_| leader_term >= term) else {
+        return false;
+    };
+    let entries = request.entries.iter().map(|entry| &entry.log_id);
+    let mut ids = request.prev_log_id.iter().chain(entries).map(log_id_to_record);
+    // No leader has an entry of a later term than its own.
+    ids.any(|id| id.term <= leader_term && id.index <= applied.index && id.term > applied.term)
 }
 
 #[async_trait]
@@ -71,23 +91,7 @@ where
                     leader_contact.record_unknown_entry(reason.clone());
                 }
             }
-            // openraft takes committed entries for equal, and would append the leader's log to another history.
-            let contradiction = read
-                .as_ref()
-                .ok()
-                .filter(|request| request.vote.leader_id.term >= term)
-                .and_then(|request| {
-                    let ids = request
-                        .prev_log_id
-                        .iter()
-                        .chain(request.entries.iter().map(|entry| &entry.log_id));
-                    // No leader has an entry of a later term than its own.
-                    let ids = ids.map(log_id_to_record);
-                    ids.filter(|id| id.term <= request.vote.leader_id.term).find(|id| {
-                        applied.is_some_and(|applied| id.index <= applied.index && id.term > applied.term)
-                    })
-                });
-            if contradiction.is_some() {
+            if read.as_ref().is_ok_and(|request| lacks_applied_entry::<R>(request, applied, term)) {
                 // Otherwise a snapshot would replace these writes after some restart.
                 if let Err(error) = disk.open(DatabaseKind::Ahead) {
                     tracing::error!(%error, "Cannot mark the data of this replica; copy it before the next start");

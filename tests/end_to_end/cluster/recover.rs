@@ -88,7 +88,7 @@ async fn recovered_replica_forms_new_cluster_isolated_from_old_one() {
     );
     until("the new cluster logs the replica of the old one", async || {
         let warnings = cluster.replica("a").events(
-            "A replica of another cluster answers at a peer address; stop the one that is not needed and delete its data",
+            "A replica of another cluster answers at a peer address; stop the one that is not needed and move its data away",
         );
         (!warnings.is_empty()).then_some(())
     })

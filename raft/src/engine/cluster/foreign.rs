@@ -24,7 +24,7 @@ impl ForeignReplicas {
                 replica = replica.name,
                 address = replica.address,
                 cluster_id = replica.cluster_id,
-                "A replica of another cluster answers at a peer address; stop the one that is not needed and delete its data"
+                "A replica of another cluster answers at a peer address; stop the one that is not needed and move its data away"
             );
         }
         *known = found;

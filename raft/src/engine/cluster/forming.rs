@@ -297,8 +297,8 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
                 break;
             }
             self.join_status.set_problem(format!(
-                "this replica has given way to another cluster, which may have newer writes; delete its data so that it joins, \
-                 or delete the data of all others and start them; to start it without them, delete {} and restart it",
+                "this replica has given way to another cluster, which may have newer writes; move its data away so that it joins, \
+                 or move that of all others away and start them; to start it without them, delete {} and restart it",
                 self.disk.name(DatabaseKind::Yielded)
             ));
             R::sleep(GREET_TIMEOUT).await;
@@ -323,7 +323,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
             if let Some(rival) = rival_of(&own, &others) {
                 let problem = format!(
                     "{} belongs to another cluster, {}, so this replica does not start its own; restore a backup on only one \
-                     replica; delete the data of this one so that it joins, or delete that of all others and restart all",
+                     replica; move the data of this one away so that it joins, or move that of all others away and restart all",
                     rival.name, rival.cluster_id
                 );
                 if let Err(error) = self.disk.open(DatabaseKind::Yielded) {

@@ -99,7 +99,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         }
         if !replica.cluster_id.is_empty() && replica.has_log && replica.cluster_id != ours {
             return Outcome::NotYet(format!(
-                "{} has data of cluster {}, but this is cluster {ours}; delete its data so that it can join",
+                "{} has data of cluster {}, but this is cluster {ours}; move its data away so that it can join",
                 replica.name, replica.cluster_id
             ));
         }

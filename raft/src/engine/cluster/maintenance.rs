@@ -197,7 +197,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         if let Some(Replica { name, cluster_id, .. }) = foreign_replicas(discovered, ours).next() {
             return self.join_status.set_problem(format!(
                 "{name} belongs to another cluster, {cluster_id}; the data here belongs to {ours}; if {cluster_id} is \
-                 the right cluster, stop this replica and delete its data so that it joins"
+                 the right cluster, stop this replica and move its data away so that it joins"
             ));
         }
         if let Some(lost) = lost_majority(&self.members(), discovered) {

@@ -66,7 +66,7 @@ pub(crate) fn render(status: &ClusterStatus) -> String {
         fields.push((
             "Other cluster",
             format!(
-                "{} at {} belongs to {}; stop the one that is not needed and delete its data",
+                "{} at {} belongs to {}; stop the one that is not needed and move its data away",
                 display::text(&replica.name),
                 display::text(&replica.address),
                 display::text(&replica.cluster_id)

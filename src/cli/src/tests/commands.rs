@@ -183,7 +183,7 @@ fn status_combines_cluster_and_network() {
             " Term               3\n",
             " Applied            11 of 12\n",
             " Failure tolerance  1 replica\n",
-            " Other cluster      r3 at r3:8092 belongs to decaf; stop the one that is not needed and delete its data\n",
+            " Other cluster      r3 at r3:8092 belongs to decaf; stop the one that is not needed and move its data away\n",
             " Stalled            the leader has been unable to commit for 1.2 s\n",
             " Not ready          the responding replica: it is lagging\n",
             "\n",
