@@ -210,7 +210,7 @@ mod tests {
         world.apply(locations("a", LocationChange::Add, NODES)).unwrap();
         let chunk = world.chunk("a").unwrap();
         let rows = NODES.map(|id| {
-            let mut row = world.node(id).clone();
+            let mut row = world.node(id);
             row.disk.foreign_since = foreign.contains(&id).then_some(Timestamp::EPOCH);
             (NodeId::from(id), row)
         });
