@@ -70,17 +70,23 @@ async fn register_large_files(sim: &Simulation, leader: &str, count: u32) {
     }
 }
 
+/// Returns a cluster, its leader, and a stopped follower that has missed this many large files.
+async fn with_follower_behind(seed: u64, files: u32) -> (Simulation, String, String) {
+    let mut sim = Simulation::new(seed, 3);
+    (sim.timing.snapshot_every, sim.timing.keep_entries) = (5, 1);
+    sim.start_all().await;
+    let leader = sim.wait_ready(LONG).await;
+    register_nodes(&sim).await;
+    let behind = follower(&sim, &leader);
+    sim.stop(&behind).await;
+    register_large_files(&sim, &leader, files).await;
+    (sim, leader, behind)
+}
+
 #[test]
 fn snapshot_that_cannot_fit_is_refused_before_its_rows_are_sent() {
     each_seed(0..1, |seed| async move {
-        let mut sim = Simulation::new(seed, 3);
-        (sim.timing.snapshot_every, sim.timing.keep_entries) = (5, 1);
-        sim.start_all().await;
-        let leader = sim.wait_ready(LONG).await;
-        register_nodes(&sim).await;
-        let full = follower(&sim, &leader);
-        sim.stop(&full).await;
-        register_large_files(&sim, &leader, 20).await;
+        let (mut sim, _, full) = with_follower_behind(seed, 20).await;
         for round in 0..40 {
             write_everywhere(&sim, round).await;
             sim.advance(Duration::from_secs(1)).await;
@@ -100,14 +106,7 @@ fn snapshot_that_cannot_fit_is_refused_before_its_rows_are_sent() {
 #[test]
 fn snapshot_that_the_quorum_needs_is_not_delayed() {
     each_seed(0..1, |seed| async move {
-        let mut sim = Simulation::new(seed, 3);
-        (sim.timing.snapshot_every, sim.timing.keep_entries) = (5, 1);
-        sim.start_all().await;
-        let leader = sim.wait_ready(LONG).await;
-        register_nodes(&sim).await;
-        let full = follower(&sim, &leader);
-        sim.stop(&full).await;
-        register_large_files(&sim, &leader, 60).await;
+        let (mut sim, leader, full) = with_follower_behind(seed, 60).await;
         sim.advance(Duration::from_secs(20)).await;
         sim.disk(&full).set_available(40);
         sim.start(&full).await;
