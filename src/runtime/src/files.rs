@@ -17,6 +17,8 @@ pub trait FileSystem: Debug + Send + Sync {
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Lock>>;
     /// Returns the size of a regular file. Anything else is `NotFound`.
     fn size(&self, path: &Path) -> io::Result<u64>;
+    /// Returns a number that changes when a file is written or replaced.
+    fn revision(&self, path: &Path) -> io::Result<u64>;
     /// Returns true if the last part of the path is a symbolic link or a mount point.
     fn is_link(&self, path: &Path) -> bool;
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -222,6 +223,12 @@ impl FileSystem for Machine {
             return Err(Errno::ACCESS.into());
         }
         Ok(Box::new(found))
+    }
+
+    fn revision(&self, path: &Path) -> io::Result<u64> {
+        let Handle { disk, inode } = self.find(path)?;
+        let content = disk.state().inodes[inode].content.clone();
+        Ok(BuildHasherDefault::<DefaultHasher>::default().hash_one((inode, content)))
     }
 
     fn is_link(&self, _: &Path) -> bool {

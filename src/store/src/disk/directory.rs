@@ -24,6 +24,8 @@ const MAX_RESERVE: u64 = 1 << 30;
 
 /// A disk with this many unreadable chunks has failed.
 const MAX_UNREADABLE: usize = 10_000;
+/// Number of moved chunks to remember. The disk must not count as failed if all are put back.
+const MAX_MOVED: usize = MAX_UNREADABLE / 2;
 
 /// File with the position of the scrub.
 const SCRUB: &str = "scrub";
@@ -45,6 +47,8 @@ pub(crate) struct Directory {
     damaged: AtomicU64,
     /// Bad copies that are still in place. They do not count.
     unreadable: Mutex<BTreeMap<ChunkId, Cause>>,
+    /// Damaged chunks that were moved away. A file that is put in their place counts only once it was read.
+    moved: Mutex<BTreeSet<ChunkId>>,
     /// Prefixes whose chunks could not be listed. Each patrol tries again.
     unlisted: Mutex<BTreeSet<u8>>,
     /// Prefixes that have lost chunks to damage or to another program. These may be put back, so the patrol lists them even if they are empty.
@@ -69,10 +73,10 @@ struct Patrol {
 enum Cause {
     /// It has the wrong permissions, or is behind a link. Trying again is cheap, so each check does.
     Forbidden,
-    /// It was unreadable before a restart. The next patrol tries again.
+    /// It was bad before a restart, or before it was moved away. The next patrol tries again.
     Earlier,
-    /// Trying again may strain a failing disk, so it waits for a client or the scrub.
-    Other,
+    /// Trying again may strain a failing disk, so it waits for a client, the scrub, or another revision of the file.
+    Other { revision: Option<u64> },
 }
 
 /// A chunk that a scan found.
@@ -103,6 +107,7 @@ impl Directory {
             has_news: AtomicBool::new(false),
             damaged: AtomicU64::new(0),
             unreadable: Mutex::default(),
+            moved: Mutex::default(),
             unlisted: Mutex::default(),
             changed: Mutex::default(),
             patrol: Mutex::default(),
@@ -211,11 +216,15 @@ impl Directory {
             self.scan(prefix)?;
         }
         let unreadable = self.unreadable().clone();
-        for (id, _) in unreadable
-            .into_iter()
-            .filter(|(_, cause)| *cause == Cause::Earlier)
-        {
-            self.verify(id)?;
+        for (id, cause) in unreadable {
+            let is_due = match cause {
+                Cause::Forbidden => false,
+                Cause::Earlier => true,
+                Cause::Other { revision } => revision != self.revision_of(id),
+            };
+            if is_due {
+                self.verify(id)?;
+            }
         }
         let changed = self.changed.lock().clone();
         let patrol = &mut *self.patrol.lock();
@@ -290,6 +299,7 @@ impl Directory {
             }
             self.volume.place(incoming, id.prefix(), &id.to_string())?;
             self.unreadable().remove(&id);
+            self.moved.lock().remove(&id);
             Ok(())
         })
     }
@@ -345,7 +355,7 @@ impl Directory {
 
     /// Reads a whole chunk. A damaged one is moved away, where an operator can still look at it.
     pub(crate) fn verify(&self, id: ChunkId) -> Result<Finding, DiskError> {
-        let path = self.path_of(id);
+        let (path, revision) = (self.path_of(id), self.revision_of(id));
         let read = || -> Result<Finding, DiskError> {
             let Some(mut reader) = self.read(id)? else {
                 return Ok(Finding::Absent);
@@ -380,8 +390,12 @@ impl Directory {
             if is_moved {
                 self.unreadable().remove(&id);
                 self.changed.lock().insert(id.prefix());
+                let mut moved = self.moved.lock();
+                if moved.len() < MAX_MOVED {
+                    moved.insert(id);
+                }
             } else {
-                self.note_unreadable(id, &error);
+                self.note_unreadable(id, &error, revision);
             }
         });
         if !is_new {
@@ -392,17 +406,17 @@ impl Directory {
             self.has_news.store(true, Ordering::Relaxed);
             return Ok(Finding::Absent);
         }
-        tracing::error!(%error, chunk_id = %id, "A chunk is damaged, and is copied from another node; if this happens often, replace the disk");
+        tracing::error!(%error, chunk_id = %id, "A chunk is damaged, and is replaced if another node has it; if this happens often, replace the disk");
         self.damaged.fetch_add(1, Ordering::Relaxed);
         Ok(Finding::Damaged)
     }
 
     /// Stops counting a copy that stays in place.
-    fn note_unreadable(&self, id: ChunkId, error: &DiskError) {
+    fn note_unreadable(&self, id: ChunkId, error: &DiskError, revision: Option<u64>) {
         let cause = if error.is_forbidden() {
             Cause::Forbidden
         } else {
-            Cause::Other
+            Cause::Other { revision }
         };
         if cause == Cause::Forbidden && !self.has_hidden_chunks() {
             tracing::error!(%error, "Chunks may not be read, and are copied from other nodes; they must be real files with the right owner and permissions");
@@ -507,6 +521,10 @@ impl Directory {
             .filter_map(|name| name.to_str()?.parse::<ChunkId>().ok());
         let mut chunks = Vec::new();
         for id in ids.filter(|id| id.prefix() == prefix && !self.is_unreadable(*id)) {
+            if self.moved.lock().remove(&id) {
+                self.unreadable().insert(id, Cause::Earlier);
+                continue;
+            }
             // A wrong owner usually affects many chunks, and only opening each one finds them all.
             let path = self.path_of(id);
             let size = |file: Box<dyn OpenFile>| file.size().map_err(DiskError::at(&path));
@@ -517,7 +535,7 @@ impl Directory {
                     if !error.is_forbidden() {
                         tracing::warn!(%error, "Cannot open a chunk; it is copied from another node");
                     }
-                    self.note_unreadable(id, &error);
+                    self.note_unreadable(id, &error, self.revision_of(id));
                 }
             }
         }
@@ -555,6 +573,10 @@ impl Directory {
 
     fn unreadable(&self) -> MutexGuard<'_, BTreeMap<ChunkId, Cause>> {
         self.unreadable.lock()
+    }
+
+    fn revision_of(&self, id: ChunkId) -> Option<u64> {
+        self.files().revision(&self.path_of(id)).ok()
     }
 
     fn path_of(&self, id: ChunkId) -> PathBuf {

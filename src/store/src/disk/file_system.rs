@@ -2,6 +2,7 @@
 
 use std::ffi::OsString;
 use std::fs::{self, File, Metadata};
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -58,6 +59,13 @@ impl FileSystem for LocalFileSystem {
             .is_file()
             .then_some(found.len())
             .ok_or_else(|| ErrorKind::NotFound.into())
+    }
+
+    fn revision(&self, path: &Path) -> io::Result<u64> {
+        // Unlike the time of modification, `cp -p` cannot keep this one.
+        let found = fs::metadata(path)?;
+        let revision = (found.ino(), found.len(), found.ctime(), found.ctime_nsec());
+        Ok(BuildHasherDefault::<DefaultHasher>::default().hash_one(revision))
     }
 
     fn is_link(&self, path: &Path) -> bool {

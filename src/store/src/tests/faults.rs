@@ -245,16 +245,28 @@ fn patrol_finds_a_chunk_that_is_put_back() {
 }
 
 #[test]
-fn patrol_finds_a_good_chunk_in_place_of_a_damaged_one() {
-    let machine = Machine::new(1);
-    let disks = start(&machine);
-    let id = store(&disks, b"hello");
-    machine.disk(0).set_chunk(&id.to_string(), Some(b"wrong".into()));
-    assert_eq!(disks.verify(id).unwrap(), [Finding::Damaged]);
-    disks.take_news();
-    machine.disk(0).set_chunk(&id.to_string(), Some(b"hello".into()));
-    disks.directories()[0].patrol().unwrap();
-    assert!(disks.take_news());
+fn file_in_place_of_a_damaged_chunk_counts_if_it_is_good() {
+    for (can_be_moved, content, copies) in [
+        (true, b"hello", 1),
+        (false, b"hello", 1),
+        (true, b"wrong", 0),
+        (false, b"other", 0),
+    ] {
+        let machine = Machine::new(1);
+        let disks = start(&machine);
+        let id = store(&disks, b"hello");
+        machine.disk(0).set_chunk(&id.to_string(), Some(b"wrong".into()));
+        machine.disk(0).state().is_full = !can_be_moved;
+        assert_eq!(disks.verify(id).unwrap(), [Finding::Damaged]);
+        machine.disk(0).state().is_full = false;
+        disks.take_news();
+        machine.disk(0).set_chunk(&id.to_string(), Some(content.into()));
+        for _ in 0..2 {
+            disks.directories()[0].patrol().unwrap();
+        }
+        let found = (disks.take_news(), scan(&disks));
+        assert_eq!(found, (copies > 0, copies), "{can_be_moved}, {content:?}");
+    }
 }
 
 #[test]
