@@ -221,6 +221,8 @@ fn render(status: &DrainRecord) -> String {
         )
     } else if let Some(obstacle) = &status.obstacle {
         format!("no: {}", display::escaped(obstacle))
+    } else if status.chunks.is_empty() && status.copies_left > 0 {
+        "no; --chunks 10 shows why copies remain".to_owned()
     } else {
         "no".to_owned()
     };
