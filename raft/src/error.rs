@@ -10,11 +10,21 @@ use zephyrfs_core::encoding::Version;
 pub enum StoreError {
     /// `recover` found no data.
     #[error(
-        "{path} contains no cluster data, so there is nothing to recover; use a replica that still has its data"
+        "there is no Raft log of a cluster beside {path}, so there is nothing to recover; use a replica that still has its data"
     )]
     NothingToRecover {
-        /// Path of the log.
+        /// Path of the state database.
         path: String,
+    },
+    /// `recover` found the data of another replica.
+    #[error("{}", copied(path, name, owner))]
+    Copied {
+        /// Path of the data.
+        path: String,
+        /// Name of this replica.
+        name: String,
+        /// Name of the replica to which the data belongs.
+        owner: String,
     },
     /// `export` found no rows.
     #[error(
@@ -243,6 +253,15 @@ pub enum StoreError {
         /// Path of the file.
         path: String,
     },
+}
+
+/// Explains that the replica `name` has the data of `owner`.
+pub(crate) fn copied(path: &str, name: &str, owner: &str) -> String {
+    format!(
+        "{path} is a copy of the data of {owner}, but this replica is {name}; two replicas with the same data could vote \
+         twice; if volumes were swapped, swap them back; if only the name is wrong, set REPLICA_NAME; if {owner} is running \
+         with its own data, move this copy away so that {name} joins the cluster again"
+    )
 }
 
 impl StoreError {

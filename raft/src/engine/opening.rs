@@ -16,7 +16,7 @@ use crate::error::StoreError;
 use crate::log::{Identity, LogStore, StoppedLog, check_same_replica, replace_data, replace_state};
 use crate::machine::{StateStore, open_state};
 use crate::meter::Meter;
-use crate::state::{MembershipRecord, read_header};
+use crate::state::read_header;
 
 /// The opened data of a replica.
 pub(super) struct OpenedData<R: AsyncRuntime> {
@@ -185,7 +185,8 @@ async fn check_with_peers<R: AsyncRuntime, D: Disk>(
     }
     let header = data.store.read().header().clone();
     let membership = header.membership.as_ref().map(|(_, membership)| membership);
-    if let Some(owner) = membership.and_then(|members| owner_of_copy(members, &identity, &options.peer.name))
+    if let Some(owner) =
+        membership.and_then(|members| members.owner_of_copy(identity.raft_id, &options.peer.name))
     {
         return Err(Problem::WrongData(StartError::Copied {
             path: options.disk.name(DatabaseKind::State),
@@ -197,7 +198,9 @@ async fn check_with_peers<R: AsyncRuntime, D: Disk>(
     let Some(peers) = FormerPeers::find::<R, D>(options, own, membership).await else {
         return Ok(());
     };
-    let stored = peers.stored_index::<R>(&*options.transport).await;
+    let stored = peers
+        .stored_index::<R>(&*options.transport, header.membership_index())
+        .await;
     let stored = stored.map_err(Problem::WrongData)?;
     let applied = header.applied.map_or(0, |applied| applied.index);
     let last = data.log.last_index().max(applied);
@@ -214,17 +217,6 @@ async fn check_with_peers<R: AsyncRuntime, D: Disk>(
 fn older_log(disk: &impl Disk, last: u64, stored: u64) -> StoreError {
     let path = format!("the Raft log beside {}", disk.name(DatabaseKind::State));
     StoreError::OlderCopy { path, last, stored }
-}
-
-/// Returns the name of the replica to which the data belongs, if it was copied to this one: the cluster knows both names, under
-/// different ids. An unknown name alone is no evidence, because container host names change.
-fn owner_of_copy<'a>(membership: &'a MembershipRecord, identity: &Identity, name: &str) -> Option<&'a str> {
-    let mut members = membership.members.iter();
-    let (_, owner, ..) = members
-        .clone()
-        .find(|(id, owner, ..)| *id == identity.raft_id && owner != name)?;
-    let knows_name = members.any(|(id, known, ..)| *id != identity.raft_id && known == name);
-    knows_name.then_some(owner)
 }
 
 /// Reads the cluster to which damaged data belongs from the intact part.
@@ -250,30 +242,4 @@ async fn former_peers<R: AsyncRuntime, D: Disk>(options: &Options<D>) -> Option<
 /// Reads something from damaged data. The database library panics on some damage.
 fn readable<T>(read: impl FnOnce() -> Result<T, StoreError>) -> Option<T> {
     std::panic::catch_unwind(AssertUnwindSafe(read)).ok()?.ok()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{Identity, MembershipRecord, owner_of_copy};
-
-    #[test]
-    fn data_is_a_copy_if_the_cluster_knows_both_names() {
-        let member = |id, name: &str| (id, name.to_owned(), String::new(), String::new());
-        let membership = MembershipRecord {
-            voters: vec![vec![1, 2, 3]],
-            members: vec![member(1, "a"), member(2, "b"), member(3, "c")],
-        };
-        let owner = |raft_id, name| {
-            let identity = Identity {
-                cluster_id: "x".to_owned(),
-                raft_id,
-                is_founder: false,
-            };
-            owner_of_copy(&membership, &identity, name)
-        };
-        assert_eq!(owner(1, "b"), Some("a"));
-        assert_eq!(owner(1, "a"), None);
-        assert_eq!(owner(1, "new-host"), None, "only the name changed");
-        assert_eq!(owner(4, "b"), None, "b lost its disk and has joined again");
-    }
 }

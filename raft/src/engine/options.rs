@@ -50,11 +50,7 @@ pub enum StartError {
     #[error("failed to open database: {0}")]
     Store(#[from] StoreError),
     /// The data was copied from another replica.
-    #[error(
-        "{path} is a copy of the data of {owner}, but this replica is {name}; two replicas with the same data could vote \
-         twice; check that this is the right volume and REPLICA_NAME; if {owner} has its own data, move this copy away so \
-         that {name} joins the cluster again"
-    )]
+    #[error("{}", crate::error::copied(path, name, owner))]
     Copied {
         /// Path of the data.
         path: String,
@@ -66,9 +62,21 @@ pub enum StartError {
     /// Another replica runs with a copy of the data.
     #[error(
         "the replica {name} at {address} runs with the same data as this one; two replicas with the same data could vote \
-         twice; stop one of them and delete its data, so that it joins the cluster again"
+         twice; stop one of them and move its data away, so that it joins the cluster again"
     )]
     IdentityInUse {
+        /// Name of the other replica.
+        name: String,
+        /// Address of the other replica.
+        address: String,
+    },
+    /// The data has a history that the cluster does not share.
+    #[error(
+        "the data of this replica has been in use apart from the replica {name} at {address}, and would disturb its cluster; if \
+         it belongs to a test cluster, list only that in CLUSTER_PEERS; if {name} was started on an older copy, see \
+         `coordinator recover`; otherwise move this data away so that this replica joins"
+    )]
+    Forked {
         /// Name of the other replica.
         name: String,
         /// Address of the other replica.

@@ -54,7 +54,7 @@ pub(crate) fn recover<R: AsyncRuntime, D: Disk>(
     peer: &Peer,
     really: bool,
 ) -> Result<Recovered, StoreError> {
-    let path = disk.name(DatabaseKind::Log);
+    let path = disk.name(DatabaseKind::State);
     let nothing = || StoreError::NothingToRecover { path: path.clone() };
     let StoppedStorage {
         identity,
@@ -64,17 +64,23 @@ pub(crate) fn recover<R: AsyncRuntime, D: Disk>(
     let header = read_header(disk)?;
     // What would not start afterwards is not touched.
     check_same_replica(disk, identity.raft_id, tail.purged.is_some(), header.raft_id)?;
+    let membership = header.membership.as_ref().map(|(_, membership)| membership);
+    if let Some(owner) = membership.and_then(|members| members.owner_of_copy(identity.raft_id, &peer.name)) {
+        return Err(StoreError::Copied {
+            path,
+            name: peer.name.clone(),
+            owner: owner.to_owned(),
+        });
+    }
     let applied = header.applied.map(log_id_from_record::<R>);
     let last = tail.last.max(applied).ok_or_else(nothing)?;
-    let members = header
-        .membership
-        .iter()
-        .flat_map(|(_, membership)| &membership.members);
+    let members = membership.iter().flat_map(|membership| &membership.members);
     let mut left_behind: Vec<String> = members
         .filter(|(id, ..)| *id != identity.raft_id)
         .map(|(_, name, ..)| name.clone())
         .collect();
     left_behind.sort();
+    left_behind.dedup();
     let recovered = Recovered {
         old_cluster: identity.cluster_id.clone(),
         new_cluster: mint_cluster_id::<R>(),

@@ -70,7 +70,26 @@ pub(crate) struct MembershipRecord {
     pub(crate) members: Vec<(u64, String, String, String)>,
 }
 
+impl MembershipRecord {
+    /// Returns the name of the replica to which the data with this id belongs, if it was copied to the replica `name`: the cluster
+    /// knows both names, under different ids. An unknown name alone is no evidence, because container host names change.
+    pub(crate) fn owner_of_copy(&self, raft_id: u64, name: &str) -> Option<&str> {
+        let mut members = self.members.iter();
+        let (_, owner, ..) = members
+            .clone()
+            .find(|(id, owner, ..)| *id == raft_id && owner != name)?;
+        let knows_name = members.any(|(id, known, ..)| *id != raft_id && known == name);
+        knows_name.then_some(owner)
+    }
+}
+
 impl Header {
+    /// Returns the index of the last applied change of the membership.
+    pub(crate) fn membership_index(&self) -> u64 {
+        let changed = self.membership.as_ref().and_then(|(changed, _)| *changed);
+        changed.map_or(0, |changed| changed.index)
+    }
+
     /// Reads the header. An empty state has the default header.
     pub(crate) fn load(tables: &LayeredTables, path: &str) -> Result<Self, StoreError> {
         let Some(format) = tables.get(Table::Meta, FORMAT_KEY)? else {
@@ -142,5 +161,22 @@ impl LayerMetadata for Header {
         }
         layer.set(Table::Meta, HEADER_KEY, Some(encode(Table::Meta, self)?.into()));
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn data_is_a_copy_if_the_cluster_knows_both_names() {
+        let member = |id, name: &str| (id, name.to_owned(), String::new(), String::new());
+        let membership = super::MembershipRecord {
+            voters: vec![vec![1, 2, 3]],
+            members: vec![member(1, "a"), member(2, "b"), member(3, "c")],
+        };
+        let owner = |raft_id, name| membership.owner_of_copy(raft_id, name);
+        assert_eq!(owner(1, "b"), Some("a"));
+        assert_eq!(owner(1, "a"), None);
+        assert_eq!(owner(1, "new-host"), None, "only the name changed");
+        assert_eq!(owner(4, "b"), None, "b lost its disk and has joined again");
     }
 }

@@ -113,7 +113,17 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
             }
             stored_index = self.stored_entries.find(sender.raft_id);
         }
+        let (applied_index, membership_index) = {
+            let state = self.store.read();
+            let header = state.header();
+            (
+                header.applied.map_or(0, |applied| applied.index),
+                header.membership_index(),
+            )
+        };
         GreetReply {
+            applied_index,
+            membership_index,
             replica: Some(self.describe_self()),
             expected: u32::try_from(self.formation.expected).unwrap_or(u32::MAX),
             found: self.join_status.discovered(),

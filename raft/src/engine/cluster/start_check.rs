@@ -87,13 +87,15 @@ impl FormerPeers {
         answers
     }
 
-    /// Returns the highest index up to which this replica is known to have stored the committed entries.
+    /// Returns the highest index up to which this replica is known to have stored the committed entries. `membership_index` is
+    /// that of the last change of the membership that it has applied.
     ///
     /// # Errors
-    /// [`StartError::IdentityInUse`] if another replica runs with the same data.
+    /// [`StartError::IdentityInUse`] if another replica runs with the same data; [`StartError::Forked`].
     pub(in crate::engine) async fn stored_index<R: AsyncRuntime>(
         &self,
         transport: &dyn Transport,
+        membership_index: u64,
     ) -> Result<u64, StartError> {
         let answers = self.greet_all::<R>(transport).await;
         let same = answers
@@ -101,6 +103,16 @@ impl FormerPeers {
             .find(|(replica, _)| replica.raft_id == self.own.raft_id && replica.address != self.own.address);
         if let Some((replica, _)) = same {
             return Err(StartError::IdentityInUse {
+                name: replica.name.clone(),
+                address: replica.address.clone(),
+            });
+        }
+        // A test cluster on copied volumes stores its new addresses. Its later terms would win elections in the original.
+        let has_skipped = |reply: &GreetReply| {
+            reply.membership_index < membership_index && membership_index <= reply.applied_index
+        };
+        if let Some((replica, _)) = answers.iter().find(|(_, reply)| has_skipped(reply)) {
+            return Err(StartError::Forked {
                 name: replica.name.clone(),
                 address: replica.address.clone(),
             });

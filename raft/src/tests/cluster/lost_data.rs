@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use openraft::TokioRuntime;
 use redb::StorageBackend as _;
 use zephyrfs_core::encoding::Version;
 
@@ -11,7 +12,10 @@ use super::membership::{
 };
 use super::simulation::{Crash, Simulation};
 use crate::disk::{DatabaseKind, Disk, JournalKind};
+use crate::error::StoreError;
+use crate::log::recover;
 use crate::tests::simulated_disk::SimulatedDisk;
+use crate::types::Peer;
 
 const LONG: Duration = Duration::from_secs(40);
 
@@ -226,6 +230,12 @@ fn replica_does_not_start_on_a_copy_of_another_replica() {
             error.contains(&format!("is a copy of the data of {leader}")),
             "{error}"
         );
+        let peer = Peer {
+            name: twin.clone(),
+            ..Peer::default()
+        };
+        let refused = recover::<TokioRuntime, _>(&copy.copy(), &peer, true).unwrap_err();
+        assert!(matches!(refused, StoreError::Copied { .. }), "{refused}");
 
         // A container host may have a new name, so only a running replica proves that the data is a copy.
         sim.start(&leader).await;
@@ -318,6 +328,41 @@ fn copies_at_other_addresses_never_contact_the_original_cluster() {
         sim.crash("a", Crash::Kill);
         sim.start_all().await;
         sim.wait_ready(LONG).await;
+        assert_writable_everywhere(&sim, seed).await;
+    });
+}
+
+#[test]
+fn copy_that_ran_in_a_test_cluster_does_not_start_among_the_originals() {
+    each_seed(0..2, |seed| async move {
+        let (mut sim, _) = ready_with_journals(seed).await;
+        for name in ["a", "b", "c"] {
+            sim.stop(name).await;
+        }
+        let original = sim.disk("c").copy();
+        sim.move_to("b", "copy-b:8092");
+        sim.move_to("c", "copy-c:8092");
+        sim.set_peers(["copy-b:8092", "copy-c:8092"]);
+        for name in ["b", "c"] {
+            sim.start(name).await;
+        }
+        sim.advance(Duration::from_secs(15)).await;
+        for name in ["b", "c"] {
+            sim.stop(name).await;
+        }
+
+        sim.replace_disk("c", original);
+        sim.move_to("c", "c:8092");
+        sim.set_peers(["a:8092", "b:8092", "c:8092"]);
+        for name in ["a", "c"] {
+            sim.start(name).await;
+        }
+        sim.wait_ready(LONG).await;
+        for round in 0..20 {
+            write_everywhere(&sim, round).await;
+        }
+        let error = sim.try_start("b").await.unwrap_err().to_string();
+        assert!(error.contains("has been in use apart"), "{error}");
         assert_writable_everywhere(&sim, seed).await;
     });
 }
