@@ -351,6 +351,7 @@ fn copy_that_ran_in_a_test_cluster_does_not_start_among_the_originals() {
             sim.stop(name).await;
         }
 
+        sim.forget_history();
         sim.replace_disk("c", original);
         sim.move_to("c", "c:8092");
         sim.set_peers(["a:8092", "b:8092", "c:8092"]);

@@ -335,6 +335,11 @@ impl Simulation {
         self.hosts.get_mut(name).unwrap().clock_error = millis;
     }
 
+    /// Forgets the votes and leaders so far, because they belonged to a copy of the cluster.
+    pub(super) fn forget_history(&mut self) {
+        self.safety_checker = SafetyChecker::default();
+    }
+
     /// Changes the address of a stopped replica.
     pub(super) fn move_to(&mut self, name: &str, address: &str) {
         assert!(!self.is_running(name), "{name} is running");

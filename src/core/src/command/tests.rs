@@ -166,26 +166,37 @@ fn late_verification_deletes_nothing() {
 
 #[test]
 fn copy_that_another_cluster_may_need_is_kept_and_replaces_no_other() {
-    for node in ["n1", "n3"] {
-        let mut world = world();
-        let foreign = process(node, "2", |node| node.is_foreign = true);
-        world.apply(foreign).unwrap();
-        let trusted = |world: &mut World, trusted: Vec<NodeId>| {
+    for (leaving, others) in [("n1", ["n2", "n3"]), ("n3", ["n1", "n2"])] {
+        let mut world = world_with(|node| node.is_foreign = true);
+        let row = world.chunk("a").unwrap();
+        let inventory = RecordInventory {
+            node: "n3".into(),
+            held: vec![HeldChunk {
+                chunk: "a".into(),
+                hash: row.hash,
+                size: row.size,
+            }],
+            removed: Vec::new(),
+            missing: Vec::new(),
+            quarantine: TASK_TIME,
+            max_replicas: 10,
+            order: None,
+        };
+        world.apply(Command::RecordInventory(inventory)).unwrap();
+        for (trusted, state) in [(vec![], Stored), (vec!["n3".into()], Deleting)] {
             let review = ReviewDisks {
                 trusted,
-                compared: vec![(node.into(), world.now())],
+                compared: vec![("n3".into(), world.now())],
                 by_inventory: true,
                 ..ReviewDisks::default()
             };
             world.apply(Command::ReviewDisks(review)).unwrap();
-        };
-        trusted(&mut world, Vec::new());
-        assert!(world.node(node).proves_copy(world.chunk("a").unwrap().created_at));
-        let mut world = after_verification(world, &["n2", "n3"], &[]);
-        assert_eq!(states(&world), [Stored; 3], "{node}");
-        trusted(&mut world, vec![node.into()]);
-        let world = after_verification(world, &["n2", "n3"], &[]);
-        assert_eq!(states(&world), [Deleting, Stored, Stored], "{node}");
+            assert!(world.node("n3").proves_copy(row.created_at));
+            let report = verify(&mut world, leaving, &others, &[]);
+            world.apply(report).unwrap();
+            let found = world.chunk("a").unwrap().state_on(&leaving.into());
+            assert_eq!(found, Some(state), "{leaving}");
+        }
     }
 }
 
