@@ -29,7 +29,7 @@ const MAX_MOVED: usize = MAX_UNREADABLE / 2;
 
 /// File with the position of the scrub.
 const SCRUB: &str = "scrub";
-/// File with the ids of bad copies that are still in place, so that they do not count after a restart.
+/// File with the ids of bad copies that are still in place or may be put back, so that they do not count after a restart.
 const UNREADABLE: &str = "unreadable";
 /// Average number of chunks that a patrol lists. It keeps the load on a large disk low.
 const PATROL_CHUNKS: u64 = 100;
@@ -237,7 +237,9 @@ impl Directory {
             // A difference causes an inventory, which finds all others.
             (patrol.prefix, patrol.pause) = (prefix, self.scan(prefix)?.len() as u64 / PATROL_CHUNKS);
         }
-        let text: String = self.unreadable().keys().map(|id| format!("{id}\n")).collect();
+        let mut bad: Vec<_> = self.unreadable().keys().copied().collect();
+        bad.extend(self.moved.lock().iter());
+        let text: String = bad.iter().map(|id| format!("{id}\n")).collect();
         if text != patrol.saved {
             let mut file = self.volume.begin()?;
             file.write(text.as_bytes())?;

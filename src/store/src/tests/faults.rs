@@ -280,3 +280,16 @@ fn series_of_damaged_chunks_is_a_fault_of_the_disk() {
         assert_eq!(disks.fault(), fault);
     }
 }
+
+#[test]
+fn damaged_chunk_that_is_put_back_during_a_restart_does_not_count() {
+    let machine = Machine::new(1);
+    let disks = start(&machine);
+    let id = store(&disks, b"hello");
+    machine.disk(0).set_chunk(&id.to_string(), Some(b"wrong".into()));
+    assert_eq!(disks.verify(id).unwrap(), [Finding::Damaged]);
+    disks.directories()[0].patrol().unwrap();
+    drop(disks);
+    machine.disk(0).set_chunk(&id.to_string(), Some(b"wrong".into()));
+    assert_eq!(scan(&start(&machine)), 0);
+}
