@@ -45,7 +45,7 @@ pub enum StoreError {
     /// The directory contains an unfinished import.
     #[error(
         "{path}: an import into this directory is running or has failed; wait for it, or run `coordinator import` \
-         again to start over; to start without the imported rows, delete this file"
+         or `coordinator backup restore` again to start over; to start without the imported rows, delete this file"
     )]
     Importing {
         /// Path of the log.
@@ -88,7 +88,7 @@ pub enum StoreError {
     /// A database cannot be read.
     #[error(
         "{path} is damaged: {reason}; this replica copies the data of the others if they have a leader when it starts; if a \
-         majority is damaged, see `coordinator recover`; if there are no others, move the data directory away and run `coordinator backup restore`"
+         majority is damaged, run `coordinator recover` on an intact replica; if there are no others, move the data directory away and run `coordinator backup restore`"
     )]
     Damaged {
         /// Path of the file.
@@ -99,8 +99,9 @@ pub enum StoreError {
     /// The log lacks records that were durable, possibly votes. With them, the replica could vote twice in a term or lose
     /// acknowledged commands.
     #[error(
-        "the Raft log is damaged: {path}: {reason}; move the whole data directory away and start again, so that this \
-         replica copies the data of the others; if there are no others, import a backup"
+        "the Raft log is damaged: {path}: {reason}; if the other replicas have a leader, move the whole data directory away \
+         and start again, so that this one copies their data; otherwise keep the files, and run `coordinator recover` on an \
+         intact replica or restore a backup"
     )]
     DamagedLog {
         /// Path of the damaged or missing file.
@@ -134,7 +135,7 @@ pub enum StoreError {
     },
     /// The leader lacks committed entries.
     #[error(
-        "the leader lacks writes that {path} has: other replicas were started on older copies of their data; save both sides \
+        "the leader lacks writes that {path} has: other replicas were started on older copies of their data, or belong to a test cluster; save both sides \
          with `coordinator export` or a backup; to keep only this side, run `coordinator recover` here, although its term is \
          lower; to keep only the other, move the data directory of this replica away so that it joins"
     )]

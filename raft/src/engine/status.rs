@@ -101,7 +101,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
 
     /// Returns the reason why this replica is not ready, apart from fatal errors.
     fn not_ready_reason(&self, metrics: &RaftMetrics<RaftTypes<R>>, members: &Members) -> Option<String> {
-        // A leader without space can still answer reads.
+        // A leader without space hands over if it can; otherwise there is no majority.
         if let Some(reason) = self.space_problem().filter(|_| !members.leads) {
             return Some(reason);
         }
@@ -113,7 +113,12 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
             // The join status may contain a more specific reason.
             return Some(self.join_status.reason().unwrap_or(reason));
         }
-        if self.stalls.is_lasting() || !members.leads && self.member_reports.lacks_quorum() {
+        let lacks_quorum = if members.leads {
+            members.lack_space()
+        } else {
+            self.member_reports.lacks_quorum()
+        };
+        if self.stalls.is_lasting() || lacks_quorum {
             return Some(
                 "the leader has no majority that answers, is up to date and has disk space".to_owned(),
             );

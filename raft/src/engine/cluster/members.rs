@@ -81,6 +81,15 @@ impl Members {
         self.leader_for >= self.contact_timeout
     }
 
+    /// Returns true if so many of several voters are full that the others are no majority. A sole voter still serves reads.
+    pub(in crate::engine) fn lack_space(&self) -> bool {
+        let is_full = self.voters().any(|voter| voter.lacks_space);
+        is_full
+            && self.voters().count() > 1
+            && self.can_tell_unreachable()
+            && !Self::have_quorum(self.voters())
+    }
+
     /// Returns true if a majority of these voters can store new entries.
     pub(in crate::engine) fn have_quorum<'a>(voters: impl Iterator<Item = &'a MemberView>) -> bool {
         let (mut all, mut up) = (0_usize, 0_usize);

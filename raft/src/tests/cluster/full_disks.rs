@@ -52,6 +52,38 @@ fn follower_without_space_is_not_ready_and_does_not_count() {
     });
 }
 
+#[test]
+fn no_replica_is_ready_while_a_majority_is_full() {
+    each_seed(0..2, |seed| async move {
+        let mut sim = Simulation::new(seed, 3);
+        sim.start_all().await;
+        let leader = sim.wait_ready(LONG).await;
+        let with_space = if seed == 0 {
+            leader
+        } else {
+            follower(&sim, &leader)
+        };
+        let full: Vec<_> = sim
+            .names()
+            .into_iter()
+            .filter(|name| *name != with_space)
+            .collect();
+        for name in &full {
+            sim.engine(name).disk.set_available(10);
+        }
+        sim.wait_until("no replica is ready", Duration::from_secs(5), |sim| {
+            sim.names()
+                .iter()
+                .all(|name| sim.status(name).not_ready.is_some())
+        })
+        .await;
+        for name in &full {
+            sim.engine(name).disk.set_available(1 << 30);
+        }
+        sim.wait_ready(LONG).await;
+    });
+}
+
 async fn execute(sim: &Simulation, name: &str, proposal: Proposal) {
     let written = sim.call(name, |engine| {
         Box::pin(async move { engine.execute(proposal, LONG).await })
