@@ -40,7 +40,7 @@ fn random_stories_that_need_each_safeguard_keep_all_properties() {
         (4, &[AbandonedPut, Decommission]),
         // Ordered reports and verification; either one is enough.
         (
-            10,
+            15,
             &[SlowInventories, ChangeFactor, DelayedMessages, DuplicatedMessages],
         ),
         // Only one process has an id.
@@ -48,13 +48,13 @@ fn random_stories_that_need_each_safeguard_keep_all_properties() {
         // Nodes at one address count once.
         (3, &[SharedAddress]),
         // Verification.
-        (2, &[BitRot, ChangeFactor]),
+        (0, &[BitRot, ChangeFactor]),
         // Audits.
         (2, &[Unreachable, Delete]),
         // Unknown chunks need approval.
         (0, &[OtherCluster]),
         // Rollbacks are detected.
-        (3, &[Rollback]),
+        (0, &[Rollback]),
         // A drain covers more than stored copies.
         (3, &[ReadOnlyDisk, Decommission]),
     ];
