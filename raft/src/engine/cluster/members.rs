@@ -81,7 +81,7 @@ impl Members {
         self.leader_for >= self.contact_timeout
     }
 
-    /// Returns true if so many of several voters are full that the others are no majority. A sole voter still serves reads.
+    /// Returns true if a voter is full and the others are no majority. A sole voter still serves reads.
     pub(in crate::engine) fn lack_space(&self) -> bool {
         let is_full = self.voters().any(|voter| voter.lacks_space);
         is_full
