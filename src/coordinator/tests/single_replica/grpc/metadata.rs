@@ -65,7 +65,7 @@ async fn client_deadline_is_enforced() {
     let mut client = replica.client();
     let never = [("consistency", "local"), ("at-least", "1000000")];
     let mut request = with(wire::ListNodesRequest::default(), &never);
-    request.set_timeout(Duration::from_millis(300));
+    request.set_timeout(Duration::from_secs(1));
     let status = client.list_nodes(request).await.unwrap_err();
     assert_eq!(status.code(), Code::DeadlineExceeded, "{status}");
     assert!(
