@@ -230,7 +230,7 @@ async fn incomplete_rows_are_rejected_and_deleted() {
 
     // Servers do not mistake the directory for an empty one. Another import starts over.
     let server = try_start(disk.clone()).await.err().unwrap().to_string();
-    assert!(server.contains("run `coordinator import` again"), "{server}");
+    assert!(server.contains("run `coordinator import` or"), "{server}");
     let export = StoppedReplica::open(&disk).err().unwrap();
     assert!(matches!(export, StoreError::Importing { .. }), "{export}");
     let recovery = recover_files(&disk, &options((), timing()).peer, false)

@@ -83,7 +83,7 @@ async fn recovered_replica_forms_new_cluster_isolated_from_old_one() {
     )
     .await;
     assert!(
-        reason.contains("delete"),
+        reason.contains("move its data away"),
         "the message does not say what to do: {reason}"
     );
     until("the new cluster logs the replica of the old one", async || {
