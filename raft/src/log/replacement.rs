@@ -18,19 +18,15 @@ use crate::error::StoreError;
 /// # Errors
 /// The reason why the files cannot be replaced.
 pub(crate) fn replace_data<R: AsyncRuntime, D: Disk>(disk: &D, cluster_id: &str) -> Result<(), StoreError> {
-    if disk.journal(JournalKind::Log)?.is_some() {
-        // It is outdated. Without the journal, it would count as the log.
+    let has_journal = disk.journal(JournalKind::Log)?.is_some();
+    if has_journal {
+        // It is outdated.
         disk.remove(DatabaseKind::Log)?;
-        disk.sync_directory()?;
-        if disk.journal(JournalKind::Damaged)?.is_some() {
-            disk.remove_journal(JournalKind::Log)?;
-        } else {
-            disk.rename_journal(JournalKind::Log, JournalKind::Damaged)?;
-        }
     } else {
         replace(disk, DatabaseKind::Log, DatabaseKind::DamagedLog)?;
     }
     disk.sync_directory()?;
+    // This fails on a full disk. The journal takes precedence until it is gone, and may be all that names the cluster.
     let database = open_database(disk, DatabaseKind::Log, CACHE_BYTES)?;
     Identity {
         cluster_id: cluster_id.to_owned(),
@@ -38,6 +34,15 @@ pub(crate) fn replace_data<R: AsyncRuntime, D: Disk>(disk: &D, cluster_id: &str)
     }
     .create(&database)?;
     drop(database);
+    if has_journal {
+        disk.sync_directory()?;
+        if disk.journal(JournalKind::Damaged)?.is_some() {
+            disk.remove_journal(JournalKind::Log)?;
+        } else {
+            disk.rename_journal(JournalKind::Log, JournalKind::Damaged)?;
+        }
+        disk.sync_directory()?;
+    }
     replace_state(disk)
 }
 

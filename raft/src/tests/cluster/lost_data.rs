@@ -183,13 +183,20 @@ fn replica_with_a_damaged_log_keeps_its_data_while_there_is_no_leader() {
 
 #[test]
 fn replacement_of_lost_data_survives_power_cuts_at_every_step() {
-    each_seed(0..1, |seed| async move {
+    each_seed(0..2, |seed| async move {
         let (mut sim, leader) = ready_with_journals(seed).await;
         let victim = follower(&sim, &leader);
         let old = sim.raft_id(&victim);
         sim.crash(&victim, Crash::Kill);
         let vote = sim.safety_checker().vote_of(old);
-        damage_journal(sim.disk(&victim));
+        if seed == 0 {
+            damage_journal(sim.disk(&victim));
+        } else {
+            // Then only the log names the cluster.
+            let state = sim.disk(&victim).open(DatabaseKind::State).unwrap();
+            state.set_len(5_000).unwrap();
+            state.sync_data().unwrap();
+        }
         let damaged = sim.disk(&victim).copy();
         let mut changes = 0;
         loop {
