@@ -282,7 +282,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
                 .map(|voter| voter.peer.name.as_str())
                 .collect();
             return Err(refused(format!(
-                "too few of the {} remaining voters answer and have disk space; start {} first",
+                "too few of the {} remaining voters answer and have disk space; start {} or free space there",
                 remaining.len(),
                 unreachable.join(", ")
             )));

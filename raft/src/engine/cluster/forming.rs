@@ -323,7 +323,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
             if let Some(rival) = rival_of(&own, &others) {
                 let problem = format!(
                     "{} belongs to another cluster, {}, so this replica does not start its own; restore a backup on only one \
-                     replica; move the data of this one away so that it joins, or move that of all others away and restart all",
+                     replica; move the data of this one away so that it joins, or move that of all others away and restart all, which gives up their writes",
                     rival.name, rival.cluster_id
                 );
                 if let Err(error) = self.disk.open(DatabaseKind::Yielded) {

@@ -84,10 +84,7 @@ impl Members {
     /// Returns true if a voter is full and the others are no majority. A sole voter still serves reads.
     pub(in crate::engine) fn lack_space(&self) -> bool {
         let is_full = self.voters().any(|voter| voter.lacks_space);
-        is_full
-            && self.voters().count() > 1
-            && self.can_tell_unreachable()
-            && !Self::have_quorum(self.voters())
+        is_full && self.voters().count() > 1 && !Self::have_quorum(self.voters())
     }
 
     /// Returns true if a majority of these voters can store new entries.
@@ -253,6 +250,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
             return DescribeReply::default();
         }
         let lacks_quorum = self.stalls.is_lasting()
+            || members.lack_space()
             || members.can_tell_unreachable() && !Members::have_quorum(members.voters());
         let members = members.all.into_iter().map(|member| MemberReport {
             raft_id: member.id,
