@@ -20,13 +20,14 @@ use crate::error::StoreError;
 pub(crate) fn replace_data<R: AsyncRuntime, D: Disk>(disk: &D, cluster_id: &str) -> Result<(), StoreError> {
     let has_journal = disk.journal(JournalKind::Log)?.is_some();
     if has_journal {
-        // It is outdated.
+        // A database beside a journal is outdated.
         disk.remove(DatabaseKind::Log)?;
     } else {
         replace(disk, DatabaseKind::Log, DatabaseKind::DamagedLog)?;
     }
     disk.sync_directory()?;
-    // This fails on a full disk. The journal takes precedence until it is gone, and may be all that names the cluster.
+    // The new log comes first: creating it fails on a full disk, and the journal may have the only record of the cluster id.
+    // A start ignores this database while the journal exists.
     let database = open_database(disk, DatabaseKind::Log, CACHE_BYTES)?;
     Identity {
         cluster_id: cluster_id.to_owned(),

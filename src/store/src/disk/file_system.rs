@@ -62,7 +62,7 @@ impl FileSystem for LocalFileSystem {
     }
 
     fn revision(&self, path: &Path) -> io::Result<u64> {
-        // Unlike the time of modification, `cp -p` cannot keep this one.
+        // Uses ctime, because `cp -p` can preserve mtime.
         let found = fs::metadata(path)?;
         let revision = (found.ino(), found.len(), found.ctime(), found.ctime_nsec());
         Ok(BuildHasherDefault::<DefaultHasher>::default().hash_one(revision))
