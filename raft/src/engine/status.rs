@@ -116,7 +116,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         let lacks_quorum = if members.leads {
             members.lack_space()
         } else {
-            self.member_reports.lacks_quorum()
+            self.member_reports.had_quorum() == Some(false)
         };
         if self.stalls.is_lasting() || lacks_quorum {
             return Some(
@@ -148,7 +148,8 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
             }
             Some(_) => {}
         }
-        None
+        let is_unknown = !members.leads && self.member_reports.had_quorum().is_none();
+        is_unknown.then(|| "waiting for the first report of the leader".to_owned())
     }
 
     /// Returns why this replica has no working leader, or `None` if it has one.

@@ -13,7 +13,11 @@ const MAX_REPORT_AGE: Duration = Duration::from_secs(3);
 
 /// The last report of the leader.
 #[derive(Debug)]
-pub(in crate::engine) struct MemberReports<I>(Mutex<Option<LeaderReport<I>>>);
+pub(in crate::engine) struct MemberReports<I> {
+    latest: Mutex<Option<LeaderReport<I>>>,
+    /// Whether the last leader that has told could commit. It outlasts elections, which free no disk.
+    had_quorum: Mutex<Option<bool>>,
+}
 
 #[derive(Debug)]
 struct LeaderReport<I> {
@@ -27,7 +31,10 @@ struct LeaderReport<I> {
 
 impl<I> Default for MemberReports<I> {
     fn default() -> Self {
-        Self(Mutex::new(None))
+        Self {
+            latest: Mutex::new(None),
+            had_quorum: Mutex::new(None),
+        }
     }
 }
 
@@ -42,18 +49,31 @@ impl<I: Instant> MemberReports<I> {
         self.read(|latest| Some(latest.lacks_quorum)) == Some(true)
     }
 
+    /// Returns whether the last leader could commit. `None` until one has told.
+    pub(in crate::engine) fn had_quorum(&self) -> Option<bool> {
+        *self.had_quorum.lock()
+    }
+
+    /// Records whether the leader can commit, also if it is this replica.
+    pub(super) fn record_quorum(&self, has_quorum: bool) {
+        *self.had_quorum.lock() = Some(has_quorum);
+    }
+
     /// Returns the report of the leader's service. `None` if there is no recent one.
     pub(in crate::engine) fn of_service(&self) -> Option<Arc<[u8]>> {
         self.read(|latest| (!latest.of_service.is_empty()).then(|| Arc::clone(&latest.of_service)))
     }
 
     fn read<T>(&self, read: impl FnOnce(&LeaderReport<I>) -> Option<T>) -> Option<T> {
-        let latest = self.0.lock();
+        let latest = self.latest.lock();
         let is_recent = |latest: &&LeaderReport<I>| latest.received.elapsed() < MAX_REPORT_AGE;
         latest.as_ref().filter(is_recent).and_then(read)
     }
 
     pub(super) fn store(&self, reply: DescribeReply) {
+        if !reply.members.is_empty() {
+            self.record_quorum(!reply.lacks_quorum);
+        }
         let members = reply.members.into_iter().map(|report| {
             let MemberReport {
                 raft_id,
@@ -69,6 +89,6 @@ impl<I: Instant> MemberReports<I> {
             lacks_quorum: reply.lacks_quorum,
             of_service: reply.report.into(),
         };
-        *self.0.lock() = Some(latest);
+        *self.latest.lock() = Some(latest);
     }
 }

@@ -252,6 +252,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         let lacks_quorum = self.stalls.is_lasting()
             || members.lack_space()
             || members.can_tell_unreachable() && !Members::have_quorum(members.voters());
+        self.member_reports.record_quorum(!lacks_quorum);
         let members = members.all.into_iter().map(|member| MemberReport {
             raft_id: member.id,
             in_contact: member.in_contact,

@@ -77,6 +77,15 @@ fn no_replica_is_ready_while_a_majority_is_full() {
                 .all(|name| sim.status(name).not_ready.is_some())
         })
         .await;
+        sim.stop(&with_space).await;
+        sim.start(&with_space).await;
+        for _ in 0..500 {
+            assert!(
+                sim.status(&with_space).not_ready.is_some(),
+                "ready after a restart"
+            );
+            sim.advance(Duration::from_millis(20)).await;
+        }
         for name in &full {
             sim.engine(name).disk.set_available(1 << 30);
         }
