@@ -74,9 +74,16 @@ impl RestoreCommand {
                 output.note("this backup may lack acknowledged writes, because its replica had no leader");
             }
             output.note(&format!(
-                "restoring {} of {}",
+                "restoring {} of {}{}",
                 display::escaped(&backup.name),
-                display::timestamp(backup.created_at())
+                display::timestamp(backup.created_at()),
+                backup
+                    .description
+                    .as_ref()
+                    .map_or_else(String::new, |description| format!(
+                        ", with {} files",
+                        description.files
+                    ))
             ));
             let source = Source::new(read(&store, backup)?, backup.bytes);
             return import_rows(config, source, output).await;
@@ -139,7 +146,18 @@ fn doubt_about_newest(backups: &[StoredBackup]) -> Option<(&StoredBackup, String
     let mut verified = backups
         .iter()
         .filter_map(|backup| Some((backup, backup.description.as_ref()?)));
-    let (_, newest) = verified.next()?;
+    let (chosen, newest) = verified.next()?;
+    // Without a description, only the size tells. A few files hardly show in it.
+    let is_larger = |other: &&StoredBackup| {
+        other.description.is_none() && (newest.files == 0 || other.bytes / 2 > chosen.bytes)
+    };
+    if let Some(other) = backups.iter().find(is_larger) {
+        let reason = format!(
+            "may have more than its {} files, and has no readable description",
+            newest.files
+        );
+        return Some((other, reason));
+    }
     let mut clusters = BTreeSet::from([&newest.cluster_id]);
     verified.find_map(|(backup, earlier)| {
         // A coordinator that lost its disk starts a new, empty cluster. A restored one has a new id too, but its files.
@@ -219,6 +237,11 @@ mod tests {
             let backups = [newest, ("a", 20, 50, false), ("a", 900, 40, false)].map(backup);
             assert_eq!(find(&backups, LATEST).is_err(), is_refused, "{newest:?}");
             assert!(find(&backups, &backups[0].name).is_ok());
+        }
+        for (files, bytes, is_refused) in [(0, 100, true), (5, 300, true), (5, 150, false)] {
+            let mut backups = [("restarted", files, 3, false), ("a", 20, 50, false)].map(backup);
+            (backups[0].bytes, backups[1].bytes, backups[1].description) = (100, bytes, None);
+            assert_eq!(find(&backups, LATEST).is_err(), is_refused, "{files} {bytes}");
         }
         for (origins, is_refused) in [(&["y", "z"][..], false), (&[], false), (&["drill"], true)] {
             let mut backups = [("recovered", 20, 60, false), ("a", 20, 50, false)].map(backup);
