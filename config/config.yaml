@@ -72,8 +72,10 @@ coordinator:
   repair_delay: 15m
   repair_delay_few: 3m
   repair_delay_last: 1m
-  # Time for which unreferenced chunks are kept before nodes delete them.
+  # Time for which unreferenced chunks are kept before nodes delete them. Deleted files can be restored for as long.
   gc_grace: 1h
+  # Time after which an upload expires if its client does not renew it.
+  upload_timeout: 24h
   # Repair stops if more than this share of the active nodes falls silent together.
   brake_ratio: 0.3
   # Time for which surplus replicas of a chunk are kept, for example after a lost node returned.

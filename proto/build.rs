@@ -8,6 +8,35 @@ use prost::Message as _;
 /// Trailing comment of the messages that the REST API sends as JSON, with the same fields.
 const JSON_MARKER: &str = "JSON";
 
+/// The same for messages that the REST API receives. Their fields are optional.
+const REQUEST_MARKER: &str = "JSON request";
+
+/// Examples of request bodies, for the OpenAPI description.
+const EXAMPLES: [(&str, &str); 5] = [
+    (
+        "BeginUploadsRequest",
+        r#"{"uploads": [{"file_id": "docs/note.txt", "file_name": "note.txt", "file_size": 5,
+            "file_hash": "ea8f163db38682925e4491c5e58d4bb3506ef8c14eb78a86e908c5624a67200f",
+            "chunks": [{"hash": "ea8f163db38682925e4491c5e58d4bb3506ef8c14eb78a86e908c5624a67200f", "size": 5}]}]}"#,
+    ),
+    (
+        "CommitUploadsRequest",
+        r#"{"uploads": [{"file_id": "docs/note.txt", "upload_id": "5f0c2a91d3b84e67a1c09d7e3b2f6a48"}]}"#,
+    ),
+    (
+        "AbortUploadRequest",
+        r#"{"file_id": "docs/note.txt", "upload_id": "5f0c2a91d3b84e67a1c09d7e3b2f6a48"}"#,
+    ),
+    (
+        "RestoreFileRequest",
+        r#"{"file_id": "docs/note.txt", "version": "01a3185c50007be41d09"}"#,
+    ),
+    (
+        "SetPolicyRequest",
+        r#"{"prefix": "docs/", "copies": 4, "keep_deleted": "30d", "quota": 1000000000}"#,
+    ),
+];
+
 /// Field number of the messages in a file descriptor.
 const MESSAGE_TYPE: i32 = 4;
 
@@ -49,8 +78,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         // Removed, because comments become documentation.
         let marker = location
             .trailing_comments
-            .take_if(|text| text.trim() == JSON_MARKER);
-        let (Some(_), &[MESSAGE_TYPE, index]) = (marker, location.path.as_slice()) else {
+            .take_if(|text| [JSON_MARKER, REQUEST_MARKER].contains(&text.trim()));
+        let (Some(marker), &[MESSAGE_TYPE, index]) = (marker, location.path.as_slice()) else {
             continue;
         };
         let message = &file.message_type[usize::try_from(index)?];
@@ -59,8 +88,17 @@ fn main() -> Result<(), Box<dyn Error>> {
             &path,
             "#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]",
         );
+        if let Some((_, example)) = EXAMPLES.iter().find(|(name, _)| *name == message.name()) {
+            builder = builder.message_attribute(&path, format!("#[schema(examples(json!({example})))]"));
+        }
+        if message.name() == "SetPolicyRequest" {
+            // A misspelled dry run must not take effect.
+            builder = builder.message_attribute(&path, "#[serde(deny_unknown_fields)]");
+        }
         for field in &message.field {
-            if !KEY_FIELDS.contains(&format!("{}.{}", message.name(), field.name()).as_str()) {
+            if marker.trim() == REQUEST_MARKER {
+                builder = builder.field_attribute(format!("{path}.{}", field.name()), "#[serde(default)]");
+            } else if !KEY_FIELDS.contains(&format!("{}.{}", message.name(), field.name()).as_str()) {
                 let path = format!("{path}.{}", field.name());
                 builder = builder.field_attribute(path, "#[serde(default)] #[schema(required)]");
             }

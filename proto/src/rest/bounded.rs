@@ -28,6 +28,14 @@ macro_rules! components {
 components! {
     /// The id of a node, file or chunk.
     Id
+    /// The id of a file that may have been uploaded.
+    FileId
+    /// The start of the ids of files.
+    FilePrefix
+    /// The position of a page in a list of files.
+    FilePageToken
+    /// The position of a page in a list of uploads or deleted files.
+    StagedPageToken
     /// An id, or an empty string for none.
     OptionalId
     /// A hash computed by the client.

@@ -144,7 +144,12 @@ impl<D: Disk> Importer<D> {
         self.latest = self.latest.max(row.latest_time());
         let is_late = matches!(
             row,
-            Row::Sharer(..) | Row::Release(..) | Row::Request(..) | Row::Task(..) | Row::Token(..)
+            Row::Sharer(..)
+                | Row::Release(..)
+                | Row::Request(..)
+                | Row::Task(..)
+                | Row::Token(..)
+                | Row::Policy(..)
         );
         if is_late {
             self.write_staged()?;
@@ -159,6 +164,7 @@ impl<D: Disk> Importer<D> {
             Row::Request(key, row) => Mutation::PutRequest(key, row),
             Row::Task(node, chunk, row) => Mutation::PutTask(node, chunk, row),
             Row::Token(id, row) => Mutation::PutToken(id, row),
+            Row::Policy(prefix, row) => Mutation::PutPolicy(prefix, row),
         };
         self.pending.push(mutation);
         self.write_pending(1_000)

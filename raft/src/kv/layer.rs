@@ -37,11 +37,13 @@ pub(crate) enum Table {
     Tokens,
     /// Segments by the nodes of their replicas.
     NodeIndex,
+    /// Policies of files, by prefix.
+    Policies,
 }
 
 impl Table {
     /// All tables in the order in which they are written.
-    pub(crate) const ALL: [Self; 14] = [
+    pub(crate) const ALL: [Self; 15] = [
         Self::Meta,
         Self::Nodes,
         Self::Beats,
@@ -56,6 +58,7 @@ impl Table {
         Self::Usage,
         Self::Tokens,
         Self::NodeIndex,
+        Self::Policies,
     ];
 
     /// Converts a number, as from `table as u8`.
@@ -79,6 +82,7 @@ impl Table {
             Self::Usage => "usage",
             Self::Tokens => "tokens",
             Self::NodeIndex => "node_index",
+            Self::Policies => "policies",
         }
     }
 

@@ -177,7 +177,8 @@ impl SegmentChanges {
         };
         let old = segment.record(id).ok_or_else(missing)?;
         let before = segment.to_row(old, registry)?;
-        let record = segment.to_record(id, row, registry)?;
+        let mut record = segment.to_record(id, row, registry)?;
+        record.keep_place_of(old, &before);
         counts.usages.remove(old);
         counts.usages.add(&record);
         for entry in &mut segment.entries {
@@ -220,7 +221,8 @@ impl SegmentChanges {
 
     /// Writes all changed segments, and deletes the empty ones.
     pub(super) fn write(self, tables: &mut LayeredTables, index: &NodeIndex) -> Result<(), StoreError> {
-        for (segment_key, segment) in self.segments {
+        for (segment_key, mut segment) in self.segments {
+            segment.follow_commit();
             index.update(tables, segment_key, &segment)?;
             if segment.entries.is_empty() {
                 tables.delete(Table::Segments, &segment_key.to_bytes());

@@ -3,7 +3,7 @@
 use std::ops::Bound;
 
 use zephyrfs_core::id::RequestId;
-use zephyrfs_core::row::Row;
+use zephyrfs_core::row::{PolicyRow, Row};
 
 use super::registry::Registry;
 use super::{chunks, decode, files, sharers, tasks, text_key};
@@ -63,7 +63,20 @@ pub(super) fn rows<'a>(
         .chain(releases)
         .chain(requests)
         .chain(tasks)
-        .chain(tokens))
+        .chain(tokens)
+        .chain(policies(tables)?.map(|policy| policy.map(|(prefix, row)| Row::Policy(prefix, row)))))
+}
+
+pub(super) fn policies(
+    tables: &LayeredTables,
+) -> Result<impl Iterator<Item = Result<(String, PolicyRow), StoreError>> + Send + '_, StoreError> {
+    Ok(tables.range(Table::Policies, ALL_KEYS)?.map(|pair| {
+        let (prefix, value) = pair?;
+        Ok((
+            text_key(Table::Policies, &prefix)?.to_owned(),
+            decode(Table::Policies, &value)?,
+        ))
+    }))
 }
 
 fn chunks_of(pair: Result<Pair, StoreError>, registry: &Registry) -> Result<Vec<Row>, StoreError> {

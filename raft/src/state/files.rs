@@ -6,7 +6,7 @@ use std::ops::Bound;
 use serde::{Deserialize, Serialize};
 use zephyrfs_core::event::PreviousFile;
 use zephyrfs_core::id::{ChunkId, ContentHash, FileId, NodeId};
-use zephyrfs_core::row::{ChunkRow, FileChunk, FileRow};
+use zephyrfs_core::row::{AppliedPolicies, Attributes, ChunkRow, FileChunk, FileRow};
 use zephyrfs_core::units::{ByteSize, Timestamp};
 
 use super::chunks::{self, IndexEntry, SegmentChanges};
@@ -27,6 +27,10 @@ struct StoredFile {
     created_at: Timestamp,
     handle: u64,
     chunks: u32,
+    #[serde(default, rename = "attributes@10")]
+    attributes: Option<Box<Attributes>>,
+    #[serde(default, rename = "policies@10")]
+    policies: AppliedPolicies,
 }
 
 pub(super) fn load(tables: &LayeredTables, id: &FileId) -> Result<Option<FileRow>, StoreError> {
@@ -60,6 +64,8 @@ fn to_row(tables: &LayeredTables, stored: StoredFile) -> Result<FileRow, StoreEr
         created_at,
         handle,
         chunks,
+        attributes,
+        policies,
     } = stored;
     let mut file_chunks = Vec::with_capacity(chunks as usize);
     for segment in 0..segment_count(chunks) {
@@ -83,6 +89,8 @@ fn to_row(tables: &LayeredTables, stored: StoredFile) -> Result<FileRow, StoreEr
         owner,
         created_at,
         chunks: file_chunks.into(),
+        attributes,
+        policies,
     })
 }
 
@@ -119,6 +127,8 @@ pub(super) fn put(
         owner,
         created_at,
         chunks,
+        attributes,
+        policies,
     } = row;
     let mut stored = StoredFile {
         name: name.clone(),
@@ -126,6 +136,8 @@ pub(super) fn put(
         hash: hash.clone(),
         owner: owner.clone(),
         created_at: *created_at,
+        attributes: attributes.clone(),
+        policies: policies.clone(),
         handle: 0,
         chunks: u32::try_from(chunks.len())
             .map_err(|_| StoreError::corrupt(Table::Files.name(), "too many chunks"))?,

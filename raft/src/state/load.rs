@@ -42,8 +42,9 @@ impl Loader<'_> {
             requests,
             request_expiries,
             tokens,
-            // Part of the header.
+            // The state has them in memory.
             cluster: _,
+            policies: _,
         } = reads;
         let mut view = View::default();
         for id in nodes {

@@ -1,7 +1,7 @@
 //! Stored form of chunks: segments of up to [`SEGMENT_CHUNKS`].
 
 use serde::{Deserialize, Serialize};
-use zephyrfs_core::id::{ChunkId, ContentHash, FileId};
+use zephyrfs_core::id::{ChunkId, ContentHash, FileId, Stage};
 use zephyrfs_core::row::{ChunkRow, Replica, ReplicaState};
 use zephyrfs_core::units::{ByteSize, Timestamp};
 
@@ -79,7 +79,7 @@ impl SegmentEntry {
     /// Returns the chunk's id and its index in this segment's file.
     pub(crate) const fn chunk(&self) -> (&ChunkId, u32) {
         match self {
-            Self::Stored(record) => (&record.id, record.index),
+            Self::Stored(record) => (&record.id, record.listed_index()),
             Self::Reference(id, index) => (id, *index),
         }
     }
@@ -105,6 +105,11 @@ pub(crate) struct Record {
     other_states: Vec<ReplicaState>,
     #[serde(default, rename = "is_lost@7")]
     is_lost: bool,
+    #[serde(default, rename = "needs@10")]
+    needs: Vec<(u32, u32)>,
+    /// Index in the segment's file, if that may still list the chunk although it has a home with another index.
+    #[serde(default, rename = "listed_at@10")]
+    listed_at: Option<u32>,
 }
 
 /// File that the chunk's row names as its home.
@@ -117,6 +122,21 @@ enum Home {
 }
 
 impl Record {
+    const fn listed_index(&self) -> u32 {
+        match self.listed_at {
+            Some(index) => index,
+            None => self.index,
+        }
+    }
+
+    /// Keeps the place of the record that this one replaces, whose row was `before`. A current file stays the home of a chunk
+    /// for as long as it lists it, but an upload or a deleted version need not.
+    pub(super) fn keep_place_of(&mut self, old: &Self, before: &ChunkRow) {
+        if old.listed_at.is_some() || before.stage() > Some(Stage::Current) {
+            self.listed_at = Some(old.listed_index()).filter(|index| *index != self.index);
+        }
+    }
+
     pub(super) const fn size(&self) -> ByteSize {
         self.size
     }
@@ -153,6 +173,21 @@ impl Segment {
         nodes
     }
 
+    /// Passes the segment of a committed upload to its file, so that the records need not repeat the id.
+    pub(super) fn follow_commit(&mut self) {
+        if self.file.stage() != Stage::Upload || self.records().any(|record| record.home == Home::Segment) {
+            return;
+        }
+        self.file = self.file.public();
+        for entry in &mut self.entries {
+            if let SegmentEntry::Stored(record) = entry
+                && matches!(&record.home, Home::Other(file) if *file == self.file)
+            {
+                record.home = Home::Segment;
+            }
+        }
+    }
+
     /// Returns the record of a chunk if this segment contains it.
     pub(crate) fn record(&self, id: &ChunkId) -> Option<&Record> {
         self.records().find(|record| record.id == *id)
@@ -175,6 +210,7 @@ impl Segment {
             unreferenced_since,
             replicas,
             is_lost,
+            needs,
         } = row;
         let states = replicas.iter().map(|replica| replica.state);
         Ok(Record {
@@ -198,6 +234,8 @@ impl Segment {
                 .collect::<Result<_, StoreError>>()?,
             other_states: states.filter(|state| number_of(*state) == OTHER).collect(),
             is_lost: *is_lost,
+            needs: needs.clone(),
+            listed_at: None,
         })
     }
 
@@ -215,6 +253,8 @@ impl Segment {
             replicas,
             other_states,
             is_lost,
+            needs,
+            listed_at: _,
         } = record;
         let mut other_states = other_states.iter().copied();
         Ok(ChunkRow {
@@ -234,6 +274,7 @@ impl Segment {
                 .map(|&stored| decode_replica(stored, &mut other_states, registry))
                 .collect::<Result<_, _>>()?,
             is_lost: *is_lost,
+            needs: needs.clone(),
         })
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use zephyrfs_core::event::{Change, Recorder};
-use zephyrfs_core::row::{ClusterRow, Row};
+use zephyrfs_core::row::{ClusterRow, Policies, Row};
 use zephyrfs_core::store::RowStore;
 use zephyrfs_core::{Dumper, Mutation, ReadSet, View};
 
@@ -24,6 +24,8 @@ pub(crate) struct State {
     tables: LayeredTables,
     registry: Registry,
     usages: Usages,
+    /// Copy of their table, because each write of a file reads them.
+    policies: Policies,
     header: Header,
     /// Last applied entry on disk, and last applied entry of the layer that is being flushed.
     durable: Option<LogIdRecord>,
@@ -39,11 +41,13 @@ impl State {
         let header = Header::load(&tables, path)?;
         let registry = Registry::load(&tables)?;
         let usages = Usages::load(&tables)?;
+        let policies = Policies(dump::policies(&tables)?.collect::<Result<_, _>>()?);
         let durable = header.applied;
         Ok(Self {
             tables,
             registry,
             usages,
+            policies,
             header,
             durable,
             flushing: durable,
@@ -198,6 +202,9 @@ impl RowStore for State {
         if reads.cluster {
             view.cluster = self.header.cluster.clone();
         }
+        if reads.policies {
+            view.policies = self.policies.clone();
+        }
         Ok(view)
     }
 
@@ -206,6 +213,7 @@ impl RowStore for State {
             tables,
             registry,
             usages,
+            policies,
             header,
             ..
         } = self;
@@ -273,6 +281,14 @@ impl RowStore for State {
                     tables.put(Table::Tokens, id.as_bytes(), encode(Table::Tokens, row)?);
                 }
                 Mutation::DeleteToken(id) => tables.delete(Table::Tokens, id.as_bytes()),
+                Mutation::PutPolicy(prefix, row) => {
+                    tables.put(Table::Policies, prefix.as_bytes(), encode(Table::Policies, row)?);
+                    policies.0.insert(prefix.clone(), row.clone());
+                }
+                Mutation::DeletePolicy(prefix) => {
+                    tables.delete(Table::Policies, prefix.as_bytes());
+                    policies.0.remove(prefix);
+                }
                 Mutation::PutCluster(row) => *cluster = Some(ClusterRow::clone(row)),
             }
         }

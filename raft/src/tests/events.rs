@@ -34,7 +34,10 @@ async fn events_after_an_index_are_complete_and_ordered() {
     engine
         .execute(
             super::support::proposal(zephyrfs_core::Command::DeleteFile(
-                zephyrfs_core::command::DeleteFile { file: "f".into() },
+                zephyrfs_core::command::DeleteFile {
+                    file: "f".into(),
+                    keep_for: Default::default(),
+                },
             )),
             TIMEOUT,
         )

@@ -258,6 +258,7 @@ async fn import_keeps_chunks_of_an_unfinished_release() {
     engine.execute(file("f", 2_500), TIMEOUT).await.unwrap();
     let delete = Command::DeleteFile(DeleteFile {
         file: FileId::from("f"),
+        keep_for: Default::default(),
     });
     engine.execute(proposal(delete), TIMEOUT).await.unwrap();
     let rows = rows_in(&engine).await;

@@ -61,6 +61,7 @@ fn put_chunk(number: u64, nodes: &[u64]) -> Mutation {
         unreferenced_since: None,
         replicas: nodes.iter().map(replica).collect(),
         is_lost: false,
+        needs: Vec::new(),
     };
     Mutation::PutChunk(format!("c{number}").into(), row)
 }

@@ -130,12 +130,14 @@ pub(super) fn file(id: &str, chunks: u32) -> Proposal {
         overwrites: false,
         replaces: None,
         repeats: Vec::new(),
+        keep_for: Default::default(),
     }))
 }
 
 pub(super) fn deletion(id: &str) -> Proposal {
     proposal(Command::DeleteFile(zephyrfs_core::command::DeleteFile {
         file: id.into(),
+        keep_for: Default::default(),
     }))
 }
 

@@ -189,6 +189,33 @@ const fn rejected(rejection: &Rejection) -> ErrorStatus {
         Rejection::TokenNotForNode { .. } => {
             failure(Code::PermissionDenied, StatusCode::FORBIDDEN, "forbidden")
         }
+        Rejection::UploadNotFound { .. } => {
+            domain_error(Code::NotFound, StatusCode::NOT_FOUND, "upload not found")
+        }
+        Rejection::VersionNotFound { .. } => {
+            domain_error(Code::NotFound, StatusCode::NOT_FOUND, "version not found")
+        }
+        Rejection::PolicyNotFound { .. } => {
+            domain_error(Code::NotFound, StatusCode::NOT_FOUND, "policy not found")
+        }
+        Rejection::TooFewCopies { .. } => {
+            domain_error(Code::FailedPrecondition, StatusCode::CONFLICT, "too few copies")
+        }
+        Rejection::TooManyPolicies => domain_error(
+            Code::FailedPrecondition,
+            StatusCode::CONFLICT,
+            "too many policies",
+        ),
+        Rejection::QuotaExceeded { .. } => domain_error(
+            Code::ResourceExhausted,
+            StatusCode::INSUFFICIENT_STORAGE,
+            "quota exceeded",
+        ),
+        Rejection::QuotaPending { .. } => retryable(
+            Code::Unavailable,
+            StatusCode::SERVICE_UNAVAILABLE,
+            "quota pending",
+        ),
         Rejection::FileChanged { .. } => {
             failure(Code::Aborted, StatusCode::PRECONDITION_FAILED, "file changed")
         }

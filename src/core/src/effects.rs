@@ -2,7 +2,8 @@
 
 use crate::response::Response;
 use crate::row::{
-    ChunkRow, ClusterRow, FileRow, HeartbeatRow, NodeRow, ReleaseRow, RequestRow, TaskRow, TokenRow,
+    ChunkRow, ClusterRow, FileRow, HeartbeatRow, NodeRow, PolicyRow, ReleaseRow, RequestRow, TaskRow,
+    TokenRow,
 };
 use crate::{id::ChunkId, id::FileId, id::NodeId, id::RequestId};
 
@@ -52,6 +53,10 @@ pub enum Mutation {
     DeleteToken(String),
     /// Writes the state of the whole cluster.
     PutCluster(Box<ClusterRow>),
+    /// Writes a policy.
+    PutPolicy(String, PolicyRow),
+    /// Deletes a policy.
+    DeletePolicy(String),
 }
 
 impl Effects {

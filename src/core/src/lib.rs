@@ -48,7 +48,7 @@ pub use effects::{Effects, Mutation};
 pub use engine::Engine;
 pub use envelope::{Envelope, Idempotency, Proposal};
 pub use rejection::Rejection;
-pub use response::{Placement, Response};
+pub use response::{FileOutcome, Placement, Response, UploadTargets};
 pub use row::{Usage, users};
 pub use silence::SilenceTimer;
 pub use totals::Totals;

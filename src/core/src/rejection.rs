@@ -2,7 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::id::{ChunkId, ContentHash, FileId, NodeId};
+use crate::command::MAX_POLICIES;
+use crate::id::{ChunkId, ContentHash, FileId, NodeId, Stage};
 use crate::units::ByteSize;
 
 /// Reason why a command was rejected. Nothing was changed.
@@ -158,4 +159,76 @@ pub enum Rejection {
         /// Id of the node.
         node: NodeId,
     },
+    /// The upload was committed or aborted, or has expired.
+    #[error("file {file} has no such upload; begin it again")]
+    #[serde(rename = "UploadNotFound@10")]
+    UploadNotFound {
+        /// Id of the file.
+        file: FileId,
+    },
+    /// The version was restored, has expired, or was never kept.
+    #[error(
+        "file {file} has no such deleted version; `coordinator file list --deleted` shows what can be restored"
+    )]
+    #[serde(rename = "VersionNotFound@10")]
+    VersionNotFound {
+        /// Id of the file.
+        file: FileId,
+    },
+    /// A chunk lacks copies for a commit or a restore.
+    #[error("chunk {chunk} has {confirmed} confirmed copies on available nodes, but needs {needed}")]
+    #[serde(rename = "TooFewCopies@10")]
+    TooFewCopies {
+        /// First such chunk.
+        chunk: ChunkId,
+        /// Number of its copies.
+        confirmed: u32,
+        /// Number that each chunk needs.
+        needed: u32,
+    },
+    /// The files below a prefix would be too large.
+    #[error(
+        "{growth} more would exceed the quota of {prefix:?}: {used} of {quota} are used; delete files, or raise the quota"
+    )]
+    #[serde(rename = "QuotaExceeded@10")]
+    QuotaExceeded {
+        /// Prefix of the policy.
+        prefix: String,
+        /// Its quota.
+        quota: ByteSize,
+        /// Size of its files.
+        used: ByteSize,
+        /// Size that the request adds.
+        growth: ByteSize,
+    },
+    /// The usage of a new policy is not known yet.
+    #[error("the files below {prefix:?} are being counted for a new quota; retry in a moment")]
+    #[serde(rename = "QuotaPending@10")]
+    QuotaPending {
+        /// Prefix of the policy.
+        prefix: String,
+    },
+    /// No policy has this prefix.
+    #[error("there is no policy for {prefix:?}; `coordinator policy list` shows the prefixes")]
+    #[serde(rename = "PolicyNotFound@10")]
+    PolicyNotFound {
+        /// Requested prefix.
+        prefix: String,
+    },
+    /// No further policy can be created.
+    #[error("there are {MAX_POLICIES} policies already; remove one first")]
+    #[serde(rename = "TooManyPolicies@10")]
+    TooManyPolicies,
+}
+
+impl Rejection {
+    /// Returns the rejection for a file in any stage that does not exist.
+    pub fn missing(id: &FileId) -> Self {
+        let file = id.public();
+        match id.stage() {
+            Stage::Current => Self::FileNotFound { file },
+            Stage::Upload => Self::UploadNotFound { file },
+            Stage::Deleted => Self::VersionNotFound { file },
+        }
+    }
 }

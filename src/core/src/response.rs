@@ -135,6 +135,63 @@ pub enum Response {
     /// The node was not registered, because a newer process with its id is running.
     #[serde(rename = "NodeInUse@7")]
     NodeInUse,
+    /// The upload has begun, or was renewed.
+    #[serde(rename = "UploadBegun@10")]
+    UploadBegun {
+        /// Nodes for each chunk of the command.
+        chunks: Vec<UploadTargets>,
+    },
+    /// The upload or the deleted version is the current file now.
+    #[serde(rename = "FilePromoted@10")]
+    FilePromoted {
+        /// Difference from the previous file.
+        outcome: FileOutcome,
+    },
+    /// Uploads and deleted versions were discarded.
+    #[serde(rename = "FilesDiscarded@10")]
+    FilesDiscarded {
+        /// Their number.
+        files: u64,
+    },
+    /// A policy was changed or applied.
+    #[serde(rename = "PoliciesChanged@10")]
+    PoliciesChanged,
+}
+
+/// Nodes that a client can use for a chunk of its upload.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UploadTargets {
+    /// Nodes that have confirmed a copy.
+    pub stored: Vec<NodeId>,
+    /// Nodes that should get one.
+    pub assigned: Vec<NodeId>,
+    /// Further nodes can be used soon: they are deleting an old copy, or owe an inventory.
+    pub is_waiting: bool,
+}
+
+/// Effect of a commit or a restore on the current file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FileOutcome {
+    /// There was none.
+    New,
+    /// It had other content.
+    Replaced,
+    /// It had other attributes.
+    Updated,
+    /// It was equal.
+    Unchanged,
+}
+
+impl FileOutcome {
+    /// Returns the name that clients see.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::New => "new",
+            Self::Replaced => "replaced",
+            Self::Updated => "updated",
+            Self::Unchanged => "unchanged",
+        }
+    }
 }
 
 /// Nodes for one chunk.

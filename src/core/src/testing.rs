@@ -249,6 +249,7 @@ impl NewFile {
             overwrites: true,
             replaces: None,
             repeats: Vec::new(),
+            keep_for: Millis::new(0),
         })
     }
 
@@ -322,7 +323,10 @@ pub(crate) fn mark_inactive<const N: usize>(nodes: [&str; N]) -> Command {
 }
 
 pub(crate) fn delete(file: &str) -> Command {
-    Command::DeleteFile(DeleteFile { file: file.into() })
+    Command::DeleteFile(DeleteFile {
+        file: file.into(),
+        keep_for: Millis::new(0),
+    })
 }
 
 /// Continues the release of the chunks of a deleted file, or of the old version of `file`.

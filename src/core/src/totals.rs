@@ -9,9 +9,9 @@ use crate::row::{ChunkRow, NodeRow, NodeStatus, Row, TaskKind};
 pub struct Totals {
     /// Nodes by status, in the order of [`NodeStatus::ALL`].
     nodes: [u64; 4],
-    /// Registered files.
+    /// Current files.
     pub files: u64,
-    /// Chunks that a file references.
+    /// Chunks that a file in any stage references.
     pub chunks: u64,
     /// Chunks that no file references and that are kept for a grace period.
     pub unreferenced_chunks: u64,
@@ -110,10 +110,15 @@ impl Totals {
     pub fn count(&mut self, row: &Row) {
         match row {
             Row::Node(_, node) => self.node_changed(None, node),
-            Row::File(_, _) => self.file_changed(false, true),
+            Row::File(id, _) => self.file_changed(false, id.is_current()),
             Row::Chunk(_, chunk) => self.chunk_changed(None, Some(chunk)),
             Row::Task(_, _, task) => self.task_changed(None, Some(task.kind)),
-            Row::Beat(..) | Row::Sharer(..) | Row::Release(..) | Row::Request(..) | Row::Token(..) => {}
+            Row::Beat(..)
+            | Row::Sharer(..)
+            | Row::Release(..)
+            | Row::Request(..)
+            | Row::Token(..)
+            | Row::Policy(..) => {}
         }
     }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::id::{ChunkId, FileId, NodeId, RequestId};
 use crate::row::Usage;
 use crate::row::{
-    ChunkRow, ClusterRow, FileRow, HeartbeatRow, NodeRow, ReleaseRow, RequestRow, TaskRow, TokenRow,
+    ChunkRow, ClusterRow, FileRow, HeartbeatRow, NodeRow, Policies, ReleaseRow, RequestRow, TaskRow, TokenRow,
 };
 use crate::units::Timestamp;
 
@@ -48,6 +48,8 @@ pub struct ReadSet {
     pub tokens: Vec<String>,
     /// Load the state of the whole cluster.
     pub cluster: bool,
+    /// Load all policies.
+    pub policies: bool,
 }
 
 /// Requested rows that exist, from one consistent state.
@@ -77,6 +79,8 @@ pub struct View {
     pub tokens: BTreeMap<String, TokenRow>,
     /// State of the whole cluster; `None` if no leader has supervised it yet.
     pub cluster: Option<ClusterRow>,
+    /// Policies.
+    pub policies: Policies,
 }
 
 impl View {

@@ -8,7 +8,7 @@ use zephyrfs_core::row::Row;
 
 use crate::error::StoreError;
 use crate::session::Session;
-use crate::tables::{chunks, files, heartbeats, nodes, releases, requests, sharers, tasks, tokens};
+use crate::tables::{chunks, files, heartbeats, nodes, policies, releases, requests, sharers, tasks, tokens};
 
 /// Converts a database row.
 type Read = fn(&PgRow) -> Result<Row, StoreError>;
@@ -19,18 +19,15 @@ pub(crate) async fn dump(
     connection: &mut Session,
     take: &mut (dyn FnMut(Row) -> bool + Send),
 ) -> Result<bool, StoreError> {
-    let has_disks: bool = query_scalar("SELECT to_regclass('node_disks') IS NOT NULL")
-        .fetch_one(&mut *connection)
-        .await?;
-    let node_columns = if has_disks {
+    let node_columns = if has_table(connection, "node_disks").await? {
         nodes::COLUMNS.to_owned()
     } else {
         nodes::columns_without_disks()
     };
-    let has_tokens: bool = query_scalar("SELECT to_regclass('tokens') IS NOT NULL")
-        .fetch_one(&mut *connection)
-        .await?;
-    let tokens = has_tokens.then(|| -> (String, Read) {
+    let policies = has_table(connection, "policies")
+        .await?
+        .then(|| -> (String, Read) { ("prefix, policy FROM policies ORDER BY prefix".to_owned(), policy) });
+    let tokens = has_table(connection, "tokens").await?.then(|| -> (String, Read) {
         (
             format!("{} FROM tokens ORDER BY token_id", tokens::COLUMNS),
             token,
@@ -74,7 +71,7 @@ pub(crate) async fn dump(
             task,
         ),
     ];
-    for (selection, read) in kinds.into_iter().chain(tokens) {
+    for (selection, read) in kinds.into_iter().chain(tokens).chain(policies) {
         let statement = query(AssertSqlSafe(format!("SELECT {selection}")));
         let mut rows = statement.fetch(&mut *connection);
         while let Some(row) = rows.try_next().await? {
@@ -84,6 +81,17 @@ pub(crate) async fn dump(
         }
     }
     Ok(true)
+}
+
+/// An export does not add the tables of later versions.
+async fn has_table(connection: &mut Session, name: &str) -> Result<bool, StoreError> {
+    let exists = query_scalar("SELECT to_regclass($1) IS NOT NULL").bind(name);
+    Ok(exists.fetch_one(connection).await?)
+}
+
+fn policy(row: &PgRow) -> Result<Row, StoreError> {
+    let (prefix, policy) = policies::read(row)?;
+    Ok(Row::Policy(prefix, policy))
 }
 
 fn node_id(row: &PgRow) -> Result<NodeId, StoreError> {

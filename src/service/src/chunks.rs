@@ -2,7 +2,7 @@
 
 use zephyrfs_core::command::{LocationChange, UpdateChunkLocations};
 use zephyrfs_core::engine::At;
-use zephyrfs_core::id::{ChunkId, NodeId};
+use zephyrfs_core::id::{ChunkId, NodeId, Stage};
 use zephyrfs_core::placement::{Purpose, explain};
 use zephyrfs_core::row::{ChunkRow, NodeStatus, ReplicaState};
 use zephyrfs_core::units::AppliedIndex;
@@ -182,7 +182,8 @@ impl Service {
             })
             .collect();
         let value = ChunkExplanation {
-            wanted: self.policy().replication_factor,
+            wanted: u32::try_from(chunk.wanted(self.policy().replication_factor as usize))
+                .unwrap_or(u32::MAX),
             replicas,
             candidates: explain(
                 chunk,
@@ -213,13 +214,16 @@ impl Service {
     }
 }
 
-/// Returns the chunk if it belongs to a file.
+/// Returns the chunk if it belongs to a file or an upload.
 fn require_chunk<'a>(
     view: &'a View,
     id: &ChunkId,
     index: AppliedIndex,
 ) -> Result<&'a ChunkRow, ServiceError> {
-    view.referenced_chunk(id).ok_or_else(|| ServiceError::Rejected {
+    let chunk = view
+        .referenced_chunk(id)
+        .filter(|chunk| chunk.stage() != Some(Stage::Deleted));
+    chunk.ok_or_else(|| ServiceError::Rejected {
         rejection: Rejection::ChunkNotFound { chunk: id.clone() },
         index,
     })

@@ -301,7 +301,8 @@ impl Service {
         deadline: Option<Instant>,
     ) -> Result<String, ServiceError> {
         let health = judge(row, node_map, self.engine.now(), &self.policy().repair());
-        let is_enough = health.missing == 0 && health.sure.len() >= self.policy().replication_factor as usize;
+        let is_enough =
+            health.missing == 0 && health.sure.len() >= row.wanted(self.policy().replication_factor as usize);
         if is_enough && health.has_source && node_map.brake.is_none() {
             // A silent node cannot be given a task.
             let is_foreign = |id| {

@@ -1,12 +1,15 @@
 //! Queries and deletion of files.
 
+use std::time::Instant;
+
 use zephyrfs_core::command::{DeleteFile, DeleteFileIf};
-use zephyrfs_core::engine::At;
-use zephyrfs_core::id::{ChunkId, ContentHash, FileId, NodeId};
-use zephyrfs_core::row::FileRow;
+use zephyrfs_core::engine::{At, Freshness, Page};
+use zephyrfs_core::id::{ChunkId, ContentHash, FileId, NodeId, Stage};
+use zephyrfs_core::row::{FileKind, FileRow};
 use zephyrfs_core::units::{ByteSize, Timestamp};
 use zephyrfs_core::{Command, ReadSet, Rejection, Response, View};
 
+use crate::engine::local_at;
 use crate::engine_error::{inconsistent_state, unexpected_response};
 use crate::error::ServiceError;
 use crate::fingerprint::Fingerprinter;
@@ -62,7 +65,7 @@ impl Service {
         file_id: String,
         context: RequestContext,
     ) -> Result<At<FileDetails>, ServiceError> {
-        let id: FileId = validate::id(&self.limits, "file_id", file_id)?;
+        let id: FileId = validate::id(&self.limits.for_files(), "file_id", file_id)?;
         let reads = ReadSet {
             file_chunks: vec![(id.clone(), usize::MAX)],
             files: vec![id.clone()],
@@ -83,7 +86,7 @@ impl Service {
         Ok(At { index, value })
     }
 
-    /// Deletes a file and releases its chunks.
+    /// Deletes a file. It can be restored for a while if its chunks were stored.
     ///
     /// # Errors
     /// [`ServiceError`]; `Rejected` if the file does not exist.
@@ -105,9 +108,13 @@ impl Service {
         expected_hash: Option<String>,
         context: RequestContext,
     ) -> Result<At<()>, ServiceError> {
-        let file: FileId = validate::id(&self.limits, "file_id", file_id)?;
+        let file: FileId = validate::id(&self.limits.for_files(), "file_id", file_id)?;
         let fingerprint = Fingerprinter::of("delete_file").text(file.as_str());
-        let deletion = DeleteFile { file };
+        self.refresh_cluster_state().await?;
+        let deletion = DeleteFile {
+            file,
+            keep_for: self.keep_for(),
+        };
         let (fingerprint, command) = match expected_hash {
             None => (fingerprint, Command::DeleteFile(deletion)),
             Some(hash) => {
@@ -136,26 +143,78 @@ impl Service {
     /// [`ServiceError`].
     pub async fn list_files(
         &self,
-        FileListQuery { prefix, page }: FileListQuery,
+        FileListQuery {
+            prefix,
+            page,
+            all_kinds,
+        }: FileListQuery,
         context: RequestContext,
     ) -> Result<At<ListPage<FileSummary>>, ServiceError> {
-        let limit = validate::page_size(&self.limits, page.limit)?;
-        let prefix = validate::plain_text("prefix", prefix, self.limits.max_id_length)?;
-        let after: Option<FileId> = decode_token(&self.limits, &page.token)?;
-        let after = after.or_else(|| just_before(&prefix).map(FileId::from));
-        let files = self.engine.files(after, limit, context.freshness);
-        let At { index, value: page } = self.read("the list of files", context.deadline, files).await?;
-        let is_past_prefix = |id: &FileId| !id.as_str().starts_with(&prefix) && *id.as_str() > *prefix;
-        let next = page.next.filter(|id| !is_past_prefix(id));
+        let limits = self.limits.for_files();
+        let limit = validate::page_size(&limits, page.limit)?;
+        let prefix = validate::plain_text("prefix", prefix, limits.max_id_length)?;
+        let after: Option<FileId> = decode_token(&limits, &page.token)?;
+        let files = self.files_below(
+            (Stage::Current, &prefix),
+            after,
+            limit,
+            context.freshness,
+            context.deadline,
+        );
+        let At { index, value: page } = files.await?;
         let items = page.items.into_iter();
         let value = ListPage {
             items: items
-                .filter(|(id, _)| id.as_str().starts_with(&prefix))
+                .filter(|(_, file)| all_kinds || *file.kind() == FileKind::Regular)
                 .map(|(id, file)| FileSummary { id, file })
                 .collect(),
-            next_page_token: next.as_ref().map(|id| encode_token(id.as_str())),
+            next_page_token: page.next.as_ref().map(|id| encode_token(id.as_str())),
         };
         Ok(At { index, value })
+    }
+
+    /// Returns a page of the files in a stage whose public ids start with a prefix.
+    pub(crate) async fn files_below(
+        &self,
+        (stage, prefix): (Stage, &str),
+        after: Option<FileId>,
+        limit: usize,
+        freshness: Freshness,
+        deadline: Option<Instant>,
+    ) -> Result<At<Page<FileId, FileRow>>, ServiceError> {
+        let prefix = format!("{}{prefix}", stage.mark());
+        let read = |after, limit, freshness| {
+            self.read(
+                "the list of files",
+                deadline,
+                self.engine.files(after, limit, freshness),
+            )
+        };
+        let after = after.or_else(|| just_before(&prefix).map(FileId::from));
+        let At {
+            index,
+            value: mut page,
+        } = read(after, limit, freshness).await?;
+        let is_past_prefix = |id: &FileId| !id.as_str().starts_with(&prefix) && *id.as_str() > *prefix;
+        if stage == Stage::Current
+            && page
+                .next
+                .as_ref()
+                .is_some_and(|id| !id.is_current() && !is_past_prefix(id))
+        {
+            // A few ids of clients sort after those of the other stages.
+            page.items.retain(|(id, _)| id.is_current());
+            let left = limit.saturating_sub(page.items.len()).max(1);
+            let rest = read(Some(Stage::AFTER_MARKS.into()), left, local_at(index))
+                .await?
+                .value;
+            page.items.extend(rest.items);
+            page.next = rest.next;
+        }
+        page.next.take_if(|id| is_past_prefix(id));
+        page.items
+            .retain(|(id, _)| id.stage() == stage && id.as_str().starts_with(&prefix));
+        Ok(At { index, value: page })
     }
 }
 

@@ -24,6 +24,7 @@ mod engine_error;
 mod error;
 mod file_batch;
 mod file_owner;
+mod file_policies;
 mod files;
 mod fingerprint;
 mod health;
@@ -47,11 +48,13 @@ mod repair;
 mod request;
 mod reservations;
 mod silent_nodes;
+mod stages;
 mod state;
 mod stored_chunks;
 mod supervision;
 mod tasks;
 mod tokens;
+mod uploads;
 mod validate;
 mod watch;
 mod why;
@@ -64,7 +67,8 @@ pub use deadline::DEFAULT_TIMEOUT;
 pub use deletions::{DeletionDecision, DeletionStatus};
 pub use drains::{DrainStatus, LeftChunk, MAX_NAMED_CHUNKS, NodeStateSet, TooFewNodes};
 pub use error::{InvalidField, ServiceError};
-pub use file_batch::RegisteredFiles;
+pub use file_batch::{FileResults, RegisteredFiles};
+pub use file_policies::{ChangedPolicy, PolicyDetails, PolicyEffect};
 pub use files::{FileChunkDetails, FileDetails, FileSummary};
 pub use health::{FileHealth, Problem, ProblemKind, Severity, StopCheck};
 pub use housekeeping::HousekeepingResult;
@@ -79,14 +83,17 @@ pub use process::NodeProcess;
 pub use registration::RegisteredFile;
 pub use repair::{PassReport, Repair, RepairReport, RepairStatistics, RunningPass};
 pub use request::{
-    ActiveNodesQuery, ChunkDescription, FileListQuery, FileRegistration, HeartbeatReport, LocationUpdate,
-    LocationsQuery, NewToken, NodeListQuery, NodeRegistration, NodeRemoval, NodeStateRequest, PageQuery,
-    ReportedStats, RequestContext, Scope, TaskListQuery, WatchQuery,
+    ActiveNodesQuery, ChunkDescription, FileAttributes, FileListQuery, FileRegistration, FileRestoration,
+    HeartbeatReport, LocationUpdate, LocationsQuery, NewToken, NewUpload, NodeListQuery, NodeRegistration,
+    NodeRemoval, NodeStateRequest, PageQuery, PolicyChange, ReportedStats, RequestContext, Scope,
+    TaskListQuery, UploadCommit, WatchQuery,
 };
+pub use stages::StagedFile;
 pub use state::Service;
 pub use stored_chunks::{ChangeReport, RejectedCopies, VerificationReport};
 pub use tasks::TaskDetails;
 pub use tokens::{CreatedToken, TokenDetails, TokenHolder, TokenText, is_own_token};
+pub use uploads::{BegunUpload, UploadLimits};
 pub use watch::{ChangeDetails, ChangedReplica, CutOff, Watch, WatchItem, Watchers};
 pub use why::{ChunkFacts, NodeFacts, TaskCount, Why, WhyReplica};
 pub use windows::HeartbeatOutcome;

@@ -37,7 +37,19 @@ pub struct Limits {
     pub max_unknown_per_inventory: usize,
 }
 
+/// Bytes of the id of an uploaded file. An entry of a PostgreSQL index holds little more.
+const MAX_PATH_LENGTH: usize = 2_048;
+
 impl Limits {
+    /// Returns the limits for the ids of files that may have been uploaded. These are paths, so they can be longer than others.
+    #[must_use]
+    pub fn for_files(&self) -> Self {
+        Self {
+            max_id_length: self.max_id_length.max(MAX_PATH_LENGTH),
+            ..self.clone()
+        }
+    }
+
     /// Bytes of the idempotency key of a request with several files. The key of each file also contains its position.
     pub const fn max_batch_key_length(&self) -> usize {
         let last_position = self.max_files_per_request.saturating_sub(1);

@@ -50,18 +50,16 @@ impl Service {
     }
 
     /// Selects nodes for chunks of the given sizes; a chunk that fits on no node gets none. Reserves `new_bytes` of
-    /// each chunk on its nodes. Each chunk gets `spare` nodes in addition to the desired number, as replacements for
-    /// nodes that turn out to be unusable.
+    /// each chunk on its nodes. Each chunk gets `wanted` nodes, including replacements for those that turn out to be unusable.
     pub(crate) fn plan_placement(
         &self,
         node_map: &NodeMap,
         nodes: PlanNodes<'_>,
         sizes: &[ByteSize],
         new_bytes: &[ByteSize],
-        spare: usize,
+        wanted: usize,
     ) -> ReservedPlan {
         let policy = self.policy().placement();
-        let wanted = (self.policy().replication_factor as usize).saturating_add(spare);
         let mut ledger = self.reservations.lock();
         let seed = self.ids.seed();
         let plan = node_map

@@ -24,6 +24,8 @@ pub struct Policy {
     pub keep_requests: Duration,
     /// Time for which an unreferenced chunk is kept.
     pub gc_grace: Duration,
+    /// Time after which an upload expires unless it is renewed.
+    pub upload_timeout: Duration,
     /// Time that a node has to finish or renew a task.
     pub node_timeout: Duration,
     /// Time to wait for a silent node before its copies are replaced.
@@ -56,6 +58,7 @@ impl Default for Policy {
             heartbeat_flush: Duration::from_secs(1),
             keep_requests: Duration::from_secs(24 * 60 * 60),
             gc_grace: Duration::from_secs(60 * 60),
+            upload_timeout: Duration::from_secs(24 * 60 * 60),
             node_timeout: Duration::from_secs(30),
             repair_delay: Duration::from_secs(15 * 60),
             repair_delay_few: Duration::from_secs(3 * 60),

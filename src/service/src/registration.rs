@@ -4,10 +4,11 @@
 //! nodes are read again and the selection is repeated.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Instant;
 
 use tracing::debug;
-use zephyrfs_core::command::{ChunkPlan, RegisterFile};
+use zephyrfs_core::command::{ChunkPlan, PromoteFile, RegisterFile};
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::placement::PlanNodes;
@@ -36,6 +37,25 @@ struct KnownChunks {
     max_deleting: usize,
     /// The file gives one of them other content.
     overwrites: bool,
+    /// Number of copies that the file's policy asks for.
+    policy_copies: Option<u32>,
+}
+
+/// A file whose chunks need nodes.
+#[derive(Clone, Copy)]
+pub(crate) struct Placing<'a> {
+    pub(crate) file: &'a ValidFile,
+    /// For an upload: the number of copies that the client has requested.
+    pub(crate) upload_copies: Option<u32>,
+    /// Nodes that get no new copies.
+    pub(crate) avoid: &'a [NodeId],
+}
+
+/// What the selection of nodes was based on.
+pub(crate) struct Placed {
+    pub(crate) node_map: Arc<NodeMap>,
+    /// Number of copies that the file's policy asks for.
+    pub(crate) policy_copies: Option<u32>,
 }
 
 /// Placement of a registered file's chunks.
@@ -63,41 +83,97 @@ impl Service {
             context.scope.check(owner.as_str())?;
         }
         let idempotency = self.idempotency(&context, || fingerprint_of(&file))?;
-        let mut known = self.known_chunks(&file, local(), context.deadline).await?;
-        let mut node_map = self.cached_node_map(context.deadline).await?;
+        let placing = Placing {
+            file: &file,
+            upload_copies: None,
+            avoid: &[],
+        };
+        let (At { index, value }, placed) = self
+            .place_file(placing, Command::RegisterFile, idempotency, context.deadline)
+            .await?;
+        let Response::FileRegistered {
+            mut placements,
+            wanted,
+        } = value
+        else {
+            return Err(unexpected_response("register_file"));
+        };
+        if !file.repeats.is_empty() {
+            placements = file
+                .places()
+                .filter_map(|chunk| placements.get(chunk).cloned())
+                .collect();
+        }
+        let value = RegisteredFile { placements, wanted };
+        let mut registered = At { index, value };
+        if let Some(owner) = file
+            .owner
+            .as_ref()
+            .filter(|owner| placed.node_map.is_active(owner))
+        {
+            self.add_owner(owner, &mut registered, context.deadline).await;
+        }
+        Ok(registered)
+    }
+
+    /// Selects nodes for a file, and proposes the `command` that contains them.
+    pub(crate) async fn place_file(
+        &self,
+        placing: Placing<'_>,
+        command: impl Fn(RegisterFile) -> Command,
+        idempotency: Option<Idempotency>,
+        deadline: Option<Instant>,
+    ) -> Result<(At<Response>, Placed), ServiceError> {
+        let file = placing.file;
+        let mut known = self.known_chunks(file, local(), deadline).await?;
+        let mut node_map = self.cached_node_map(deadline).await?;
         let mut attempts = 1;
         loop {
+            let (registration, reserved) = self.plan_registration(placing, &known, &node_map);
             let result = self
-                .try_register(&file, &known, &node_map, idempotency.clone(), context.deadline)
+                .propose(command(registration), idempotency.clone(), deadline)
                 .await;
-            if attempts == MAX_ATTEMPTS || !should_retry(&result, attempts > 1) {
-                let mut result = self.translate_rejection(&file, result, context.deadline).await;
-                if let Ok(registered) = &mut result
-                    && let Some(owner) = file.owner.as_ref().filter(|owner| node_map.is_active(owner))
-                {
-                    self.add_owner(owner, registered, context.deadline).await;
-                }
-                return result;
+            // If the outcome is unknown, the space may be in use.
+            if !matches!(result, Ok(_) | Err(ServiceError::UnknownOutcome { .. })) {
+                self.release_reservations(&reserved);
             }
-            debug!(file_id = %file.id, tries = attempts, "Selecting nodes for a file again");
-            known = self
-                .known_chunks(&file, Freshness::default(), context.deadline)
-                .await?;
-            node_map = self
-                .fresh_node_map(Freshness::default(), context.deadline)
-                .await?;
-            attempts += 1;
+            let is_freed = match &result {
+                Err(ServiceError::Rejected {
+                    rejection: Rejection::ChunkConflict { chunk, .. },
+                    ..
+                }) => self.free_chunk_id(&file.id, chunk, deadline).await?,
+                _ => false,
+            };
+            if !is_freed && (attempts == MAX_ATTEMPTS || !should_retry(&result, attempts > 1)) {
+                let placed = Placed {
+                    node_map,
+                    policy_copies: known.policy_copies,
+                };
+                return Ok((self.translate_rejection(file, result, deadline).await?, placed));
+            }
+            debug!(file_id = %file.id.public(), tries = attempts, "Selecting nodes for a file again");
+            known = self.known_chunks(file, Freshness::default(), deadline).await?;
+            node_map = self.fresh_node_map(Freshness::default(), deadline).await?;
+            attempts += u32::from(!is_freed);
         }
     }
 
-    async fn try_register(
+    /// Returns the command for a file, and the space that is reserved for it.
+    fn plan_registration(
         &self,
-        file: &ValidFile,
+        Placing {
+            file,
+            upload_copies,
+            avoid,
+        }: Placing<'_>,
         known: &KnownChunks,
         node_map: &NodeMap,
-        idempotency: Option<Idempotency>,
-        deadline: Option<Instant>,
-    ) -> Result<At<RegisteredFile>, ServiceError> {
+    ) -> (RegisterFile, Vec<(NodeId, ByteSize)>) {
+        let needed = upload_copies.map_or(0, |copies| PromoteFile::copies_for(copies, known.policy_copies));
+        let wanted = known
+            .policy_copies
+            .unwrap_or(self.policy().replication_factor)
+            .max(needed);
         let sizes: Vec<_> = file.chunks.iter().map(|chunk| chunk.size).collect();
         let new_bytes: Vec<_> = file
             .chunks
@@ -115,12 +191,18 @@ impl Service {
         let nodes = PlanNodes {
             holder,
             is_eligible: &|node| {
-                file.capability.is_empty() || node_map.has_capability(node, &file.capability)
+                (file.capability.is_empty() || node_map.has_capability(node, &file.capability))
+                    && !avoid.contains(node)
             },
         };
-        let ReservedPlan { plan, reserved } =
-            self.plan_placement(node_map, nodes, &sizes, &new_bytes, known.max_deleting);
-        let command = Command::RegisterFile(RegisterFile {
+        let ReservedPlan { plan, reserved } = self.plan_placement(
+            node_map,
+            nodes,
+            &sizes,
+            &new_bytes,
+            wanted as usize + known.max_deleting,
+        );
+        let command = RegisterFile {
             file: file.id.clone(),
             name: file.name.clone(),
             size: file.size,
@@ -128,32 +210,15 @@ impl Service {
             owner: file.owner.clone(),
             chunks: chunk_plans(file, plan.targets),
             nodes: plan.nodes,
-            wanted: self.policy().replication_factor,
+            wanted,
             max_replicas: self.policy().max_nodes_per_chunk,
             task_time: self.policy().task_time(),
             overwrites: known.overwrites,
             replaces: file.replaces.clone(),
             repeats: file.repeats.clone(),
-        });
-        let result = self.propose(command, idempotency, deadline).await;
-        // If the outcome is unknown, the space may be in use.
-        if !matches!(result, Ok(_) | Err(ServiceError::UnknownOutcome { .. })) {
-            self.release_reservations(&reserved);
-        }
-        let At { index, value } = result?;
-        let Response::FileRegistered { placements, wanted } = value else {
-            return Err(unexpected_response("register_file"));
+            keep_for: self.keep_for(),
         };
-        let placements = if file.repeats.is_empty() {
-            placements
-        } else {
-            let places = file.places();
-            places
-                .filter_map(|chunk| placements.get(chunk).cloned())
-                .collect()
-        };
-        let value = RegisteredFile { placements, wanted };
-        Ok(At { index, value })
+        (command, reserved)
     }
 
     /// Reads the rows of the file's chunks.
@@ -165,12 +230,13 @@ impl Service {
     ) -> Result<KnownChunks, ServiceError> {
         let reads = ReadSet {
             chunks: file.chunks.iter().map(|chunk| chunk.id.clone()).collect(),
+            policies: true,
             ..ReadSet::default()
         };
         let view = self
             .read("the file's chunks", deadline, self.engine.view(reads, freshness))
             .await?;
-        let chunks = view.value.chunks;
+        let (chunks, policy_copies) = (view.value.chunks, view.value.policies.copies(&file.id));
         let context = if chunks.is_empty() {
             None
         } else {
@@ -196,6 +262,7 @@ impl Service {
         Ok(KnownChunks {
             max_deleting,
             overwrites,
+            policy_copies,
             chunks: chunks.into_keys().collect(),
         })
     }
@@ -204,9 +271,9 @@ impl Service {
     async fn translate_rejection(
         &self,
         file: &ValidFile,
-        result: Result<At<RegisteredFile>, ServiceError>,
+        result: Result<At<Response>, ServiceError>,
         deadline: Option<Instant>,
-    ) -> Result<At<RegisteredFile>, ServiceError> {
+    ) -> Result<At<Response>, ServiceError> {
         let Err(ServiceError::Rejected { rejection, index }) = result else {
             return result;
         };
@@ -257,7 +324,7 @@ impl Service {
 }
 
 /// Returns true if selecting nodes again may succeed. `is_fresh` says that the nodes were read for this attempt.
-fn should_retry(result: &Result<At<RegisteredFile>, ServiceError>, is_fresh: bool) -> bool {
+fn should_retry(result: &Result<At<Response>, ServiceError>, is_fresh: bool) -> bool {
     let Err(ServiceError::Rejected { rejection, .. }) = result else {
         return false;
     };
@@ -265,24 +332,7 @@ fn should_retry(result: &Result<At<RegisteredFile>, ServiceError>, is_fresh: boo
         Rejection::PlacementStale { .. } | Rejection::ChunkBeingDeleted { .. } => true,
         // The cached node map may have missed free space.
         Rejection::NoRoom { .. } => !is_fresh,
-        Rejection::NodeNotFound { .. }
-        | Rejection::NodeRemoved { .. }
-        | Rejection::FileNotFound { .. }
-        | Rejection::ChunkNotFound { .. }
-        | Rejection::ChunkConflict { .. }
-        | Rejection::DuplicateChunk { .. }
-        | Rejection::TooManyReplicas { .. }
-        | Rejection::IdempotencyKeyReused { .. }
-        | Rejection::ReleaseFinished
-        | Rejection::CopyBeingDeleted { .. }
-        | Rejection::NotDraining { .. }
-        | Rejection::NodeDrained { .. }
-        | Rejection::FileChanged { .. }
-        | Rejection::TokenNotFound { .. }
-        | Rejection::NodeInUse { .. }
-        | Rejection::OutdatedReport { .. }
-        | Rejection::InventoryNeeded { .. }
-        | Rejection::TokenNotForNode { .. } => false,
+        _ => false,
     }
 }
 
@@ -300,7 +350,7 @@ fn chunk_plans(file: &ValidFile, targets: Vec<Vec<u32>>) -> Vec<ChunkPlan> {
         .collect()
 }
 
-fn fingerprint_of(file: &ValidFile) -> Fingerprint {
+pub(crate) fn fingerprint_of(file: &ValidFile) -> Fingerprint {
     let ValidFile {
         id,
         name,

@@ -1,6 +1,7 @@
 //! The service and the state that its operations share.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use prometheus::IntCounterVec;
 use zephyrfs_core::Engine;
@@ -28,6 +29,8 @@ pub struct Service {
     /// Settings of this replica. [`Service::policy`] returns those in effect.
     pub(crate) configured: Arc<Policy>,
     pub(crate) cluster_state: ClusterState,
+    /// See [`Service::has_stages`].
+    pub(crate) has_stages: AtomicBool,
     pub(crate) backups: Backups,
     pub(crate) ids: IdSource,
     /// Number of proposed commands by name and outcome.
@@ -69,6 +72,7 @@ impl Service {
             limits,
             configured: Arc::new(policy),
             cluster_state: ClusterState::default(),
+            has_stages: AtomicBool::new(false),
             ids,
             commands,
         }

@@ -75,6 +75,7 @@ impl Convert<ChunkDetails> for wire::ChunkDetails {
             .collect();
         let ChunkRow {
             is_lost: _,
+            needs: _,
             hash,
             size,
             created_at,
@@ -89,7 +90,7 @@ impl Convert<ChunkDetails> for wire::ChunkDetails {
             hash: hash.into(),
             size: size.to_wire(),
             index: to_i32(index),
-            file_id: home.map_or_else(String::new, String::from),
+            file_id: home.map_or_else(String::new, |home| home.public().into()),
             stored_at_nodes,
             created_at: created_at.as_unix_seconds(),
         }
@@ -227,6 +228,7 @@ mod tests {
                 replica("stored", ReplicaState::Stored),
             ],
             is_lost: false,
+            needs: Vec::new(),
         };
         let id = ChunkId::from("c");
         let response = wire::GetChunkResponse::success(ChunkDetails { id, chunk });

@@ -116,8 +116,10 @@ impl Convert<wire::ListFilesRequest> for FileListQuery {
             limit,
             page_token,
             prefix,
+            all_kinds,
         } = request;
         Self {
+            all_kinds,
             prefix,
             page: PageQuery {
                 limit: limit.into(),
@@ -151,6 +153,8 @@ impl Convert<FileDetails> for wire::FileRecord {
             owner,
             created_at,
             chunks: _,
+            attributes,
+            policies: _,
         } = file;
         Self {
             file_id: id.into(),
@@ -160,6 +164,7 @@ impl Convert<FileDetails> for wire::FileRecord {
             chunks: chunks.into_iter().map(wire::ChunkRecord::convert).collect(),
             owner_node_id: owner.map_or_else(String::new, String::from),
             created_at: created_at.as_unix_seconds(),
+            attributes: attributes.map(|attributes| (*attributes).converted()),
             last_accessed: last_accessed.as_unix_seconds(),
         }
     }
@@ -194,6 +199,8 @@ impl Convert<FileSummary> for wire::FileSummary {
             owner,
             created_at,
             chunks,
+            attributes,
+            policies: _,
         } = file;
         Self {
             file_id: id.into(),
@@ -203,6 +210,7 @@ impl Convert<FileSummary> for wire::FileSummary {
             chunk_count: to_i64(chunks.len()),
             owner_node_id: owner.map_or_else(String::new, String::from),
             created_at: created_at.as_unix_seconds(),
+            attributes: attributes.map(|attributes| (*attributes).converted()),
         }
     }
 }
@@ -227,6 +235,7 @@ impl Convert<FileDetails> for FileItem {
             owner_node_id,
             created_at,
             last_accessed: _,
+            attributes,
         } = file.converted();
         Self {
             summary: wire::FileSummary {
@@ -237,6 +246,7 @@ impl Convert<FileDetails> for FileItem {
                 chunk_count: to_i64(chunks.len()),
                 owner_node_id,
                 created_at,
+                attributes,
             },
             chunks: Some(chunks),
         }
@@ -320,6 +330,8 @@ mod tests {
                 index: 4,
             }]
             .into(),
+            attributes: None,
+            policies: Default::default(),
         }
     }
 
@@ -385,6 +397,7 @@ mod tests {
             last_accessed: Timestamp::from_millis(3_999),
         });
         let expected = wire::FileRecord {
+            attributes: None,
             file_id: "f".to_owned(),
             file_name: "name".to_owned(),
             file_size: 30,

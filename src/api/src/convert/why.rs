@@ -69,7 +69,7 @@ fn why_chunk(facts: ChunkFacts) -> wire::WhyChunk {
     wire::WhyChunk {
         size: size.to_wire(),
         created_at: created_at.as_unix_seconds(),
-        home: home.map(String::from).unwrap_or_default(),
+        home: home.map(|home| String::from(home.public())).unwrap_or_default(),
         sharers,
         unreferenced_since: seconds(unreferenced_since),
         quarantine_until: seconds(quarantine_until),
@@ -192,7 +192,7 @@ impl Convert<ChunkFacts> for WhyChunk {
         Self {
             size: size.to_wire(),
             created_at: rfc3339(created_at),
-            home: home.map(String::from),
+            home: home.map(|home| String::from(home.public())),
             sharers,
             unreferenced_since: unreferenced_since.map(rfc3339),
             quarantine_until: quarantine_until.map(rfc3339),

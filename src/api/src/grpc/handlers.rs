@@ -9,20 +9,23 @@ use futures::stream::unfold;
 use tokio::time::{Instant, sleep_until};
 use tonic::{Request, Response, Status, Streaming, async_trait};
 use zephyrfs_core::engine::At;
+use zephyrfs_core::id::Stage;
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::coordinator::coordinator_service_server::CoordinatorService;
 use zephyrfs_service::{
-    ChangeReport, ChunkDescription, FileRegistration, NodeStateRequest, RepairChange, Service, Watch,
+    ChangeReport, ChunkDescription, FileRegistration, FileResults, NodeStateRequest, PolicyChange,
+    RepairChange, Service, ServiceError, Watch,
 };
 
 use super::context::{accept, accept_stream, with_state_time};
 use super::heartbeat_streams::{AckStream, HeartbeatStreams};
 use super::inventories::Inventories;
-use super::message_size::{check_readable, fit};
+use super::message_size::{check_readable, check_uploads, fit, max_readable_chunks};
 use super::status::{RpcResult, respond, respond_or_reject, status, stream_with_index, with_index};
 use super::stream_age::{end_of_stream, too_old};
 use crate::convert::{Convert, Converted as _};
 use crate::response_message::{RejectionMessage, ResponseMessage};
+use crate::saturate::to_i64;
 
 /// The RPCs of `CoordinatorService`.
 pub(super) struct Handlers {
@@ -445,11 +448,119 @@ impl CoordinatorService for Handlers {
             |file| check_readable(&file, self.max_message_size).map(|()| FileRegistration::convert(file));
         let files = files.into_iter().map(accepted).collect();
         let registered = self.service.register_files(files, context).await;
-        let registered = registered.map_err(status)?;
-        let index = registered.index();
-        let response = with_index(ResponseMessage::success(registered), index);
-        fit(Ok(response), self.max_message_size)
+        fit(respond_to_files(registered), self.max_message_size)
     }
+
+    async fn get_upload_limits(
+        &self,
+        request: Request<wire::GetUploadLimitsRequest>,
+    ) -> RpcResult<wire::UploadLimits> {
+        let (context, wire::GetUploadLimitsRequest { file_id }) = accept(request)?;
+        let response: Response<wire::UploadLimits> =
+            respond(self.service.upload_limits(file_id, context).await)?;
+        Ok(response.map(|limits| wire::UploadLimits {
+            max_chunks: limits
+                .max_chunks
+                .min(to_i64(max_readable_chunks(self.max_message_size))),
+            ..limits
+        }))
+    }
+
+    async fn begin_uploads(
+        &self,
+        request: Request<wire::BeginUploadsRequest>,
+    ) -> RpcResult<wire::BeginUploadsResponse> {
+        let (context, wire::BeginUploadsRequest { uploads, avoid_nodes }) = accept(request)?;
+        check_uploads(&uploads, self.max_message_size).map_err(status)?;
+        let uploads = uploads.into_iter().map(Convert::convert).collect();
+        respond_to_files(self.service.begin_uploads(uploads, avoid_nodes, context).await)
+    }
+
+    async fn commit_uploads(
+        &self,
+        request: Request<wire::CommitUploadsRequest>,
+    ) -> RpcResult<wire::CommitUploadsResponse> {
+        let (context, wire::CommitUploadsRequest { uploads }) = accept(request)?;
+        let uploads = uploads.into_iter().map(Convert::convert).collect();
+        respond_to_files(self.service.commit_uploads(uploads, context).await)
+    }
+
+    async fn abort_upload(
+        &self,
+        request: Request<wire::AbortUploadRequest>,
+    ) -> RpcResult<wire::AbortUploadResponse> {
+        let (context, wire::AbortUploadRequest { file_id, upload_id }) = accept(request)?;
+        respond_or_reject(self.service.abort_upload(file_id, upload_id, context).await)
+    }
+
+    async fn list_uploads(
+        &self,
+        request: Request<wire::ListFilesRequest>,
+    ) -> RpcResult<wire::ListUploadsResponse> {
+        let (context, message) = accept(request)?;
+        respond(
+            self.service
+                .list_staged(Stage::Upload, message.converted(), context)
+                .await,
+        )
+    }
+
+    async fn list_deleted_files(
+        &self,
+        request: Request<wire::ListFilesRequest>,
+    ) -> RpcResult<wire::ListDeletedFilesResponse> {
+        let (context, message) = accept(request)?;
+        respond(
+            self.service
+                .list_staged(Stage::Deleted, message.converted(), context)
+                .await,
+        )
+    }
+
+    async fn restore_file(
+        &self,
+        request: Request<wire::RestoreFileRequest>,
+    ) -> RpcResult<wire::RestoreFileResponse> {
+        let (context, message) = accept(request)?;
+        respond_or_reject(self.service.restore_file(message.converted(), context).await)
+    }
+
+    async fn set_policy(
+        &self,
+        request: Request<wire::SetPolicyRequest>,
+    ) -> RpcResult<wire::ChangePolicyResponse> {
+        let (context, message) = accept(request)?;
+        respond_or_reject(self.service.change_policy(message.converted(), context).await)
+    }
+
+    async fn remove_policy(
+        &self,
+        request: Request<wire::RemovePolicyRequest>,
+    ) -> RpcResult<wire::ChangePolicyResponse> {
+        let (context, wire::RemovePolicyRequest { prefix, dry_run }) = accept(request)?;
+        respond_or_reject(
+            self.service
+                .change_policy(PolicyChange::removal(prefix, dry_run), context)
+                .await,
+        )
+    }
+
+    async fn list_policies(
+        &self,
+        request: Request<wire::ListPoliciesRequest>,
+    ) -> RpcResult<wire::ListPoliciesResponse> {
+        let (context, wire::ListPoliciesRequest {}) = accept(request)?;
+        respond(self.service.list_policies(context).await)
+    }
+}
+
+/// Responds to a request in which each file has its own result.
+fn respond_to_files<T, M: ResponseMessage<FileResults<T>> + prost::Message>(
+    results: Result<FileResults<T>, ServiceError>,
+) -> RpcResult<M> {
+    let results = results.map_err(status)?;
+    let index = results.index();
+    Ok(with_index(M::success(results), index))
 }
 
 /// Changes, until a status ends the stream.
@@ -480,6 +591,8 @@ macro_rules! rejection_messages {
 }
 
 rejection_messages! {
+    AbortUploadResponse
+    ChangePolicyResponse
     CheckStopResponse
     ClusterChangeResponse
     DeleteFileResponse
@@ -495,6 +608,7 @@ rejection_messages! {
     RegisterNodeResponse
     ReportChunksResponse
     ReportInventoryResponse
+    RestoreFileResponse
     UnregisterNodeResponse
     UpdateChunkLocationsResponse
     WhyResponse

@@ -48,6 +48,30 @@ pub(super) fn check_readable(file: &wire::RegisterFileRequest, max: usize) -> Re
     Err(ServiceError::TooLarge(InvalidField::new("chunks", problem)))
 }
 
+/// Returns the number of chunks of uploads whose responses fit in a message, also when their file is read.
+pub(super) const fn max_readable_chunks(max: usize) -> usize {
+    // Id and hash have 64 digits each.
+    max / (128 + NODE_ID_LENGTH + CHUNK_OVERHEAD)
+}
+
+/// Checks that the response to uploads fits in a message.
+///
+/// # Errors
+/// [`ServiceError::TooLarge`].
+pub(super) fn check_uploads(uploads: &[wire::NewUpload], max: usize) -> Result<(), ServiceError> {
+    let (chunks, limit) = (
+        uploads.iter().map(|upload| upload.chunks.len()).sum::<usize>(),
+        max_readable_chunks(max),
+    );
+    if chunks <= limit {
+        return Ok(());
+    }
+    let problem = format!(
+        "must have at most {limit} chunks together, got {chunks}; use larger chunks, or several requests"
+    );
+    Err(ServiceError::TooLarge(InvalidField::new("uploads", problem)))
+}
+
 /// Removes the last nodes until `excess` bytes are saved.
 fn remove_nodes(nodes: &mut Vec<wire::NodeStatus>, mut excess: usize) {
     while excess > 0

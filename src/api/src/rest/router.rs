@@ -22,8 +22,8 @@ use super::foreign_pages::{Writers, refuse_foreign_pages};
 use super::request::{refuse_unsupported_conditions, set_deadline};
 use super::response::add_leader_header;
 use super::routes::{
-    admin, checks, chunks, cluster, deletions, files, network, node_states, nodes, repair, tasks, tokens,
-    watch, welcome, why,
+    admin, checks, chunks, cluster, deletions, files, network, node_states, nodes, policies, repair, tasks,
+    tokens, uploads, watch, welcome, why,
 };
 use super::slow::follow_request;
 use super::state::{BodyLimits, RestState};
@@ -142,6 +142,8 @@ fn described_routes() -> (Router<RestState>, OpenApi) {
         .merge(nodes::routes())
         .merge(node_states::routes())
         .merge(files::routes())
+        .merge(uploads::routes())
+        .merge(policies::routes())
         .merge(chunks::routes())
         .merge(tasks::routes())
         .merge(watch::routes())

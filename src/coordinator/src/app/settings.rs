@@ -161,6 +161,7 @@ pub(super) fn policy(config: &Config) -> Policy {
         heartbeat_flush: coordinator.heartbeat_flush,
         keep_requests: config.limits.idempotency_ttl,
         gc_grace: coordinator.gc_grace,
+        upload_timeout: coordinator.upload_timeout,
         node_timeout: coordinator.node_timeout,
         repair_delay: coordinator.repair_delay,
         repair_delay_few: coordinator.repair_delay_few,

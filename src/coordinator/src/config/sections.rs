@@ -192,6 +192,8 @@ pub(crate) struct Coordinator {
     pub(crate) repair_delay_last: Duration,
     /// Time that an unreferenced chunk is kept.
     pub(crate) gc_grace: Duration,
+    /// Time after which an upload expires.
+    pub(crate) upload_timeout: Duration,
     /// Fraction of the active nodes, from 0 to 1, that stops repair if more of them fall silent together.
     pub(crate) brake_ratio: f64,
     /// Time that surplus replicas are kept.

@@ -78,7 +78,9 @@ pub(crate) static SETTINGS: &[Setting] = &[
     Setting::new("coordinator.repair_delay_last", "1m", duration(ms(0), MONTH))
         .meaning("repair delay if one replica is left"),
     Setting::new("coordinator.gc_grace", "1h", duration(ms(0), MONTH))
-        .meaning("time that an unreferenced chunk is kept before nodes delete it"),
+        .meaning("time that an unreferenced chunk is kept before nodes delete it, and that a deleted file can be restored unless a policy sets another"),
+    Setting::new("coordinator.upload_timeout", "24h", duration(ms(1_000), MONTH))
+        .meaning("time after which an upload expires if its client does not renew it"),
     Setting::new("coordinator.brake_ratio", "0.3", Kind::Ratio { min: 0.01, max: 1.0 })
         .meaning("repair stops if more than this fraction of the active nodes fall silent together"),
     Setting::new("coordinator.trim_after", "1h", duration(ms(0), MONTH))

@@ -132,7 +132,8 @@ impl AssignReplicas {
                     ReplicaState::Assigned,
                     ReplicaState::Missing,
                 ];
-                count_towards_target(row, view, copy.replaces.as_ref(), context) < self.wanted as usize
+                count_towards_target(row, view, copy.replaces.as_ref(), context)
+                    < row.wanted(self.wanted as usize)
                     && has_source(row, target, &sources, view)
             }
         };

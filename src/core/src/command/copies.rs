@@ -111,6 +111,13 @@ pub(super) fn is_proven_on(node: &NodeRow, row: &ChunkRow, context: &Context) ->
     }
 }
 
+/// Returns true if a stored copy on the node counts for the commit of an upload.
+pub(super) fn is_confirmed_on(node: &NodeRow, row: &ChunkRow) -> bool {
+    node.serves_reads()
+        && !node.disk.has_lost_copy(row.created_at)
+        && !node.disk.has_restored_copy(row.created_at)
+}
+
 /// Returns true if every chunk of a file is certainly stored. Chunks after the first page are only checked if they are
 /// loaded.
 pub(super) fn is_stored(file: &FileRow, view: &View, context: &Context) -> bool {

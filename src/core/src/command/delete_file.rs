@@ -2,26 +2,32 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{PAGE, release};
+use super::draft::{Draft, is_kept};
+use super::release;
 use crate::context::Context;
 use crate::effects::{Effects, Mutation};
 use crate::id::{ContentHash, FileId, RequestId};
 use crate::rejection::Rejection;
 use crate::response::Response;
+use crate::units::Millis;
 use crate::view::{ReadSet, View};
 
-/// Deletes a file and releases its chunks: the first page at once, the rest of a larger file in further commands.
+/// Deletes a file. Its chunks pass to a deleted version, or are released: the first page at once, the rest in further commands.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteFile {
     /// File to delete.
     pub file: FileId,
+    /// Time for which the file can be restored, unless a policy sets another one.
+    #[serde(default, rename = "keep_for@10")]
+    pub keep_for: Millis,
 }
 
 impl DeleteFile {
     pub(super) fn reads(&self) -> ReadSet {
         ReadSet {
             files: vec![self.file.clone()],
-            file_chunks: vec![(self.file.clone(), PAGE)],
+            file_chunks: vec![(self.file.clone(), usize::MAX)],
+            policies: true,
             sharers: Some(vec![self.file.clone()]),
             ..ReadSet::default()
         }
@@ -34,8 +40,19 @@ impl DeleteFile {
             .ok_or_else(|| Rejection::FileNotFound {
                 file: self.file.clone(),
             })?;
+        if is_kept(&self.file, file, self.keep_for, view) {
+            let mut draft = Draft::new(view, context);
+            draft.keep_version(id, &self.file, file);
+            draft.delete_file(&self.file, context.now);
+            return draft.finish(Response::FileDeleted);
+        }
         let mut mutations = vec![Mutation::DeleteFile(self.file.clone())];
         release::begin(id, &self.file, &file.chunks, &[], view, context, &mut mutations);
+        if Draft::is_needed(&self.file, view) {
+            let mut draft = Draft::new(view, context);
+            draft.apply(mutations);
+            return draft.finish(Response::FileDeleted);
+        }
         Ok(Effects {
             mutations,
             response: Response::FileDeleted,

@@ -69,7 +69,7 @@ impl ForgetReplicas {
                 Some(ReplicaState::Deleting) | None => false,
             };
             let stored = count_proven(known, view, context);
-            if is_forgettable && stored >= (self.wanted as usize).max(1) {
+            if is_forgettable && stored >= known.wanted(self.wanted as usize).max(1) {
                 let row = changed.entry(chunk.clone()).or_insert_with(|| known.clone());
                 row.replicas.retain(|replica| replica.node != *node);
                 mutations.push(Mutation::DeleteTask(node.clone(), chunk.clone()));

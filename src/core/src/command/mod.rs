@@ -10,10 +10,14 @@ mod change_token;
 mod copies;
 mod delete_copies;
 mod delete_file;
+mod discard_files;
+mod draft;
 mod expire_nodes;
 mod finish_drains;
 mod forget_expired;
 mod forget_replicas;
+mod policies;
+mod promote_file;
 mod record_heartbeats;
 mod record_inventory;
 mod record_verifications;
@@ -40,14 +44,17 @@ pub use assign_verifications::{AssignVerifications, VerificationPlan};
 pub use change_token::{ChangeToken, TokenChange};
 pub use delete_copies::DeleteCopies;
 pub use delete_file::{DeleteFile, DeleteFileIf};
+pub use discard_files::{DiscardFiles, Lifetimes};
 pub use expire_nodes::ExpireNodes;
 pub use finish_drains::FinishDrains;
 pub use forget_expired::ForgetExpired;
 pub use forget_replicas::ForgetReplicas;
+pub use policies::{ApplyPolicies, ChangePolicy, MAX_POLICIES};
+pub use promote_file::PromoteFile;
 pub use record_heartbeats::{Heartbeat, RecordHeartbeats};
 pub use record_inventory::{HeldChunk, RecordInventory, ReportOrder};
 pub use record_verifications::{RecordVerifications, Verification};
-pub use register_file::{ChunkPlan, RegisterFile, Repeat};
+pub use register_file::{BeginUpload, ChunkPlan, RegisterFile, Repeat};
 pub use register_node::RegisterNode;
 pub use release_chunks::ReleaseChunks;
 pub use renew_tasks::{RenewTasks, TaskRef};
@@ -69,8 +76,8 @@ use crate::next_version::ForgetRequest;
 use crate::rejection::Rejection;
 use crate::view::{ReadSet, View};
 
-/// Maximum number of rows of one kind that a command processes in addition to those that it names. Further commands
-/// process the rest, so that no single command delays the ones behind it for long.
+/// Maximum number of rows of one kind that a command processes in addition to those that it names, or that the
+/// registration of its files named. Further commands process the rest, so that no single command delays the ones behind it for long.
 pub const PAGE: usize = 1_000;
 
 /// A change of the state.
@@ -138,9 +145,24 @@ pub enum Command {
     /// Ends deletions whose proof is outdated.
     #[serde(rename = "RevokeDeletions@7")]
     RevokeDeletions(RevokeDeletions),
+    /// Begins or continues an upload.
+    #[serde(rename = "BeginUpload@10")]
+    BeginUpload(BeginUpload),
+    /// Commits an upload, or restores a deleted version.
+    #[serde(rename = "PromoteFile@10")]
+    PromoteFile(PromoteFile),
+    /// Ends uploads and deleted versions.
+    #[serde(rename = "DiscardFiles@10")]
+    DiscardFiles(DiscardFiles),
+    /// Creates, changes or removes a policy.
+    #[serde(rename = "ChangePolicy@10")]
+    ChangePolicy(ChangePolicy),
+    /// Lets existing files follow the policies.
+    #[serde(rename = "ApplyPolicies@10")]
+    ApplyPolicies(ApplyPolicies),
     /// Deletes a remembered request.
     #[cfg(any(test, feature = "next-version"))]
-    #[serde(rename = "ForgetRequest@10")]
+    #[serde(rename = "ForgetRequest@11")]
     ForgetRequest(ForgetRequest),
 }
 
@@ -175,6 +197,11 @@ impl Command {
             Self::AssignVerifications(command) => command.reads(),
             Self::RecordVerifications(command) => command.reads(),
             Self::RevokeDeletions(command) => command.reads(),
+            Self::BeginUpload(command) => command.reads(),
+            Self::PromoteFile(command) => command.reads(),
+            Self::DiscardFiles(command) => command.reads(),
+            Self::ChangePolicy(_) => ChangePolicy::reads(),
+            Self::ApplyPolicies(command) => command.reads(),
             #[cfg(any(test, feature = "next-version"))]
             Self::ForgetRequest(command) => command.reads(),
         }
@@ -209,6 +236,11 @@ impl Command {
             Self::AssignVerifications(_) => "assign_verifications",
             Self::RecordVerifications(_) => "record_verifications",
             Self::RevokeDeletions(_) => "revoke_deletions",
+            Self::BeginUpload(_) => "begin_upload",
+            Self::PromoteFile(_) => "promote_file",
+            Self::DiscardFiles(_) => "discard_files",
+            Self::ChangePolicy(_) => "change_policy",
+            Self::ApplyPolicies(_) => "apply_policies",
             #[cfg(any(test, feature = "next-version"))]
             Self::ForgetRequest(_) => "forget_request",
         }
@@ -261,6 +293,11 @@ impl Command {
             Self::AssignVerifications(command) => Ok(command.decide(id, view, context)),
             Self::RecordVerifications(command) => Ok(command.decide(id, view, context)),
             Self::RevokeDeletions(command) => Ok(command.decide(view)),
+            Self::BeginUpload(command) => command.decide(id, view, context),
+            Self::PromoteFile(command) => command.decide(id, view, context),
+            Self::DiscardFiles(command) => command.decide(view, context),
+            Self::ChangePolicy(command) => command.decide(id, view),
+            Self::ApplyPolicies(command) => command.decide(view, context),
             #[cfg(any(test, feature = "next-version"))]
             Self::ForgetRequest(command) => Ok(command.decide(view)),
         }

@@ -261,6 +261,7 @@ impl RecordInventory {
                 state: ReplicaState::Stored,
             }],
             is_lost: false,
+            needs: Vec::new(),
         }
     }
 

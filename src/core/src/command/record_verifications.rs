@@ -163,7 +163,7 @@ impl RecordVerifications {
                     !leaving.exchanges_over_http()
                 }
         });
-        good.count() >= (self.wanted as usize).max(1)
+        good.count() >= row.wanted(self.wanted as usize).max(1)
             && row
                 .state_on(id)
                 .is_some_and(|state| state != ReplicaState::Deleting)

@@ -50,7 +50,7 @@ impl StartDeletions {
             // Copies that are being deleted do not count.
             let is_spare = !row.is_referenced()
                 || !can_be_verified(row, view, context)
-                    && count_proven(row, view, context) >= (self.wanted as usize).max(1);
+                    && count_proven(row, view, context) >= row.wanted(self.wanted as usize).max(1);
             if is_spare {
                 started += 1;
                 let told = TaskRow {

@@ -129,7 +129,7 @@ impl TrimCopies {
         };
         !can_be_verified(row, view, context)
             && is_readable(node, view)
-            && others >= (self.wanted as usize).max(1)
+            && others >= row.wanted(self.wanted as usize).max(1)
     }
 }
 

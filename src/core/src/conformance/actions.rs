@@ -9,16 +9,16 @@ use proptest::sample::select;
 
 use super::sample_ids::{self, CHUNK_COUNT, chunk, file, key, node, some_chunk, some_chunks};
 use crate::command::{
-    AssignReplicas, ChangeToken, ChunkPlan, Command, CopyPlan, DeleteFile, DeleteFileIf, FinishDrains,
-    Heartbeat, HeldChunk, LocationChange, NodeStateChange, RecordHeartbeats, RecordInventory, RegisterFile,
-    RegisterNode, Repeat, ReportOrder, ReviewDisks, SetNodeState, TokenChange, UnregisterNode,
-    UpdateChunkLocations, UpdateCluster, WriteOffNodes,
+    AssignReplicas, BeginUpload, ChangePolicy, ChangeToken, ChunkPlan, Command, CopyPlan, DeleteFile,
+    DeleteFileIf, FinishDrains, Heartbeat, HeldChunk, LocationChange, NodeStateChange, RecordHeartbeats,
+    RecordInventory, RegisterFile, RegisterNode, Repeat, ReportOrder, ReviewDisks, SetNodeState, TokenChange,
+    UnregisterNode, UpdateChunkLocations, UpdateCluster, WriteOffNodes,
 };
 use crate::envelope::Idempotency;
-use crate::id::{FileId, NodeId};
+use crate::id::{FileId, NodeId, Stage};
 use crate::row::{
-    AfterDrain, CHUNKS_HTTP, DISK_FAULT, DataSettings, Fingerprint, INCARNATION, NodeStats, READ_ONLY,
-    TaskReason, VERIFIES,
+    AfterDrain, Attributes, CHUNKS_HTTP, DISK_FAULT, DataSettings, FileKind, Fingerprint, INCARNATION,
+    NodeStats, READ_ONLY, TaskReason, VERIFIES,
 };
 use crate::units::{ByteSize, Millis, Timestamp};
 
@@ -27,6 +27,7 @@ const INACTIVE_AFTER: Millis = Millis::new(5_000);
 
 /// A command, or a template that is filled in from the current state.
 #[derive(Debug, Clone)]
+#[expect(clippy::large_enum_variant, reason = "most actions are commands")]
 pub(super) enum Action {
     Command(Command),
     /// Expires nodes that have been silent for this long.
@@ -97,6 +98,24 @@ pub(super) enum Action {
     ConfirmCopies {
         pick: usize,
     },
+    /// Commits an upload or restores a deleted version.
+    PromoteFile {
+        pick: usize,
+        keep_for: Millis,
+    },
+    /// Discards all uploads and deleted versions after the first ones; with a lifetime, only those that have expired.
+    DiscardFiles {
+        skip: usize,
+        lifetime: Option<Millis>,
+    },
+    /// Applies the policies to all files after the first ones, and finishes a pending one.
+    ApplyPolicies {
+        skip: usize,
+    },
+    /// A node confirms all chunks.
+    ConfirmAll {
+        node: NodeId,
+    },
     /// Trims every surplus copy.
     TrimCopies {
         wanted: u32,
@@ -128,7 +147,76 @@ pub(super) fn small() -> impl Strategy<Value = Action> {
         3 => replication_factor().prop_map(|wanted| Action::StartDeletions { wanted }),
         1 => change_token(),
         12 => verifications(),
+        8 => stages(),
     ]
+}
+
+/// Mostly uploads, deleted versions and policies.
+pub(super) fn staged() -> impl Strategy<Value = Action> {
+    prop_oneof![
+        14 => stages(),
+        2 => small_file().prop_map(Action::Command),
+        3 => delete_file(file()),
+        1 => (0..2_usize).prop_map(|pick| Action::ContinueRelease { pick }),
+        1 => update_cluster(),
+        2 => small(),
+    ]
+}
+
+fn stages() -> impl Strategy<Value = Action> {
+    prop_oneof![
+        5 => begin_upload(),
+        4 => node().prop_map(|node| Action::ConfirmAll { node }),
+        6 => (0..4_usize, span()).prop_map(|(pick, keep_for)| Action::PromoteFile { pick, keep_for }),
+        1 => (0..2_usize, option::of(span())).prop_map(|(skip, lifetime)| Action::DiscardFiles { skip, lifetime }),
+        2 => change_policy(),
+        2 => (0..2_usize).prop_map(|skip| Action::ApplyPolicies { skip }),
+    ]
+}
+
+fn begin_upload() -> impl Strategy<Value = Action> {
+    let kind = prop_oneof![4 => Just(FileKind::Regular), 1 => Just(FileKind::Link("target".to_owned()))];
+    let attributes = option::of((kind, 0..2_u32)).prop_map(|attributes| {
+        attributes.map(|(kind, mode)| Attributes {
+            kind,
+            mode,
+            modified: (-1, 2),
+        })
+    });
+    let fields = (
+        small_registration(),
+        select(vec!["1", "2"]),
+        attributes,
+        vec(node(), 0..2),
+    );
+    fields.prop_map(|(registration, token, attributes, avoid)| {
+        Action::Command(Command::BeginUpload(BeginUpload {
+            registration: RegisterFile {
+                file: registration.file.staged(Stage::Upload, token),
+                ..registration
+            },
+            attributes,
+            avoid,
+        }))
+    })
+}
+
+fn change_policy() -> impl Strategy<Value = Action> {
+    let prefix = prop_oneof![Just(String::new()), file().prop_map(String::from)];
+    let quota = (500..4_000_u64).prop_map(ByteSize::new);
+    let settings = (
+        option::weighted(0.8, option::of(1..4_u32)),
+        option::of(option::of(span())),
+        option::of(option::weighted(0.2, quota)),
+    );
+    (prefix, settings).prop_map(|(prefix, (copies, keep_deleted, quota))| {
+        Action::Command(Command::ChangePolicy(ChangePolicy {
+            prefix,
+            copies,
+            keep_deleted,
+            quota,
+        }))
+    })
 }
 
 fn verifications() -> impl Strategy<Value = Action> {
@@ -343,6 +431,10 @@ fn record_heartbeats() -> impl Strategy<Value = Action> {
 }
 
 fn small_file() -> impl Strategy<Value = Command> {
+    small_registration().prop_map(Command::RegisterFile)
+}
+
+fn small_registration() -> impl Strategy<Value = RegisterFile> {
     // One chunk in twenty has different content than elsewhere. One in ten has its own target nodes.
     let detail = (
         prop_oneof![19 => Just(0_u8), 1 => 1..3_u8],
@@ -378,7 +470,7 @@ fn large_file() -> impl Strategy<Value = Command> {
             .zip(0..)
             .map(|(number, index)| plan(number, 0, index, fields.all()));
         let plans = plans.collect();
-        fields.file(plans, Vec::new())
+        Command::RegisterFile(fields.file(plans, Vec::new()))
     })
 }
 
@@ -396,7 +488,7 @@ struct FileFields {
 }
 
 fn file_fields(file: impl Strategy<Value = FileId>) -> impl Strategy<Value = FileFields> {
-    let overwrites = prop_oneof![9 => Just(true), 1 => Just(false)];
+    let overwrites = prop_oneof![3 => Just(true), 1 => Just(false)];
     let repeats = prop_oneof![3 => Just(Vec::new()), 1 => vec(0..5_u32, 1..4)];
     let fields = (
         file,
@@ -425,8 +517,9 @@ impl FileFields {
         (0..self.nodes.len() as u32).collect()
     }
 
-    fn file(self, chunks: Vec<ChunkPlan>, repeats: Vec<Repeat>) -> Command {
-        Command::RegisterFile(RegisterFile {
+    fn file(self, chunks: Vec<ChunkPlan>, repeats: Vec<Repeat>) -> RegisterFile {
+        RegisterFile {
+            keep_for: Millis::new(u64::from(self.wanted - 1) * 10_000),
             file: self.file,
             name: format!("version {}", self.version),
             size: ByteSize::new(1_000),
@@ -441,7 +534,7 @@ impl FileFields {
             overwrites: self.overwrites,
             replaces: None,
             repeats,
-        })
+        }
     }
 }
 
@@ -456,8 +549,8 @@ fn plan(number: usize, content: u8, index: u32, targets: Vec<u32>) -> ChunkPlan 
 }
 
 fn delete_file(file: impl Strategy<Value = FileId>) -> impl Strategy<Value = Action> {
-    (file, option::weighted(0.2, 0..2_u8)).prop_map(|(file, hash)| {
-        let deletion = DeleteFile { file };
+    (file, option::weighted(0.2, 0..2_u8), span()).prop_map(|(file, hash, keep_for)| {
+        let deletion = DeleteFile { file, keep_for };
         Action::Command(match hash {
             None => Command::DeleteFile(deletion),
             Some(hash) => Command::DeleteFileIf(DeleteFileIf {

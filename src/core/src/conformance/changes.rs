@@ -46,7 +46,7 @@ fn record(old: Option<&Row>, new: Option<&Row>, recorder: &mut Recorder<'_>) {
         (Some(Row::Node(_, old)), Some(Row::Node(id, new))) => recorder.node_changed(id, Some(old), new),
         (None, Some(Row::File(id, new))) => recorder.file_written(id, None, new),
         (Some(Row::File(_, old)), Some(Row::File(id, new))) => {
-            let has_same_content = old.hash == new.hash && old.size == new.size && old.chunks == new.chunks;
+            let has_same_content = old.has_same_content(new);
             let old = PreviousFile {
                 name: &old.name,
                 owner: old.owner.as_ref(),
@@ -75,8 +75,11 @@ fn key(row: &Row) -> (u8, String, String) {
         Row::File(id, _) => (2, id.to_string(), String::new()),
         Row::Chunk(id, _) => (3, id.to_string(), String::new()),
         Row::Task(node, chunk, _) => (4, node.to_string(), chunk.to_string()),
-        Row::Beat(..) | Row::Sharer(..) | Row::Release(..) | Row::Request(..) | Row::Token(..) => {
-            (0, String::new(), String::new())
-        }
+        Row::Beat(..)
+        | Row::Sharer(..)
+        | Row::Release(..)
+        | Row::Request(..)
+        | Row::Token(..)
+        | Row::Policy(..) => (0, String::new(), String::new()),
     }
 }

@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::id::{ChunkId, FileId, NodeId};
-use crate::row::{ChunkRow, FileRow, NodeRow, ReleaseRow, ReplicaState, Row, TaskKind, TaskRow, users};
+use crate::row::{
+    ChunkRow, FileRow, NodeRow, PolicyRow, ReleaseRow, ReplicaState, Row, TaskKind, TaskRow, users,
+};
 use crate::units::Timestamp;
 
 /// Rows, indexed for lookups.
@@ -15,6 +17,7 @@ struct RowLookup<'a> {
     chunks: BTreeMap<&'a ChunkId, &'a ChunkRow>,
     sharers: BTreeMap<&'a ChunkId, BTreeMap<&'a FileId, u32>>,
     releases: Vec<&'a ReleaseRow>,
+    policies: Vec<&'a PolicyRow>,
     tasks: BTreeMap<(&'a NodeId, &'a ChunkId), &'a TaskRow>,
     /// First index of each chunk in each file that lists it.
     listed: BTreeMap<(&'a FileId, &'a ChunkId), u32>,
@@ -32,6 +35,8 @@ pub fn check(rows: &[Row]) -> Result<(), String> {
     lookup.listed_chunks_refer_to_their_file()?;
     lookup.releases_are_unfinished()?;
     lookup.tasks_match_replicas()?;
+    lookup.policies_count_their_files()?;
+    lookup.needs_match_files()?;
     for (id, chunk) in &lookup.chunks {
         let check = || {
             lookup.replicas_are_on_distinct_nodes(chunk)?;
@@ -90,6 +95,7 @@ impl<'a> RowLookup<'a> {
                 Row::Task(node, chunk, task) => {
                     lookup.tasks.insert((node, chunk), task);
                 }
+                Row::Policy(_, policy) => lookup.policies.push(policy),
                 Row::Request(..) | Row::Token(..) => {}
             }
         }
@@ -120,6 +126,39 @@ impl<'a> RowLookup<'a> {
                         entry.id
                     ));
                 }
+            }
+        }
+        Ok(())
+    }
+
+    fn policies_count_their_files(&self) -> Result<(), String> {
+        for policy in &self.policies {
+            let files = self
+                .files
+                .values()
+                .filter(|file| file.policies.counted_in.contains(&policy.id));
+            let counted = files.fold((0, 0), |(files, bytes), file| {
+                (files + 1, file.size.get().wrapping_add(bytes))
+            });
+            if counted != (policy.files, policy.bytes) {
+                return Err(format!("{policy:?} has these files and bytes: {counted:?}"));
+            }
+        }
+        Ok(())
+    }
+
+    fn needs_match_files(&self) -> Result<(), String> {
+        let mut needs: BTreeMap<&ChunkId, BTreeMap<u32, u32>> = BTreeMap::new();
+        for (file, chunk) in self.listed.keys() {
+            if let Some(copies) = self.files[file].policies.copies {
+                *needs.entry(chunk).or_default().entry(copies).or_default() += 1;
+            }
+        }
+        // No file lists previous content. It keeps the needs that it had.
+        for (id, chunk) in self.chunks.iter().filter(|(id, _)| !id.is_previous()) {
+            let expected: Vec<_> = needs.remove(id).unwrap_or_default().into_iter().collect();
+            if chunk.needs != expected {
+                return Err(format!("the files of chunk {id} need {expected:?}: {chunk:?}"));
             }
         }
         Ok(())
@@ -220,6 +259,9 @@ impl<'a> RowLookup<'a> {
         for (file, index) in sharers {
             if chunk.home.as_ref() == Some(file) {
                 return Err("its home is also one of its sharers".to_owned());
+            }
+            if chunk.stage() > Some(file.stage()) {
+                return Err(format!("its sharer {file} has an earlier stage than its home"));
             }
             self.check_listed_or_pending(file, id, *index)?;
         }

@@ -262,6 +262,9 @@ fn check_one_mutation_per_row(mutations: &[Mutation]) -> Result<(), String> {
                 ("task", node.to_string(), chunk.to_string())
             }
             Mutation::PutToken(id, _) | Mutation::DeleteToken(id) => ("token", id.clone(), String::new()),
+            Mutation::PutPolicy(prefix, _) | Mutation::DeletePolicy(prefix) => {
+                ("policy", prefix.clone(), String::new())
+            }
             Mutation::PutCluster(_) => ("cluster", String::new(), String::new()),
         };
         if !keys.insert(key) {

@@ -9,12 +9,13 @@ use proptest::prop_oneof;
 use super::actions::{self, Action};
 use super::sample_ids::{chunk, nodes};
 use crate::command::{
-    AbandonTasks, AssignVerifications, Command, DeleteCopies, ExpireNodes, ForgetExpired, ForgetReplicas,
-    LocationChange, PAGE, RecordVerifications, ReleaseChunks, RenewTasks, RevokeDeletions, StartDeletions,
-    TaskRef, TrimCopies, TrimPlan, UnregisterNode, UpdateChunkLocations, Verification, VerificationPlan,
+    AbandonTasks, ApplyPolicies, AssignVerifications, Command, DeleteCopies, DiscardFiles, ExpireNodes,
+    ForgetExpired, ForgetReplicas, HeldChunk, Lifetimes, LocationChange, PAGE, PromoteFile, RecordInventory,
+    RecordVerifications, ReleaseChunks, RenewTasks, RevokeDeletions, StartDeletions, TaskRef, TrimCopies,
+    TrimPlan, UnregisterNode, UpdateChunkLocations, Verification, VerificationPlan,
 };
 use crate::envelope::{Envelope, Idempotency, Proposal};
-use crate::id::{ChunkId, NodeId, RequestId, TaskId};
+use crate::id::{ChunkId, FileId, NodeId, RequestId, TaskId};
 use crate::model::Model;
 use crate::row::{Replica, Row, TaskKind, TaskReason};
 use crate::units::{AppliedIndex, Millis, Timestamp};
@@ -35,12 +36,13 @@ impl Sequence {
     }
 }
 
-/// Random sequences that begin by registering a few nodes. One in sixteen has files whose release takes several pages.
+/// Random sequences that begin by registering a few nodes. A few have files whose release takes several pages.
 pub fn sequences() -> impl Strategy<Value = Sequence> {
     let opening = || vec(step(actions::register_node()), 2..5);
     let small = (opening(), vec(step(actions::small()), 0..60));
     let large = (opening(), vec(step(actions::large()), 0..25));
-    prop_oneof![15 => small, 1 => large].prop_map(|(mut steps, more)| {
+    let staged = (opening(), vec(step(actions::staged()), 0..60));
+    prop_oneof![15 => small, 5 => staged, 1 => large].prop_map(|(mut steps, more)| {
         steps.extend(more);
         Sequence(resolve(steps))
     })
@@ -147,6 +149,30 @@ fn command(action: Action, now: Timestamp, model: &Model) -> Command {
             tasks: (0..model.tasks().count()).map(|pick| task(pick, model)).collect(),
             wanted,
         }),
+        Action::ConfirmAll { node } => confirm_all(node, model),
+        Action::PromoteFile { pick, keep_for } => Command::PromoteFile(PromoteFile {
+            source: staged_files(model)
+                .take(pick + 1)
+                .last()
+                .unwrap_or_else(|| "f".into()),
+            copies: 1,
+            replaces: None,
+            keep_for,
+        }),
+        Action::DiscardFiles { skip, lifetime } => Command::DiscardFiles(DiscardFiles {
+            files: staged_files(model).skip(skip).collect(),
+            lifetimes: lifetime.map(|deleted| Lifetimes {
+                deleted,
+                upload: deleted,
+            }),
+        }),
+        Action::ApplyPolicies { skip } => Command::ApplyPolicies(ApplyPolicies {
+            files: model.files().keys().skip(skip).cloned().collect(),
+            finished: model.rows().into_iter().find_map(|row| match row {
+                Row::Policy(prefix, policy) => Some((prefix, policy.pending?)),
+                _ => None,
+            }),
+        }),
         Action::ConfirmCopies { pick } => confirm_copies(pick, model),
         Action::AssignVerifications { verifier, leaving } => assign_verifications(&verifier, leaving, model),
         Action::RecordVerifications {
@@ -180,6 +206,28 @@ fn command(action: Action, now: Timestamp, model: &Model) -> Command {
             time,
         }),
     }
+}
+
+fn staged_files(model: &Model) -> impl Iterator<Item = FileId> {
+    model.files().keys().filter(|id| !id.is_current()).cloned()
+}
+
+fn confirm_all(node: NodeId, model: &Model) -> Command {
+    let current = model.chunks().iter().filter(|(id, _)| !id.is_previous());
+    let held = current.take(PAGE).map(|(id, row)| HeldChunk {
+        chunk: id.clone(),
+        hash: row.hash.clone(),
+        size: row.size,
+    });
+    Command::RecordInventory(RecordInventory {
+        node,
+        held: held.collect(),
+        missing: Vec::new(),
+        quarantine: Millis::new(0),
+        max_replicas: 4,
+        removed: Vec::new(),
+        order: None,
+    })
 }
 
 fn continue_release(pick: usize, model: &Model) -> Command {

@@ -157,6 +157,9 @@ pub enum ChunkChanged {
     },
     /// The chunk was deleted.
     Deleted,
+    /// Repair has to read the chunk: it has a policy, or the stage of its home has changed. Watchers do not see this.
+    #[serde(rename = "Reassess@10")]
+    Reassess,
 }
 
 /// Change of a task.
@@ -241,7 +244,10 @@ impl Change {
                         }
                         ChunkChanged::Replicas { replicas } => bytes_of(replicas),
                         ChunkChanged::Held { file } => file.as_str().len(),
-                        ChunkChanged::Replaced { .. } | ChunkChanged::Released | ChunkChanged::Deleted => 0,
+                        ChunkChanged::Replaced { .. }
+                        | ChunkChanged::Released
+                        | ChunkChanged::Deleted
+                        | ChunkChanged::Reassess => 0,
                     }
             }
             Self::Task(node, chunk, _) => node.as_str().len() + chunk.as_str().len(),

@@ -1,7 +1,7 @@
 //! Records changes and updates totals while a store writes rows.
 
 use super::{Change, ChunkChanged, FileChanged, FileContent, NodeChanged, TaskChanged};
-use crate::id::{ChunkId, FileId, NodeId};
+use crate::id::{ChunkId, FileId, NodeId, Stage};
 use crate::row::{ChunkRow, DesiredState, FileRow, NodeRow, TaskRow};
 use crate::totals::Totals;
 
@@ -74,6 +74,9 @@ impl<'t> Recorder<'t> {
 
     /// Records that a file was written; `old` is the previous state, if any.
     pub fn file_written(&mut self, id: &FileId, old: Option<PreviousFile<'_>>, new: &FileRow) {
+        if !id.is_current() {
+            return;
+        }
         self.totals.file_changed(old.is_some(), true);
         let content = || FileContent {
             name: new.name.clone(),
@@ -93,6 +96,9 @@ impl<'t> Recorder<'t> {
 
     /// Records that an existing file was deleted.
     pub fn file_deleted(&mut self, id: &FileId) {
+        if !id.is_current() {
+            return;
+        }
         self.totals.file_changed(true, false);
         self.changes.push(Change::File(id.clone(), FileChanged::Deleted));
     }
@@ -107,20 +113,30 @@ impl<'t> Recorder<'t> {
                 size: new.size,
                 replicas: new.replicas.as_slice().into(),
             });
+            if !new.needs.is_empty() {
+                record(ChunkChanged::Reassess);
+            }
             return;
         };
         if !old.same_content(&new.hash, new.size) {
             record(ChunkChanged::Replaced { size: new.size });
         }
-        match (&old.home, &new.home) {
-            (None, Some(file)) => record(ChunkChanged::Held { file: file.clone() }),
-            (Some(_), None) => record(ChunkChanged::Released),
-            (None, None) | (Some(_), Some(_)) => {}
+        let is_visible = |row: &ChunkRow| row.stage().is_some_and(|stage| stage != Stage::Deleted);
+        match &new.home {
+            Some(file) if is_visible(new) && !is_visible(old) => {
+                record(ChunkChanged::Held { file: file.clone() })
+            }
+            None if old.is_referenced() => record(ChunkChanged::Released),
+            Some(_) | None => {}
         }
         if old.replicas != new.replicas {
             record(ChunkChanged::Replicas {
                 replicas: new.replicas.as_slice().into(),
             });
+        }
+        let has_policy = old != new && !(old.needs.is_empty() && new.needs.is_empty());
+        if new.is_referenced() && (has_policy || old.is_referenced() && old.stage() != new.stage()) {
+            record(ChunkChanged::Reassess);
         }
     }
 

@@ -5,6 +5,7 @@
 
 mod packed;
 mod previous;
+mod stage;
 
 use std::fmt;
 use std::str::FromStr;
@@ -13,6 +14,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 pub use packed::{PackError, pack, unpack};
+pub use stage::Stage;
 
 /// Declares a text id with cheap clones. Binary formats contain it packed, JSON contains it as plain text.
 macro_rules! text_id {

@@ -65,6 +65,9 @@ impl Model {
                 view.tokens.insert(id.clone(), token.clone());
             }
         }
+        if reads.policies {
+            view.policies = self.policies.clone();
+        }
         view.cluster = self.cluster.clone().filter(|_| reads.cluster);
         view
     }

@@ -20,7 +20,8 @@ use crate::id::{ChunkId, FileId, NodeId, RequestId};
 use crate::rejection::Rejection;
 use crate::response::Response;
 use crate::row::{
-    ChunkRow, ClusterRow, FileRow, HeartbeatRow, NodeRow, ReleaseRow, RequestRow, Row, TaskRow, TokenRow,
+    ChunkRow, ClusterRow, FileRow, HeartbeatRow, NodeRow, Policies, ReleaseRow, RequestRow, Row, TaskRow,
+    TokenRow,
 };
 use crate::store::RowStore;
 use crate::totals::Totals;
@@ -40,6 +41,7 @@ pub struct Model {
     tasks: BTreeMap<(NodeId, ChunkId), TaskRow>,
     tokens: BTreeMap<String, TokenRow>,
     cluster: Option<ClusterRow>,
+    policies: Policies,
     totals: Totals,
     now: Timestamp,
     changes: Vec<Change>,
@@ -165,6 +167,8 @@ impl Model {
             .tokens
             .iter()
             .map(|(id, row)| Row::Token(id.clone(), row.clone()));
+        let policies = self.policies.0.iter();
+        let policies = policies.map(|(prefix, row)| Row::Policy(prefix.clone(), row.clone()));
         nodes
             .chain(beats)
             .chain(files)
@@ -174,6 +178,7 @@ impl Model {
             .chain(requests)
             .chain(tasks)
             .chain(tokens)
+            .chain(policies)
     }
 }
 

@@ -33,9 +33,7 @@ impl Model {
                 let old = old.as_ref().map(|old| PreviousFile {
                     name: &old.name,
                     owner: old.owner.as_ref(),
-                    has_same_content: old.hash == row.hash
-                        && old.size == row.size
-                        && old.chunks == row.chunks,
+                    has_same_content: old.has_same_content(row),
                 });
                 recorder.file_written(id, old, row);
             }
@@ -84,6 +82,12 @@ impl Model {
             }
             Mutation::DeleteToken(id) => {
                 self.tokens.remove(id);
+            }
+            Mutation::PutPolicy(prefix, row) => {
+                self.policies.0.insert(prefix.clone(), row.clone());
+            }
+            Mutation::DeletePolicy(prefix) => {
+                self.policies.0.remove(prefix);
             }
             Mutation::PutCluster(row) => self.cluster = Some(ClusterRow::clone(row)),
         }

@@ -95,7 +95,8 @@ impl Census {
             self.sums.count(&record, 1);
             self.records.insert(chunk, record);
         } else {
-            self.has_overflowed = true;
+            // A policy can give any number of healthy chunks another number of copies. The next audit counts them soon enough.
+            self.has_overflowed |= summary.condition != Condition::Healthy || summary.pending.is_some();
             self.untracked_in_pass.count(&summary, i64::from(is_pass));
         }
     }

@@ -31,7 +31,7 @@ impl Condition {
         Self::Lost,
     ];
 
-    /// Returns the condition of a chunk of which `wanted` copies are desired.
+    /// Returns the condition of a chunk. `wanted` is the replication factor.
     pub fn of(chunk: &ChunkRow, nodes: &impl NodeLookup, wanted: usize) -> Self {
         let (mut readable, mut is_presumed, mut may_be_read, mut may_return) = (0, false, false, false);
         let mut is_restored = false;
@@ -69,7 +69,7 @@ impl Condition {
             }
         }
         match readable {
-            1.. if readable >= wanted => Self::Healthy,
+            1.. if readable >= chunk.wanted(wanted) => Self::Healthy,
             1.. => Self::Degraded,
             0 if is_restored => Self::Unconfirmed,
             // Earlier data versions left only this trace of damaged copies.

@@ -151,8 +151,8 @@ pub fn hold(
         _ if state.is_expected() && node.disk_fault().is_some() && chunk.was_stored() => Some(Hold::Missing),
         ReplicaState::Assigned => ((node.may_serve(chunk, state)
             || RecordInventory::may_be_old_loss(chunk, id, cluster))
-            && proven.count() < wanted)
-            .then_some(Hold::Unconfirmed),
+            && proven.count() < chunk.wanted(wanted))
+        .then_some(Hold::Unconfirmed),
         ReplicaState::Missing => chunk.was_stored().then_some(Hold::Missing),
         ReplicaState::Deleting => {
             (node.exchanges_over_http() && node.serves_reads() && !nodes.verifiers().is_empty())

@@ -11,7 +11,7 @@ const MAX_FAILED_TARGETS: usize = 2;
 /// Repair settings of the operator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RepairPolicy {
-    /// Replication factor: number of copies wanted of each chunk.
+    /// Replication factor: number of copies wanted of each chunk without a policy.
     pub wanted: usize,
     /// Time to wait for a silent node before its copies are replaced.
     pub delay: Millis,
@@ -70,6 +70,10 @@ pub fn judge(
     now: Timestamp,
     policy: &RepairPolicy,
 ) -> ChunkHealth {
+    let policy = &RepairPolicy {
+        wanted: chunk.wanted(policy.wanted),
+        ..*policy
+    };
     let reachable = Reachable::of(chunk, nodes);
     let delay = policy.delay_with(reachable.stored);
     let mut health = ChunkHealth {

@@ -175,6 +175,7 @@ mod tests {
             unreferenced_since: None,
             replicas: Vec::new(),
             is_lost: false,
+            needs: Vec::new(),
         };
         for (verifiers, has_audits, is_trusted) in [
             (&["n1", "n2"][..], true, true),

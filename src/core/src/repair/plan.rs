@@ -13,7 +13,7 @@ use super::{
     Workload, drains_verifiable_copy, judge,
 };
 use crate::command::{CopyPlan, TrimPlan, VerificationPlan};
-use crate::id::{ChunkId, NodeId};
+use crate::id::{ChunkId, NodeId, Stage};
 use crate::placement::{self, Topology};
 use crate::row::{ChunkRow, NodeRow, Replica, ReplicaState, TaskReason};
 use crate::units::{ByteSize, Millis, Timestamp};
@@ -225,7 +225,7 @@ impl<N: NodeLookup> Planner<'_, N> {
                 self.plan.forgettable.push((id.clone(), node.clone()));
             }
         }
-        let is_enough = health.sure.len() >= self.round.policy.wanted;
+        let is_enough = health.sure.len() >= row.wanted(self.round.policy.wanted);
         if is_enough {
             self.trim(id, row, &health);
         } else {
@@ -245,8 +245,8 @@ impl<N: NodeLookup> Planner<'_, N> {
                 over_http: self.is_served_over_http(row) || drains_verifiable_copy(row, self.round.nodes),
             });
         }
-        let is_exact =
-            health.sure.len() == self.round.policy.wanted && health.kept.len() == health.sure.len();
+        let is_exact = health.sure.len() == row.wanted(self.round.policy.wanted)
+            && health.kept.len() == health.sure.len();
         if is_exact && health.draining.is_empty() {
             self.plan_move(id, row, health)
         } else {
@@ -335,7 +335,7 @@ impl<N: NodeLookup> Planner<'_, N> {
         let RepairRound {
             nodes, policy, now, ..
         } = *self.round;
-        self.finding.class = if health.sure.len() < policy.wanted {
+        self.finding.class = if health.sure.len() < row.wanted(policy.wanted) {
             queue_class(health.reason)
         } else if health.draining.is_empty() {
             TaskClass::Trim
@@ -358,7 +358,13 @@ impl<N: NodeLookup> Planner<'_, N> {
 
     fn summarize(&mut self, id: &ChunkId, row: &ChunkRow, health: &ChunkHealth) {
         let summary = &mut self.finding.summary;
-        let condition = Condition::of(row, self.round.nodes, self.round.policy.wanted);
+        let condition = match Condition::of(row, self.round.nodes, self.round.policy.wanted) {
+            // Nobody relies on an upload or a deleted file, and deleting a lost file has to end its alert.
+            condition if condition.is_unreadable() && row.stage() != Some(Stage::Current) => {
+                Condition::Unconfirmed
+            }
+            condition => condition,
+        };
         *summary = ChunkSummary::new(health.sure.len(), condition);
         if !row.was_stored() {
             return;
@@ -372,7 +378,7 @@ impl<N: NodeLookup> Planner<'_, N> {
             return;
         };
         if health.missing > 0 || under_way.is_some() {
-            let copies = (self.round.policy.wanted - health.sure.len()) as u64;
+            let copies = (row.wanted(self.round.policy.wanted) - health.sure.len()) as u64;
             let bytes = ByteSize::new(row.size.get().saturating_mul(copies));
             summary.set_pending(health.reason.into(), bytes, Some(since));
         } else if health.waits_until.is_some() {

@@ -1,8 +1,10 @@
 //! Chunks: their content, their copies, and the files that reference them.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
-use crate::id::{ContentHash, FileId, NodeId};
+use crate::id::{ContentHash, FileId, NodeId, Stage};
 use crate::units::{ByteSize, Timestamp};
 
 /// A known chunk.
@@ -31,6 +33,9 @@ pub struct ChunkRow {
     /// The chunk was stored, but no stored copy is left.
     #[serde(default, rename = "is_lost@7")]
     pub is_lost: bool,
+    /// Numbers of copies that policies ask for, ascending, each with the number of files that list the chunk and have such a policy.
+    #[serde(default, rename = "needs@10")]
+    pub needs: Vec<(u32, u32)>,
 }
 
 /// A copy of a chunk on a node.
@@ -94,6 +99,30 @@ impl ChunkRow {
     /// clients.
     pub const fn is_referenced(&self) -> bool {
         self.home.is_some()
+    }
+
+    /// Returns the stage of the home, which is the earliest one of all files with the chunk; `None` if there is none.
+    pub fn stage(&self) -> Option<Stage> {
+        self.home.as_ref().map(FileId::stage)
+    }
+
+    /// Returns the highest number of copies that any of its files needs. Those without a policy need `default`.
+    pub fn wanted(&self, default: usize) -> usize {
+        let Some(&(highest, _)) = self.needs.last() else {
+            return default;
+        };
+        let with_policy: u64 = self.needs.iter().map(|(_, files)| u64::from(*files)).sum();
+        let has_others = with_policy <= u64::from(self.sharers);
+        (highest as usize).max(if has_others { default } else { 1 })
+    }
+
+    /// Changes the number of files whose policy asks for this number of copies.
+    pub fn count_need(&mut self, copies: u32, files: i64) {
+        let mut needs: BTreeMap<u32, u32> = self.needs.drain(..).collect();
+        let count = needs.entry(copies).or_default();
+        *count = u32::try_from(i64::from(*count) + files).unwrap_or_default();
+        self.needs
+            .extend(needs.into_iter().filter(|(_, files)| *files > 0));
     }
 
     /// Returns true if the chunk has been unreferenced since before a time.

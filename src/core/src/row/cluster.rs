@@ -265,6 +265,7 @@ mod tests {
             unreferenced_since: Some(at(since)),
             replicas: Vec::new(),
             is_lost: false,
+            needs: Vec::new(),
         }
     }
 }

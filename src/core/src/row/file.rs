@@ -1,13 +1,15 @@
 //! Files and their lists of chunks.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::AppliedPolicies;
 use crate::id::{ChunkId, ContentHash, NodeId};
 use crate::units::{ByteSize, Timestamp};
 
-/// A registered file.
+/// A file in any [`Stage`](crate::id::Stage).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FileRow {
     /// Name that the client gave it.
@@ -22,6 +24,35 @@ pub struct FileRow {
     pub created_at: Timestamp,
     /// Chunks by ascending index. Shared, because rows are copied more often than changed.
     pub chunks: Arc<[FileChunk]>,
+    /// Attributes that the client has uploaded with it.
+    #[serde(default, rename = "attributes@10")]
+    pub attributes: Option<Box<Attributes>>,
+    /// Effect of the policies.
+    #[serde(default, rename = "policies@10")]
+    pub policies: AppliedPolicies,
+}
+
+/// What a file system knows about a file besides its content.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Attributes {
+    /// Kind of the entry.
+    pub kind: FileKind,
+    /// Permission bits.
+    pub mode: u32,
+    /// Time of the last modification: Unix seconds, and nanoseconds.
+    pub modified: (i64, u32),
+}
+
+/// Kind of an entry of a file system. Only regular files have chunks.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FileKind {
+    /// A file with content.
+    #[default]
+    Regular,
+    /// A folder.
+    Folder,
+    /// A symbolic link with its target.
+    Link(String),
 }
 
 /// A chunk of a file.
@@ -34,6 +65,25 @@ pub struct FileChunk {
 }
 
 impl FileRow {
+    /// Returns the kind of the entry.
+    pub fn kind(&self) -> &FileKind {
+        static REGULAR: FileKind = FileKind::Regular;
+        self.attributes
+            .as_ref()
+            .map_or(&REGULAR, |attributes| &attributes.kind)
+    }
+
+    /// Returns true if hash, size and chunks are equal.
+    pub fn has_same_content(&self, other: &Self) -> bool {
+        self.hash == other.hash && self.size == other.size && self.chunks == other.chunks
+    }
+
+    /// Returns each chunk once, at its first place.
+    pub fn distinct_chunks(&self) -> impl Iterator<Item = &FileChunk> {
+        let mut seen = BTreeSet::new();
+        self.chunks.iter().filter(move |chunk| seen.insert(&chunk.id))
+    }
+
     /// Returns the index of a chunk in this file, if the file references it.
     pub fn index_of(&self, chunk: &ChunkId) -> Option<u32> {
         self.chunks

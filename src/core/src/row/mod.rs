@@ -11,6 +11,7 @@ mod disk;
 mod drain;
 mod file;
 mod node;
+mod policy;
 mod reach;
 mod release;
 mod request;
@@ -27,10 +28,11 @@ pub use cluster::{ClusterRow, DataSettings, RepairControl};
 pub use contact::Contact;
 pub use disk::{DiskEvidence, DiskState};
 pub use drain::{AfterDrain, Drain};
-pub use file::{FileChunk, FileRow};
+pub use file::{Attributes, FileChunk, FileKind, FileRow};
 pub use node::{
     CHUNKS_HTTP, DISK_FAULT, DesiredState, INCARNATION, NodeRow, ObservedState, READ_ONLY, VERIFIES,
 };
+pub use policy::{AppliedPolicies, Policies, PolicyRow, PolicySettings};
 pub use reach::Reach;
 pub use release::ReleaseRow;
 pub use request::{Fingerprint, RequestRow};
@@ -63,6 +65,9 @@ pub enum Row {
     /// Token that identifies a client, by its public part.
     #[serde(rename = "Token@4")]
     Token(String, TokenRow),
+    /// Policy, by its prefix.
+    #[serde(rename = "Policy@10")]
+    Policy(String, PolicyRow),
 }
 
 impl Row {
@@ -72,11 +77,11 @@ impl Row {
         match self {
             Self::Node(_, node) => node.registered_at,
             Self::Beat(_, beat) => beat.at,
-            Self::File(_, file) => file.created_at,
+            Self::File(id, file) => id.deleted_at().unwrap_or(file.created_at),
             Self::Chunk(_, chunk) => chunk.created_at,
             Self::Task(_, _, task) => task.created_at,
             Self::Token(_, token) => token.created_at,
-            Self::Sharer(..) | Self::Release(..) | Self::Request(..) => Timestamp::EPOCH,
+            Self::Sharer(..) | Self::Release(..) | Self::Request(..) | Self::Policy(..) => Timestamp::EPOCH,
         }
     }
 }

@@ -1,18 +1,23 @@
 //! Encodings of log entries and responses.
 
 use zephyrfs_core::command::{
-    AbandonTasks, AssignReplicas, AssignVerifications, ChangeToken, ChunkPlan, CopyPlan, DeleteCopies,
-    DeleteFile, DeleteFileIf, ExpireNodes, FinishDrains, ForgetExpired, ForgetReplicas, Heartbeat, HeldChunk,
-    LocationChange, NodeStateChange, RecordHeartbeats, RecordInventory, RecordVerifications, RegisterFile,
-    RegisterNode, ReleaseChunks, RenewTasks, ReportOrder, ReviewDisks, RevokeDeletions, SetNodeState,
-    StartDeletions, TaskRef, TokenChange, TrimCopies, TrimPlan, UnregisterNode, UpdateChunkLocations,
-    UpdateCluster, Verification, VerificationPlan, WriteOffNodes,
+    AbandonTasks, ApplyPolicies, AssignReplicas, AssignVerifications, BeginUpload, ChangePolicy, ChangeToken,
+    ChunkPlan, CopyPlan, DeleteCopies, DeleteFile, DeleteFileIf, DiscardFiles, ExpireNodes, FinishDrains,
+    ForgetExpired, ForgetReplicas, Heartbeat, HeldChunk, Lifetimes, LocationChange, NodeStateChange,
+    PromoteFile, RecordHeartbeats, RecordInventory, RecordVerifications, RegisterFile, RegisterNode,
+    ReleaseChunks, RenewTasks, ReportOrder, ReviewDisks, RevokeDeletions, SetNodeState, StartDeletions,
+    TaskRef, TokenChange, TrimCopies, TrimPlan, UnregisterNode, UpdateChunkLocations, UpdateCluster,
+    Verification, VerificationPlan, WriteOffNodes,
 };
-use zephyrfs_core::row::{AfterDrain, DataSettings, Fingerprint, NodeStatus, TaskKind, TaskReason};
+use zephyrfs_core::row::{
+    AfterDrain, Attributes, DataSettings, FileKind, Fingerprint, NodeStatus, TaskKind, TaskReason,
+};
 use zephyrfs_core::units::{ByteSize, Millis};
-use zephyrfs_core::{Command, Envelope, Idempotency, Placement, Proposal, Rejection, Response};
+use zephyrfs_core::{
+    Command, Envelope, FileOutcome, Idempotency, Placement, Proposal, Rejection, Response, UploadTargets,
+};
 
-use zephyrfs_core::id::TaskId;
+use zephyrfs_core::id::{Stage, TaskId};
 
 use crate::examples::{chunk_id, file_id, node, request, stats, task, time};
 
@@ -22,7 +27,7 @@ golden!(envelopes, "envelope", Envelope {
         proposal: Proposal {
             id: request(),
             idempotency: Some(Idempotency::new("key".to_owned(), Fingerprint::from_bytes([0xcd; 32]), Millis::from_seconds(86_400))),
-            command: Command::DeleteFile(DeleteFile { file: file_id() }),
+            command: Command::DeleteFile(DeleteFile { file: file_id(), keep_for: Millis::new(0) }),
         },
     },
 });
@@ -58,28 +63,8 @@ golden!(commands, "command", Command {
         nodes: vec![node("node-1"), node("node-2")],
         silent_since: time(0),
     }),
-    Command::RegisterFile(_) => Command::RegisterFile(RegisterFile {
-        file: file_id(),
-        name: "holiday.mp4".to_owned(),
-        size: ByteSize::new(1_048_577),
-        hash: "sha256:UPPER".into(),
-        owner: Some(node("node-9")),
-        chunks: vec![ChunkPlan {
-            id: chunk_id(),
-            hash: "9f86d081".into(),
-            size: ByteSize::new(1_048_576),
-            index: 3,
-            targets: vec![1, 0],
-        }],
-        nodes: vec![node("node-1"), node("node-2")],
-        wanted: 3,
-        max_replicas: 10,
-        task_time: Millis::new(40_000),
-        overwrites: false,
-        replaces: None,
-        repeats: Vec::new(),
-    }),
-    Command::DeleteFile(_) => Command::DeleteFile(DeleteFile { file: file_id() }),
+    Command::RegisterFile(_) => Command::RegisterFile(registration()),
+    Command::DeleteFile(_) => Command::DeleteFile(DeleteFile { file: file_id(), keep_for: Millis::new(0) }),
     Command::UpdateChunkLocations(_) => Command::UpdateChunkLocations(UpdateChunkLocations {
         chunk: chunk_id(),
         nodes: vec![node("node-1")],
@@ -173,7 +158,7 @@ golden!(commands, "command", Command {
         },
     }),
     Command::DeleteFileIf(_) => Command::DeleteFileIf(DeleteFileIf {
-        deletion: DeleteFile { file: file_id() },
+        deletion: DeleteFile { file: file_id(), keep_for: Millis::new(0) },
         hash: "9f86d081".into(),
     }),
     Command::AssignVerifications(_) => Command::AssignVerifications(AssignVerifications {
@@ -199,8 +184,58 @@ golden!(commands, "command", Command {
         time: Millis::new(40_000),
     }),
     Command::RevokeDeletions(_) => Command::RevokeDeletions(RevokeDeletions { tasks: vec![task_name()], needs_inventory: true }),
+    Command::BeginUpload(_) => Command::BeginUpload(BeginUpload {
+        registration: RegisterFile { keep_for: Millis::new(300), ..registration() },
+        attributes: Some(Attributes { kind: FileKind::Folder, mode: 0o755, modified: (1, 2) }),
+        avoid: vec![node("node-3")],
+    }),
+    Command::PromoteFile(_) => Command::PromoteFile(PromoteFile {
+        source: file_id().staged(Stage::Upload, "token"),
+        copies: 2,
+        replaces: Some("h".into()),
+        keep_for: Millis::new(300),
+    }),
+    Command::DiscardFiles(_) => Command::DiscardFiles(DiscardFiles {
+        files: vec![file_id().deleted(time(3), request())],
+        lifetimes: Some(Lifetimes { deleted: Millis::new(1), upload: Millis::new(2) }),
+    }),
+    Command::ChangePolicy(_) => Command::ChangePolicy(ChangePolicy {
+        prefix: "photos/".to_owned(),
+        copies: Some(Some(4)),
+        keep_deleted: Some(None),
+        quota: None,
+    }),
+    Command::ApplyPolicies(_) => Command::ApplyPolicies(ApplyPolicies {
+        files: vec![file_id()],
+        finished: Some(("photos/".to_owned(), request())),
+    }),
     #[cfg(feature = "next-version")] Command::ForgetRequest(_),
 });
+
+fn registration() -> RegisterFile {
+    RegisterFile {
+        file: file_id(),
+        name: "holiday.mp4".to_owned(),
+        size: ByteSize::new(1_048_577),
+        hash: "sha256:UPPER".into(),
+        owner: Some(node("node-9")),
+        chunks: vec![ChunkPlan {
+            id: chunk_id(),
+            hash: "9f86d081".into(),
+            size: ByteSize::new(1_048_576),
+            index: 3,
+            targets: vec![1, 0],
+        }],
+        nodes: vec![node("node-1"), node("node-2")],
+        wanted: 3,
+        max_replicas: 10,
+        task_time: Millis::new(40_000),
+        overwrites: false,
+        replaces: None,
+        repeats: Vec::new(),
+        keep_for: Millis::new(0),
+    }
+}
 
 fn task_name() -> TaskRef {
     TaskRef {
@@ -263,6 +298,19 @@ golden!(responses, "response", Response {
     Response::DeletionsStarted { .. } => Response::DeletionsStarted { started: 1, cancelled: 2 },
     Response::TokenChanged => Response::TokenChanged,
     Response::NodeInUse => Response::NodeInUse,
+    Response::UploadBegun { .. } => Response::UploadBegun {
+        chunks: vec![UploadTargets { stored: vec![node("node-1")], assigned: vec![node("node-2")], is_waiting: true }],
+    },
+    Response::FilePromoted { .. } => Response::FilePromoted { outcome: FileOutcome::Replaced },
+    Response::FilesDiscarded { .. } => Response::FilesDiscarded { files: 300 },
+    Response::PoliciesChanged => Response::PoliciesChanged,
+});
+
+golden!(file_outcomes, "file_outcome", FileOutcome {
+    FileOutcome::New => FileOutcome::New,
+    FileOutcome::Replaced => FileOutcome::Replaced,
+    FileOutcome::Updated => FileOutcome::Updated,
+    FileOutcome::Unchanged => FileOutcome::Unchanged,
 });
 
 golden!(rejections, "rejection", Rejection {
@@ -293,6 +341,18 @@ golden!(rejections, "rejection", Rejection {
     Rejection::NodeInUse { .. } => Rejection::NodeInUse { node: node("node-1") },
     Rejection::OutdatedReport { .. } => Rejection::OutdatedReport { node: node("node-1") },
     Rejection::InventoryNeeded { .. } => Rejection::InventoryNeeded { node: node("node-1") },
+    Rejection::UploadNotFound { .. } => Rejection::UploadNotFound { file: file_id() },
+    Rejection::VersionNotFound { .. } => Rejection::VersionNotFound { file: file_id() },
+    Rejection::TooFewCopies { .. } => Rejection::TooFewCopies { chunk: chunk_id(), confirmed: 1, needed: 2 },
+    Rejection::QuotaExceeded { .. } => Rejection::QuotaExceeded {
+        prefix: "p".to_owned(),
+        quota: ByteSize::new(3),
+        used: ByteSize::new(2),
+        growth: ByteSize::new(4),
+    },
+    Rejection::QuotaPending { .. } => Rejection::QuotaPending { prefix: "p".to_owned() },
+    Rejection::PolicyNotFound { .. } => Rejection::PolicyNotFound { prefix: "p".to_owned() },
+    Rejection::TooManyPolicies => Rejection::TooManyPolicies,
 });
 
 #[test]

@@ -1,11 +1,12 @@
 //! Encodings of stored rows and dumps.
 
+use zephyrfs_core::id::Stage;
 use zephyrfs_core::row::{
-    AfterDrain, ChunkRow, ClusterRow, DesiredState, DiskState, FileRow, Fingerprint, HeartbeatRow,
-    NodeStatus, ObservedState, Reach, ReleaseRow, RepairControl, Replica, ReplicaState, RequestRow, Row,
-    TaskKind, TaskReason, TokenRow,
+    AfterDrain, AppliedPolicies, Attributes, ChunkRow, ClusterRow, DesiredState, DiskState, FileKind,
+    FileRow, Fingerprint, HeartbeatRow, NodeStatus, ObservedState, PolicyRow, PolicySettings, Reach,
+    ReleaseRow, RepairControl, Replica, ReplicaState, RequestRow, Row, TaskKind, TaskReason, TokenRow,
 };
-use zephyrfs_core::units::ByteSize;
+use zephyrfs_core::units::{ByteSize, Millis};
 use zephyrfs_core::{Response, Totals, Usage};
 
 use crate::examples::{chunk_id, drain, file_chunks, file_id, node, node_row, request, stats, task, time};
@@ -20,6 +21,8 @@ golden!(rows, "row", Row {
         owner: None,
         created_at: time(2),
         chunks: file_chunks(),
+        attributes: None,
+        policies: AppliedPolicies::default(),
     }),
     Row::Chunk(..) => Row::Chunk(chunk_id(), ChunkRow {
         hash: "9f86d081".into(),
@@ -34,6 +37,7 @@ golden!(rows, "row", Row {
             Replica { node: node("node-2"), state: ReplicaState::Assigned },
         ],
         is_lost: false,
+        needs: Vec::new(),
     }),
     Row::Sharer(..) => Row::Sharer(chunk_id(), "other".into(), 300),
     Row::Release(..) => Row::Release(request(), ReleaseRow {
@@ -51,6 +55,14 @@ golden!(rows, "row", Row {
         created_at: time(4),
         expires_at: Some(time(5)),
         node: None,
+    }),
+    Row::Policy(..) => Row::Policy("photos/".to_owned(), PolicyRow {
+        settings: PolicySettings { copies: Some(4), keep_deleted: Some(Millis::new(300)), quota: Some(ByteSize::new(1 << 40)) },
+        id: request(),
+        files: 2,
+        bytes: 70_000,
+        pending: Some(request()),
+        is_counted: true,
     }),
 });
 
@@ -133,6 +145,7 @@ golden!(lost_chunks, "lost_chunk", ChunkRow {
         unreferenced_since: None,
         replicas: vec![Replica { node: node("node-1"), state: ReplicaState::Missing }],
         is_lost: true,
+        needs: Vec::new(),
     },
 });
 
@@ -154,3 +167,50 @@ golden!(cluster_rows, "cluster_row", ClusterRow {
         ..ClusterRow::default()
     },
 });
+
+golden!(file_kinds, "file_kind", FileKind {
+    FileKind::Regular => FileKind::Regular,
+    FileKind::Folder => FileKind::Folder,
+    FileKind::Link(_) => FileKind::Link("../a".to_owned()),
+});
+
+#[test]
+fn rows_with_content_of_version_10() {
+    let file = FileRow {
+        name: "a".to_owned(),
+        size: ByteSize::new(1),
+        hash: "h".into(),
+        owner: None,
+        created_at: time(2),
+        chunks: file_chunks(),
+        attributes: Some(Box::new(Attributes {
+            kind: FileKind::Regular,
+            mode: 0o644,
+            modified: (-300, 5),
+        })),
+        policies: AppliedPolicies {
+            copies: Some(4),
+            counted_in: vec![request()],
+        },
+    };
+    let chunk = ChunkRow {
+        hash: "h".into(),
+        size: ByteSize::new(1),
+        created_at: time(2),
+        home: Some(file_id().staged(Stage::Upload, "token")),
+        index: 0,
+        sharers: 2,
+        unreferenced_since: None,
+        replicas: Vec::new(),
+        is_lost: false,
+        needs: vec![(1, 2), (4, 1)],
+    };
+    let rows = [
+        ("File", Row::File(file_id().deleted(time(3), request()), file)),
+        ("Chunk", Row::Chunk(chunk_id(), chunk)),
+    ];
+    crate::fixture::compare(
+        include_str!("row_10.hex"),
+        &rows.map(|(name, row)| (name.to_owned(), row)),
+    );
+}

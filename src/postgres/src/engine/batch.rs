@@ -10,8 +10,9 @@ use std::sync::Arc;
 use tokio::sync::{Semaphore, mpsc};
 use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{At, EngineError};
+use zephyrfs_core::row::Policies;
 use zephyrfs_core::units::AppliedIndex;
-use zephyrfs_core::{Command, Context, Effects, Envelope, Proposal, ReadSet, Rejection, decide};
+use zephyrfs_core::{Command, Context, Effects, Envelope, Mutation, Proposal, ReadSet, Rejection, decide};
 
 use super::queued_command::{Attempts, BatchOutcome, QueuedCommand};
 use super::start::PostgresEngine;
@@ -34,11 +35,15 @@ const MAX_CHUNKS_PER_FILE: usize = 64;
 /// There is one batch worker for this number of connections.
 const CONNECTIONS_PER_WORKER: u32 = 4;
 
-/// Returns true if the command may share a transaction: it writes only files and chunks that it names.
+/// Returns true if the command may share a transaction: it writes only files and chunks that it names, and their policies.
 pub(super) fn can_batch(proposal: &Proposal) -> bool {
     let is_common = matches!(
         proposal.command,
-        Command::RegisterFile(_) | Command::UpdateChunkLocations(_) | Command::DeleteFile(_)
+        Command::RegisterFile(_)
+            | Command::UpdateChunkLocations(_)
+            | Command::DeleteFile(_)
+            | Command::BeginUpload(_)
+            | Command::PromoteFile(_)
     );
     is_common && chunk_count(proposal) <= MAX_CHUNKS
 }
@@ -47,6 +52,8 @@ pub(super) fn can_batch(proposal: &Proposal) -> bool {
 fn chunk_count(proposal: &Proposal) -> usize {
     match &proposal.command {
         Command::DeleteFile(_) => MAX_CHUNKS_PER_FILE,
+        // Commits come in numbers only if the files are small.
+        Command::PromoteFile(_) => MAX_CHUNKS / MAX_COMMANDS,
         _ => proposal.reads().chunks.len().max(1),
     }
 }
@@ -132,6 +139,10 @@ impl PostgresEngine {
     /// Executes a batch in one transaction. Commands that access the same rows as an earlier one have to be retried
     /// alone.
     async fn attempt_batch(&self, batch: &[QueuedCommand]) -> Result<Vec<BatchOutcome>, StoreError> {
+        let _turn = self
+            .usage_turns
+            .wait(batch.iter().map(|queued| &queued.proposal))
+            .await;
         let mut connection = self.acquire().await?;
         batch.iter().for_each(|queued| queued.progress.start());
         let outcomes = self.attempt_batch_on(connection.server()?, batch).await;
@@ -170,6 +181,7 @@ impl PostgresEngine {
         let loaded = self
             .with_timeout(load(&mut transaction, &merged, LoadMode::Snapshot))
             .await?;
+        self.usage_turns.learn(&merged, &loaded.view);
         let decisions = decider.decide_all(batch, &reads, &loaded);
         let decided = to_write(batch, &decisions);
         let mut lost = false;
@@ -256,17 +268,25 @@ impl Decider {
         loaded: &Loaded,
     ) -> Vec<Option<Result<Effects, Rejection>>> {
         let mut accessed = AccessedRows::default();
+        let mut policies = loaded.view.policies.clone();
         batch
             .iter()
             .zip(reads)
             .map(|(queued, reads)| {
                 (is_complete(reads, loaded) && accessed.add_if_unused(reads, loaded))
-                    .then(|| self.decide(&queued.proposal, reads, loaded))
+                    .then(|| self.decide(&queued.proposal, reads, loaded, &mut policies))
             })
             .collect()
     }
 
-    fn decide(&self, proposal: &Proposal, reads: &ReadSet, loaded: &Loaded) -> Result<Effects, Rejection> {
+    /// `policies` have the usage after the previous commands, and are updated.
+    fn decide(
+        &self,
+        proposal: &Proposal,
+        reads: &ReadSet,
+        loaded: &Loaded,
+        policies: &mut Policies,
+    ) -> Result<Effects, Rejection> {
         let envelope = Envelope {
             proposed_at: loaded.now,
             proposal: proposal.clone(),
@@ -276,7 +296,17 @@ impl Decider {
             now: loaded.now,
             version: self.version,
         };
-        decide(&envelope, &loaded.view_for(reads), &context)
+        let mut view = loaded.view_for(reads);
+        if reads.policies {
+            view.policies.clone_from(policies);
+        }
+        let effects = decide(&envelope, &view, &context)?;
+        for mutation in &effects.mutations {
+            if let Mutation::PutPolicy(prefix, row) = mutation {
+                policies.0.insert(prefix.clone(), row.clone());
+            }
+        }
+        Ok(effects)
     }
 }
 

@@ -172,6 +172,7 @@ impl PostgresEngine {
         attempts: &mut Attempts,
         cancellation: &Cancellation,
     ) -> Result<AttemptResult, StoreError> {
+        let _turn = self.usage_turns.wait([proposal].into_iter()).await;
         let mut connection = self.acquire().await?;
         let outcome = self
             .attempt_on(connection.server()?, proposal, attempts, cancellation)
@@ -196,6 +197,7 @@ impl PostgresEngine {
         };
         let mut transaction = self.with_timeout(begin_transaction(connection, begin)).await?;
         let loaded = self.with_timeout(load(&mut transaction, &reads, mode)).await?;
+        self.usage_turns.learn(&reads, &loaded.view);
         if attempts.unconfirmed.is_some() {
             match self
                 .with_timeout(find_proposal_event(&mut transaction, proposal.id))

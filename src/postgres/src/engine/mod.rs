@@ -22,6 +22,7 @@ mod service_state;
 mod start;
 mod status;
 mod transaction;
+mod usage_turns;
 mod versions;
 mod write_gate;
 

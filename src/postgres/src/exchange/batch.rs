@@ -2,14 +2,14 @@
 
 use zephyrfs_core::id::{ChunkId, FileId, NodeId, RequestId};
 use zephyrfs_core::row::{
-    ChunkRow, FileRow, HeartbeatRow, NodeRow, ReleaseRow, RequestRow, Row, TaskRow, TokenRow,
+    ChunkRow, FileRow, HeartbeatRow, NodeRow, PolicyRow, ReleaseRow, RequestRow, Row, TaskRow, TokenRow,
 };
 
 use crate::error::StoreError;
 use crate::session::Session;
 use crate::statement::{Statement, WriteMode};
 use crate::tables::chunks::CopyChanges;
-use crate::tables::{chunks, files, heartbeats, nodes, releases, requests, sharers, tasks, tokens};
+use crate::tables::{chunks, files, heartbeats, nodes, policies, releases, requests, sharers, tasks, tokens};
 
 /// Maximum weight of a batch: its rows, including the elements of their lists.
 const MAX_WEIGHT: usize = 4_000;
@@ -32,6 +32,7 @@ pub(super) struct RowBatch {
     requests: Vec<(String, RequestRow)>,
     tasks: Vec<(NodeId, ChunkId, TaskRow)>,
     tokens: Vec<(String, TokenRow)>,
+    policies: Vec<(String, PolicyRow)>,
     weight: usize,
     bytes: usize,
 }
@@ -45,7 +46,7 @@ impl RowBatch {
             Row::Chunk(_, chunk) => 1 + chunk.replicas.len(),
             Row::Release(_, release) => MAX_WEIGHT / MAX_PARTS + release.chunks.len(),
             Row::Request(..) | Row::Token(..) => MAX_WEIGHT / MAX_PARTS,
-            Row::Node(..) | Row::Beat(..) | Row::Sharer(..) | Row::Task(..) => 1,
+            Row::Node(..) | Row::Beat(..) | Row::Sharer(..) | Row::Task(..) | Row::Policy(..) => 1,
         };
         match row {
             Row::Node(id, row) => self.nodes.push((id, row)),
@@ -57,6 +58,7 @@ impl RowBatch {
             Row::Request(key, row) => self.requests.push((key, row)),
             Row::Task(node, chunk, row) => self.tasks.push((node, chunk, row)),
             Row::Token(id, row) => self.tokens.push((id, row)),
+            Row::Policy(prefix, row) => self.policies.push((prefix, row)),
         }
     }
 
@@ -74,6 +76,7 @@ impl RowBatch {
         heartbeats::put(&mut statement, &pairs(&self.beats), WriteMode::Insert)?;
         files::put(&mut statement, &pairs(&self.files), WriteMode::Insert)?;
         chunks::put(&mut statement, &pairs(&self.chunks), WriteMode::Insert)?;
+        policies::put(&mut statement, &pairs(&self.policies), WriteMode::Insert)?;
         let mut copies = CopyChanges::default();
         for (id, row) in &self.chunks {
             copies.add(id, &[], &[], &row.replicas);

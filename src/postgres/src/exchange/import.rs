@@ -22,7 +22,7 @@ use crate::tables::usage::{self, UsageDelta};
 use crate::tables::{clock, cluster};
 
 /// Tables, with a description of their rows for error messages. Referenced tables come first.
-const TABLES: [(&str, &str); 11] = [
+const TABLES: [(&str, &str); 12] = [
     ("nodes", "nodes"),
     ("node_disks", "disks of nodes"),
     ("heartbeats", "heartbeats"),
@@ -34,6 +34,7 @@ const TABLES: [(&str, &str); 11] = [
     ("requests", "stored responses"),
     ("tasks", "tasks"),
     ("tokens", "tokens"),
+    ("policies", "policies"),
 ];
 
 /// Import of rows, table by table.

@@ -51,6 +51,9 @@ impl Loaded {
         for id in &reads.tokens {
             copy(&all.tokens, id, &mut part.tokens);
         }
+        if reads.policies {
+            part.policies = all.policies.clone();
+        }
         part.cluster = all.cluster.clone().filter(|_| reads.cluster);
         part
     }
@@ -74,6 +77,7 @@ pub(crate) fn merge_read_sets(reads: &[ReadSet]) -> ReadSet {
         all.tokens.extend_from_slice(&one.tokens);
         all.replica_nodes |= one.replica_nodes;
         all.cluster |= one.cluster;
+        all.policies |= one.policies;
         if let Some(files) = &one.sharers {
             all.sharers.get_or_insert_default().extend_from_slice(files);
         }

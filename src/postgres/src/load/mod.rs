@@ -17,7 +17,8 @@ use crate::columns::{Time, Uuid, to_bigint};
 use crate::error::StoreError;
 use crate::session::Session;
 use crate::tables::{
-    chunks, clock, cluster, files, heartbeats, nodes, releases, requests, sharers, tasks, tokens, usage,
+    chunks, clock, cluster, files, heartbeats, nodes, policies, releases, requests, sharers, tasks, tokens,
+    usage,
 };
 
 pub(crate) use merge::merge_read_sets;
@@ -100,11 +101,14 @@ pub(crate) async fn load(
     if reads.cluster {
         load.loaded.view.cluster = cluster::read(load.connection).await?;
     }
+    if reads.policies {
+        load.loaded.view.policies = policies::all(load.connection).await?;
+    }
     Ok(load.loaded)
 }
 
 /// Loads the nodes of a read set with one statement. Returns `None` if any of its files, chunks or stored responses
-/// exists. The read set must not ask for anything else.
+/// exists, or any policy. The read set must not ask for anything else.
 pub(crate) async fn load_for_insert(
     connection: &mut Session,
     reads: &ReadSet,
@@ -112,6 +116,7 @@ pub(crate) async fn load_for_insert(
     let sql = format!(
         "SELECT {} AS now_at, EXISTS (SELECT 1 FROM files WHERE file_id = ANY($2)) \
          OR EXISTS (SELECT 1 FROM chunks WHERE chunk_id = ANY($3)) \
+         OR EXISTS (SELECT 1 FROM policies WHERE prefix >= '') \
          OR EXISTS (SELECT 1 FROM requests WHERE request_key = ANY($4)) AS is_known, {}, {} FROM (VALUES (1)) AS one_row \
          LEFT JOIN nodes ON nodes.node_id = ANY($1) LEFT JOIN heartbeats ON heartbeats.node_id = nodes.node_id",
         clock::NOW,

@@ -2,11 +2,11 @@
 
 use sqlx::Row;
 use sqlx::postgres::PgRow;
-use zephyrfs_core::id::{ChunkId, ContentHash, FileId, NodeId};
+use zephyrfs_core::id::{ChunkId, FileId, NodeId};
 use zephyrfs_core::row::{ChunkRow, Replica, ReplicaState};
 
 use super::nodes::size;
-use crate::columns::{TextEnum, Time, u32_from_bigint};
+use crate::columns::{TextEnum, Time, hash_with, split_hash, u32_from_bigint};
 use crate::error::StoreError;
 use crate::statement::{Column, Statement, Table, WriteMode, unnest};
 
@@ -63,8 +63,9 @@ pub(crate) fn read(row: &PgRow) -> Result<StoredChunk, StoreError> {
     });
     let sharers: i64 = row.try_get("sharers")?;
     let is_lost = sharers < 0;
+    let (hash, needs) = split_hash(row.try_get("hash")?)?;
     let chunk = ChunkRow {
-        hash: ContentHash::new(row.try_get::<&str, _>("hash")?),
+        hash,
         size: size(row.try_get("size_bytes")?)?,
         created_at: row.try_get::<Time, _>("created_at")?.0,
         home: row.try_get::<Option<&str>, _>("home_file_id")?.map(FileId::new),
@@ -75,6 +76,7 @@ pub(crate) fn read(row: &PgRow) -> Result<StoredChunk, StoreError> {
             .map(|time| time.0),
         replicas: replicas.collect::<Result<_, StoreError>>()?,
         is_lost,
+        needs,
     };
     Ok(StoredChunk {
         id: ChunkId::new(row.try_get::<&str, _>("chunk_id")?),
@@ -95,7 +97,8 @@ pub(crate) fn put(
     }
     let each = || rows.iter().map(|(_, row)| *row);
     statement.bind(rows.iter().map(|(id, _)| id.as_str()).collect::<Vec<_>>())?;
-    statement.bind(each().map(|row| row.hash.as_str()).collect::<Vec<_>>())?;
+    let hashes = each().map(|row| hash_with(&row.hash, &row.needs));
+    statement.bind(hashes.collect::<Result<Vec<_>, _>>()?)?;
     statement.bind(each().map(|row| row.size.to_wire()).collect::<Vec<_>>())?;
     statement.bind(each().map(|row| Time(row.created_at)).collect::<Vec<_>>())?;
     statement.bind(

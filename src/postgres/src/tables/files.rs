@@ -1,14 +1,15 @@
 //! Files. The chunk list is stored as two arrays in the row of the file, because it is read and written as a whole.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use sqlx::Row;
 use sqlx::postgres::PgRow;
-use zephyrfs_core::id::{ChunkId, ContentHash, FileId, NodeId};
+use zephyrfs_core::id::{ChunkId, FileId, NodeId};
 use zephyrfs_core::row::{FileChunk, FileRow};
 
 use super::nodes::size;
-use crate::columns::{Time, u32_from_bigint};
+use crate::columns::{Time, hash_with, split_hash, u32_from_bigint};
 use crate::error::StoreError;
 use crate::statement::{Column, Statement, Table, WriteMode, number_array, text_array};
 
@@ -31,13 +32,16 @@ const FILES: Table = Table {
 };
 
 pub(crate) fn read(row: &PgRow) -> Result<(FileId, FileRow), StoreError> {
+    let (hash, (attributes, policies)) = split_hash(row.try_get("hash")?)?;
     let file = FileRow {
         name: row.try_get("name")?,
         size: size(row.try_get("size_bytes")?)?,
-        hash: ContentHash::new(row.try_get::<&str, _>("hash")?),
+        hash,
         owner: row.try_get::<Option<&str>, _>("owner_node_id")?.map(NodeId::new),
         created_at: row.try_get::<Time, _>("created_at")?.0,
         chunks: read_chunks(row)?,
+        attributes,
+        policies,
     };
     Ok((FileId::new(row.try_get::<&str, _>("file_id")?), file))
 }
@@ -84,7 +88,7 @@ pub(crate) fn put(
     statement.bind(rows.iter().map(|(id, _)| id.as_str()).collect::<Vec<_>>())?;
     statement.bind(each().map(|row| row.name.as_str()).collect::<Vec<_>>())?;
     statement.bind(each().map(|row| row.size.to_wire()).collect::<Vec<_>>())?;
-    statement.bind(each().map(|row| row.hash.as_str()).collect::<Vec<_>>())?;
+    statement.bind(each().map(hash_column).collect::<Result<Vec<_>, _>>()?)?;
     statement.bind(
         each()
             .map(|row| row.owner.as_ref().map(NodeId::as_str))
@@ -97,13 +101,18 @@ pub(crate) fn put(
     Ok(())
 }
 
-/// Adds an update of the name and the owner, without the chunk list.
+fn hash_column(row: &FileRow) -> Result<Cow<'_, str>, StoreError> {
+    hash_with(&row.hash, &(row.attributes.as_deref(), row.policies.clone()))
+}
+
+/// Adds an update of a file whose content stays the same, without the chunk list.
 pub(crate) fn rename(statement: &mut Statement, id: &FileId, row: &FileRow) -> Result<(), StoreError> {
     let id = statement.bind(id.as_str())?;
     let name = statement.bind(row.name.as_str())?;
     let owner = statement.bind(row.owner.as_ref().map(NodeId::as_str))?;
+    let hash = statement.bind(hash_column(row)?)?;
     statement.add(&format!(
-        "UPDATE files SET name = ${name}, owner_node_id = ${owner} WHERE file_id = ${id}"
+        "UPDATE files SET name = ${name}, hash = ${hash}, owner_node_id = ${owner} WHERE file_id = ${id}"
     ));
     Ok(())
 }

@@ -7,6 +7,7 @@ pub(crate) mod events;
 pub(crate) mod files;
 pub(crate) mod heartbeats;
 pub(crate) mod nodes;
+pub(crate) mod policies;
 pub(crate) mod releases;
 pub(crate) mod requests;
 pub(crate) mod sharers;

@@ -59,7 +59,7 @@ impl Tables {
             changes: Vec::new(),
         };
         tables.run(async |connection| {
-            let everything = "TRUNCATE tokens, nodes, node_disks, cluster_state, heartbeats, files, chunks, chunk_replicas, chunk_sharers, releases, requests, \
+            let everything = "TRUNCATE policies, tokens, nodes, node_disks, cluster_state, heartbeats, files, chunks, chunk_replicas, chunk_sharers, releases, requests, \
                 tasks, events, node_usage";
             connection.execute(everything).await.unwrap();
         });

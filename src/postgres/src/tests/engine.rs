@@ -183,6 +183,7 @@ async fn large_files_are_replaced_and_deleted_outside_of_batches() {
     let delete = |id: &str| {
         proposal(Command::DeleteFile(DeleteFile {
             file: FileId::from(id),
+            keep_for: Default::default(),
         }))
     };
     let batch = vec![

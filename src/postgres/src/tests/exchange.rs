@@ -152,7 +152,7 @@ fn random_rows_survive_import_and_export() {
             .iter()
             .map(|(node, (copies, bytes))| format!("{node} {copies} {bytes}"));
         assert_eq!(counted, expected.collect::<Vec<_>>().join("\n"));
-        let everything = "TRUNCATE tokens, nodes, node_disks, heartbeats, files, chunks, chunk_replicas, chunk_sharers, releases, requests, tasks";
+        let everything = "TRUNCATE policies, tokens, nodes, node_disks, heartbeats, files, chunks, chunk_replicas, chunk_sharers, releases, requests, tasks";
         sql("exchange", everything);
         Ok(())
     });

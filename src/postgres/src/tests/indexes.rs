@@ -173,7 +173,10 @@ async fn statements_read_few_rows_of_large_tables() {
     // More chunks than one release step processes.
     engine.execute(file("large", 2_000), MAX_WAIT).await.unwrap();
     let large = FileId::from("large");
-    let delete = proposal(Command::DeleteFile(DeleteFile { file: large }));
+    let delete = proposal(Command::DeleteFile(DeleteFile {
+        file: large,
+        keep_for: Default::default(),
+    }));
     engine.execute(delete, MAX_WAIT).await.unwrap();
     wait_until("every event has a sequence number", || {
         server

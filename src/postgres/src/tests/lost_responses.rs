@@ -58,7 +58,10 @@ async fn batched_command_is_applied_once_after_a_lost_response() {
         drop_next_commit(&faults, number);
         let delete = || {
             let file = FileId::from(id.as_str());
-            proposal(Command::DeleteFile(DeleteFile { file }))
+            proposal(Command::DeleteFile(DeleteFile {
+                file,
+                keep_for: zephyrfs_core::units::Millis::new(0),
+            }))
         };
         assert_eq!(execute(&engine, delete).await, Response::FileDeleted);
     }

@@ -250,5 +250,6 @@ pub(super) fn file(id: &str, chunks: u32) -> Proposal {
         overwrites: false,
         replaces: None,
         repeats: Vec::new(),
+        keep_for: Default::default(),
     }))
 }

@@ -10,7 +10,7 @@ use zephyrfs_core::id::FileId;
 use zephyrfs_core::row::FileRow;
 
 use self::plan::WritePlan;
-use self::record::{has_same_content, record};
+use self::record::record;
 use crate::columns::{Time, Uuid};
 use crate::error::StoreError;
 use crate::load::{Loaded, tasks_by_key};
@@ -18,14 +18,14 @@ use crate::session::Session;
 use crate::statement::{Statement, WriteMode};
 use crate::tables::events::NewEvent;
 use crate::tables::{
-    chunks, cluster, events, files, heartbeats, nodes, releases, requests, sharers, tasks, tokens,
+    chunks, cluster, events, files, heartbeats, nodes, policies, releases, requests, sharers, tasks, tokens,
 };
 
 pub(crate) use insert_only::InsertOnlyWrite;
 pub(crate) use proposal_mutations::ProposalMutations;
 pub(crate) use record::ChangeRecord;
 
-/// Writes the mutations of proposals that were decided on `loaded`. No two of them may write the same row.
+/// Writes the mutations of proposals that were decided on `loaded`. No two of them may write the same row, except a policy.
 ///
 /// # Errors
 /// The transaction must not be committed after an error.
@@ -57,7 +57,15 @@ pub(crate) async fn write(
         view.tasks.contains_key(&key) || more_tasks.contains_key(&key)
     });
 
+    let policies: Vec<_> = plan
+        .policies
+        .iter()
+        .map(|(prefix, row)| (*prefix, *row))
+        .collect();
+    let policies = split(&policies, |(prefix, _)| view.policies.0.contains_key(*prefix));
+
     let mut inserts = Statement::default();
+    policies::put(&mut inserts, &policies.new, WriteMode::Insert)?;
     nodes::put(&mut inserts, &nodes.new, WriteMode::Insert)?;
     heartbeats::put(&mut inserts, &beats.new, WriteMode::Insert)?;
     chunks::put(&mut inserts, &chunks.new, WriteMode::Insert)?;
@@ -90,13 +98,14 @@ pub(crate) async fn write(
     inserts.run(connection).await?;
 
     let mut updates = Statement::default();
+    policies::put(&mut updates, &policies.existing, WriteMode::Update)?;
     nodes::put(&mut updates, &nodes.existing, WriteMode::Update)?;
     heartbeats::put(&mut updates, &beats.existing, WriteMode::Update)?;
     chunks::put(&mut updates, &chunks.existing, WriteMode::Update)?;
     copies.update(&mut updates)?;
     let has_new_content = |(id, row): &(&FileId, &FileRow)| {
         let old = view.files.get(*id);
-        old.is_none_or(|old| !has_same_content(old, row) || old.created_at != row.created_at)
+        old.is_none_or(|old| !old.has_same_content(row) || old.created_at != row.created_at)
     };
     let (replaced, renamed): (Vec<_>, Vec<_>) = files.existing.iter().partition(|file| has_new_content(file));
     files::put(&mut updates, &replaced, WriteMode::Update)?;
@@ -134,6 +143,7 @@ pub(crate) async fn write(
     sharers::delete(&mut deletions, &plan.deleted_sharers)?;
     releases::delete(&mut deletions, &plan.deleted_releases)?;
     requests::delete(&mut deletions, &plan.deleted_requests)?;
+    policies::delete(&mut deletions, &plan.deleted_policies)?;
     tokens::delete(&mut deletions, &plan.deleted_tokens)?;
     tasks::delete(&mut deletions, &plan.deleted_tasks.iter().collect::<Vec<_>>())?;
     deletions.run(connection).await?;

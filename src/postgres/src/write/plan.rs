@@ -1,12 +1,13 @@
 //! Groups mutations by table.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use sqlx::query;
 use zephyrfs_core::engine::TaskKey;
 use zephyrfs_core::id::{ChunkId, FileId, NodeId, RequestId};
 use zephyrfs_core::row::{
-    ChunkRow, ClusterRow, FileRow, HeartbeatRow, NodeRow, ReleaseRow, RequestRow, TaskRow, TokenRow, users,
+    ChunkRow, ClusterRow, FileRow, HeartbeatRow, NodeRow, PolicyRow, ReleaseRow, RequestRow, TaskRow,
+    TokenRow, users,
 };
 use zephyrfs_core::{Mutation, View};
 
@@ -37,6 +38,9 @@ pub(super) struct WritePlan<'m> {
     pub(super) deleted_tasks: Vec<TaskKey>,
     pub(super) tokens: Vec<(&'m str, &'m TokenRow)>,
     pub(super) deleted_tokens: Vec<&'m str>,
+    /// The commands of a batch change the usage one after the other, so the last row counts.
+    pub(super) policies: BTreeMap<&'m String, &'m PolicyRow>,
+    pub(super) deleted_policies: Vec<&'m str>,
     pub(super) cluster: Option<&'m ClusterRow>,
 }
 
@@ -61,6 +65,8 @@ impl<'m> WritePlan<'m> {
                 Mutation::PutRequest(key, row) => plan.requests.push((key, row)),
                 Mutation::PutToken(id, row) => plan.tokens.push((id, row)),
                 Mutation::DeleteToken(id) => plan.deleted_tokens.push(id),
+                Mutation::PutPolicy(prefix, row) => drop(plan.policies.insert(prefix, row)),
+                Mutation::DeletePolicy(prefix) => plan.deleted_policies.push(prefix),
                 Mutation::PutCluster(row) => plan.cluster = Some(row),
             }
         }
@@ -88,6 +94,8 @@ impl<'m> WritePlan<'m> {
             + self.deleted_tasks.len()
             + self.tokens.len()
             + self.deleted_tokens.len()
+            + self.policies.len()
+            + self.deleted_policies.len()
             + usize::from(self.cluster.is_some());
         let known = view.files.len() + view.chunks.len() + view.requests.len();
         others == 0 && known == 0 && self.nodes_with_new_copies(view).is_empty()

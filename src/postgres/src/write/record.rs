@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use zephyrfs_core::engine::TaskKey;
 use zephyrfs_core::event::{Change, PreviousFile, Recorder};
-use zephyrfs_core::row::{FileRow, TaskRow};
+use zephyrfs_core::row::TaskRow;
 use zephyrfs_core::{Mutation, Totals, View};
 
 use crate::tables::events::Delta;
@@ -46,7 +46,7 @@ pub(super) fn record(
                 let old = view.files.get(id).map(|old| PreviousFile {
                     name: &old.name,
                     owner: old.owner.as_ref(),
-                    has_same_content: has_same_content(old, row),
+                    has_same_content: old.has_same_content(row),
                 });
                 recorder.file_written(id, old, row);
             }
@@ -73,6 +73,8 @@ pub(super) fn record(
             | Mutation::PutSharer(..)
             | Mutation::DeleteSharer(..)
             | Mutation::PutCluster(_)
+            | Mutation::PutPolicy(..)
+            | Mutation::DeletePolicy(_)
             | Mutation::PutRelease(..)
             | Mutation::DeleteRelease(..)
             | Mutation::PutRequest(..)
@@ -91,9 +93,4 @@ pub(super) fn record(
         delta,
         usage: UsageDelta::from_mutations(mutations, view),
     }
-}
-
-/// Returns true if hash, size and chunk list are equal.
-pub(super) fn has_same_content(old: &FileRow, new: &FileRow) -> bool {
-    old.hash == new.hash && old.size == new.size && old.chunks == new.chunks
 }

@@ -266,6 +266,8 @@ mod tests {
             owner: None,
             created_at: Timestamp::from_millis(1),
             chunks: [].into(),
+            attributes: None,
+            policies: Default::default(),
         };
         let request = RequestRow::new(
             Fingerprint::from_bytes([7; 32]),

@@ -166,7 +166,7 @@ impl Service {
                     };
                     if findings.chunks.insert(chunk) {
                         *findings.risks.entry(risk).or_default() += 1;
-                        findings.files.extend(row.home);
+                        findings.files.extend(row.home.as_ref().map(FileId::public));
                         is_shared |= row.sharers > 0;
                     }
                     if findings.is_full() {
@@ -210,7 +210,7 @@ impl Service {
                         .iter()
                         .any(|chunk| findings.chunks.contains(&chunk.id))
                 {
-                    findings.files.insert(id);
+                    findings.files.insert(id.public());
                 }
             }
             after = page.next;

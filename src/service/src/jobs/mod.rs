@@ -15,4 +15,4 @@ pub use expiry::Expiry;
 pub use housekeeping::Housekeeping;
 pub use repair::Repair;
 pub use runner::{Job, JobError, Jobs};
-pub use scans::{Releases, RestartedNodes};
+pub use scans::{PolicyChanges, Releases, RestartedNodes, Retention};

@@ -12,7 +12,7 @@ use zephyrfs_core::Engine;
 use zephyrfs_core::engine::EngineError;
 use zephyrfs_runtime::panics;
 
-use super::{Expiry, Housekeeping, Releases, Repair, RestartedNodes};
+use super::{Expiry, Housekeeping, PolicyChanges, Releases, Repair, RestartedNodes, Retention};
 use crate::{Service, ServiceError};
 
 /// Interval at which a running job's leadership is checked.
@@ -82,6 +82,8 @@ impl Jobs {
             inactive_after,
         ));
         self.start(Releases::new(Arc::clone(service)));
+        self.start(Retention::new(Arc::clone(service)));
+        self.start(PolicyChanges::new(Arc::clone(service)));
         self.start(RestartedNodes::new(Arc::clone(service)));
         self.start(Repair::new(Arc::clone(service)));
         self.start(Housekeeping::new(Arc::clone(service), cleanup_interval));

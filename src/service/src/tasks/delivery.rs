@@ -255,7 +255,7 @@ impl Delivery {
                     .get(&other.node)
                     .is_some_and(|node| node.proves_copy(row.created_at))
         };
-        row.replicas.iter().filter(is_sure).count() >= self.wanted.max(1)
+        row.replicas.iter().filter(is_sure).count() >= row.wanted(self.wanted).max(1)
     }
 }
 

@@ -62,11 +62,11 @@ impl ValidFile {
 }
 
 /// Validates the number of files in a request.
-pub(crate) fn file_count(limits: &Limits, count: usize) -> Result<(), ServiceError> {
+pub(crate) fn file_count(limits: &Limits, field: &str, count: usize) -> Result<(), ServiceError> {
     if count == 0 {
-        return invalid("files", "must not be empty");
+        return invalid(field, "must not be empty");
     }
-    at_most("files", "files", count, limits.max_files_per_request)
+    at_most(field, "files", count, limits.max_files_per_request)
 }
 
 /// Validates the idempotency key of a request with several files.

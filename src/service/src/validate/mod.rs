@@ -13,6 +13,7 @@ mod page;
 mod stats;
 mod tasks;
 mod text;
+mod uploads;
 
 use std::fmt;
 
@@ -29,6 +30,7 @@ pub(crate) use page::page_size;
 pub(crate) use stats::stats;
 pub(crate) use tasks::{TaskState, task_state};
 pub(crate) use text::{free_text, id, optional_id, plain_text, quoted};
+pub(crate) use uploads::{copies, policy_change, upload};
 
 /// Returns an error for a malformed value.
 pub(super) fn invalid<T>(field: impl fmt::Display, problem: impl Into<String>) -> Result<T, ServiceError> {

@@ -190,7 +190,7 @@ fn of_chunk(id: ChunkId, change: ChunkChanged, about: ChangeDetails) -> ChangeDe
     match change {
         ChunkChanged::Created { file, size, replicas } => ChangeDetails {
             change: "created",
-            file,
+            file: file.as_ref().map(FileId::public),
             size: Some(size),
             replicas: Some(changed_replicas(replicas)),
             ..about
@@ -202,9 +202,11 @@ fn of_chunk(id: ChunkId, change: ChunkChanged, about: ChangeDetails) -> ChangeDe
         },
         ChunkChanged::Held { file } => ChangeDetails {
             change: "held",
-            file: Some(file),
+            file: Some(file.public()),
             ..about
         },
+        // No filter passes it.
+        ChunkChanged::Reassess => about,
         ChunkChanged::Released => ChangeDetails {
             change: "released",
             ..about

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use zephyrfs_core::event::{Change, ChangeKind, TaskChanged};
+use zephyrfs_core::event::{Change, ChangeKind, ChunkChanged, TaskChanged};
 use zephyrfs_core::id::TaskId;
 
 use crate::error::{InvalidField, ServiceError};
@@ -53,7 +53,8 @@ impl Filter {
             return false;
         }
         let is_kind = self.kinds.is_empty() || self.kinds.contains(&change.kind());
-        is_kind && (self.ids.is_empty() || self.names(change))
+        let is_internal = matches!(change, Change::Chunk(_, ChunkChanged::Reassess));
+        is_kind && !is_internal && (self.ids.is_empty() || self.names(change))
     }
 
     fn names(&self, change: &Change) -> bool {

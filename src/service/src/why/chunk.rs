@@ -83,7 +83,7 @@ impl Service {
     ) -> Result<(ChunkFacts, Vec<String>), ServiceError> {
         let now = self.engine.now();
         let health = judge(row, node_map, now, &self.policy().repair());
-        let wanted = self.policy().replication_factor as usize;
+        let wanted = row.wanted(self.policy().replication_factor as usize);
         let in_quarantine = row.unreferenced_since.is_some_and(|until| now < until);
         let mut obstacles = Vec::new();
         match row.unreferenced_since {
@@ -175,8 +175,8 @@ fn summary(id: &ChunkId, facts: &ChunkFacts, obstacles: &[String]) -> String {
         size, wanted, sure, ..
     } = facts;
     let holders = match facts.sharers {
-        0 => format!("of file {home}"),
-        sharers => format!("of file {home} and {sharers} others"),
+        0 => format!("of {}", home.describe()),
+        sharers => format!("of {} and {sharers} others", home.describe()),
     };
     match facts.lacking_since {
         None => format!(

@@ -22,7 +22,7 @@ impl Service {
         id: String,
         context: &RequestContext,
     ) -> Result<At<Why>, ServiceError> {
-        let id: FileId = validate::id(&self.limits, "id", id)?;
+        let id: FileId = validate::id(&self.limits.for_files(), "id", id)?;
         let reads = ReadSet {
             file_chunks: vec![(id.clone(), usize::MAX)],
             cluster: true,

@@ -41,6 +41,22 @@ components! {
         text(NO_CONTROL_CHARACTERS).min_length(Some(1)).max_length(Some(limits.max_id_length)),
         "The length is counted in bytes of UTF-8. Control characters are not allowed.",
     );
+    FileId: |limits| described(
+        text(NO_CONTROL_CHARACTERS).min_length(Some(1)).max_length(Some(limits.for_files().max_id_length)),
+        "Like `Id`, but uploaded files can have longer ones.",
+    );
+    FilePrefix: |limits| described(
+        text(NO_CONTROL_CHARACTERS).max_length(Some(limits.for_files().max_id_length)),
+        "Like `FileId`, but can be empty.",
+    );
+    FilePageToken: |limits| described(
+        text(&page_token_pattern()).max_length(Some(limits.for_files().max_id_length.saturating_mul(2))),
+        "`next_page_token` of the previous page. Empty for the first page.",
+    );
+    StagedPageToken: |limits| described(
+        text(&pair_token_pattern()).max_length(Some(limits.for_files().max_id_length.saturating_mul(4).saturating_add(1))),
+        "`next_page_token` of the previous page. Empty for the first page.",
+    );
     OptionalId: |limits| described(
         text(NO_CONTROL_CHARACTERS).max_length(Some(limits.max_id_length)),
         "Like `Id`, but can be empty.",

@@ -55,7 +55,8 @@ const PREFIX: &str = "/api/v1/";
     tags(
         (name = "service", description = "Version and health of this replica"),
         (name = "nodes", description = "Storage nodes"),
-        (name = "files", description = "Files"),
+        (name = "files", description = "Files, their uploads and their deleted versions"),
+        (name = "policies", description = "Copies, retention and quotas by prefix"),
         (name = "chunks", description = "Chunks and the nodes that store them"),
         (name = "tasks", description = "Pending tasks of storage nodes"),
         (name = "changes", description = "Stream of changes"),

@@ -143,7 +143,10 @@ fn leader() -> Header {
 /// Returns true if the status of a response is the result of one command with an idempotency key.
 fn executes_one_command(operation: &Operation) -> bool {
     // Each of its files has a result of its own.
-    if operation.operation_id.as_deref() == Some("register_files") {
+    if matches!(
+        operation.operation_id.as_deref(),
+        Some("register_files" | "commit_uploads")
+    ) {
         return false;
     }
     let parameters = operation.parameters.as_deref().unwrap_or_default();

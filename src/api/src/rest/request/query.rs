@@ -88,6 +88,12 @@ impl<'a> QueryPairs<'a> {
         }
     }
 
+    /// Returns the value of a parameter that is `true` or `false`. The default is false.
+    pub(in crate::rest) fn flag(&self, name: &str) -> Result<bool, ApiError> {
+        let value = self.one(name)?.map_or(Ok(false), |value| value.parse());
+        value.map_err(|_| ApiError::invalid(format!("{name}: must be true or false")))
+    }
+
     /// Returns the integer value of a parameter.
     pub(in crate::rest) fn number(
         &self,

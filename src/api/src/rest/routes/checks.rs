@@ -5,7 +5,7 @@ use utoipa::IntoParams;
 use utoipa_axum::{router::OpenApiRouter, routes};
 use zephyrfs_service::{FileListQuery, Limits};
 
-use super::lists::PageParams;
+use super::lists::FilePageParams;
 use crate::response_message::ResponseMessage;
 use crate::rest::api_error::ApiError;
 use crate::rest::dto::{self, CheckStopResponse, ErrorBody, FileHealth, Id, List, OptionalId};
@@ -26,7 +26,7 @@ pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
     get, path = "/api/v1/fsck", operation_id = "check_files", tag = "files",
     params(
         ("prefix" = Option<OptionalId>, Query, description = "Check only files whose ids start with this text."),
-        PageParams, FreshnessParams,
+        FilePageParams, FreshnessParams,
     ),
     responses((status = 200, description = "A page of files", body = List<FileHealth>)),
 )]

@@ -8,12 +8,12 @@ use zephyrfs_service::{
     At, FileListQuery, FileRegistration, Limits, PageQuery, RegisteredFile, ServiceError,
 };
 
-use super::lists::{PageParams, SoughtId, if_found};
+use super::lists::{FilePageParams, SoughtId, if_found};
 use crate::convert::Convert;
 use crate::response_message::ResponseMessage;
 use crate::rest::api_error::ApiError;
 use crate::rest::dto::{
-    self, ErrorBody, FileItem, GetFileInfoResponse, Id, List, OptionalId, RegisterFileBody,
+    self, ErrorBody, FileId, FileItem, FilePrefix, GetFileInfoResponse, List, RegisterFileBody,
     RegisterFileRequest, RegisterFileResponse, RegisterFileResult, RegisterFilesRequest,
     RegisterFilesResponse, Success,
 };
@@ -110,7 +110,7 @@ fn file_result(registered: Result<At<RegisteredFile>, ServiceError>) -> Register
 /// Get a file with its chunks
 #[utoipa::path(
     get, path = "/api/v1/files/{id}", operation_id = "get_file_info", tag = "files",
-    params(("id" = Id, Path, description = "Id of the file"), FreshnessParams),
+    params(("id" = FileId, Path, description = "Id of the file"), FreshnessParams),
     responses(
         (status = 200, description = "The file with its chunks", body = GetFileInfoResponse),
         (status = 404, description = "The file is unknown.", body = GetFileInfoResponse),
@@ -128,10 +128,12 @@ pub(in crate::rest) async fn one(
     })
 }
 
-/// Delete a file and release its chunks
+/// Delete a file
+///
+/// If its chunks were stored, it can be restored until its retention ends.
 #[utoipa::path(
     delete, path = "/api/v1/files/{id}", operation_id = "delete_file", tag = "files",
-    params(("id" = Id, Path, description = "Id of the file"), IdempotencyParams, ConditionParams),
+    params(("id" = FileId, Path, description = "Id of the file"), IdempotencyParams, ConditionParams),
     responses(
         (status = 200, description = "The file is deleted.", body = Success),
         (status = 404, description = "The file is unknown.", body = Success),
@@ -157,11 +159,13 @@ pub(in crate::rest) async fn delete(
 #[allow(dead_code, reason = "describes what `SoughtId` and `FileListQuery` read")]
 pub(in crate::rest) struct FileListParams {
     /// Return only the file with this id, with its chunks. Use this for ids that cannot be part of a path, such as `..`.
-    #[param(value_type = Option<Id>)]
+    #[param(value_type = Option<FileId>)]
     id: Option<String>,
     /// Return only files whose ids start with this text.
-    #[param(value_type = Option<OptionalId>)]
+    #[param(value_type = Option<FilePrefix>)]
     prefix: Option<String>,
+    /// Return folders and links too. Without it, pages can be short or empty.
+    all_kinds: Option<bool>,
 }
 
 impl FromQuery for FileListQuery {
@@ -169,13 +173,14 @@ impl FromQuery for FileListQuery {
         Ok(Self {
             prefix: pairs.one("prefix")?.unwrap_or_default(),
             page: PageQuery::from_query(pairs, limits)?,
+            all_kinds: pairs.flag("all_kinds")?,
         })
     }
 }
 
 /// List files by id
 #[utoipa::path(
-    get, path = "/api/v1/files", operation_id = "list_files", tag = "files", params(FileListParams, PageParams, FreshnessParams),
+    get, path = "/api/v1/files", operation_id = "list_files", tag = "files", params(FileListParams, FilePageParams, FreshnessParams),
     responses((status = 200, description = "A page of files", body = List<FileItem>)),
 )]
 pub(in crate::rest) async fn list(

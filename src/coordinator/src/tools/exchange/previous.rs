@@ -191,6 +191,8 @@ impl Converter {
             owner: (!file.owner_node_id.is_empty()).then(|| NodeId::from(file.owner_node_id.as_str())),
             created_at,
             chunks: listed.iter().map(|(entry, _)| entry.clone()).collect(),
+            attributes: None,
+            policies: Default::default(),
         };
         let mut seen = BTreeSet::new();
         for (entry, chunk) in listed {
@@ -217,6 +219,7 @@ impl Converter {
                     unreferenced_since: None,
                     replicas: Vec::new(),
                     is_lost: false,
+                    needs: Vec::new(),
                 });
             }
             Entry::Occupied(mut known) => {

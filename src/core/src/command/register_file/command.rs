@@ -43,6 +43,9 @@ pub struct RegisterFile {
     /// Further places of the chunks.
     #[serde(default, rename = "repeats@3")]
     pub repeats: Vec<Repeat>,
+    /// As [`DeleteFile::keep_for`](crate::command::DeleteFile::keep_for), for the version that is replaced.
+    #[serde(default, rename = "keep_for@10")]
+    pub keep_for: Millis,
 }
 
 /// A further place of a chunk in the same file.

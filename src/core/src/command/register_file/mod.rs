@@ -5,19 +5,22 @@ mod overwrite;
 mod replicas;
 #[cfg(test)]
 mod tests;
+mod upload;
 
 use std::collections::BTreeSet;
 
 pub use command::{ChunkPlan, RegisterFile, Repeat};
+pub use upload::BeginUpload;
 
 use super::copies::{COUNTED_STATES, NewTask, count, delete_copies};
-use super::{PAGE, release};
+use super::draft::{self, Draft};
+use super::release;
 use crate::context::Context;
 use crate::effects::{Effects, Mutation};
-use crate::id::{ChunkId, NodeId, RequestId};
+use crate::id::{ChunkId, ContentHash, FileId, NodeId, RequestId};
 use crate::rejection::Rejection;
 use crate::response::Response;
-use crate::row::{ChunkRow, FileChunk, FileRow, NodeRow, ReplicaState, TaskReason};
+use crate::row::{AppliedPolicies, ChunkRow, FileChunk, FileRow, NodeRow, ReplicaState, TaskReason};
 use crate::view::{ReadSet, View};
 
 /// A chunk with more replicas than this cannot change its content: copies of the old content stay in its row until they
@@ -29,7 +32,8 @@ impl RegisterFile {
         ReadSet {
             nodes: self.nodes.clone(),
             files: vec![self.file.clone()],
-            file_chunks: vec![(self.file.clone(), PAGE)],
+            file_chunks: vec![(self.file.clone(), usize::MAX)],
+            policies: true,
             chunks: self.chunk_ids(),
             sharers: Some(vec![self.file.clone()]),
             replica_nodes: true,
@@ -46,12 +50,32 @@ impl RegisterFile {
     }
 
     pub(super) fn decide(&self, id: RequestId, view: &View, context: &Context) -> Result<Effects, Rejection> {
+        let effects = self.decide_content(id, view, context)?;
+        let replaced = view.files.get(&self.file).filter(|old| {
+            let is_other = |mutation: &Mutation| {
+                matches!(mutation, Mutation::PutFile(_, new) if new.chunks != old.chunks || new.kind() != old.kind())
+            };
+            // Nodes keep only one content under the id of a chunk.
+            !self.overwrites && effects.mutations.iter().any(is_other) && draft::is_kept(&self.file, old, self.keep_for, view)
+        });
+        if replaced.is_none() && !Draft::is_needed(&self.file, view) {
+            return Ok(effects);
+        }
+        let mut draft = Draft::new(view, context);
+        draft.apply(effects.mutations);
+        if let Some(old) = replaced {
+            draft.keep_version(id, &self.file, old);
+        }
+        draft.finish(effects.response)
+    }
+
+    fn decide_content(&self, id: RequestId, view: &View, context: &Context) -> Result<Effects, Rejection> {
         let listed = self.listed_chunks()?;
         let known = view.files.get(&self.file);
         let same = known.filter(|known| self.is_same_content(known, &listed, view, context));
         match same {
             None => {
-                self.check_replaced(known, context)?;
+                check_replaced(&self.file, self.replaces.as_ref(), known, context)?;
                 self.register(id, known, None, listed, view, context)
             }
             Some(same) if self.can_be_uploaded(view, context) => Ok(self.register_again(same, view)),
@@ -61,24 +85,6 @@ impl RegisterFile {
                 placed.or_else(|_| Ok(self.register_again(same, view)))
             }
         }
-    }
-
-    /// Checks that the file is the version that the client knows. Another client may have replaced it.
-    fn check_replaced(&self, known: Option<&FileRow>, context: &Context) -> Result<(), Rejection> {
-        let Some(expected) = &self.replaces else {
-            return Ok(());
-        };
-        let is_expected = match known {
-            Some(known) => context.is_expected_hash(&known.hash, expected),
-            None => expected.as_str().is_empty(),
-        };
-        if is_expected {
-            return Ok(());
-        }
-        Err(Rejection::FileChanged {
-            file: self.file.clone(),
-            hash: known.map(|known| known.hash.clone()),
-        })
     }
 
     /// Registers the file on the chosen nodes. `same` is the existing file if its content stays the same.
@@ -139,6 +145,8 @@ impl RegisterFile {
             owner: self.owner.clone(),
             created_at: same.map_or(context.now, |known| known.created_at),
             chunks: listed.into(),
+            attributes: same.and_then(|known| known.attributes.clone()),
+            policies: AppliedPolicies::default(),
         };
         if context.requires_proof() {
             release::begin_after_upload(
@@ -269,6 +277,7 @@ impl RegisterFile {
             unreferenced_since: None,
             replicas: Vec::new(),
             is_lost: false,
+            needs: Vec::new(),
         }
     }
 
@@ -305,21 +314,32 @@ impl RegisterFile {
             // The node may have reported a truncated copy.
             held.size = plan.size;
         }
-        if is_home || !chunk.is_referenced() {
-            held.home = Some(self.file.clone());
-            held.index = plan.index;
-            held.unreferenced_since = None;
-        } else {
-            let key = (plan.id.clone(), self.file.clone());
-            if !view.sharers.contains_key(&key) {
-                held.sharers = held.sharers.saturating_add(1);
-            }
-            if view.sharers.get(&key) != Some(&plan.index) {
-                mutations.push(Mutation::PutSharer(key.0, key.1, plan.index));
-            }
-        }
+        draft::add_reference((&plan.id, &mut held), (&self.file, plan.index), view, mutations);
         Ok(held)
     }
+}
+
+/// Checks that a file is the version that the client knows. Another client may have replaced it.
+pub(super) fn check_replaced(
+    file: &FileId,
+    replaces: Option<&ContentHash>,
+    known: Option<&FileRow>,
+    context: &Context,
+) -> Result<(), Rejection> {
+    let Some(expected) = replaces else {
+        return Ok(());
+    };
+    let is_expected = match known {
+        Some(known) => context.is_expected_hash(&known.hash, expected),
+        None => expected.as_str().is_empty(),
+    };
+    if is_expected {
+        return Ok(());
+    }
+    Err(Rejection::FileChanged {
+        file: file.clone(),
+        hash: known.map(|known| known.hash.clone()),
+    })
 }
 
 /// Deletes copies on drained nodes when an unreferenced chunk is referenced again: these nodes may be switched off at

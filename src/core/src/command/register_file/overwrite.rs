@@ -4,6 +4,7 @@
 //! the new content. So the new copies go to other nodes if possible, and the old ones stay in the row
 //! [`ChunkId::previous`](crate::id::ChunkId::previous) until the new version of the file is stored.
 
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
 use super::{ChunkPlan, MAX_REPLICAS_PER_CHUNK, RegisterFile, conflict, replicas};
@@ -105,18 +106,20 @@ impl RegisterFile {
         let is_complete = view
             .files
             .get(&self.file)
-            .is_some_and(|file| old.home.as_ref() == Some(&self.file) && was_stored(file, view));
+            .is_some_and(|file| old.home.as_ref() == Some(&self.file) && self.was_stored(file, view));
         earlier.is_referenced() && has_copies && !is_complete
     }
-}
 
-/// Returns true if nodes confirmed every chunk of a file, so a client was told that it is stored. Copies in doubt count: they
-/// must not be given up for older ones. Chunks after the first page are only checked if they are loaded.
-fn was_stored(file: &FileRow, view: &View) -> bool {
-    file.chunks.iter().enumerate().all(|(position, chunk)| {
+    /// Returns true if nodes confirmed every chunk of a file, so a client was told that it is stored. Copies in doubt count: they
+    /// must not be given up for older ones. Chunks after the first page are only checked if the command names them.
+    fn was_stored(&self, file: &FileRow, view: &View) -> bool {
         let is_stored = |row: &ChunkRow| live(row).any(|replica| replica.state == ReplicaState::Stored);
-        view.chunks.get(&chunk.id).map_or(position >= PAGE, is_stored)
-    })
+        let named = LazyCell::new(|| self.chunks.iter().map(|plan| &plan.id).collect::<BTreeSet<_>>());
+        file.chunks.iter().enumerate().all(|(position, chunk)| {
+            view.chunks.get(&chunk.id).is_some_and(is_stored)
+                || position >= PAGE && !named.contains(&chunk.id)
+        })
+    }
 }
 
 /// Returns the row that keeps the old content. A file references it until the new version is stored, unless no node ever

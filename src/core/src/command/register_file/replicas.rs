@@ -22,12 +22,31 @@ pub(super) fn assign(
     (view, context): (&View, &Context),
     mutations: &mut Vec<Mutation>,
 ) -> Result<(), Rejection> {
+    assign_up_to(
+        command,
+        (plan, command.wanted as usize),
+        row,
+        old,
+        (view, context),
+        mutations,
+    )
+}
+
+/// Like [`assign`], with another target number.
+pub(super) fn assign_up_to(
+    command: &RegisterFile,
+    (plan, wanted): (&ChunkPlan, usize),
+    row: &mut ChunkRow,
+    old: Option<&ChunkRow>,
+    (view, context): (&View, &Context),
+    mutations: &mut Vec<Mutation>,
+) -> Result<(), Rejection> {
     let (targets, last_resort) = by_old_copies(command, plan, old, (view, context));
     let mut available = count(row, &COUNTED_STATES, view, NodeRow::serves_reads);
     let mut at_limit = false;
     let mut deleting = false;
     for id in targets.iter().chain(&last_resort) {
-        if available >= command.wanted as usize || (available > 0 && last_resort == Some(*id)) {
+        if available >= wanted || (available > 0 && last_resort == Some(*id)) {
             break;
         }
         let accepts_replicas = view.nodes.get(id).is_some_and(|node| node.accepts_replicas());

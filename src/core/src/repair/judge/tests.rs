@@ -78,6 +78,7 @@ fn health_on(disk: DiskState, copies: &[(ReplicaState, DesiredState, ObservedSta
         unreferenced_since: None,
         replicas,
         is_lost: false,
+        needs: Vec::new(),
     };
     judge(&chunk, &nodes, NOW, &POLICY)
 }

@@ -11,7 +11,7 @@ impl<N: NodeLookup> Planner<'_, N> {
     /// Drops the surplus copies of a chunk that has enough healthy ones. Only proven copies on nodes that are not late count
     /// here.
     pub(super) fn trim(&mut self, id: &ChunkId, row: &ChunkRow, health: &ChunkHealth) {
-        let wanted = self.round.policy.wanted;
+        let wanted = row.wanted(self.round.policy.wanted);
         let is_late = |node: &&NodeId| self.round.nodes.is_late(node);
         let mut left: Vec<NodeId> = health
             .proven

@@ -1,0 +1,94 @@
+//! Routes for policies.
+
+use axum::extract::State;
+use axum::http::StatusCode;
+use utoipa_axum::{router::OpenApiRouter, routes};
+use zephyrfs_proto::coordinator::{ChangePolicyResponse, ListPoliciesResponse, SetPolicyRequest};
+use zephyrfs_service::{Limits, PolicyChange};
+
+use crate::convert::Converted as _;
+use crate::response_message::ResponseMessage as _;
+use crate::rest::api_error::ApiError;
+use crate::rest::dto::FilePrefix;
+use crate::rest::request::{
+    FreshnessParams, FromQuery, IdempotencyParams, JsonBody, Query, QueryPairs, ReadContext, WriteContext,
+};
+use crate::rest::response::{ApiResult, respond, respond_or_reject};
+use crate::rest::state::RestState;
+
+pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
+    OpenApiRouter::default().routes(routes!(list, set, remove))
+}
+
+/// List all policies with their usage
+#[utoipa::path(
+    get, path = "/api/v1/policies", operation_id = "list_policies", tag = "policies", params(FreshnessParams),
+    responses((status = 200, description = "The policies", body = ListPoliciesResponse)),
+)]
+async fn list(
+    State(state): State<RestState>,
+    ReadContext(context): ReadContext,
+) -> ApiResult<ListPoliciesResponse> {
+    respond(
+        state.service.list_policies(context).await,
+        ListPoliciesResponse::success,
+    )
+}
+
+/// Create or change a policy
+///
+/// It applies to existing files too.
+#[utoipa::path(
+    post, path = "/api/v1/policies", operation_id = "set_policy", tag = "policies",
+    params(IdempotencyParams), request_body = SetPolicyRequest,
+    responses(
+        (status = 200, description = "The policy, and in a dry run its effect", body = ChangePolicyResponse),
+        (status = 404, description = "The request clears all settings of a policy that does not exist.", body = ChangePolicyResponse),
+        (status = 409, description = "There are too many policies, or the data version has none yet.", body = ChangePolicyResponse),
+    ),
+)]
+async fn set(
+    State(state): State<RestState>,
+    WriteContext(context): WriteContext,
+    JsonBody(body): JsonBody<SetPolicyRequest>,
+) -> ApiResult<ChangePolicyResponse> {
+    let changed = state.service.change_policy(body.converted(), context).await;
+    respond_or_reject(StatusCode::OK, changed, ChangePolicyResponse::success)
+}
+
+/// The removal of a policy.
+struct Removal(PolicyChange);
+
+impl FromQuery for Removal {
+    fn from_query(pairs: &QueryPairs<'_>, _: &Limits) -> Result<Self, ApiError> {
+        // A misspelled dry run must not take effect.
+        pairs.allow_only(&["prefix", "dry_run"])?;
+        let prefix = pairs
+            .one("prefix")?
+            .ok_or_else(|| ApiError::invalid("prefix: is required"))?;
+        Ok(Self(PolicyChange::removal(prefix, pairs.flag("dry_run")?)))
+    }
+}
+
+/// Remove a policy
+#[utoipa::path(
+    delete, path = "/api/v1/policies", operation_id = "remove_policy", tag = "policies",
+    params(
+        ("prefix" = FilePrefix, Query, description = "Prefix of the policy"),
+        ("dry_run" = Option<bool>, Query, description = "Change nothing, and return the effect."),
+        IdempotencyParams,
+    ),
+    responses(
+        (status = 200, description = "The policy is removed, or this is a dry run.", body = ChangePolicyResponse),
+        (status = 404, description = "The policy is unknown.", body = ChangePolicyResponse),
+        (status = 409, description = "The data version has no policies yet.", body = ChangePolicyResponse),
+    ),
+)]
+async fn remove(
+    State(state): State<RestState>,
+    Query(Removal(removal)): Query<Removal>,
+    WriteContext(context): WriteContext,
+) -> ApiResult<ChangePolicyResponse> {
+    let changed = state.service.change_policy(removal, context).await;
+    respond_or_reject(StatusCode::OK, changed, ChangePolicyResponse::success)
+}

@@ -1,0 +1,186 @@
+//! Routes for uploads and deleted files.
+
+use axum::extract::State;
+use axum::http::StatusCode;
+use utoipa_axum::{router::OpenApiRouter, routes};
+use zephyrfs_core::id::Stage;
+use zephyrfs_proto::coordinator::{
+    AbortUploadRequest, BeginUploadsRequest, BeginUploadsResponse, CommitUploadsRequest,
+    CommitUploadsResponse, DeletedFile, RestoreFileRequest, RestoreFileResponse, UploadLimits, UploadSummary,
+};
+use zephyrfs_service::{FileListQuery, FileResults};
+
+use super::lists::{SoughtId, StagedPageParams};
+use crate::convert::{Convert, Converted as _};
+use crate::response_message::ResponseMessage;
+use crate::rest::dto::{self, ErrorBody, FileId, FilePrefix, List, Success};
+use crate::rest::request::{
+    BatchIdempotencyParams, FreshnessParams, IdempotencyParams, JsonBody, Query, ReadContext, WriteContext,
+};
+use crate::rest::response::{ApiResult, JsonResponse, respond, respond_or_reject};
+use crate::rest::state::RestState;
+
+/// Bytes of a chunk in a request, with room for the other fields.
+const CHUNK_BYTES: usize = 120;
+
+pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
+    OpenApiRouter::default()
+        .routes(routes!(list, begin))
+        .routes(routes!(limits))
+        .routes(routes!(commit))
+        .routes(routes!(abort))
+        .routes(routes!(list_deleted))
+        .routes(routes!(restore))
+}
+
+fn respond_to_files<T, B: ResponseMessage<FileResults<T>>>(results: FileResults<T>) -> JsonResponse<B> {
+    JsonResponse::ok(results.index(), B::success(results))
+}
+
+/// Get the limits of uploads
+#[utoipa::path(
+    get, path = "/api/v1/uploads/limits", operation_id = "get_upload_limits", tag = "files",
+    params(("id" = Option<FileId>, Query, description = "File whose quota limits the size too"), FreshnessParams),
+    responses(
+        (status = 200, description = "The limits", body = UploadLimits),
+        (status = 409, description = "The data version of the cluster has no uploads yet.", body = ErrorBody),
+    ),
+)]
+async fn limits(
+    State(state): State<RestState>,
+    Query(SoughtId(id)): Query<SoughtId>,
+    ReadContext(context): ReadContext,
+) -> ApiResult<UploadLimits> {
+    respond(
+        state.service.upload_limits(id.unwrap_or_default(), context).await,
+        |mut limits| {
+            limits.max_chunks = limits.max_chunks.min(state.bodies.max_size / CHUNK_BYTES);
+            UploadLimits::success(limits)
+        },
+    )
+}
+
+/// Begin or continue uploads
+///
+/// Returns the nodes to send the chunks to. The files stay invisible until their commit. Repeat the request to renew an upload, or
+/// to get other nodes.
+#[utoipa::path(
+    post, path = "/api/v1/uploads", operation_id = "begin_uploads", tag = "files", request_body = BeginUploadsRequest,
+    responses(
+        (status = 200, description = "A result for each upload", body = BeginUploadsResponse),
+        (status = 409, description = "The data version of the cluster has no uploads yet.", body = ErrorBody),
+    ),
+)]
+async fn begin(
+    State(state): State<RestState>,
+    WriteContext(context): WriteContext,
+    JsonBody(body): JsonBody<BeginUploadsRequest>,
+) -> ApiResult<BeginUploadsResponse> {
+    let uploads = body.uploads.into_iter().map(Convert::convert).collect();
+    Ok(respond_to_files(
+        state
+            .service
+            .begin_uploads(uploads, body.avoid_nodes, context)
+            .await?,
+    ))
+}
+
+/// Commit uploads
+///
+/// Each upload becomes the current file if its chunks have enough confirmed copies. The previous content becomes a deleted version.
+#[utoipa::path(
+    post, path = "/api/v1/uploads/commit", operation_id = "commit_uploads", tag = "files",
+    params(BatchIdempotencyParams), request_body = CommitUploadsRequest,
+    responses(
+        (status = 200, description = "A result for each upload", body = CommitUploadsResponse),
+        (status = 409, description = "The data version of the cluster has no uploads yet.", body = ErrorBody),
+    ),
+)]
+async fn commit(
+    State(state): State<RestState>,
+    WriteContext(context): WriteContext,
+    JsonBody(body): JsonBody<CommitUploadsRequest>,
+) -> ApiResult<CommitUploadsResponse> {
+    let uploads = body.uploads.into_iter().map(Convert::convert).collect();
+    Ok(respond_to_files(
+        state.service.commit_uploads(uploads, context).await?,
+    ))
+}
+
+/// Abort an upload
+#[utoipa::path(
+    post, path = "/api/v1/uploads/abort", operation_id = "abort_upload", tag = "files",
+    params(IdempotencyParams), request_body = AbortUploadRequest,
+    responses(
+        (status = 200, description = "The upload has ended.", body = Success),
+        (status = 404, description = "The upload is unknown.", body = Success),
+    ),
+)]
+async fn abort(
+    State(state): State<RestState>,
+    WriteContext(context): WriteContext,
+    JsonBody(body): JsonBody<AbortUploadRequest>,
+) -> ApiResult<Success> {
+    let aborted = state
+        .service
+        .abort_upload(body.file_id, body.upload_id, context)
+        .await;
+    respond_or_reject(StatusCode::OK, aborted, |()| Success::new("Upload aborted"))
+}
+
+/// List uploads that are not committed
+#[utoipa::path(
+    get, path = "/api/v1/uploads", operation_id = "list_uploads", tag = "files",
+    params(("prefix" = Option<FilePrefix>, Query, description = "Start of the file ids"), StagedPageParams, FreshnessParams),
+    responses((status = 200, description = "A page of uploads", body = List<UploadSummary>)),
+)]
+async fn list(
+    State(state): State<RestState>,
+    Query(query): Query<FileListQuery>,
+    ReadContext(context): ReadContext,
+) -> ApiResult<List<UploadSummary>> {
+    respond(
+        state.service.list_staged(Stage::Upload, query, context).await,
+        dto::list_page,
+    )
+}
+
+/// List deleted and replaced files that can be restored
+#[utoipa::path(
+    get, path = "/api/v1/deleted-files", operation_id = "list_deleted_files", tag = "files",
+    params(("prefix" = Option<FilePrefix>, Query, description = "Start of the file ids"), StagedPageParams, FreshnessParams),
+    responses((status = 200, description = "A page of versions, by file and then by time", body = List<DeletedFile>)),
+)]
+async fn list_deleted(
+    State(state): State<RestState>,
+    Query(query): Query<FileListQuery>,
+    ReadContext(context): ReadContext,
+) -> ApiResult<List<DeletedFile>> {
+    respond(
+        state.service.list_staged(Stage::Deleted, query, context).await,
+        dto::list_page,
+    )
+}
+
+/// Restore a deleted or replaced file
+///
+/// If the file exists, its content becomes a deleted version in turn.
+#[utoipa::path(
+    post, path = "/api/v1/deleted-files/restore", operation_id = "restore_file", tag = "files",
+    params(IdempotencyParams), request_body = RestoreFileRequest,
+    responses(
+        (status = 200, description = "The version is the current file.", body = RestoreFileResponse),
+        (status = 404, description = "The version is unknown.", body = RestoreFileResponse),
+        (status = 409, description = "A chunk of the version cannot be read now.", body = RestoreFileResponse),
+        (status = 412, description = "The file is not the version to replace.", body = ErrorBody),
+        (status = 507, description = "The file would exceed a quota.", body = RestoreFileResponse),
+    ),
+)]
+async fn restore(
+    State(state): State<RestState>,
+    WriteContext(context): WriteContext,
+    JsonBody(body): JsonBody<RestoreFileRequest>,
+) -> ApiResult<RestoreFileResponse> {
+    let restored = state.service.restore_file(body.converted(), context).await;
+    respond_or_reject(StatusCode::OK, restored, RestoreFileResponse::success)
+}

@@ -1,0 +1,159 @@
+//! Ends uploads and deleted versions.
+
+use serde::{Deserialize, Serialize};
+
+use super::draft::Draft;
+use crate::context::Context;
+use crate::effects::Effects;
+use crate::id::{FileId, Stage};
+use crate::rejection::Rejection;
+use crate::response::Response;
+use crate::row::{ClusterRow, FileChunk, FileRow, Policies};
+use crate::units::{Millis, Timestamp};
+use crate::view::{ReadSet, View};
+
+/// Deletes uploads and deleted versions for good. Current files are skipped.
+///
+/// The grace period of their chunks counts from the deletion, or from the last renewal of the upload. So keeping them costs no
+/// additional time, and a state that was restored since then takes the chunks for unknown.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DiscardFiles {
+    /// Uploads and deleted versions.
+    pub files: Vec<FileId>,
+    /// Skips the files that have not expired. `None` discards them at once.
+    pub lifetimes: Option<Lifetimes>,
+}
+
+/// Times for which files that are not current are kept.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Lifetimes {
+    /// Time for deleted versions without a policy: the grace period of chunks.
+    pub deleted: Millis,
+    /// Time for uploads that are not renewed.
+    pub upload: Millis,
+}
+
+impl Lifetimes {
+    fn of(&self, file: &FileId, policies: &Policies) -> Millis {
+        match file.stage() {
+            Stage::Upload => self.upload,
+            Stage::Current | Stage::Deleted => policies.keep_deleted(file, self.deleted),
+        }
+    }
+
+    /// Returns the earliest time at which an upload or a deleted version expires.
+    pub fn end(&self, file: &FileId, row: &FileRow, policies: &Policies) -> Timestamp {
+        idle_since(file, row).plus(self.of(file, policies))
+    }
+
+    /// Returns true if a file has expired. After downtime or a jump of the clock, people get a grace period to react.
+    pub fn has_expired(
+        &self,
+        (file, row): (&FileId, &FileRow),
+        policies: &Policies,
+        cluster: Option<&ClusterRow>,
+        now: Timestamp,
+    ) -> bool {
+        let since = now.minus(self.of(file, policies).min(self.deleted));
+        self.end(file, row, policies) <= now
+            && cluster.is_some_and(|cluster| cluster.is_supervised_since_before(since, now))
+    }
+}
+
+fn idle_since(file: &FileId, row: &FileRow) -> Timestamp {
+    file.deleted_at().unwrap_or(row.created_at)
+}
+
+impl DiscardFiles {
+    pub(super) fn reads(&self) -> ReadSet {
+        ReadSet {
+            file_chunks: self.files.iter().map(|file| (file.clone(), usize::MAX)).collect(),
+            sharers: Some(self.files.clone()),
+            policies: true,
+            cluster: true,
+            ..ReadSet::default()
+        }
+    }
+
+    pub(super) fn decide(&self, view: &View, context: &Context) -> Result<Effects, Rejection> {
+        let (mut draft, mut files) = (Draft::new(view, context), 0);
+        for id in self.files.iter().filter(|id| !id.is_current()) {
+            let Some(row) = draft.view.files.get(id) else {
+                continue;
+            };
+            let is_due = self.lifetimes.is_none_or(|lifetimes| {
+                lifetimes.has_expired((id, row), &view.policies, view.cluster.as_ref(), context.now)
+            });
+            // Only the first sharer is loaded, so the next home is unknown once another file has left the chunk.
+            let lacks_heir = |FileChunk { id: chunk, .. }: &FileChunk| {
+                draft.view.chunks.get(chunk).is_some_and(|row| {
+                    row.home.as_ref() == Some(id) && row.sharers > 0 && view.chunks.get(chunk) != Some(row)
+                })
+            };
+            if is_due && !row.chunks.iter().any(lacks_heir) {
+                let since = idle_since(id, row);
+                draft.delete_file(id, since);
+                files += 1;
+            }
+        }
+        draft.finish(Response::FilesDiscarded { files })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{DiscardFiles, Lifetimes};
+    use crate::command::{Command, DeleteFile, LocationChange};
+    use crate::testing::{NewFile, World, locations};
+    use crate::units::Millis;
+
+    const GRACE: Millis = Millis::new(30_000);
+
+    fn world_with_deleted_file() -> World {
+        let mut world = World::with_nodes(["n1"]);
+        world.supervise();
+        world.apply(NewFile::new("f", ["a"]).on(["n1"])).unwrap();
+        world.apply(locations("a", LocationChange::Add, ["n1"])).unwrap();
+        world
+            .apply(Command::DeleteFile(DeleteFile {
+                file: "f".into(),
+                keep_for: GRACE,
+            }))
+            .unwrap();
+        world
+    }
+
+    /// Returns the seconds until the version expires, while the leader supervises.
+    fn seconds_until_expiry(world: &mut World) -> usize {
+        let lifetimes = Some(Lifetimes {
+            deleted: GRACE,
+            upload: GRACE,
+        });
+        let has_expired = |_: &usize| {
+            world.advance(Millis::new(1_000));
+            world.supervise();
+            let files = world.model().files().keys().cloned().collect();
+            world
+                .apply(Command::DiscardFiles(DiscardFiles { files, lifetimes }))
+                .unwrap();
+            world.model().files().is_empty()
+        };
+        (1..100).find(has_expired).unwrap()
+    }
+
+    #[test]
+    fn keeping_a_version_does_not_delay_the_deletion_of_its_chunks() {
+        let mut world = world_with_deleted_file();
+        let deleted_at = world.model().now();
+        assert!(world.chunk("a").unwrap().is_referenced());
+        assert_eq!(seconds_until_expiry(&mut world), 30);
+        assert_eq!(world.chunk("a").unwrap().unreferenced_since, Some(deleted_at));
+    }
+
+    #[test]
+    fn version_outlasts_downtime_or_a_jump_of_the_clock() {
+        let mut world = world_with_deleted_file();
+        world.advance(Millis::from_seconds(86_400));
+        assert!(seconds_until_expiry(&mut world) >= 30);
+    }
+}

@@ -1,0 +1,218 @@
+//! Decisions in several steps: each step sees the rows that the previous ones have written.
+//!
+//! Whatever the steps do to files, [`Draft::finish`] derives the consequences for policies from the difference.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::release;
+use crate::context::Context;
+use crate::effects::{Effects, Mutation};
+use crate::id::{ChunkId, FileId, RequestId};
+use crate::rejection::Rejection;
+use crate::response::Response;
+use crate::row::{AppliedPolicies, ChunkRow, FileChunk, FileRow};
+use crate::units::{ByteSize, Millis, Timestamp};
+use crate::view::View;
+
+/// The rows of a decision that is being made. The view must have the policies, and all chunks of the files that change.
+pub(super) struct Draft<'v> {
+    before: &'v View,
+    pub(super) view: View,
+    context: &'v Context,
+    /// Mutations of rows that no step reads.
+    others: Vec<Mutation>,
+}
+
+impl<'v> Draft<'v> {
+    pub(super) fn new(before: &'v View, context: &'v Context) -> Self {
+        Self {
+            before,
+            view: before.clone(),
+            context,
+            others: Vec::new(),
+        }
+    }
+
+    /// Returns true if a change of this file concerns a policy.
+    pub(super) fn is_needed(file: &FileId, view: &View) -> bool {
+        let had_policy = |row: &FileRow| row.policies != AppliedPolicies::default();
+        view.policies.applied_to(file) != AppliedPolicies::default()
+            || view.files.get(file).is_some_and(had_policy)
+    }
+
+    pub(super) fn apply(&mut self, mutations: Vec<Mutation>) {
+        let view = &mut self.view;
+        for mutation in mutations {
+            match mutation {
+                Mutation::PutFile(id, row) => drop(view.files.insert(id, row)),
+                Mutation::DeleteFile(id) => drop(view.files.remove(&id)),
+                Mutation::PutChunk(id, row) => drop(view.chunks.insert(id, row)),
+                Mutation::DeleteChunk(id) => drop(view.chunks.remove(&id)),
+                Mutation::PutSharer(chunk, file, index) => drop(view.sharers.insert((chunk, file), index)),
+                Mutation::DeleteSharer(chunk, file) => drop(view.sharers.remove(&(chunk, file))),
+                other => self.others.push(other),
+            }
+        }
+    }
+
+    /// Writes a file whose chunks exist, and lets them refer to it.
+    pub(super) fn put_file(&mut self, file: &FileId, row: FileRow) {
+        let mut mutations = Vec::new();
+        for FileChunk { id, index } in row.distinct_chunks() {
+            if let Some(mut chunk) = self.view.chunks.get(id).cloned() {
+                add_reference((id, &mut chunk), (file, *index), &self.view, &mut mutations);
+                mutations.push(Mutation::PutChunk(id.clone(), chunk));
+            }
+        }
+        mutations.push(Mutation::PutFile(file.clone(), row));
+        self.apply(mutations);
+    }
+
+    /// Releases the chunks of an earlier row of a file, except those that it has now. The grace period of chunks that no other
+    /// file references counts from `since`.
+    pub(super) fn release(&mut self, file: &FileId, earlier: &FileRow, since: Timestamp) {
+        let still_held = self.view.files.get(file).map_or(&[][..], |row| &row.chunks);
+        let context = Context {
+            now: since,
+            ..*self.context
+        };
+        let mut mutations = Vec::new();
+        release::release_page(
+            file,
+            &earlier.chunks,
+            still_held,
+            &self.view,
+            &context,
+            &mut mutations,
+        );
+        self.apply(mutations);
+    }
+
+    /// Deletes a file and releases all its chunks.
+    pub(super) fn delete_file(&mut self, file: &FileId, since: Timestamp) {
+        if let Some(row) = self.view.files.remove(file) {
+            self.release(file, &row, since);
+        }
+    }
+
+    /// Keeps a file that is deleted or replaced as a deleted version.
+    pub(super) fn keep_version(&mut self, proposal: RequestId, file: &FileId, row: &FileRow) {
+        self.put_file(&file.deleted(self.context.now, proposal), row.clone());
+    }
+
+    /// Applies the policies to the changed files, and returns all changes.
+    ///
+    /// # Errors
+    /// If a file exceeds a quota.
+    pub(super) fn finish(mut self, response: Response) -> Result<Effects, Rejection> {
+        let before = self.before;
+        let changed: Vec<FileId> = differences(&before.files, &self.view.files)
+            .map(|(id, _)| id.clone())
+            .collect();
+        // A chunk with new content has a new row, but the same files.
+        for (id, row) in &mut self.view.chunks {
+            if let Some(old) = before.chunks.get(id).filter(|old| old.needs != row.needs) {
+                row.needs.clone_from(&old.needs);
+            }
+        }
+        for id in &changed {
+            self.apply_policies(id)?;
+        }
+        let view = &self.view;
+        let mut mutations = self.others;
+        mutations.extend(differences(&before.sharers, &view.sharers).map(|(key, index)| {
+            let (chunk, file) = key.clone();
+            match index {
+                Some(index) => Mutation::PutSharer(chunk, file, *index),
+                None => Mutation::DeleteSharer(chunk, file),
+            }
+        }));
+        mutations.extend(
+            differences(&before.files, &view.files).map(|(id, row)| match row {
+                Some(row) => Mutation::PutFile(id.clone(), row.clone()),
+                None => Mutation::DeleteFile(id.clone()),
+            }),
+        );
+        mutations.extend(
+            differences(&before.chunks, &view.chunks).map(|(id, row)| match row {
+                Some(row) => Mutation::PutChunk(id.clone(), row.clone()),
+                None => Mutation::DeleteChunk(id.clone()),
+            }),
+        );
+        let policies = differences(&before.policies.0, &view.policies.0);
+        mutations.extend(policies.map(|(prefix, row)| match row {
+            Some(row) => Mutation::PutPolicy(prefix.clone(), row.clone()),
+            None => Mutation::DeletePolicy(prefix.clone()),
+        }));
+        Ok(Effects { mutations, response })
+    }
+
+    /// Takes back what the old row of a file has added to the usage of policies and the needs of chunks, and adds the new one.
+    fn apply_policies(&mut self, id: &FileId) -> Result<(), Rejection> {
+        let View {
+            files,
+            chunks,
+            policies,
+            ..
+        } = &mut self.view;
+        let (old, mut new) = (self.before.files.get(id), files.get_mut(id));
+        if let Some(new) = &mut new {
+            new.policies = policies.applied_to(id);
+            if id.is_current() {
+                let old_size = old.map_or(ByteSize::ZERO, |old| old.size);
+                policies.check_quota(id, new.size.minus(old_size))?;
+            }
+        }
+        for (row, sign) in [(old, -1), (new.as_deref(), 1)] {
+            let Some(row) = row else { continue };
+            policies.count(&row.policies, row.size, sign);
+            let Some(copies) = row.policies.copies else {
+                continue;
+            };
+            for chunk in row.distinct_chunks() {
+                if let Some(chunk) = chunks.get_mut(&chunk.id) {
+                    chunk.count_need(copies, sign);
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns true if a file that is deleted or replaced is kept: the policy says so, and it once had all its content.
+pub(super) fn is_kept(file: &FileId, row: &FileRow, default: Millis, view: &View) -> bool {
+    let was_stored = |chunk: &FileChunk| view.chunks.get(&chunk.id).is_some_and(ChunkRow::was_stored);
+    view.policies.keep_deleted(file, default).get() > 0 && row.chunks.iter().all(was_stored)
+}
+
+/// Lets a chunk refer to a file that has it at an index. The file becomes the home if its stage is earlier.
+pub(super) fn add_reference(
+    (id, chunk): (&ChunkId, &mut ChunkRow),
+    (file, index): (&FileId, u32),
+    view: &View,
+    mutations: &mut Vec<Mutation>,
+) {
+    if let Some(home) = chunk.home.as_ref().filter(|home| *home != file) {
+        let known = view.sharers.get(&(id.clone(), file.clone()));
+        chunk.sharers = chunk.sharers.saturating_add(known.is_none().into());
+        if home.stage() <= file.stage() {
+            if known != Some(&index) {
+                mutations.push(Mutation::PutSharer(id.clone(), file.clone(), index));
+            }
+            return;
+        }
+        mutations.extend(known.map(|_| Mutation::DeleteSharer(id.clone(), file.clone())));
+        mutations.push(Mutation::PutSharer(id.clone(), home.clone(), chunk.index));
+    }
+    (chunk.home, chunk.index, chunk.unreferenced_since) = (Some(file.clone()), index, None);
+}
+
+/// Returns the keys whose values differ, each with its new value.
+fn differences<'m, K: Ord, V: PartialEq>(
+    old: &'m BTreeMap<K, V>,
+    new: &'m BTreeMap<K, V>,
+) -> impl Iterator<Item = (&'m K, Option<&'m V>)> {
+    let keys: BTreeSet<&K> = old.keys().chain(new.keys()).collect();
+    let changed = keys.into_iter().filter(|key| old.get(*key) != new.get(*key));
+    changed.map(|key| (key, new.get(key)))
+}

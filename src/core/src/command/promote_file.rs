@@ -1,0 +1,109 @@
+//! Makes an upload or a deleted version the current file.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use super::copies::is_confirmed_on;
+use super::draft::{Draft, is_kept};
+use super::register_file::check_replaced;
+use crate::context::Context;
+use crate::effects::Effects;
+use crate::id::{ContentHash, FileId, RequestId, Stage};
+use crate::rejection::Rejection;
+use crate::response::{FileOutcome, Response};
+use crate::row::{ChunkRow, FileRow, ReplicaState};
+use crate::units::Millis;
+use crate::view::{ReadSet, View};
+
+/// Commits an upload, or restores a deleted version. The file that it replaces becomes a deleted version.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PromoteFile {
+    /// The upload or the deleted version.
+    pub source: FileId,
+    /// Number of confirmed copies that each chunk must have; 0 for [`PromoteFile::copies_for`].
+    pub copies: u32,
+    /// As [`super::RegisterFile::replaces`].
+    pub replaces: Option<ContentHash>,
+    /// As [`super::DeleteFile::keep_for`].
+    pub keep_for: Millis,
+}
+
+impl PromoteFile {
+    /// Returns the number of confirmed copies that an upload needs. By default that is two, unless a policy asks for one.
+    pub fn copies_for(requested: u32, policy: Option<u32>) -> u32 {
+        match requested {
+            0 => policy.map_or(2, |copies| copies.clamp(1, 2)),
+            requested => requested,
+        }
+    }
+
+    pub(super) fn reads(&self) -> ReadSet {
+        let files = [self.source.clone(), self.source.public()];
+        ReadSet {
+            file_chunks: files.iter().map(|file| (file.clone(), usize::MAX)).collect(),
+            sharers: Some(files.into()),
+            replica_nodes: true,
+            policies: true,
+            ..ReadSet::default()
+        }
+    }
+
+    pub(super) fn decide(&self, id: RequestId, view: &View, context: &Context) -> Result<Effects, Rejection> {
+        let file = self.source.public();
+        let source = view.files.get(&self.source).filter(|_| !self.source.is_current());
+        let source = source.ok_or_else(|| Rejection::missing(&self.source))?;
+        let known = view.files.get(&file);
+        check_replaced(&file, self.replaces.as_ref(), known, context)?;
+        self.check_copies(source, view)?;
+        let same = known.filter(|known| known.has_same_content(source) && known.kind() == source.kind());
+        let mut draft = Draft::new(view, context);
+        if let Some(old) = known.filter(|old| same.is_none() && is_kept(&file, old, self.keep_for, view)) {
+            draft.keep_version(id, &file, old);
+        }
+        let row = FileRow {
+            created_at: same.map_or(context.now, |same| same.created_at),
+            ..source.clone()
+        };
+        draft.put_file(&file, row);
+        draft.delete_file(&self.source, context.now);
+        if let Some(old) = known {
+            draft.release(&file, old, context.now);
+        }
+        let outcome = match (known, same) {
+            (None, _) => FileOutcome::New,
+            (_, None) => FileOutcome::Replaced,
+            (_, Some(same)) if same.attributes == source.attributes => FileOutcome::Unchanged,
+            _ => FileOutcome::Updated,
+        };
+        draft.finish(Response::FilePromoted { outcome })
+    }
+
+    fn check_copies(&self, source: &FileRow, view: &View) -> Result<(), Rejection> {
+        let needed = Self::copies_for(self.copies, view.policies.copies(&self.source));
+        for chunk in source.chunks.iter() {
+            let row = view.chunks.get(&chunk.id);
+            let confirmed = row.map_or(0, |row| self.count_confirmed(row, view));
+            if confirmed < needed {
+                return Err(Rejection::TooFewCopies {
+                    chunk: chunk.id.clone(),
+                    confirmed,
+                    needed,
+                });
+            }
+        }
+        Ok(())
+    }
+
+    /// Counts addresses, because two nodes with the same one are one copy for a reader.
+    fn count_confirmed(&self, row: &ChunkRow, view: &View) -> u32 {
+        // Nobody is promised new copies by a restore, and the version must not expire while a doubt is cleared.
+        let is_restore = self.source.stage() == Stage::Deleted;
+        let nodes = row
+            .nodes_in(ReplicaState::Stored)
+            .filter_map(|id| view.nodes.get(id));
+        let nodes = nodes.filter(|node| is_confirmed_on(node, row) || is_restore && node.serves_reads());
+        let addresses: BTreeSet<&str> = nodes.map(|node| node.first_address()).collect();
+        u32::try_from(addresses.len()).unwrap_or(u32::MAX)
+    }
+}

@@ -1,0 +1,317 @@
+//! What uploads and deleted versions have in common: they are listed, become the current file, or expire.
+
+use std::sync::atomic::Ordering;
+use std::time::Instant;
+
+use zephyrfs_core::command::{DiscardFiles, Lifetimes, PAGE, PromoteFile};
+use zephyrfs_core::encoding::Version;
+use zephyrfs_core::engine::{At, EngineError, Freshness};
+use zephyrfs_core::id::{ChunkId, FileId, Stage};
+use zephyrfs_core::row::{FileRow, Policies};
+use zephyrfs_core::units::{Millis, Timestamp};
+use zephyrfs_core::{Command, FileOutcome, ReadSet, Response};
+
+use crate::engine::{local, local_at};
+use crate::engine_error::{translate, unexpected_response};
+use crate::error::ServiceError;
+use crate::files::FileSummary;
+use crate::fingerprint::Fingerprinter;
+use crate::page::{ListPage, decode_token_pair, encode_token_pair};
+use crate::request::{FileListQuery, FileRestoration, RequestContext};
+use crate::state::Service;
+use crate::validate;
+
+/// First data version with uploads, deleted versions and policies.
+const FIRST_VERSION: Version = Version(10);
+
+/// An upload or a deleted version in a list.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StagedFile {
+    /// The file, under the id that clients know.
+    pub file: FileSummary,
+    /// Id of the upload or the version.
+    pub token: String,
+    /// Time of the deletion; `None` for an upload.
+    pub deleted_at: Option<Timestamp>,
+    /// Earliest time at which it expires.
+    pub expires_at: Timestamp,
+}
+
+/// Result of the last search for expired files.
+#[derive(Debug, Default)]
+pub(crate) struct ExpirySchedule {
+    /// The lifetimes of the cluster and the policies.
+    lifetimes: Option<(Lifetimes, Vec<(String, Millis)>)>,
+    /// With these, no file expires before this time.
+    next: Timestamp,
+}
+
+impl Service {
+    /// Returns true if the data version has uploads, deleted versions and policies.
+    pub(crate) fn has_stages(&self) -> bool {
+        // The version never falls, and the status is too costly for each write.
+        if !self.has_stages.load(Ordering::Relaxed) && self.rules_context().version >= FIRST_VERSION {
+            self.has_stages.store(true, Ordering::Relaxed);
+        }
+        self.has_stages.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn require_stages(&self) -> Result<(), ServiceError> {
+        if self.has_stages() {
+            return Ok(());
+        }
+        let status = self.engine.status();
+        Err(match status.not_ready {
+            // The replica may not know the version yet.
+            Some(reason) => ServiceError::Unavailable { reason },
+            None => translate(
+                EngineError::unsupported(FIRST_VERSION, status.version.current),
+                false,
+            ),
+        })
+    }
+
+    /// Returns the time for which a deleted or replaced file without a policy is kept.
+    pub(crate) fn keep_for(&self) -> Millis {
+        if self.has_stages() {
+            self.lifetimes().deleted
+        } else {
+            Millis::new(0)
+        }
+    }
+
+    pub(crate) fn lifetimes(&self) -> Lifetimes {
+        let policy = self.policy();
+        Lifetimes {
+            deleted: policy.gc_grace.into(),
+            upload: policy.upload_timeout.into(),
+        }
+    }
+
+    /// Validates the ids of a file and of its upload or version.
+    pub(crate) fn staged_id(
+        &self,
+        file_id: String,
+        stage: Stage,
+        token: String,
+    ) -> Result<FileId, ServiceError> {
+        let file: FileId = validate::id(&self.limits.for_files(), "file_id", file_id)?;
+        let field = if stage == Stage::Upload {
+            "upload_id"
+        } else {
+            "version"
+        };
+        let token: String = validate::id(&self.limits, field, token)?;
+        Ok(file.staged(stage, &token))
+    }
+
+    /// Returns a page of uploads or of deleted versions, ordered by file.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    pub async fn list_staged(
+        &self,
+        stage: Stage,
+        FileListQuery { prefix, page, .. }: FileListQuery,
+        context: RequestContext,
+    ) -> Result<At<ListPage<StagedFile>>, ServiceError> {
+        let (limits, deadline) = (self.limits.for_files(), context.deadline);
+        let limit = validate::page_size(&limits, page.limit)?;
+        let prefix = validate::plain_text("prefix", prefix, limits.max_id_length)?;
+        let after: Option<(FileId, String)> = decode_token_pair(&limits, &page.token)?;
+        let after = after.map(|(file, token)| file.staged(stage, &token));
+        let At { index, value: page } = self
+            .files_below((stage, &prefix), after, limit, context.freshness, deadline)
+            .await?;
+        self.refresh_cluster_state().await?;
+        let (policies, lifetimes) = (
+            self.policies(local_at(index), deadline).await?.value,
+            self.lifetimes(),
+        );
+        let item = |(id, file): (FileId, FileRow)| StagedFile {
+            token: id.parts().1.to_owned(),
+            deleted_at: id.deleted_at(),
+            expires_at: lifetimes.end(&id, &file, &policies),
+            file: FileSummary {
+                id: id.public(),
+                file,
+            },
+        };
+        let value = ListPage {
+            items: page.items.into_iter().map(item).collect(),
+            next_page_token: page.next.map(|id| encode_token_pair(id.parts().0, id.parts().1)),
+        };
+        Ok(At { index, value })
+    }
+
+    /// Makes a deleted version the current file.
+    ///
+    /// # Errors
+    /// [`ServiceError`]; `Rejected` if the version does not exist, cannot be read now, or exceeds a quota.
+    pub async fn restore_file(
+        &self,
+        request: FileRestoration,
+        context: RequestContext,
+    ) -> Result<At<FileOutcome>, ServiceError> {
+        let source = self.staged_id(request.file_id, Stage::Deleted, request.version)?;
+        self.promote(source, 1, request.replaces, context).await
+    }
+
+    pub(crate) async fn promote(
+        &self,
+        source: FileId,
+        copies: u32,
+        replaces: Option<String>,
+        context: RequestContext,
+    ) -> Result<At<FileOutcome>, ServiceError> {
+        let replaces = replaces
+            .map(|hash| validate::plain_text("replaces", hash, self.limits.max_id_length))
+            .transpose()?;
+        let idempotency = self.idempotency(&context, || {
+            let digest = Fingerprinter::of("promote_file")
+                .text(source.as_str())
+                .number(copies.into());
+            digest
+                .list(replaces.as_slice(), |digest, hash| digest.text(hash))
+                .finish()
+        })?;
+        self.refresh_cluster_state().await?;
+        let command = Command::PromoteFile(PromoteFile {
+            source,
+            copies,
+            replaces: replaces.map(Into::into),
+            keep_for: self.lifetimes().deleted,
+        });
+        let At { index, value } = self.propose(command, idempotency, context.deadline).await?;
+        let Response::FilePromoted { outcome } = value else {
+            return Err(unexpected_response("promote_file"));
+        };
+        Ok(At {
+            index,
+            value: outcome,
+        })
+    }
+
+    /// Discards a deleted version that keeps a file from giving a chunk id other content, as it could before deleted files were
+    /// kept. Returns false if there is none. An id that is the hash of its chunk never gets other content.
+    pub(crate) async fn free_chunk_id(
+        &self,
+        file: &FileId,
+        chunk: &ChunkId,
+        deadline: Option<Instant>,
+    ) -> Result<bool, ServiceError> {
+        let reads = ReadSet {
+            chunks: vec![chunk.clone()],
+            sharers: Some(Vec::new()),
+            ..ReadSet::default()
+        };
+        let view = self.engine.view(reads, Freshness::default());
+        let view = self.read("the conflicting chunk", deadline, view).await?.value;
+        let row = view
+            .chunks
+            .get(chunk)
+            .filter(|row| row.hash.as_str() != chunk.as_str());
+        let holder = match row.and_then(|row| row.home.as_ref()) {
+            Some(home) if home == file => view.first_sharer(chunk).map(|(sharer, _)| sharer),
+            home => home,
+        };
+        let Some(version) = holder.filter(|holder| holder.stage() == Stage::Deleted) else {
+            return Ok(false);
+        };
+        let command = Command::DiscardFiles(DiscardFiles {
+            files: vec![version.clone()],
+            lifetimes: None,
+        });
+        self.propose(command, None, deadline).await?;
+        Ok(true)
+    }
+
+    /// Discards the uploads and deleted versions that have expired, unless none can have.
+    pub(crate) async fn discard_expired(&self, schedule: &mut ExpirySchedule) -> Result<(), ServiceError> {
+        if !self.has_stages() {
+            return Ok(());
+        }
+        self.refresh_cluster_state().await?;
+        let (policies, lifetimes) = (self.policies(local(), None).await?.value, self.lifetimes());
+        let own = policies
+            .0
+            .iter()
+            .filter_map(|(prefix, row)| Some((prefix.clone(), row.settings.keep_deleted?)));
+        let (own, now): (Vec<_>, _) = (own.collect(), self.engine.now());
+        // Files without a lifetime are not kept in the first place.
+        let spans = own.iter().map(|(_, span)| *span).chain([lifetimes.deleted]);
+        let shortest = spans
+            .filter(|span| span.get() > 0)
+            .fold(lifetimes.upload, Millis::min);
+        let known = Some((lifetimes, own));
+        if schedule.lifetimes == known && now < schedule.next {
+            return Ok(());
+        }
+        let mut next = now.plus(shortest);
+        for stage in [Stage::Upload, Stage::Deleted] {
+            next = next.min(
+                self.discard_expired_in(stage, &policies, lifetimes)
+                    .await?
+                    .unwrap_or(next),
+            );
+        }
+        *schedule = ExpirySchedule {
+            lifetimes: known,
+            next,
+        };
+        Ok(())
+    }
+
+    /// Returns the earliest end of a file in the stage. A command may skip a file, so the discarded ones count too.
+    async fn discard_expired_in(
+        &self,
+        stage: Stage,
+        policies: &Policies,
+        lifetimes: Lifetimes,
+    ) -> Result<Option<Timestamp>, ServiceError> {
+        let (mut after, mut earliest) = (None, None);
+        loop {
+            let mut page = self
+                .files_below((stage, ""), after, PAGE, local(), None)
+                .await?
+                .value;
+            let ends = page
+                .items
+                .iter()
+                .map(|(id, row)| lifetimes.end(id, row, policies));
+            earliest = Timestamp::earlier(earliest, ends.min());
+            let (cluster, now) = (self.cluster_state.get(), self.engine.now());
+            page.items
+                .retain(|(id, row)| lifetimes.has_expired((id, row), policies, cluster.as_ref(), now));
+            for files in batches(page.items) {
+                let lifetimes = Some(lifetimes);
+                let command = Command::DiscardFiles(DiscardFiles { files, lifetimes });
+                let Response::FilesDiscarded { files } = self.propose_internal(command).await? else {
+                    return Err(unexpected_response("discard_files"));
+                };
+                tracing::info!(files, ?stage, "Expired files discarded");
+            }
+            after = page.next;
+            if after.is_none() {
+                return Ok(earliest);
+            }
+            tokio::task::yield_now().await;
+        }
+    }
+}
+
+/// Groups files for commands that load all their chunks. A group has about one page of rows, or a single file.
+pub(crate) fn batches(files: Vec<(FileId, FileRow)>) -> Vec<Vec<FileId>> {
+    let (mut batches, mut rows) = (Vec::<Vec<FileId>>::new(), 0);
+    for (id, file) in files {
+        rows += file.chunks.len() + 1;
+        match batches.last_mut().filter(|_| rows <= PAGE) {
+            Some(batch) => batch.push(id),
+            None => {
+                batches.push(vec![id]);
+                rows = file.chunks.len() + 1;
+            }
+        }
+    }
+    batches
+}

@@ -1,0 +1,223 @@
+//! Uploads: a file appears only when its chunks are stored.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use zephyrfs_core::command::{BeginUpload, DiscardFiles, PromoteFile, RegisterFile};
+use zephyrfs_core::engine::{At, Freshness};
+use zephyrfs_core::id::{FileId, NodeId, RequestId, Stage};
+use zephyrfs_core::repair::NodeLookup as _;
+use zephyrfs_core::row::{Attributes, FileKind};
+use zephyrfs_core::units::ByteSize;
+use zephyrfs_core::{Command, FileOutcome, ReadSet, Rejection, Response, UploadTargets};
+
+use crate::engine_error::unexpected_response;
+use crate::error::ServiceError;
+use crate::file_batch::FileResults;
+use crate::fingerprint::Fingerprinter;
+use crate::registration::{Placing, fingerprint_of};
+use crate::request::{NewUpload, RequestContext, UploadCommit};
+use crate::state::Service;
+use crate::validate::{self, ValidFile};
+
+/// Limits of uploads.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct UploadLimits {
+    /// Size of a file.
+    pub max_file_size: ByteSize,
+    /// Size of a chunk.
+    pub max_chunk_size: ByteSize,
+    /// Chunks of a file.
+    pub max_chunks: usize,
+    /// Files in one request.
+    pub max_files: usize,
+    /// Bytes of a file id.
+    pub max_file_id_length: usize,
+    /// Time after which an upload expires unless it is begun again.
+    pub timeout: Duration,
+}
+
+/// An upload that has begun.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BegunUpload {
+    /// Id of the upload.
+    pub upload_id: String,
+    /// Number of confirmed copies that the commit needs.
+    pub copies: u32,
+    /// Nodes for each chunk, in the order of the request.
+    pub chunks: Vec<UploadTargets>,
+    /// Addresses of these nodes.
+    pub addresses: BTreeMap<NodeId, String>,
+}
+
+impl Service {
+    /// Returns the limits of uploads. With a file id, they include its quota.
+    ///
+    /// # Errors
+    /// [`ServiceError`]; `Unsupported` before data version 10.
+    pub async fn upload_limits(
+        &self,
+        file_id: String,
+        context: RequestContext,
+    ) -> Result<At<UploadLimits>, ServiceError> {
+        let file: Option<FileId> = validate::optional_id(&self.limits.for_files(), "file_id", file_id)?;
+        let reads = ReadSet {
+            files: file.iter().cloned().collect(),
+            policies: true,
+            ..ReadSet::default()
+        };
+        let view = self.engine.view(reads, context.freshness);
+        let At { index, value: view } = self.read("the policies", context.deadline, view).await?;
+        self.require_stages()?;
+        let mut max_file_size = ByteSize::new(self.limits.max_file_size);
+        if let Some(file) = &file
+            && let Err(Rejection::QuotaExceeded { quota, used, .. }) =
+                view.policies.check_quota(file, max_file_size)
+        {
+            let own = view.files.get(file).map_or(ByteSize::ZERO, |row| row.size);
+            max_file_size = max_file_size.min(quota.minus(used).plus(own));
+        }
+        let value = UploadLimits {
+            max_file_size,
+            max_chunk_size: ByteSize::new(self.limits.max_chunk_size),
+            max_chunks: self.limits.max_chunks_per_file,
+            max_files: self.limits.max_files_per_request,
+            max_file_id_length: self.limits.for_files().max_id_length,
+            timeout: self.policy().upload_timeout,
+        };
+        Ok(At { index, value })
+    }
+
+    /// Begins or continues uploads, and selects nodes for their chunks. Each has its own result.
+    ///
+    /// # Errors
+    /// [`ServiceError`] if the request as a whole is invalid; `Unsupported` before data version 10.
+    pub async fn begin_uploads(
+        &self,
+        uploads: Vec<NewUpload>,
+        avoid_nodes: Vec<String>,
+        context: RequestContext,
+    ) -> Result<FileResults<BegunUpload>, ServiceError> {
+        self.require_stages()?;
+        let avoid = validate::node_ids(&self.limits, "avoid_nodes", avoid_nodes)?;
+        let begin = |upload, context| self.begin_upload(upload, &avoid, context);
+        self.for_each_file("uploads", uploads, context, begin).await
+    }
+
+    async fn begin_upload(
+        &self,
+        upload: NewUpload,
+        avoid: &[NodeId],
+        context: RequestContext,
+    ) -> Result<At<BegunUpload>, ServiceError> {
+        let copies = validate::copies(self.policy().max_nodes_per_chunk, upload.copies)?;
+        let (mut file, attributes) = validate::upload(&self.limits, upload)?;
+        let upload_id = upload_id(&file, attributes.as_ref());
+        file.id = file.id.staged(Stage::Upload, &upload_id);
+        let placing = Placing {
+            file: &file,
+            upload_copies: Some(copies),
+            avoid,
+        };
+        let command = |registration: RegisterFile| {
+            Command::BeginUpload(BeginUpload {
+                registration,
+                attributes: attributes.clone(),
+                avoid: avoid.to_vec(),
+            })
+        };
+        let (At { index, value }, placed) = self.place_file(placing, command, None, context.deadline).await?;
+        let Response::UploadBegun { chunks } = value else {
+            return Err(unexpected_response("begin_upload"));
+        };
+        let nodes: BTreeSet<&NodeId> = chunks
+            .iter()
+            .flat_map(|chunk| chunk.stored.iter().chain(&chunk.assigned))
+            .collect();
+        let mut node_map = placed.node_map;
+        if nodes.iter().any(|id| node_map.node(id).is_none()) || !avoid.is_empty() {
+            // A node that has failed may have another address by now.
+            node_map = self
+                .fresh_node_map(Freshness::default(), context.deadline)
+                .await?;
+        }
+        let address = |id: &NodeId| Some((id.clone(), node_map.node(id)?.first_address().to_owned()));
+        let value = BegunUpload {
+            upload_id,
+            copies: PromoteFile::copies_for(copies, placed.policy_copies),
+            addresses: nodes.into_iter().filter_map(address).collect(),
+            chunks: file
+                .places()
+                .filter_map(|chunk| chunks.get(chunk).cloned())
+                .collect(),
+        };
+        Ok(At { index, value })
+    }
+
+    /// Makes uploads the current files. Each has its own result.
+    ///
+    /// # Errors
+    /// As [`Self::begin_uploads`].
+    pub async fn commit_uploads(
+        &self,
+        uploads: Vec<UploadCommit>,
+        context: RequestContext,
+    ) -> Result<FileResults<FileOutcome>, ServiceError> {
+        self.require_stages()?;
+        let commit = |commit: UploadCommit, context| async move {
+            let source = self.staged_id(commit.file_id, Stage::Upload, commit.upload_id)?;
+            let copies = validate::copies(self.policy().max_nodes_per_chunk, commit.copies)?;
+            self.promote(source, copies, commit.replaces, context).await
+        };
+        self.for_each_file("uploads", uploads, context, commit).await
+    }
+
+    /// Ends an upload without changing its file.
+    ///
+    /// # Errors
+    /// [`ServiceError`]; `Rejected` if the upload does not exist.
+    pub async fn abort_upload(
+        &self,
+        file_id: String,
+        upload_id: String,
+        context: RequestContext,
+    ) -> Result<At<()>, ServiceError> {
+        let upload = self.staged_id(file_id, Stage::Upload, upload_id)?;
+        let idempotency = self.idempotency(&context, || {
+            Fingerprinter::of("abort_upload").text(upload.as_str()).finish()
+        })?;
+        let rejection = Rejection::missing(&upload);
+        let command = Command::DiscardFiles(DiscardFiles {
+            files: vec![upload],
+            lifetimes: None,
+        });
+        match self.propose(command, idempotency, context.deadline).await? {
+            At {
+                index,
+                value: Response::FilesDiscarded { files: 0 },
+            } => Err(ServiceError::Rejected { rejection, index }),
+            At { index, .. } => Ok(At { index, value: () }),
+        }
+    }
+}
+
+/// Derives the id of an upload from its file, so that a client that starts again continues it.
+fn upload_id(file: &ValidFile, attributes: Option<&Attributes>) -> String {
+    let mut digest = Fingerprinter::of("upload").list(fingerprint_of(file).as_bytes(), |digest, byte| {
+        digest.number((*byte).into())
+    });
+    if let Some(Attributes { kind, mode, modified }) = attributes {
+        digest = digest
+            .number((*mode).into())
+            .number(modified.0.cast_unsigned())
+            .number(modified.1.into());
+        digest = match kind {
+            FileKind::Regular => digest,
+            FileKind::Folder => digest.text(""),
+            FileKind::Link(target) => digest.text(target),
+        };
+    }
+    let mut id = [0; 16];
+    id.copy_from_slice(&digest.finish().as_bytes()[..16]);
+    RequestId::from_bytes(id).to_string()
+}
