@@ -32,8 +32,8 @@ pub struct ClientArgs {
     /// Output format [default: table on a terminal, json otherwise]
     #[arg(short, long, value_name = "FORMAT", help_heading = HEADING, global = true)]
     pub output: Option<Format>,
-    /// Maximum time to wait for a response, including failover and retries; with --wait, for the result [default: 10s; with
-    /// --wait, no limit]
+    /// Maximum time to wait for a response, including failover and retries; with --wait, for the result; for a storage
+    /// node, for progress [default: 10s; with --wait, no limit; in transfers, 60s and 20s for a storage node]
     #[arg(
         long,
         value_name = "DURATION",

@@ -17,6 +17,7 @@ mod fsck;
 mod list;
 mod node;
 pub mod output;
+mod policy;
 mod repair;
 pub mod session;
 mod status;
@@ -40,6 +41,7 @@ use file::FileCommand;
 use fsck::FsckCommand;
 use node::NodeCommand;
 use output::{Format, Output, Streams};
+use policy::PolicyCommand;
 use repair::RepairCommand;
 use session::Session;
 use status::StatusCommand;
@@ -57,6 +59,7 @@ use why::WhyCommand;
 pub enum Command {
     Status(StatusCommand),
     File(FileCommand),
+    Policy(PolicyCommand),
     Fsck(FsckCommand),
     Node(NodeCommand),
     Chunk(ChunkCommand),
@@ -126,6 +129,9 @@ async fn execute(command: Command, streams: Streams<'_>) -> Result<(), CliError>
     match command {
         Command::Status(StatusCommand { client }) => status::run(&mut Session::new(&client, streams)?).await,
         Command::File(FileCommand { client, action }) => {
+            action.run(&mut Session::new(&client, streams)?).await
+        }
+        Command::Policy(PolicyCommand { client, action }) => {
             action.run(&mut Session::new(&client, streams)?).await
         }
         Command::Node(NodeCommand { client, action }) => {

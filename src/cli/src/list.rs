@@ -20,7 +20,7 @@ pub(crate) const MAX_PAGE_SIZE: usize = 1000;
 pub(crate) async fn print<T: DeserializeOwned>(
     session: &mut Session<'_>,
     path: &[&str],
-    filter: Option<(&'static str, String)>,
+    filter: impl IntoIterator<Item = (&'static str, String)>,
     args: ListArgs,
     render: impl FnOnce(Vec<T>) -> String,
 ) -> Result<(), CliError> {
@@ -41,16 +41,17 @@ pub(crate) async fn print<T: DeserializeOwned>(
 async fn fetch_pages(
     session: &mut Session<'_>,
     path: &[&str],
-    filter: Option<(&'static str, String)>,
+    filter: impl IntoIterator<Item = (&'static str, String)>,
     args: ListArgs,
 ) -> Result<(ApiResponse, Option<String>), CliError> {
     let limit = usize::try_from(args.limit).unwrap_or(usize::MAX);
+    let filter: Vec<_> = filter.into_iter().collect();
     let mut items: Vec<Value> = Vec::new();
     let mut token = args.page_token;
     loop {
         let page_size = (limit - items.len()).min(MAX_PAGE_SIZE);
         let mut request = Request::get(path).query("limit", page_size.to_string());
-        if let Some((name, value)) = &filter {
+        for (name, value) in &filter {
             request = request.query(name, value.as_str());
         }
         if let Some(token) = &token {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use zephyrfs_client::{
-    ApiResponse, Client, CredentialArgs, Credentials, NodeClient, Request, RetrySafety, Stream,
+    ApiResponse, Client, CredentialArgs, Credentials, Files, NodeClient, Request, RetrySafety, Stream,
 };
 
 use crate::arguments::{ClientArgs, USER_AGENT};
@@ -44,19 +44,31 @@ impl<'w> Session<'w> {
         })
     }
 
-    /// Returns the client for concurrent requests, and one for storage nodes with the same credentials.
+    /// Returns the client for whole files and folders.
     ///
     /// # Errors
-    /// `Local` if a file cannot be used.
-    pub fn clients(&self) -> Result<(Arc<Client>, NodeClient), CliError> {
+    /// `Local` if a file with credentials cannot be used.
+    pub fn files(&self) -> Result<Files, CliError> {
         let Credentials { files, token } = self
             .credentials
             .read()
             .map_err(|error| CliError::Local(error.to_string()))?;
-        Ok((
+        let (client, nodes) = (
             Arc::clone(&self.client),
             NodeClient::new(USER_AGENT, &files, token)?,
-        ))
+        );
+        Ok(match self.chosen_timeout {
+            Some(timeout) => Files::new(client, nodes.with_timeout(timeout)).with_timeout(timeout),
+            None => Files::new(client, nodes),
+        })
+    }
+
+    /// Like [`Self::files`], for commands that transfer no content and give up as soon as others.
+    ///
+    /// # Errors
+    /// As [`Self::files`].
+    pub fn catalogue(&self) -> Result<Files, CliError> {
+        Ok(self.files()?.with_timeout(self.timeout))
     }
 
     /// Returns the maximum time for a command that waits, if the user has set one. From now on it no longer applies to

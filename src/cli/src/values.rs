@@ -29,6 +29,14 @@ pub fn id(text: &str) -> Result<String, String> {
     Ok(text.to_owned())
 }
 
+/// Parses the start of ids. It may be empty.
+pub fn prefix(text: &str) -> Result<String, String> {
+    match text {
+        "" | "." | ".." => Ok(text.to_owned()),
+        text => id(text),
+    }
+}
+
 /// Parses a size of at least 1 byte. The API encodes sizes as `i64`, which limits them to below 8 EiB.
 pub fn size(text: &str) -> Result<ByteSize, String> {
     let size: ByteSize = text
@@ -89,7 +97,8 @@ pub fn maintenance_duration(text: &str) -> Result<Duration, String> {
     Ok(maintenance)
 }
 
-fn with_unit(text: &str) -> Result<Duration, String> {
+/// Parses any duration.
+pub fn with_unit(text: &str) -> Result<Duration, String> {
     let hint = || "write it with a unit, such as 10s, 250ms or 1h30m".to_owned();
     duration::parse(text).ok_or_else(hint)
 }

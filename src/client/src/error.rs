@@ -47,3 +47,31 @@ pub enum ClientError {
         retry_safety: RetrySafety,
     },
 }
+
+impl ClientError {
+    /// Returns the same error for another file of one request. Errors of this host cannot be cloned, and keep only their text.
+    pub(crate) fn duplicate(&self) -> Self {
+        match self {
+            Self::HttpClient(_) | Self::Tls(_) => Self::Unavailable {
+                attempts: self.to_string(),
+            },
+            Self::Rejected { status, reason, url } => Self::Rejected {
+                status: *status,
+                reason: reason.clone(),
+                url: url.clone(),
+            },
+            Self::InvalidResponse { url, problem } => Self::InvalidResponse {
+                url: url.clone(),
+                problem: problem.clone(),
+            },
+            Self::Unavailable { attempts } => Self::Unavailable {
+                attempts: attempts.clone(),
+            },
+            // The key is of no use to the caller, who can repeat the whole call.
+            Self::UnknownOutcome { attempts, .. } => Self::UnknownOutcome {
+                attempts: attempts.clone(),
+                retry_safety: RetrySafety::Idempotent,
+            },
+        }
+    }
+}

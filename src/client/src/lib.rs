@@ -26,6 +26,7 @@ mod files;
 mod nodes;
 mod request;
 mod response;
+mod stall;
 mod stream;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
@@ -38,9 +39,11 @@ pub use client::{Client, get_once};
 pub use endpoint::{Endpoints, InvalidEndpoint};
 pub use error::ClientError;
 pub use files::{
-    Files, GetOptions, LocalFiles, MAX_CHUNK, PutOptions, ReadFiles, StoredFiles, TransferError, chunking,
+    Change, Exclusions, Files, FolderSummary, GetOptions, Listing, LocalFiles, MAX_CHUNK, Outcome,
+    PutOptions, ReadFiles, Report, RestoreOptions, StoreOptions, StoredFiles, TransferError, chunking,
+    escape,
 };
-pub use nodes::{Download, NodeClient, NodeError};
+pub use nodes::{Download, NodeClient, NodeError, RECEIVED_BYTES};
 pub use request::{IdempotencyKey, InvalidKey, Request, RetrySafety};
 pub use reqwest::{StatusCode, Url};
 pub use response::ApiResponse;

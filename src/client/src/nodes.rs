@@ -1,27 +1,39 @@
 //! Chunks on storage nodes. Callers choose another node if a request fails.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use reqwest::header::{AUTHORIZATION, CONTENT_TYPE};
+use reqwest::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE};
 use reqwest::redirect::Policy;
-use reqwest::{Method, RequestBuilder, Response, StatusCode};
-use tokio::time::{Instant, timeout};
+use reqwest::{Body, Method, RequestBuilder, Response, StatusCode};
+use tokio::time::{Instant, sleep, timeout};
 use zephyrfs_tls::{ClientFiles, TICKET_VALIDITY, Token};
 
 use crate::error::ClientError;
+use crate::stall::{Stalls, Watch};
 use crate::transport::{Http, Transport, TransportError};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Maximum time without any progress.
+/// Default of the maximum time without progress.
 const STALL_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Minimum rate of an upload in bytes per second.
-const MIN_UPLOAD_RATE: u64 = 256 << 10;
+/// Start of the reason of a stall.
+const STALLED: &str = "no progress";
+
+/// Header of the response to `HEAD`: the number of bytes of the chunk that the node has received from running uploads. A sender
+/// cannot tell by itself, because its buffers can hold a whole chunk.
+pub const RECEIVED_BYTES: &str = "received-bytes";
+
+/// Minimum rate of an upload to a node that answers, but does not tell its progress, in bytes per second.
+const MIN_UPLOAD_RATE: u64 = 8 << 10;
+
+/// Minimum rate at which a node reads or syncs a chunk, in bytes per second.
+const MIN_DISK_RATE: u64 = 8 << 20;
 
 /// Part of an error message that is shown.
 const MAX_REASON: usize = 300;
@@ -33,6 +45,8 @@ pub struct NodeClient {
     token: Option<Token>,
     /// Shown to storage nodes instead of the token, which they could abuse.
     ticket: Mutex<Option<(Instant, Token)>>,
+    timeout: Duration,
+    stalls: Stalls,
 }
 
 /// Failure of a request to a storage node.
@@ -63,6 +77,16 @@ pub enum NodeError {
 pub struct Download {
     address: String,
     response: Response,
+    watch: Watch,
+    /// End of the last call. Until the next one, the node is not to blame.
+    idle_since: Instant,
+}
+
+impl NodeError {
+    /// Returns true if the request ended with a timeout.
+    pub(crate) fn is_stall(&self) -> bool {
+        matches!(self, Self::Unreachable { reason, .. } if reason.starts_with(STALLED))
+    }
 }
 
 impl NodeClient {
@@ -91,6 +115,8 @@ impl NodeClient {
             },
             token,
             ticket: Mutex::default(),
+            timeout: STALL_TIMEOUT,
+            stalls: Stalls::default(),
         })
     }
 
@@ -110,7 +136,15 @@ impl NodeClient {
             },
             token: None,
             ticket: Mutex::default(),
+            timeout: STALL_TIMEOUT,
+            stalls: Stalls::default(),
         })
+    }
+
+    /// Sets the maximum time without progress; by default 20 s.
+    #[must_use]
+    pub fn with_timeout(self, timeout: Duration) -> Self {
+        Self { timeout, ..self }
     }
 
     /// Returns a value for `chunk` in other calls that only the node with this id accepts. Its address may lead to another one.
@@ -123,7 +157,17 @@ impl NodeClient {
     /// # Errors
     /// [`NodeError`].
     pub async fn confirm(&self, address: &str, chunk: &str) -> Result<bool, NodeError> {
-        self.ask(Method::POST, address, chunk).await
+        self.confirm_sized(address, chunk, 0).await
+    }
+
+    /// Like [`Self::confirm`], with time to read a chunk of this size.
+    pub(crate) async fn confirm_sized(
+        &self,
+        address: &str,
+        chunk: &str,
+        size: u64,
+    ) -> Result<bool, NodeError> {
+        self.ask(Method::POST, address, chunk, size).await
     }
 
     /// Returns true if a node has a file for a chunk. The content is not read.
@@ -131,16 +175,64 @@ impl NodeClient {
     /// # Errors
     /// [`NodeError`].
     pub async fn has(&self, address: &str, chunk: &str) -> Result<bool, NodeError> {
-        self.ask(Method::HEAD, address, chunk).await
+        self.ask(Method::HEAD, address, chunk, 0).await
     }
 
-    async fn ask(&self, method: Method, address: &str, chunk: &str) -> Result<bool, NodeError> {
-        let request = self.request(method, address, chunk).timeout(STALL_TIMEOUT);
-        match self.http.send(request).await {
-            Ok(response) if response.status() == StatusCode::NOT_FOUND => Ok(false),
-            Ok(response) => accepted(address, response).await.map(|_| true),
-            Err(error) => Err(unreachable(address, &error)),
+    async fn ask(&self, method: Method, address: &str, chunk: &str, size: u64) -> Result<bool, NodeError> {
+        match self
+            .send(
+                address,
+                self.request(method, address, chunk),
+                &self.watch(address, size),
+            )
+            .await
+        {
+            Err(NodeError::Refused {
+                status: StatusCode::NOT_FOUND,
+                ..
+            }) => Ok(false),
+            response => response.map(|_| true),
         }
+    }
+
+    /// Watches a request for which the node reads or syncs `size` bytes.
+    fn watch(&self, address: &str, size: u64) -> Watch {
+        self.stalls
+            .watch(address, self.timeout + Duration::from_secs(size / MIN_DISK_RATE))
+    }
+
+    /// Returns the response unless it is an error.
+    async fn send(
+        &self,
+        address: &str,
+        request: RequestBuilder,
+        watch: &Watch,
+    ) -> Result<Response, NodeError> {
+        let response = watch
+            .run(self.http.send(request))
+            .await
+            .ok_or_else(|| stalled(address, watch))?;
+        let mut response = response.map_err(|error| unreachable(address, &error))?;
+        watch.step();
+        let status = response.status();
+        if status.is_success() {
+            return Ok(response);
+        }
+        let mut text = Vec::new();
+        let reading = async {
+            while text.len() < MAX_REASON
+                && let Ok(Some(part)) = response.chunk().await
+            {
+                text.extend_from_slice(&part[..part.len().min(MAX_REASON)]);
+            }
+        };
+        // The status says enough.
+        let _incomplete = timeout(self.timeout, reading).await;
+        Err(NodeError::Refused {
+            address: address.to_owned(),
+            status,
+            reason: String::from_utf8_lossy(&text).trim().to_owned(),
+        })
     }
 
     /// Stores a chunk on a node. Once this succeeds, the chunk is on its disk and the coordinator knows it.
@@ -148,18 +240,49 @@ impl NodeClient {
     /// # Errors
     /// [`NodeError`]; the node may have the chunk nevertheless.
     pub async fn put(&self, address: &str, chunk: &str, content: Bytes) -> Result<(), NodeError> {
-        let limit = STALL_TIMEOUT + Duration::from_secs(content.len() as u64 / MIN_UPLOAD_RATE);
-        let request = self
-            .request(Method::PUT, address, chunk)
-            .header(CONTENT_TYPE, "application/octet-stream")
-            .timeout(limit)
-            .body(content);
-        let response = self
-            .http
-            .send(request)
+        self.put_body(address, chunk, content.len() as u64, content.into())
             .await
-            .map_err(|error| unreachable(address, &error))?;
-        accepted(address, response).await.map(drop)
+    }
+
+    /// Like [`Self::put`], for a body of `size` bytes that may be a stream.
+    pub(crate) async fn put_body(
+        &self,
+        address: &str,
+        chunk: &str,
+        size: u64,
+        body: Body,
+    ) -> Result<(), NodeError> {
+        let request = self.request(Method::PUT, address, chunk);
+        let request = request
+            .header(CONTENT_TYPE, "application/octet-stream")
+            .header(CONTENT_LENGTH, size);
+        let watch = self.watch(address, size);
+        tokio::select! {
+            biased;
+            response = self.send(address, request.body(body), &watch) => response.map(drop),
+            never = self.follow_upload(address, chunk, size, &watch) => match never {},
+        }
+    }
+
+    /// Asks a node from time to time how much of a chunk it has received.
+    async fn follow_upload(&self, address: &str, chunk: &str, size: u64, watch: &Watch) -> Infallible {
+        let (trusted_until, mut known) = (Instant::now() + Duration::from_secs(size / MIN_UPLOAD_RATE), 0);
+        loop {
+            sleep(self.timeout / 4).await;
+            // Without an answer there is no progress, and the upload ends with a stall.
+            let Ok(response) = self.http.send(self.request(Method::HEAD, address, chunk)).await else {
+                continue;
+            };
+            let received = response.headers().get(RECEIVED_BYTES);
+            match received.and_then(|text| text.to_str().ok()?.parse::<u64>().ok()) {
+                Some(received) => {
+                    watch.advance(received.min(size).saturating_sub(known));
+                    known = known.max(received);
+                }
+                None if Instant::now() < trusted_until => watch.step(),
+                None => {}
+            }
+        }
     }
 
     /// Opens a chunk on a node.
@@ -167,17 +290,14 @@ impl NodeClient {
     /// # Errors
     /// [`NodeError`].
     pub async fn get(&self, address: &str, chunk: &str) -> Result<Download, NodeError> {
-        let opening = timeout(
-            STALL_TIMEOUT,
-            self.http.send(self.request(Method::GET, address, chunk)),
-        );
-        let response = match opening.await {
-            Ok(response) => response.map_err(|error| unreachable(address, &error))?,
-            Err(_) => return Err(stalled(address)),
-        };
+        let watch = self.watch(address, 0);
         Ok(Download {
             address: address.to_owned(),
-            response: accepted(address, response).await?,
+            response: self
+                .send(address, self.request(Method::GET, address, chunk), &watch)
+                .await?,
+            watch,
+            idle_since: Instant::now(),
         })
     }
 
@@ -212,29 +332,18 @@ impl Download {
     /// # Errors
     /// [`NodeError`] if the connection breaks, also if the node noticed that its copy is damaged.
     pub async fn next(&mut self) -> Result<Option<Bytes>, NodeError> {
-        match timeout(STALL_TIMEOUT, self.response.chunk()).await {
-            Ok(part) => part.map_err(|error| unreachable(&self.address, &error.into())),
-            Err(_) => Err(stalled(&self.address)),
-        }
+        self.watch.excuse(self.idle_since.elapsed());
+        let part = self
+            .watch
+            .run(self.response.chunk())
+            .await
+            .ok_or_else(|| stalled(&self.address, &self.watch))?;
+        let part = part.map_err(|error| unreachable(&self.address, &error.into()))?;
+        self.watch
+            .advance(part.as_ref().map_or(0, |part| part.len() as u64));
+        self.idle_since = Instant::now();
+        Ok(part)
     }
-}
-
-async fn accepted(address: &str, mut response: Response) -> Result<Response, NodeError> {
-    let status = response.status();
-    if status.is_success() {
-        return Ok(response);
-    }
-    let mut text = Vec::new();
-    while text.len() < MAX_REASON
-        && let Ok(Ok(Some(part))) = timeout(STALL_TIMEOUT, response.chunk()).await
-    {
-        text.extend_from_slice(&part[..part.len().min(MAX_REASON)]);
-    }
-    Err(NodeError::Refused {
-        address: address.to_owned(),
-        status,
-        reason: String::from_utf8_lossy(&text).trim().to_owned(),
-    })
 }
 
 fn unreachable(address: &str, error: &TransportError) -> NodeError {
@@ -244,9 +353,9 @@ fn unreachable(address: &str, error: &TransportError) -> NodeError {
     }
 }
 
-fn stalled(address: &str) -> NodeError {
+fn stalled(address: &str, watch: &Watch) -> NodeError {
     NodeError::Unreachable {
         address: address.to_owned(),
-        reason: format!("no data for {} s", STALL_TIMEOUT.as_secs()),
+        reason: format!("{STALLED} for {}", humantime::format_duration(watch.timeout)),
     }
 }

@@ -1,21 +1,25 @@
-//! `coordinator file`: stores, reads, registers, shows, lists and deletes files.
+//! `coordinator file`: stores, reads, registers, shows, lists, deletes and restores files.
 
 mod add;
+mod list;
+mod report;
 mod transfer;
 
+use std::time::{Duration, SystemTime};
+
 use clap::{Args, Subcommand};
-use zephyrfs_proto::coordinator::FileSummary;
+use zephyrfs_client::{IdempotencyKey, Outcome, RestoreOptions, RetrySafety};
+use zephyrfs_proto::coordinator::AbortUploadRequest;
 use zephyrfs_proto::rest::{GetFileInfoResponse, Success};
 
-use crate::arguments::{ClientArgs, ListArgs, WriteArgs};
+use crate::arguments::{ClientArgs, WriteArgs};
 use crate::display;
 use crate::exit::CliError;
-use crate::list;
 use crate::session::Session;
 use crate::table::{self, Align};
 use crate::values;
 
-/// Store, read, show, list and delete files
+/// Store, read, show, list, delete and restore files
 #[derive(Debug, Args)]
 pub(crate) struct FileCommand {
     #[command(flatten)]
@@ -26,7 +30,7 @@ pub(crate) struct FileCommand {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum FileAction {
-    /// Store a local file or folder on storage nodes
+    /// Store local files or folders on storage nodes
     Put(transfer::PutArgs),
     /// Read a file or folder back from storage nodes
     Get(transfer::GetArgs),
@@ -40,16 +44,53 @@ pub(crate) enum FileAction {
         #[arg(value_parser = values::id)]
         id: String,
     },
-    /// List files, sorted by id
-    List(ListArgs),
-    /// Delete a file; chunks that no other file uses are removed later
+    /// List a folder, all files, deleted files or unfinished uploads
+    List(list::FileListArgs),
+    /// Delete a file or a folder; it can be restored for a while
     Delete {
         /// File id
         #[arg(value_parser = values::id)]
         id: String,
+        /// Delete the folder with this id, and everything in it
+        #[arg(short, long, conflicts_with = "idempotency_key")]
+        recursive: bool,
+        /// Change nothing, and show what would be deleted
+        #[arg(long, requires = "recursive")]
+        dry_run: bool,
         #[command(flatten)]
         write: WriteArgs,
     },
+    /// Restore a deleted or replaced file, or the deleted files of a folder
+    Restore(RestoreArgs),
+    /// End an unfinished upload now instead of letting it expire
+    Abort {
+        /// File id
+        #[arg(value_parser = values::id)]
+        id: String,
+        /// Id of the upload, from `file list --uploads`
+        #[arg(value_parser = values::id)]
+        upload: String,
+    },
+}
+
+/// Options of `file restore`.
+#[derive(Debug, Args)]
+pub(crate) struct RestoreArgs {
+    /// Id of a file or folder
+    #[arg(value_parser = values::id)]
+    id: String,
+    /// Version of the file, from `file list --deleted` [default: the latest]
+    #[arg(long, value_parser = values::id, conflicts_with = "within")]
+    version: Option<String>,
+    /// Undo only the deletions and replacements of this last time span, such as 10m
+    #[arg(long, value_name = "DURATION", value_parser = values::with_unit)]
+    within: Option<Duration>,
+    /// In a folder, also replace the files that exist
+    #[arg(long)]
+    overwrite: bool,
+    /// Change nothing, and show what would be restored
+    #[arg(long)]
+    dry_run: bool,
 }
 
 impl FileAction {
@@ -68,10 +109,43 @@ impl FileAction {
             Self::Get(args) => transfer::get(args, session).await,
             Self::Add(args) => add::run(args, session).await,
             Self::Show { id } => session.show(&["files", &id], render_file).await,
-            Self::List(args) => list::print(session, &["files"], None, args, render_list).await,
-            Self::Delete { id, write } => {
+            Self::List(args) => list::run(args, session).await,
+            Self::Restore(args) => restore(args, session).await,
+            Self::Abort { id, upload } => {
+                let request = AbortUploadRequest {
+                    file_id: id,
+                    upload_id: upload,
+                };
+                let render = |aborted: Success| {
+                    display::outcome(aborted.message, || "the upload has ended".to_owned())
+                };
+                session
+                    .post(
+                        &["uploads", "abort"],
+                        &request,
+                        RetrySafety::Keyed(IdempotencyKey::random()),
+                        render,
+                    )
+                    .await
+            }
+            Self::Delete {
+                id,
+                recursive: true,
+                dry_run,
+                ..
+            } => {
+                let report = session.catalogue()?.delete_folder(&id, dry_run).await?;
+                report::print(session, report::DELETE, &id, dry_run, report)
+            }
+            Self::Delete { id, write, .. } => {
                 let render =
                     |deleted: Success| display::outcome(deleted.message, || format!("{id} was deleted"));
+                if id.ends_with('/') && session.catalogue()?.list(&id, 0).await?.is_truncated {
+                    return Err(CliError::Local(format!(
+                        "{} is a folder; add -r to delete it",
+                        display::escaped(&id)
+                    )));
+                }
                 session
                     .delete(&["files", &id], write.retry_safety(), render)
                     .await
@@ -80,9 +154,26 @@ impl FileAction {
     }
 }
 
+async fn restore(args: RestoreArgs, session: &mut Session<'_>) -> Result<(), CliError> {
+    let mut options = RestoreOptions::default();
+    options.since = args.within.map(|span| {
+        SystemTime::now()
+            .checked_sub(span)
+            .unwrap_or(SystemTime::UNIX_EPOCH)
+    });
+    (options.version, options.overwrite, options.dry_run) = (args.version, args.overwrite, args.dry_run);
+    let mut report = session.catalogue()?.restore(&args.id, &options).await?;
+    if report.with(Outcome::Skipped).next().is_some() {
+        report.notices.push(
+            "files that exist were skipped; add --overwrite to restore their earlier content".to_owned(),
+        );
+    }
+    report::print(session, report::RESTORE, &args.id, args.dry_run, report)
+}
+
 fn render_file(response: GetFileInfoResponse) -> String {
     let file = response.file_info.unwrap_or_default();
-    let mut text = table::fields([
+    let mut fields = vec![
         ("File", display::text(&file.file_id)),
         ("Name", display::text(&file.file_name)),
         ("Size", display::size(file.file_size)),
@@ -90,7 +181,16 @@ fn render_file(response: GetFileInfoResponse) -> String {
         ("Owner", display::text(&file.owner_node_id)),
         ("Created", display::time(file.created_at)),
         ("Chunks", file.chunks.len().to_string()),
-    ]);
+    ];
+    if let Some(attributes) = &file.attributes {
+        fields.push(("Kind", display::text(&attributes.kind)));
+        fields.push(("Mode", format!("{:04o}", attributes.mode)));
+        fields.push(("Modified", display::time(attributes.modified_at)));
+        if !attributes.link_target.is_empty() {
+            fields.push(("Target", display::text(&attributes.link_target)));
+        }
+    }
+    let mut text = table::fields(fields);
     if !file.chunks.is_empty() {
         text.push('\n');
         text.push_str(&chunk_table(file.chunks.iter().map(|chunk| ChunkRow {
@@ -101,26 +201,6 @@ fn render_file(response: GetFileInfoResponse) -> String {
         })));
     }
     text
-}
-
-fn render_list(files: Vec<FileSummary>) -> String {
-    let header = [
-        ("FILE", Align::Left),
-        ("SIZE", Align::Right),
-        ("CHUNKS", Align::Right),
-        ("CREATED", Align::Left),
-        ("NAME", Align::Left),
-    ];
-    let row = |file: FileSummary| {
-        vec![
-            display::text(&file.file_id),
-            display::size(file.file_size),
-            file.chunk_count.to_string(),
-            display::time(file.created_at),
-            display::text(&file.file_name),
-        ]
-    };
-    table::rows(&header, files.into_iter().map(row))
 }
 
 /// Row of the table of a file's chunks.

@@ -1,40 +1,67 @@
 //! `coordinator file put` and `file get`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use bytesize::ByteSize;
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 use serde::Serialize;
-use zephyrfs_client::{Files, GetOptions, LocalFiles, MAX_CHUNK, PutOptions, TransferError};
+use zephyrfs_client::{
+    Exclusions, Files, GetOptions, LocalFiles, MAX_CHUNK, Outcome, StoreOptions, TransferError, escape,
+};
 
+use super::report;
 use crate::exit::CliError;
 use crate::session::Session;
 use crate::{display, values};
 
-/// Failures that are shown.
-const MAX_SHOWN: usize = 10;
+/// Path that stands for the standard input or output.
+const STANDARD: &str = "-";
 
 /// Options of `file put`.
 #[derive(Debug, Args)]
 pub(crate) struct PutArgs {
-    /// Local file or folder
-    path: PathBuf,
+    /// Local files or folders; - for the standard input
+    #[arg(required = true, value_name = "PATH")]
+    paths: Vec<PathBuf>,
     /// File id [default: BLAKE3 hash of the content]; for a folder, start of the ids of its files [default: its name]
     #[arg(long, value_parser = values::id)]
     id: Option<String>,
-    /// Number of nodes that must have each chunk before the command succeeds. The coordinator completes the other copies
-    #[arg(long, value_name = "N", default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..=10))]
-    durability: u8,
-    /// Size of each chunk except the last, at most 32MiB [default: 4MiB, or more for very large files]
+    /// Stored folder in which the paths keep their names, such as docs/. For a single path and without the slash, its id
+    #[arg(long, value_name = "FOLDER", value_parser = stored_path, conflicts_with = "id")]
+    to: Option<String>,
+    /// Leave out what matches, such as '*.tmp', cache/ or /notes.txt; can be repeated
+    #[arg(long, value_name = "PATTERN")]
+    exclude: Vec<String>,
+    /// Mirror folders: delete stored files that are not in them. Deletes no excluded file, and nothing after a failure
+    #[arg(long)]
+    delete: bool,
+    /// Change nothing, and show what would happen
+    #[arg(long)]
+    dry_run: bool,
+    /// Number of nodes that must have each chunk before its file appears. The coordinator completes the other copies [default:
+    /// 2, or 1 if a policy asks for one copy]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=10))]
+    durability: Option<u8>,
+    /// Size of each chunk except the last, at most 1GiB [default: 4MiB, or more for very large files]
     #[arg(long, value_name = "SIZE", value_parser = chunk_size)]
     chunk_size: Option<ByteSize>,
+}
+
+/// Parses a path that `get` can restore as part of a folder. A slash alone is the top folder.
+fn stored_path(text: &str) -> Result<String, String> {
+    let path = text.strip_prefix('/').unwrap_or(text);
+    let mut names = path.strip_suffix('/').unwrap_or(path).split('/');
+    if text != "/" && names.any(|name| matches!(name, "" | "." | "..")) {
+        return Err("its names must not be empty, `.` or `..`".to_owned());
+    }
+    values::prefix(path)
 }
 
 fn chunk_size(text: &str) -> Result<ByteSize, String> {
     values::size(text).and_then(|size| match size.as_u64() {
         ..=MAX_CHUNK => Ok(size),
-        _ => Err("it must be at most 32MiB".to_owned()),
+        _ => Err("it must be at most 1GiB".to_owned()),
     })
 }
 
@@ -44,10 +71,10 @@ pub(crate) struct GetArgs {
     /// File id, or the common start of the ids of a folder
     #[arg(value_parser = values::id)]
     id: String,
-    /// Local file, folder, pipe or device. In an existing folder, the file keeps its name
+    /// Local file, folder, pipe or device; - for the standard output. In an existing folder, the file keeps its name
     #[arg(long, value_name = "PATH")]
     to: PathBuf,
-    /// Replace local files with other content, also if this command does not name them
+    /// Replace local files with other content, also if this command does not name them; in a folder, also change modes
     #[arg(long)]
     overwrite: bool,
     /// Do not take an id of 64 hex digits for the hash of the content
@@ -64,27 +91,115 @@ struct Written {
 }
 
 pub(super) async fn put(args: PutArgs, session: &mut Session<'_>) -> Result<(), CliError> {
-    let local = LocalFiles::find(&args.path, args.id.as_deref())?;
-    for skipped in local.skipped.iter().take(MAX_SHOWN) {
-        session
-            .output
-            .note(&format!("skipped {}: not a regular file", skipped.display()));
+    let local = find(&args)?;
+    let folders: Vec<String> = local.folders().map(str::to_owned).collect();
+    if args.delete && folders.is_empty() {
+        return Err(CliError::Local(
+            "--delete mirrors folders, but none of the paths is one".to_owned(),
+        ));
     }
-    let options = PutOptions {
-        durability: args.durability.into(),
-        chunk_size: args.chunk_size.map(|size| size.as_u64()),
+    let mut options = StoreOptions::default();
+    options.durability = args.durability.map(usize::from);
+    options.chunk_size = args.chunk_size.map(|size| size.as_u64());
+    (options.mirror, options.dry_run) = (args.delete, args.dry_run);
+    let mut report = with_bar(session, async |files| files.store(local, &options).await).await??;
+    let id = match (&args.paths[..], &folders[..], &report.changes[..]) {
+        ([_], [folder], _) => folder.clone(),
+        ([_], [], [file]) => file.id.clone(),
+        _ => args
+            .to
+            .clone()
+            .unwrap_or_else(|| format!("{} paths", args.paths.len())),
     };
-    let missed = "stored; once the causes above are gone, repeat the command to store the rest";
-    let stored = run(session, missed, async |files| files.put(local, &options).await).await?;
-    if stored.has_misleading_id {
-        session.output.note(
-            "the id looks like a hash; unless it is the content's SHA-256, `file get` needs --opaque-id",
+    if report.has_misleading_id {
+        report.notices.push(
+            "the id looks like a hash; unless it is the content's SHA-256, `file get` needs --opaque-id"
+                .to_owned(),
         );
     }
-    session.output.result(&stored, |stored| {
-        let what = summary(&stored.id, stored.files, stored.size);
-        format!("Stored {what}; {} were sent\n", size(stored.sent))
-    })
+    if args.id.is_none() && args.to.is_none() && !args.dry_run {
+        // Nobody can guess these ids.
+        for (path, id) in report.hashed.clone() {
+            let name = path.file_name().map_or_else(String::new, escape);
+            report.notices.push(format!(
+                "to read it back: coordinator file get {id} --to {}",
+                quoted(&name)
+            ));
+        }
+    }
+    if report
+        .with(Outcome::Replaced)
+        .chain(report.with(Outcome::Deleted))
+        .next()
+        .is_some()
+        && !args.dry_run
+    {
+        report
+            .notices
+            .push("`coordinator file list --deleted` shows what can be restored, and until when".to_owned());
+    }
+    report::print(session, report::PUT, &id, args.dry_run, report)
+}
+
+/// Finds the local files, and gives them their ids.
+fn find(args: &PutArgs) -> Result<LocalFiles, CliError> {
+    let (exclusions, is_single) = (Exclusions::new(&args.exclude)?, args.paths.len() == 1);
+    if args.id.is_some() && !is_single {
+        return Err(CliError::Local(
+            "--id names a single path; use --to for several".to_owned(),
+        ));
+    }
+    let find_one = |path: &Path| {
+        let folder = match (&args.id, &args.to) {
+            (Some(id), _) if id.ends_with('/') && !path.is_dir() => Some(id.clone()),
+            (_, Some(to)) if to.is_empty() || to.ends_with('/') => Some(to.clone()),
+            (_, Some(to)) if !is_single => Some(format!("{to}/")),
+            _ => None,
+        };
+        let id = args.id.as_deref().or(args.to.as_deref());
+        match (path == Path::new(STANDARD), folder) {
+            (true, Some(_)) => Err(TransferError::Invalid(
+                "the standard input has no name; give its whole id".to_owned(),
+            )),
+            (true, None) => LocalFiles::from_reader(std::io::stdin().lock(), id),
+            (false, Some(folder)) => LocalFiles::find_for(path, &folder, &exclusions),
+            (false, None) => LocalFiles::find_except(path, id, &exclusions),
+        }
+    };
+    if let [path] = &args.paths[..] {
+        return Ok(find_one(path)?);
+    }
+    // The shell has probably chosen them.
+    let is_included = |path: &&PathBuf| {
+        let name = path.file_name().map_or_else(String::new, escape);
+        !exclusions.contains(&if path.is_dir() && !name.is_empty() {
+            name + "/"
+        } else {
+            name
+        })
+    };
+    Ok(LocalFiles::combine(
+        args.paths
+            .iter()
+            .filter(is_included)
+            .map(|path| (path.clone(), find_one(path))),
+    )?)
+}
+
+/// Quotes a name for a shell.
+fn quoted(name: &str) -> String {
+    let name = if name.starts_with('-') {
+        format!("./{name}")
+    } else {
+        name.to_owned()
+    };
+    if name
+        .chars()
+        .all(|letter| letter.is_alphanumeric() || "._-/+".contains(letter))
+    {
+        return name;
+    }
+    format!("'{}'", name.replace('\'', "'\\''"))
 }
 
 pub(super) async fn get(args: GetArgs, session: &mut Session<'_>) -> Result<(), CliError> {
@@ -92,8 +207,23 @@ pub(super) async fn get(args: GetArgs, session: &mut Session<'_>) -> Result<(), 
         overwrite: args.overwrite,
         opaque_id: args.opaque_id,
     };
-    let get = async |files: Files| files.get(&args.id, &args.to, &options).await;
-    let read = run(session, "written", get).await?;
+    let to = if args.to == Path::new(STANDARD) {
+        Path::new("/dev/stdout")
+    } else {
+        &args.to
+    };
+    let read = match with_bar(session, async |files| files.get(&args.id, to, &options).await).await? {
+        Err(TransferError::Incomplete { total, failures }) => {
+            return report::fail(session, failures, total, "written");
+        }
+        // The reader has seen enough, as `head` does.
+        Err(TransferError::Io { source, .. })
+            if source.kind() == std::io::ErrorKind::BrokenPipe && to != args.to =>
+        {
+            return Err(source.into());
+        }
+        read => read?,
+    };
     if read.is_stdout {
         // A summary would become part of the content.
         return Ok(());
@@ -104,40 +234,22 @@ pub(super) async fn get(args: GetArgs, session: &mut Session<'_>) -> Result<(), 
         size: read.size,
     };
     session.output.result(&written, |written| {
-        format!("Wrote {}\n", summary(&written.path, written.files, written.size))
+        format!(
+            "Wrote {}\n",
+            report::sum_up(&written.path, written.files, written.size)
+        )
     })
 }
 
-/// Runs a transfer with a progress bar. Lists the failures in a folder and returns the first one.
-async fn run<T>(
-    session: &mut Session<'_>,
-    missed: &str,
-    transfer: impl AsyncFnOnce(Files) -> Result<T, TransferError>,
-) -> Result<T, CliError> {
-    let (client, nodes) = session.clients()?;
-    let bar = transfer_bar();
-    let result = transfer(Files::new(client, nodes).with_progress(show_on(bar.clone()))).await;
+/// Runs a transfer with a progress bar.
+async fn with_bar<T>(session: &Session<'_>, transfer: impl AsyncFnOnce(Files) -> T) -> Result<T, CliError> {
+    let (files, bar) = (session.files()?, transfer_bar());
+    let result = transfer(files.with_progress(show_on(bar.clone()))).await;
     bar.finish_and_clear();
-    let Err(TransferError::Incomplete { total, failures }) = result else {
-        return Ok(result?);
-    };
-    let summary = format!("{} of {total} files were not {missed}", failures.len());
-    let mut first = None;
-    for (name, error) in failures.into_iter().take(MAX_SHOWN) {
-        let error = CliError::from(error);
-        session.output.note(&format!("{}: {error}", display::text(&name)));
-        first.get_or_insert(error);
-    }
-    session.output.note(&summary);
-    Err(first.unwrap_or(CliError::Rejected(summary)))
+    Ok(result)
 }
 
-fn summary(name: &str, files: usize, bytes: u64) -> String {
-    let plural = if files == 1 { "" } else { "s" };
-    format!("{}: {files} file{plural}, {}", display::text(name), size(bytes))
-}
-
-fn size(bytes: u64) -> String {
+pub(super) fn size(bytes: u64) -> String {
     ByteSize::b(bytes).display().iec().to_string()
 }
 

@@ -15,8 +15,8 @@ use blake3::{Hash, Hasher};
 use super::TransferError;
 
 /// The highest limit that a coordinator can be configured with (`limits.max_chunks_per_file`).
-pub(super) const MAX_CHUNKS: u64 = 1 << 20;
-const BUFFER_BYTES: usize = 1 << 20;
+const MAX_CHUNKS: u64 = 1 << 20;
+const BUFFER_BYTES: usize = 128 << 10;
 /// Key derivation context. It prevents collisions between ids of repeated chunks and hashes of other content.
 const REPEATED_CHUNK_CONTEXT: &str =
     "zephyrfs-coordinator: id of a chunk whose content repeats within its file";
@@ -73,9 +73,14 @@ pub fn read(
     }
 }
 
-/// Splits content in memory. `name` stands for it in errors.
-pub(super) fn of_bytes(name: &Path, content: &[u8], chunk_size: u64) -> Result<ChunkedFile, TransferError> {
-    let chunk_size = checked_chunk_size(name, content.len() as u64, chunk_size)?;
+/// Splits content that cannot change. `name` stands for it in errors.
+pub(super) fn of_reader(
+    name: &Path,
+    content: impl Read,
+    size: u64,
+    chunk_size: u64,
+) -> Result<ChunkedFile, TransferError> {
+    let chunk_size = checked_chunk_size(name, size, chunk_size)?;
     split(content, chunk_size, |_| {}).map_err(|error| cannot_read(name, error))
 }
 

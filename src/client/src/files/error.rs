@@ -5,7 +5,6 @@ use std::path::PathBuf;
 
 use zephyrfs_runtime::panics::Panicked;
 
-use super::chunking::MAX_CHUNKS;
 use crate::ClientError;
 
 /// Error of a transfer. Texts from servers are unchanged and may contain control characters.
@@ -67,7 +66,7 @@ pub enum TransferError {
         change: String,
     },
     /// The chunk size must be at least `min_chunk_size` bytes.
-    #[error("{} would have more than {MAX_CHUNKS} chunks", path.display())]
+    #[error("{} would have too many chunks", path.display())]
     TooManyChunks { path: PathBuf, min_chunk_size: u64 },
     /// A local file may not be replaced.
     #[error("cannot write {}: it exists with other content", .0.display())]

@@ -1,23 +1,36 @@
 //! Stores files on storage nodes and reads them back.
 
+mod attributes;
 pub mod chunking;
 mod error;
+mod folders;
 mod get;
+mod names;
 mod put;
+mod report;
+mod suspects;
 mod transfer;
+mod window;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use zephyrfs_runtime::Random;
 
 use crate::{Client, NodeClient, Request};
 pub use error::TransferError;
+pub use folders::{FolderSummary, Listing, RestoreOptions};
 pub use get::{GetOptions, ReadFiles};
-pub use put::{LocalFiles, PutOptions, StoredFiles};
+pub use names::escape;
+pub use put::{Exclusions, LocalFiles, PutOptions, StoreOptions, StoredFiles};
+pub use report::{Change, Outcome, Report};
 use transfer::Transfer;
 
 /// Largest chunk that can be transferred, in bytes.
-pub const MAX_CHUNK: u64 = 32 << 20;
+pub const MAX_CHUNK: u64 = 1 << 30;
+
+/// Default timeout of requests to the coordinator, including retries. A transfer continues after an election.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Stores, reads and deletes files. Calls are independent of each other, and clones share their connections.
 #[derive(Clone)]
@@ -25,6 +38,7 @@ pub struct Files {
     client: Arc<Client>,
     nodes: Arc<NodeClient>,
     random: Random,
+    timeout: Duration,
     progress: Arc<dyn Fn(u64, u64) + Send + Sync>,
 }
 
@@ -35,6 +49,7 @@ impl Files {
             client,
             nodes: Arc::new(nodes),
             random: Random::default(),
+            timeout: TIMEOUT,
             progress: Arc::new(|_, _| {}),
         }
     }
@@ -43,6 +58,12 @@ impl Files {
     #[must_use]
     pub fn with_random(self, random: Random) -> Self {
         Self { random, ..self }
+    }
+
+    /// Limits each request to the coordinator. For storage nodes, see [`NodeClient::with_timeout`].
+    #[must_use]
+    pub fn with_timeout(self, timeout: Duration) -> Self {
+        Self { timeout, ..self }
     }
 
     /// Calls `progress` with the finished and the total bytes of each transfer.
@@ -54,7 +75,7 @@ impl Files {
         }
     }
 
-    /// Deletes a file. Chunks that no other file uses are removed later.
+    /// Deletes a file. It can be [restored](Self::restore) for a while.
     ///
     /// # Errors
     /// `NotFound` or `Client`.
@@ -90,6 +111,9 @@ mod tests {
             files
                 .put_bytes("a", files.get_bytes("a").await?.into(), &PutOptions::default())
                 .await?;
+            files.restore("a", &super::RestoreOptions::default()).await?;
+            files.delete_folder("a", false).await?;
+            files.list("a", 1).await?;
             files.delete("a").await
         };
         for (durability, chunk_size) in [(0, None), (1, Some(0)), (1, Some(MAX_CHUNK + 1))] {

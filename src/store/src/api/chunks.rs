@@ -9,15 +9,16 @@ use axum::extract::{Path, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use futures::TryStreamExt as _;
 use futures::stream::try_unfold;
 use http_range_header::{EndPosition, StartPosition, parse_range_header};
-use tokio::sync::OwnedSemaphorePermit;
+use zephyrfs_client::RECEIVED_BYTES;
 use zephyrfs_runtime::panics;
 
 use super::error::ApiError;
-use super::state::ApiState;
+use super::state::{ApiState, Lane};
 use crate::chunk_id::ChunkId;
-use crate::disk::{ChunkReader, PART, RangeReader};
+use crate::disk::{ChunkReader, RangeReader};
 use crate::node::{Node, NodeError};
 
 /// Stores the body. The response comes when it is durable and the coordinator knows it.
@@ -30,8 +31,9 @@ pub(super) async fn put(
     let id: ChunkId = id.parse()?;
     let size = headers.get(header::CONTENT_LENGTH);
     let size = size.and_then(|size| size.to_str().ok()?.parse().ok());
-    let _memory = state.reserve(size).await?;
-    state.node.store(id, size, body.into_data_stream()).await?;
+    let (lane, upload) = (state.lane(size), state.begin_upload(id));
+    let content = body.into_data_stream().inspect_ok(|part| upload.add(part.len()));
+    state.node.store(id, size, lane.part, content).await?;
     Ok((StatusCode::CREATED, "chunk stored\n").into_response())
 }
 
@@ -47,17 +49,19 @@ pub(super) async fn confirm(
     }
 }
 
-/// Returns the size of a chunk.
+/// Returns the size of a chunk, and the progress of its uploads.
 pub(super) async fn head(
     State(state): State<ApiState>,
     Path(id): Path<String>,
 ) -> Result<Response, ApiError> {
-    let reader = state
-        .node
-        .open(id.parse()?)
-        .await?
-        .ok_or_else(ApiError::not_found)?;
-    Ok(with_length(Body::empty(), reader.size()))
+    let id: ChunkId = id.parse()?;
+    let received = [(RECEIVED_BYTES, state.received(id))];
+    let reader = state.node.open(id).await?.ok_or_else(ApiError::not_found);
+    Ok((
+        received,
+        reader.map(|reader| with_length(Body::empty(), reader.size())),
+    )
+        .into_response())
 }
 
 /// Returns a chunk, or a part of it. Damaged content is never sent completely.
@@ -69,11 +73,11 @@ pub(super) async fn get(
     let id: ChunkId = id.parse()?;
     let reader = state.node.open(id).await?.ok_or_else(ApiError::not_found)?;
     let size = reader.size();
-    let memory = state.reserve(Some(size)).await?;
+    let lane = state.lane(Some(size));
     let range = headers.get(header::RANGE).and_then(|range| range.to_str().ok());
     match range.map_or(Requested::Whole, |range| requested_range(range, size)) {
-        Requested::Whole => Ok(with_length(stream(state.node, id, reader, memory), size)),
-        Requested::Part(range) => part(&state.node, id, reader, range, memory).await,
+        Requested::Whole => Ok(with_length(stream(state.node, id, reader, lane), size)),
+        Requested::Part(range) => part(&state.node, id, reader, range, lane).await,
         Requested::Nothing => {
             // The file may be shorter than the chunk.
             restrict(&state.node, id, reader, 0..0).await?;
@@ -149,7 +153,7 @@ async fn part(
     id: ChunkId,
     reader: ChunkReader,
     range: Range<u64>,
-    memory: OwnedSemaphorePermit,
+    lane: Lane,
 ) -> Result<Response, ApiError> {
     let content_range = format!("bytes {}-{}/{}", range.start, range.end - 1, reader.size());
     let length = range.end - range.start;
@@ -157,7 +161,7 @@ async fn part(
         Arc::clone(node),
         id,
         restrict(node, id, reader, range).await?,
-        memory,
+        lane,
     );
     let mut response = with_length(body, length);
     *response.status_mut() = StatusCode::PARTIAL_CONTENT;
@@ -169,28 +173,28 @@ async fn part(
 
 /// Reads parts of a chunk.
 trait Parts: Send + 'static {
-    fn read(&mut self, part: &mut Vec<u8>) -> io::Result<()>;
+    fn read(&mut self, max: usize, part: &mut Vec<u8>) -> io::Result<()>;
 }
 
 impl Parts for ChunkReader {
-    fn read(&mut self, part: &mut Vec<u8>) -> io::Result<()> {
-        Self::read(self, part)
+    fn read(&mut self, max: usize, part: &mut Vec<u8>) -> io::Result<()> {
+        self.read_up_to(max, part)
     }
 }
 
 impl Parts for RangeReader {
-    fn read(&mut self, part: &mut Vec<u8>) -> io::Result<()> {
-        Self::read(self, part)
+    fn read(&mut self, max: usize, part: &mut Vec<u8>) -> io::Result<()> {
+        self.read_up_to(max, part)
     }
 }
 
 /// Sends all parts. The memory for them is allocated here, because threads that only allocate keep too much of it.
-fn stream<R: Parts>(node: Arc<Node>, id: ChunkId, reader: R, memory: OwnedSemaphorePermit) -> Body {
+fn stream<R: Parts>(node: Arc<Node>, id: ChunkId, reader: R, lane: Lane) -> Body {
     Body::from_stream(try_unfold(
-        (node, reader, memory),
-        move |(node, mut reader, memory)| async move {
-            let mut part = Vec::with_capacity(PART);
-            let (read, part, reader) = panics::blocking(move || (reader.read(&mut part), part, reader))
+        (node, reader, lane),
+        move |(node, mut reader, lane)| async move {
+            let (max, mut part) = (lane.part, Vec::with_capacity(lane.part));
+            let (read, part, reader) = panics::blocking(move || (reader.read(max, &mut part), part, reader))
                 .await
                 .map_err(io::Error::other)?;
             if let Err(error) = read {
@@ -199,7 +203,7 @@ fn stream<R: Parts>(node: Arc<Node>, id: ChunkId, reader: R, memory: OwnedSemaph
             }
             node.metrics().sent(part.len() as u64);
             let is_end = part.is_empty();
-            Ok((!is_end).then(|| (Bytes::from(part), (node, reader, memory))))
+            Ok((!is_end).then(|| (Bytes::from(part), (node, reader, lane))))
         },
     ))
 }

@@ -1,29 +1,46 @@
 //! What the handlers share.
 
+use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
-use axum::http::StatusCode;
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::access::Gate;
-use super::error::ApiError;
+use crate::chunk_id::ChunkId;
+use crate::disk::PART;
 use crate::node::Node;
 
-/// Memory for chunks that are sent or received, in units. Further requests wait.
-const UNITS: usize = 128;
+/// Transfers that use large parts, which saves time. Further ones use small parts instead of waiting, so that slow clients
+/// cannot block others. The limit on connections bounds their memory.
+const FAST_TRANSFERS: usize = 16;
 
-/// Size of a unit in bytes.
-const UNIT: u64 = 64 << 10;
-
-/// Units for a large chunk, which is transferred in parts.
-const MAX_UNITS: u32 = 8;
+/// Size of a small part in bytes.
+const SMALL_PART: usize = 16 << 10;
 
 /// What the handlers share.
 #[derive(Clone)]
 pub(super) struct ApiState {
     pub(super) node: Arc<Node>,
     pub(super) gate: Arc<Gate>,
-    memory: Arc<Semaphore>,
+    fast_transfers: Arc<Semaphore>,
+    /// Bytes that the running uploads of each chunk have received together.
+    uploads: Arc<Mutex<HashMap<ChunkId, Arc<AtomicU64>>>>,
+}
+
+/// The memory of a transfer.
+pub(super) struct Lane {
+    /// Size of its parts in bytes.
+    pub(super) part: usize,
+    _permit: Option<OwnedSemaphorePermit>,
+}
+
+/// A running upload.
+pub(super) struct Upload<'s> {
+    state: &'s ApiState,
+    id: ChunkId,
+    received: Arc<AtomicU64>,
 }
 
 impl ApiState {
@@ -31,15 +48,57 @@ impl ApiState {
         Self {
             node,
             gate: Arc::new(gate),
-            memory: Arc::new(Semaphore::new(UNITS)),
+            fast_transfers: Arc::new(Semaphore::new(FAST_TRANSFERS)),
+            uploads: Arc::default(),
         }
     }
 
-    /// Waits for the memory that a chunk of this size needs while it is transferred.
-    pub(super) async fn reserve(&self, size: Option<u64>) -> Result<OwnedSemaphorePermit, ApiError> {
-        let units = size.and_then(|size| u32::try_from(size / UNIT + 1).ok());
-        let units = units.unwrap_or(MAX_UNITS).min(MAX_UNITS);
-        let reserved = Arc::clone(&self.memory).acquire_many_owned(units).await;
-        reserved.map_err(|error| ApiError::new(StatusCode::SERVICE_UNAVAILABLE, &error))
+    /// Returns the memory for the transfer of a chunk of this size.
+    pub(super) fn lane(&self, size: Option<u64>) -> Lane {
+        let is_large = size.is_none_or(|size| size > SMALL_PART as u64);
+        let permit = is_large
+            .then(|| Arc::clone(&self.fast_transfers).try_acquire_owned().ok())
+            .flatten();
+        Lane {
+            part: if permit.is_some() { PART } else { SMALL_PART },
+            _permit: permit,
+        }
+    }
+
+    pub(super) fn begin_upload(&self, id: ChunkId) -> Upload<'_> {
+        let received = Arc::clone(self.uploads.lock().entry(id).or_default());
+        Upload {
+            state: self,
+            id,
+            received,
+        }
+    }
+
+    /// Returns the bytes of a chunk that its running uploads have received.
+    pub(super) fn received(&self, id: ChunkId) -> u64 {
+        self.uploads
+            .lock()
+            .get(&id)
+            .map_or(0, |received| received.load(Ordering::Relaxed))
+    }
+}
+
+impl Upload<'_> {
+    pub(super) fn add(&self, bytes: usize) {
+        self.received.fetch_add(bytes as u64, Ordering::Relaxed);
+    }
+}
+
+impl Drop for Upload<'_> {
+    fn drop(&mut self) {
+        let mut uploads = self.state.uploads.lock();
+        // The count is released under the lock, so that exactly one of two uploads is the last.
+        drop(std::mem::take(&mut self.received));
+        if uploads
+            .get(&self.id)
+            .is_some_and(|received| Arc::strong_count(received) == 1)
+        {
+            uploads.remove(&self.id);
+        }
     }
 }

@@ -42,7 +42,12 @@ impl ChunkReader {
     /// # Errors
     /// `InvalidData` if the content is damaged, or another error of the disk.
     pub(crate) fn read(&mut self, part: &mut Vec<u8>) -> io::Result<()> {
-        read_part(&*self.file, self.position..self.size, part)?;
+        self.read_up_to(PART, part)
+    }
+
+    /// Like [`Self::read`], with parts of at most `max` bytes.
+    pub(crate) fn read_up_to(&mut self, max: usize, part: &mut Vec<u8>) -> io::Result<()> {
+        read_part(&*self.file, self.position..self.size, max, part)?;
         self.hasher.update(part);
         self.position += part.len() as u64;
         if self.position == self.size && !self.id.is_hash(&self.hasher.finalize()) {
@@ -84,17 +89,17 @@ pub(crate) struct RangeReader {
 
 impl RangeReader {
     /// Replaces the content of `part` with the next part, which is empty at the end.
-    pub(crate) fn read(&mut self, part: &mut Vec<u8>) -> io::Result<()> {
-        read_part(&*self.file, self.left.clone(), part)?;
+    pub(crate) fn read_up_to(&mut self, max: usize, part: &mut Vec<u8>) -> io::Result<()> {
+        read_part(&*self.file, self.left.clone(), max, part)?;
         self.left.start += part.len() as u64;
         Ok(())
     }
 }
 
 /// Reads the first part of `left`. Fails if the file is shorter.
-fn read_part(file: &dyn OpenFile, left: Range<u64>, part: &mut Vec<u8>) -> io::Result<()> {
+fn read_part(file: &dyn OpenFile, left: Range<u64>, max: usize, part: &mut Vec<u8>) -> io::Result<()> {
     part.resize(
-        usize::try_from(left.end - left.start).map_or(PART, |left| left.min(PART)),
+        usize::try_from(left.end - left.start).map_or(max, |left| left.min(max)),
         0,
     );
     file.read_exact_at(part, left.start)

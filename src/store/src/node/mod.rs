@@ -31,9 +31,6 @@ use crate::metrics::Metrics;
 pub(crate) use membership::{Registration, announce_stop, take_part};
 pub(crate) use upkeep::keep_up;
 
-/// Content is written in parts of about this size, in bytes.
-const PART: usize = 256 << 10;
-
 /// Interval between heartbeats if the coordinator names none.
 const DEFAULT_HEARTBEAT: Duration = Duration::from_secs(10);
 
@@ -144,11 +141,13 @@ impl Node {
         &self.metrics
     }
 
-    /// Stores a chunk. Once this succeeds, the content is durable and the coordinator knows it.
+    /// Stores a chunk. Once this succeeds, the content is durable and the coordinator knows it. It is written whenever
+    /// `part_size` bytes have arrived.
     pub(crate) async fn store<E: ToString>(
         &self,
         id: ChunkId,
         size: Option<u64>,
+        part_size: usize,
         mut content: impl Stream<Item = Result<Bytes, E>> + Unpin,
     ) -> Result<(), NodeError> {
         let mut chunk = None;
@@ -158,7 +157,7 @@ impl Node {
             let part = part.map_err(|error| NodeError::Incomplete(error.to_string()))?;
             pending += part.len();
             parts.push(part);
-            if pending >= PART {
+            if pending >= part_size {
                 pending = 0;
                 let parts = std::mem::take(&mut parts);
                 chunk = Some(

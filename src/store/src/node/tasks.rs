@@ -17,7 +17,7 @@ use zephyrfs_runtime::panics;
 
 use super::{Node, NodeError};
 use crate::chunk_id::{ChunkId, InvalidId};
-use crate::disk::DiskError;
+use crate::disk::{DiskError, PART};
 
 /// Copies at the same time.
 const MAX_COPIES: usize = 8;
@@ -180,7 +180,11 @@ impl Tasks {
                 let part = download.next().await?;
                 Ok::<_, TransferError>(part.map(|part| (part, download)))
             });
-            match self.node.store(id, Some(task.size), Box::pin(content)).await {
+            match self
+                .node
+                .store(id, Some(task.size), PART, Box::pin(content))
+                .await
+            {
                 Ok(()) => return Ok(()),
                 Err(error @ (NodeError::Incomplete(_) | NodeError::Disk(DiskError::WrongContent { .. }))) => {
                     failures.push(error.to_string())

@@ -1,12 +1,14 @@
 //! The expected content of a file, and its verification.
 
+use std::collections::HashSet;
 use std::fs::File;
-use std::io;
+use std::io::{self, Read as _};
 use std::os::unix::fs::FileExt as _;
 
 use blake3::{Hash, Hasher};
 use ring::digest::{Context, SHA256};
 use zephyrfs_proto::coordinator::{ChunkRecord, FileRecord};
+use zephyrfs_runtime::panics::{Panicked, blocking};
 
 use crate::MAX_CHUNK;
 use crate::TransferError;
@@ -51,7 +53,7 @@ impl Content {
             let length = info.size.cast_unsigned();
             if length > MAX_CHUNK {
                 return Err(unsupported(
-                    "the file has chunks of more than 32 MiB; read them one by one",
+                    "the file has chunks of more than 1 GiB; read them one by one",
                 ));
             }
             let offset = size;
@@ -81,6 +83,32 @@ impl Content {
     pub(super) fn is_in(&self, file: &File) -> bool {
         file.metadata().is_ok_and(|found| found.len() == self.size)
             && self.chunks.iter().all(|chunk| chunk.is_in(file))
+    }
+
+    /// Returns the hash of a chunk of zeros, if the file may have many. They need no transfer.
+    pub(super) async fn zeros(&self) -> Result<Option<Hash>, Panicked> {
+        let mut seen = HashSet::new();
+        let Some(size) = self
+            .chunks
+            .iter()
+            .find(|chunk| !seen.insert(chunk.hash))
+            .map(|chunk| chunk.size)
+        else {
+            return Ok(None);
+        };
+        // Reading zeros cannot fail.
+        let hash = blocking(move || {
+            Hasher::new()
+                .update_reader(io::repeat(0).take(size))
+                .ok()
+                .map(|hasher| hasher.finalize())
+        });
+        let is_exact = |hash: &Hash| {
+            self.chunks
+                .iter()
+                .all(|chunk| chunk.hash != *hash || chunk.size == size)
+        };
+        Ok(hash.await?.filter(is_exact))
     }
 
     pub(super) fn id_check(&self) -> IdCheck {
@@ -113,8 +141,14 @@ impl Content {
 impl Chunk {
     /// Returns true if a local file has this chunk at its place.
     pub(super) fn is_in(&self, file: &File) -> bool {
+        self.read_from(file, |_, _| {})
+    }
+
+    /// Like [`Self::is_in`]. Passes each part to `take`, with its offset in the chunk.
+    pub(super) fn read_from(&self, file: &File, mut take: impl FnMut(u64, &[u8])) -> bool {
         let mut hasher = Hasher::new();
         let read = read_parts(file, self.offset, self.size, |part| {
+            take(hasher.count(), part);
             hasher.update(part);
         });
         read.is_ok() && hasher.finalize() == self.hash
@@ -151,4 +185,9 @@ fn read_parts(file: &File, start: u64, size: u64, mut take: impl FnMut(&[u8])) -
         take(part);
     }
     Ok(())
+}
+
+pub(super) fn read_part(file: &File, start: u64, size: u64) -> io::Result<Vec<u8>> {
+    let mut part = vec![0; size as usize];
+    file.read_exact_at(&mut part, start).map(|()| part)
 }

@@ -1,13 +1,23 @@
 //! Chooses the local path of a file, and decides what may be replaced there. Names come from other users.
 
-use std::fs::{self, File, Metadata};
+use std::ffi::OsString;
+use std::fs::{self, DirBuilder, File, Metadata, Permissions};
 use std::io::{self, ErrorKind};
 use std::os::fd::AsFd as _;
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 
+use tempfile::TempPath;
+use zephyrfs_proto::coordinator::FileAttributes;
+
 use super::content::Content;
-use super::partial::{Partial, cannot_write, is_same_file, open_without_following};
+use super::partial::{PREFIX, Partial, cannot_write, is_same_file, open_without_following};
 use crate::TransferError;
+use crate::files::attributes::{self, if_possible, safe_mode, set_mode};
+use crate::files::names::unescape;
+
+/// Mode that lets this program fill a folder.
+const WRITABLE: u32 = 0o700;
 
 /// The local place of a file.
 #[derive(Debug, Clone)]
@@ -15,8 +25,10 @@ pub(super) struct Destination {
     /// The path that the user named. Links in it are followed.
     base: PathBuf,
     /// The names below it. They are never followed through links.
-    below: Vec<String>,
+    below: Vec<OsString>,
     pub(super) may_replace: bool,
+    /// The stored mode applies even if there is a file or folder already.
+    pub(super) takes_mode: bool,
     pub(super) may_resume: bool,
 }
 
@@ -26,24 +38,31 @@ pub(super) enum Target {
     Unchanged(File),
     /// A file with other content that may not be replaced.
     Occupied,
-    Partial(Partial),
+    /// With the file that it will replace, if that can be read.
+    Partial(Partial, Option<File>),
     /// A pipe, a device, or a descriptor of the caller.
     Stream(File),
 }
 
 impl Destination {
-    /// Returns the place of a single file. In a folder, it keeps its name.
-    pub(super) fn of_file(to: &Path, name: &str, id: &str) -> Result<Self, TransferError> {
+    /// Returns the place that the user has named.
+    pub(super) fn base(to: &Path, takes_mode: bool) -> Self {
+        Self {
+            base: to.to_owned(),
+            below: Vec::new(),
+            may_replace: true,
+            takes_mode,
+            may_resume: true,
+        }
+    }
+
+    /// Returns the place of a single file. In a folder, it keeps its name. Only files with attributes have escaped names.
+    pub(super) fn of_file(to: &Path, name: &str, id: &str, is_escaped: bool) -> Result<Self, TransferError> {
         if !to.is_dir() && !to.as_os_str().as_encoded_bytes().ends_with(b"/") {
-            return Ok(Self {
-                base: to.to_owned(),
-                below: Vec::new(),
-                may_replace: true,
-                may_resume: true,
-            });
+            return Ok(Self::base(to, false));
         }
         let name = if name.is_empty() { id } else { name };
-        let found = Self::below(to, name).filter(|found| found.below.len() == 1);
+        let found = Self::below(to, name, is_escaped).filter(|found| found.below.len() == 1);
         let found = found.ok_or_else(|| TransferError::UnnamedFile(to.to_owned()))?;
         // Then the user has typed the name.
         Ok(Self {
@@ -53,23 +72,30 @@ impl Destination {
     }
 
     /// Returns the place of a file of a folder.
-    pub(super) fn in_folder(to: &Path, folder: &str, id: &str) -> Result<Self, TransferError> {
+    pub(super) fn in_folder(
+        to: &Path,
+        folder: &str,
+        id: &str,
+        is_escaped: bool,
+    ) -> Result<Self, TransferError> {
         let name = id
             .strip_prefix(folder.trim_end_matches('/'))
             .and_then(|rest| rest.strip_prefix('/'));
-        name.and_then(|name| Self::below(to, name))
+        name.and_then(|name| Self::below(to, name, is_escaped))
             .ok_or_else(|| TransferError::Invalid("its id is no valid path".to_owned()))
     }
 
     /// Returns `None` if a name leaves its folder, or is another spelling of a path.
-    fn below(base: &Path, name: &str) -> Option<Self> {
+    fn below(base: &Path, name: &str, is_escaped: bool) -> Option<Self> {
+        let local = |part: &str| if is_escaped { unescape(part) } else { part.into() };
         let below = name
             .split('/')
-            .map(|part| (!matches!(part, "" | "." | "..")).then(|| part.to_owned()));
+            .map(|part| (!matches!(part, "" | "." | "..")).then(|| local(part)));
         Some(Self {
             base: base.to_owned(),
             below: below.collect::<Option<_>>()?,
             may_replace: false,
+            takes_mode: false,
             may_resume: true,
         })
     }
@@ -86,24 +112,128 @@ impl Destination {
         is_same_file(&stdout.metadata().ok()?, &self.base.metadata().ok()?).then_some(stdout)
     }
 
-    pub(super) fn open(&self, content: &Content) -> Result<Target, TransferError> {
-        let opened = match self.below.split_last() {
-            None => self.open_base(content),
-            Some((_, folders)) => self
-                .create_folders(folders)
-                .and_then(|()| self.open_file(&self.path(), content)),
+    /// Opens the place of a regular file.
+    pub(super) fn open(&self, content: &Content, has_mode: bool) -> Result<Target, TransferError> {
+        let opened = if self.below.is_empty() {
+            self.open_base(content, has_mode)
+        } else {
+            self.create_parents()
+                .and_then(|()| self.open_file(&self.path(), content, has_mode))
         };
         opened.map_err(|error| cannot_write(&self.path(), error))
     }
 
-    fn open_base(&self, content: &Content) -> io::Result<Target> {
+    /// Creates a folder that can be filled, and decides whether it gets the stored mode afterwards.
+    pub(super) fn create_folder(mut self, stored: &FileAttributes) -> Result<Self, TransferError> {
+        let (path, mode) = (self.path(), safe_mode(stored));
+        let mut create = || {
+            self.create_parents()?;
+            let found = if self.below.is_empty() {
+                path.metadata().ok()
+            } else {
+                existing(&path)?
+            };
+            let Some(found) = found.filter(Metadata::is_dir) else {
+                if self.may_replace && !self.below.is_empty() && existing(&path)?.is_some() {
+                    fs::remove_file(&path)?;
+                }
+                self.takes_mode = true;
+                return DirBuilder::new()
+                    .mode(mode | WRITABLE)
+                    .create(&path)
+                    .and_then(|()| if_possible(set_mode(&self.open_folder()?, mode | WRITABLE)));
+            };
+            // A folder with other content belongs to the user. One with this mode is from an earlier command.
+            self.takes_mode = self.takes_mode
+                || found.mode() & 0o3777 | WRITABLE == mode | WRITABLE
+                || path.read_dir()?.next().is_none();
+            if self.takes_mode {
+                if_possible(fs::set_permissions(
+                    &path,
+                    Permissions::from_mode(mode | WRITABLE),
+                ))?;
+            }
+            Ok(())
+        };
+        match create() {
+            Ok(()) => Ok(self),
+            Err(error) if error.kind() == ErrorKind::AlreadyExists && !self.below.is_empty() => {
+                Err(TransferError::Exists(path))
+            }
+            Err(error) => Err(cannot_write(&path, error)),
+        }
+    }
+
+    pub(super) fn finish_folder(&self, stored: &FileAttributes) -> Result<(), TransferError> {
+        let restored = self
+            .open_folder()
+            .and_then(|folder| attributes::restore(&folder, stored, self.takes_mode));
+        restored.map_err(|error| cannot_write(&self.path(), error))
+    }
+
+    fn open_folder(&self) -> io::Result<File> {
+        if self.below.is_empty() {
+            return File::open(&self.base);
+        }
+        self.create_parents()?;
+        open_without_following(File::options().read(true), &self.path())
+    }
+
+    pub(super) fn create_link(&self, stored: &FileAttributes) -> Result<(), TransferError> {
+        let (path, target) = (self.path(), PathBuf::from(unescape(&stored.link_target)));
+        let create = || {
+            self.create_parents()?;
+            match existing(&path)? {
+                None => symlink(&target, &path)?,
+                Some(found) if found.is_symlink() && path.read_link()?.as_os_str() == target.as_os_str() => {}
+                Some(found)
+                    if self.below.is_empty()
+                        && (self.stdout().is_some() || !found.is_file() && !found.is_symlink()) =>
+                {
+                    return Err(io::Error::other(format!(
+                        "the stored file is a link to {}",
+                        target.display()
+                    )));
+                }
+                Some(_) if !self.may_replace => return Ok(false),
+                Some(found) => {
+                    self.make_way(&path, &found)?;
+                    let temporary = path.with_file_name(format!("{PREFIX}{:032x}", rand::random::<u128>()));
+                    symlink(&target, &temporary)?;
+                    TempPath::try_from_path(temporary)?.persist(&path)?;
+                }
+            }
+            attributes::restore_link(&path, stored).map(|()| true)
+        };
+        let is_created = create().map_err(|error| cannot_write(&path, error))?;
+        if is_created {
+            Ok(())
+        } else {
+            Err(TransferError::Exists(path))
+        }
+    }
+
+    /// Checks that a file or link can take the place of what is there. Of folders, only an empty one gives way.
+    fn make_way(&self, path: &Path, found: &Metadata) -> io::Result<()> {
+        if found.is_file()
+            || found.is_symlink()
+            || found.is_dir() && self.takes_mode && fs::remove_dir(path).is_ok()
+        {
+            return Ok(());
+        }
+        Err(io::Error::other(
+            "it exists and is not a regular file; move it away",
+        ))
+    }
+
+    fn open_base(&self, content: &Content, has_mode: bool) -> io::Result<Target> {
         let path = &self.base;
         if let Some(stdout) = self.stdout() {
             return Ok(Target::Stream(stdout));
         }
         if existing(path)?.is_none() {
-            path.parent().map_or(Ok(()), fs::create_dir_all)?;
-            return self.open_file(path, content);
+            self.create_parents()?;
+            return self.open_file(path, content, has_mode);
         }
         let is_file = path.metadata()?.is_file();
         if is_file
@@ -111,7 +241,7 @@ impl Destination {
                 .iter()
                 .any(|descriptors| path.starts_with(descriptors))
         {
-            return self.open_file(&path.canonicalize()?, content);
+            return self.open_file(&path.canonicalize()?, content, has_mode);
         }
         File::options()
             .write(true)
@@ -120,7 +250,10 @@ impl Destination {
             .map(Target::Stream)
     }
 
-    fn create_folders(&self, names: &[String]) -> io::Result<()> {
+    fn create_parents(&self) -> io::Result<()> {
+        let Some((_, names)) = self.below.split_last() else {
+            return self.base.parent().map_or(Ok(()), fs::create_dir_all);
+        };
         let mut path = self.base.clone();
         fs::create_dir_all(&path)?;
         for name in names {
@@ -129,7 +262,8 @@ impl Destination {
                 Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(error),
                 Err(_) if !path.symlink_metadata()?.is_dir() => {
                     return Err(io::Error::other(format!(
-                        "{name} is a link or a file instead of a folder; move it away"
+                        "{} is a link or a file instead of a folder; move it away",
+                        name.display()
                     )));
                 }
                 Ok(()) | Err(_) => {}
@@ -138,24 +272,22 @@ impl Destination {
         Ok(())
     }
 
-    fn open_file(&self, path: &Path, content: &Content) -> io::Result<Target> {
-        let found = existing(path)?;
+    fn open_file(&self, path: &Path, content: &Content, has_mode: bool) -> io::Result<Target> {
+        let (found, mut old) = (existing(path)?, None);
         if let Some(found) = &found {
-            if !found.is_file() && !found.is_symlink() {
-                return Err(io::Error::other(
-                    "it exists and is not a regular file; move it away",
-                ));
-            }
-            if let Ok(file) = open_without_following(File::options().read(true), path)
-                && content.is_in(&file)
-            {
+            self.make_way(path, found)?;
+            old = open_without_following(File::options().read(true), path).ok();
+            if let Some(file) = old.take_if(|file| content.is_in(file)) {
                 return Ok(Target::Unchanged(file));
             }
             if !self.may_replace {
                 return Ok(Target::Occupied);
             }
         }
-        Partial::open(path, content.size, found, self.may_resume).map(Target::Partial)
+        Ok(Target::Partial(
+            Partial::open(path, content.size, found, self.may_resume, has_mode)?,
+            old,
+        ))
     }
 }
 
@@ -174,7 +306,7 @@ mod tests {
 
     #[test]
     fn names_of_others_cannot_leave_the_folder() {
-        let in_folder = |id| Destination::in_folder(Path::new("/to"), "a", id);
+        let in_folder = |id| Destination::in_folder(Path::new("/to"), "a", id, true);
         assert_eq!(in_folder("a/b/c").unwrap().path(), Path::new("/to/b/c"));
         for id in [
             "a/../x",
@@ -189,7 +321,7 @@ mod tests {
             assert!(in_folder(id).is_err(), "{id}");
         }
         let folder = tempfile::tempdir().unwrap();
-        let of_file = |to: &str, name| Destination::of_file(&folder.path().join(to), name, "i");
+        let of_file = |to: &str, name| Destination::of_file(&folder.path().join(to), name, "i", true);
         for (to, name, path, may_replace) in [
             ("", "n", "n", false),
             ("", "", "i", true),

@@ -1,19 +1,28 @@
 //! Incomplete local files. They get their final name when they are complete.
 
-use std::fs::{File, Metadata, OpenOptions, Permissions, TryLockError};
+use std::ffi::OsStr;
+use std::fs::{File, Metadata, OpenOptions, TryLockError};
 use std::io;
-use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown};
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::OFlags;
 use tempfile::TempPath;
+use zephyrfs_proto::coordinator::FileAttributes;
 
 use crate::TransferError;
+use crate::files::attributes::{self, safe_mode, set_mode};
 
 /// Start of the names of incomplete files.
 pub(super) const PREFIX: &str = ".zephyrfs-get-";
 
 const PRIVATE: u32 = 0o600;
+
+/// Returns true if this is the name of an incomplete file.
+pub(in crate::files) fn is_partial(name: &OsStr) -> bool {
+    let digits = name.as_encoded_bytes().strip_prefix(PREFIX.as_bytes());
+    digits.is_some_and(|digits| digits.len() == 32 && digits.iter().all(u8::is_ascii_hexdigit))
+}
 
 /// An incomplete file. It is deleted when it is dropped.
 #[derive(Debug)]
@@ -28,12 +37,14 @@ pub(super) struct Partial {
 }
 
 impl Partial {
-    /// Opens the incomplete file for `path`. It may have content from an interrupted command.
+    /// Opens the incomplete file for `path`. It may have content from an interrupted command. A file that `has_mode`
+    /// of its own is private until it is complete.
     pub(super) fn open(
         path: &Path,
         size: u64,
         replaced: Option<Metadata>,
         may_resume: bool,
+        has_mode: bool,
     ) -> io::Result<Self> {
         let path = std::path::absolute(path)?;
         let named = |digest: &[u8; 32]| {
@@ -49,7 +60,7 @@ impl Partial {
         options
             .read(true)
             .write(true)
-            .mode(if is_private { PRIVATE } else { 0o666 });
+            .mode(if is_private || has_mode { PRIVATE } else { 0o666 });
         let resumable = may_resume.then(|| claim(&options, &temporary)).flatten();
         let is_resumable = resumable.is_some();
         let file = match resumable {
@@ -70,7 +81,7 @@ impl Partial {
         if let Some(replaced) = partial.replaced.as_ref().filter(|_| is_private)
             && found.mode() & !replaced.mode() & 0o077 != 0
         {
-            partial.set_mode(PRIVATE)?;
+            set_mode(&partial.file, PRIVATE)?;
         }
         if found.len() > size {
             partial.file.set_len(size)?;
@@ -84,9 +95,14 @@ impl Partial {
         self.temporary.disable_cleanup(self.is_resumable && has_content);
     }
 
-    /// Gives the complete file its name. Fails if another file has appeared there, unless `may_replace`.
-    pub(super) fn finish(self, may_replace: bool) -> io::Result<()> {
-        if let Some(replaced) = self.replaced.as_ref().filter(|replaced| replaced.is_file()) {
+    /// Gives the complete file its name. Fails if another file has appeared there, unless `may_replace`. `stored` has its
+    /// attributes, and true if their mode also applies instead of that of a replaced file.
+    pub(super) fn finish(self, may_replace: bool, stored: Option<(&FileAttributes, bool)>) -> io::Result<()> {
+        let replaced = self.replaced.as_ref().filter(|replaced| replaced.is_file());
+        if let Some(replaced) = replaced {
+            let mode = stored
+                .filter(|(_, takes_mode)| *takes_mode)
+                .map_or(replaced.mode(), |(stored, _)| safe_mode(stored));
             let group = Some(replaced.gid());
             let owned =
                 fchown(&self.file, Some(replaced.uid()), group).or_else(|_| fchown(&self.file, None, group));
@@ -95,11 +111,14 @@ impl Partial {
             let allowed = if has_group {
                 0o777
             } else {
-                0o707 | (replaced.mode() & 0o7) << 3
+                0o707 | (mode & 0o7) << 3
             };
             #[cfg(target_os = "linux")]
             copy_acl(&self.path, &self.file)?;
-            self.set_mode(replaced.mode() & allowed)?;
+            set_mode(&self.file, mode & allowed)?;
+        }
+        if let Some((stored, _)) = stored {
+            attributes::restore(&self.file, stored, replaced.is_none())?;
         }
         self.file.sync_all()?;
         let renamed = if may_replace {
@@ -108,14 +127,6 @@ impl Partial {
             self.temporary.persist_noclobber(&self.path)
         };
         Ok(renamed?)
-    }
-
-    /// File systems with one mode for all files refuse any attempt to set it.
-    fn set_mode(&self, mode: u32) -> io::Result<()> {
-        if self.file.metadata()?.mode() & 0o7777 == mode {
-            return Ok(());
-        }
-        self.file.set_permissions(Permissions::from_mode(mode))
     }
 }
 
@@ -185,7 +196,7 @@ mod tests {
     use super::Partial;
 
     fn written(path: &Path, content: &str) -> Partial {
-        let mut partial = Partial::open(path, content.len() as u64, None, true).unwrap();
+        let mut partial = Partial::open(path, content.len() as u64, None, true, false).unwrap();
         partial.file.write_all(content.as_bytes()).unwrap();
         partial
     }
@@ -195,9 +206,9 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("x".repeat(255));
         written(&path, "abcdef").keep();
-        Partial::open(&path, 4, None, true)
+        Partial::open(&path, 4, None, true, false)
             .unwrap()
-            .finish(false)
+            .finish(false, None)
             .unwrap();
         assert_eq!(fs::read(&path).unwrap(), b"abcd");
         assert_eq!(folder.path().read_dir().unwrap().count(), 1);
@@ -208,8 +219,8 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("file");
         let (first, second) = (written(&path, "first"), written(&path, "2nd"));
-        first.finish(false).unwrap();
-        second.finish(false).unwrap_err();
+        first.finish(false, None).unwrap();
+        second.finish(false, None).unwrap_err();
         assert_eq!(fs::read(&path).unwrap(), b"first");
         assert_eq!(folder.path().read_dir().unwrap().count(), 1);
     }
@@ -227,7 +238,7 @@ mod tests {
                 std::os::unix::fs::symlink
             };
             link(&own, &name).unwrap();
-            written(&path, "other").finish(false).unwrap();
+            written(&path, "other").finish(false, None).unwrap();
             assert_eq!(fs::read(&name).unwrap(), b"mine");
             assert_eq!(fs::read(&path).unwrap(), b"other");
         }

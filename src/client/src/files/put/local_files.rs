@@ -1,136 +1,251 @@
-//! Local files to store.
+//! Finds the local files to store, and gives them ids.
 
-use std::fs;
-use std::os::unix::fs::FileExt as _;
-use std::path::{Component, Path, PathBuf};
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use walkdir::WalkDir;
-use zephyrfs_runtime::panics::blocking;
 
-use crate::MAX_CHUNK;
+use super::Exclusions;
 use crate::TransferError;
+use crate::files::attributes::Kind;
 use crate::files::chunking;
+use crate::files::folders::prefix_of;
+use crate::files::get::is_partial;
+use crate::files::names::escape;
 
-/// Size of chunks, unless the file would have more than [`MANY_CHUNKS`].
-const CHUNK_SIZE: u64 = 4 << 20;
-const MANY_CHUNKS: u64 = 8_192;
-
-/// A file to store.
+/// A file, folder or link to store.
 #[derive(Debug, Clone)]
 pub(super) struct LocalFile {
     pub(super) path: PathBuf,
-    /// Content in memory. With it, `path` is only a name.
-    bytes: Option<Bytes>,
+    pub(super) source: Source,
     /// `None` for the hash of the content.
-    id: Option<String>,
+    pub(super) id: Option<String>,
     pub(super) size: u64,
 }
 
-/// A local file, or the files of a folder.
-#[derive(Debug)]
-pub struct LocalFiles {
-    /// Start of the ids, if it is a folder.
-    pub(super) folder: Option<String>,
-    pub(super) files: Vec<LocalFile>,
-    /// Links, devices and others that cannot be stored.
-    pub skipped: Vec<PathBuf>,
-}
-
-/// A file whose content is known.
+/// The place of the content. Unless it is the file system, the path is only a name.
 #[derive(Debug, Clone)]
-pub(super) struct HashedFile {
-    pub(super) path: PathBuf,
-    /// Content in memory. With it, `path` is only a name.
-    bytes: Option<Bytes>,
-    pub(super) id: String,
-    pub(super) name: String,
-    pub(super) size: u64,
-    pub(super) hash: String,
-    pub(super) chunks: Arc<[LocalChunk]>,
+pub(super) enum Source {
+    FileSystem(Kind),
+    Memory(Bytes),
+    /// A temporary file without a name.
+    Spool(Arc<File>),
 }
 
-/// A part of a local file.
-#[derive(Debug, Clone)]
-pub(super) struct LocalChunk {
-    /// Id and hash.
-    pub(super) hash: String,
-    pub(super) offset: u64,
-    pub(super) size: u64,
-}
-
-impl HashedFile {
-    /// Returns a file with the same content, which keeps the chunks until they replace those of this file. Its id depends
-    /// only on that of this file, so an interrupted command leaves at most one.
-    pub(super) fn temporary(&self) -> Self {
-        Self {
-            id: format!("put-{}", &blake3::hash(self.id.as_bytes()).to_hex()[..32]),
-            name: format!("{} (being replaced)", self.name),
-            ..self.clone()
+impl LocalFile {
+    pub(super) const fn kind(&self) -> Kind {
+        match self.source {
+            Source::FileSystem(kind) => kind,
+            Source::Memory(_) | Source::Spool(_) => Kind::File,
         }
     }
+}
+
+/// A folder that the user has named.
+#[derive(Debug)]
+pub(super) struct LocalFolder {
+    /// Start of the ids in it.
+    pub(super) prefix: String,
+    pub(super) exclusions: Exclusions,
+    /// Ids of the entries that cannot be stored.
+    pub(super) skipped: Vec<String>,
+}
+
+/// Local files and folders.
+#[derive(Debug, Default)]
+pub struct LocalFiles {
+    pub(super) folders: Vec<LocalFolder>,
+    pub(super) files: Vec<LocalFile>,
+    /// Entries of folders that could not be read.
+    pub(super) failures: Vec<(String, TransferError)>,
+    /// Devices, pipes, sockets and incomplete downloads, which are not stored.
+    pub skipped: Vec<PathBuf>,
 }
 
 impl LocalFiles {
     pub(super) fn in_memory(id: &str, content: Bytes) -> Self {
-        Self::single(id.as_ref(), Some(id), content.len() as u64, Some(content))
+        Self::single(
+            id.as_ref(),
+            Some(id.to_owned()),
+            content.len() as u64,
+            Source::Memory(content),
+        )
     }
 
-    fn single(path: &Path, id: Option<&str>, size: u64, bytes: Option<Bytes>) -> Self {
-        let (path, id) = (path.to_owned(), id.map(str::to_owned));
+    fn single(path: &Path, id: Option<String>, size: u64, source: Source) -> Self {
+        let path = path.to_owned();
         Self {
-            folder: None,
             files: vec![LocalFile {
                 path,
-                bytes,
+                source,
                 id,
                 size,
             }],
-            skipped: Vec::new(),
+            ..Self::default()
         }
+    }
+
+    /// Reads a stream to its end, and blocks while it does so. The content waits in a temporary file, because an upload begins
+    /// with its hashes. The id is by default its BLAKE3 hash.
+    ///
+    /// # Errors
+    /// `Io`.
+    pub fn from_reader(mut reader: impl Read, id: Option<&str>) -> Result<Self, TransferError> {
+        let spooled = tempfile::tempfile().and_then(|mut file| Ok((io::copy(&mut reader, &mut file)?, file)));
+        let action = || format!("copy the input to {} (TMPDIR)", std::env::temp_dir().display());
+        let (size, file) = spooled.map_err(|error| TransferError::io(action(), error))?;
+        let name = id.unwrap_or("stdin");
+        Ok(Self::single(
+            name.as_ref(),
+            id.map(str::to_owned),
+            size,
+            Source::Spool(Arc::new(file)),
+        ))
     }
 
     /// Finds the files at `path`, and blocks while it does so. `id` is the id of a single file (by default its BLAKE3 hash),
     /// or the start of the ids in a folder (by default its name).
     ///
     /// # Errors
-    /// `Io`, `UnnamedFolder`, or `Invalid` for a name that is not UTF-8.
+    /// `Io` or `UnnamedFolder`. Entries of a folder that cannot be read fail when it is stored.
     pub fn find(path: &Path, id: Option<&str>) -> Result<Self, TransferError> {
-        let unreadable = |error| chunking::cannot_read(path, error);
-        let metadata = fs::metadata(path).map_err(unreadable)?;
-        if !metadata.is_dir() {
-            return Ok(Self::single(path, id, metadata.len(), None));
-        }
-        let folder = match id {
-            Some(id) => id.trim_end_matches('/').to_owned(),
-            None => name_of(path, Path::new(&std::env::var_os("PWD").unwrap_or_default()))?,
-        };
-        let (mut files, mut skipped) = (Vec::new(), Vec::new());
-        for entry in WalkDir::new(path).min_depth(1).sort_by_file_name() {
-            let entry = entry.map_err(|error| unreadable(error.into()))?;
-            if entry.file_type().is_dir() {
-                continue;
-            }
-            if !entry.file_type().is_file() {
-                skipped.push(entry.into_path());
-                continue;
-            }
-            let size = entry.metadata().map_err(|error| unreadable(error.into()))?.len();
-            let below = relative(path, entry.path())?;
-            files.push(LocalFile {
-                id: Some(format!("{folder}/{below}")),
-                path: entry.into_path(),
-                bytes: None,
-                size,
-            });
-        }
-        Ok(Self {
-            folder: Some(folder),
-            files,
-            skipped,
-        })
+        Self::find_except(path, id, &Exclusions::default())
     }
+
+    /// Like [`Self::find`], but the file or folder keeps its name in a stored folder.
+    ///
+    /// # Errors
+    /// As [`Self::find`].
+    pub fn find_for(path: &Path, folder: &str, exclusions: &Exclusions) -> Result<Self, TransferError> {
+        Self::find_except(path, Some(&format!("{folder}{}", own_name(path)?)), exclusions)
+    }
+
+    /// Like [`Self::find`], without some entries of a folder.
+    ///
+    /// # Errors
+    /// As [`Self::find`].
+    pub fn find_except(
+        path: &Path,
+        id: Option<&str>,
+        exclusions: &Exclusions,
+    ) -> Result<Self, TransferError> {
+        let metadata = fs::metadata(path).map_err(|error| chunking::cannot_read(path, error))?;
+        if !metadata.is_dir() {
+            return Ok(Self::single(
+                path,
+                id.map(str::to_owned),
+                metadata.len(),
+                Source::FileSystem(Kind::File),
+            ));
+        }
+        let mut folder = LocalFolder {
+            prefix: prefix_of(&id.map_or_else(|| own_name(path), |id| Ok(id.to_owned()))?),
+            exclusions: exclusions.clone(),
+            skipped: Vec::new(),
+        };
+        let mut found = Self::single(
+            path,
+            Some(folder.prefix.clone()),
+            0,
+            Source::FileSystem(Kind::Folder),
+        );
+        let below = |entry: &walkdir::DirEntry| {
+            let name = escape(
+                entry
+                    .path()
+                    .strip_prefix(path)
+                    .unwrap_or(entry.path())
+                    .as_os_str(),
+            );
+            if entry.file_type().is_dir() {
+                name + "/"
+            } else {
+                name
+            }
+        };
+        let walk = WalkDir::new(path).min_depth(1).sort_by_file_name().into_iter();
+        for entry in walk.filter_entry(|entry| !exclusions.contains(&below(entry))) {
+            match entry.and_then(|entry| Ok((entry.metadata()?, entry))) {
+                Ok((metadata, entry)) => {
+                    let id = format!("{}{}", folder.prefix, below(&entry));
+                    let (kind, size) = match metadata.file_type() {
+                        kind if kind.is_dir() => (Kind::Folder, 0),
+                        kind if kind.is_symlink() => (Kind::Link, 0),
+                        kind if kind.is_file() && !is_partial(entry.file_name()) => {
+                            (Kind::File, metadata.len())
+                        }
+                        _ => {
+                            folder.skipped.push(id);
+                            found.skipped.push(entry.into_path());
+                            continue;
+                        }
+                    };
+                    found.files.push(LocalFile {
+                        path: entry.into_path(),
+                        source: Source::FileSystem(kind),
+                        id: Some(id),
+                        size,
+                    });
+                }
+                Err(error) => {
+                    let failed = error.path().unwrap_or(path).to_owned();
+                    let cause = error
+                        .into_io_error()
+                        .unwrap_or_else(|| io::Error::other("the folder contains itself"));
+                    found.failures.push((
+                        failed.display().to_string(),
+                        chunking::cannot_read(&failed, cause),
+                    ));
+                }
+            }
+        }
+        found.folders.push(folder);
+        Ok(found)
+    }
+
+    /// Combines the results of several searches. One that has failed is reported when the others are stored.
+    ///
+    /// # Errors
+    /// `Invalid` if two of them would be stored under the same id.
+    pub fn combine(
+        all: impl IntoIterator<Item = (PathBuf, Result<Self, TransferError>)>,
+    ) -> Result<Self, TransferError> {
+        let (mut combined, mut ids) = (Self::default(), BTreeSet::new());
+        for (path, found) in all {
+            let found = found.unwrap_or_else(|error| Self {
+                failures: vec![(path.display().to_string(), error)],
+                ..Self::default()
+            });
+            if let Some(id) = found.files.first().and_then(|top| top.id.as_deref())
+                && !ids.insert(prefix_of(id))
+            {
+                return Err(TransferError::Invalid(format!(
+                    "{} and an earlier path would both be stored as {id}; store them separately",
+                    path.display()
+                )));
+            }
+            combined.folders.extend(found.folders);
+            combined.files.extend(found.files);
+            combined.failures.extend(found.failures);
+            combined.skipped.extend(found.skipped);
+        }
+        Ok(combined)
+    }
+
+    /// Returns the ids of the folders that were named, without a slash at the end.
+    pub fn folders(&self) -> impl Iterator<Item = &str> {
+        self.folders
+            .iter()
+            .map(|folder| folder.prefix.trim_end_matches('/'))
+    }
+}
+
+fn own_name(path: &Path) -> Result<String, TransferError> {
+    name_of(path, Path::new(&std::env::var_os("PWD").unwrap_or_default()))
 }
 
 /// Returns the name by which the user knows a folder. `current` is the working directory as the shell shows it.
@@ -143,83 +258,15 @@ fn name_of(folder: &Path, current: &Path) -> Result<String, TransferError> {
     let is_same = |path: &&Path| fs::canonicalize(path).is_ok_and(|path| path == real);
     let known = || typed.ancestors().filter(is_same).find_map(Path::file_name);
     let name = folder.file_name().or_else(known).or(real.file_name());
-    let name = name.and_then(|name| name.to_str()).map(str::to_owned);
+    let name = name.map(escape);
     name.ok_or_else(|| TransferError::UnnamedFolder(folder.to_owned()))
-}
-
-/// Returns the path below a folder, with slashes.
-fn relative(folder: &Path, path: &Path) -> Result<String, TransferError> {
-    let below = path.strip_prefix(folder).unwrap_or(path);
-    let names = below.components().map(|component| match component {
-        Component::Normal(name) => name.to_str(),
-        _ => None,
-    });
-    let names: Option<Vec<&str>> = names.collect();
-    names.map(|names| names.join("/")).ok_or_else(|| {
-        TransferError::Invalid(format!("{} has no valid UTF-8 name; rename it", path.display()))
-    })
-}
-
-/// Reads a file and hashes its chunks.
-pub(super) async fn hash(file: LocalFile, chunk_size: Option<u64>) -> Result<HashedFile, TransferError> {
-    let hashed = blocking(move || {
-        let chunk_size = chunk_size.unwrap_or_else(|| chunk_size_for(file.size));
-        let content = match &file.bytes {
-            Some(bytes) => chunking::of_bytes(&file.path, bytes, chunk_size)?,
-            None => chunking::read(&file.path, chunk_size, |_, _| {})?,
-        };
-        let chunks = content.chunks.iter().zip(0..).map(|(chunk, index)| LocalChunk {
-            hash: chunk.hash.to_string(),
-            offset: index * chunk_size,
-            size: chunk.size,
-        });
-        let name = file
-            .path
-            .file_name()
-            .map(|name| name.to_string_lossy().into_owned());
-        let hash = content.hash.to_string();
-        Ok(HashedFile {
-            id: file.id.unwrap_or_else(|| hash.clone()),
-            name: name.unwrap_or_default(),
-            size: content.size,
-            chunks: chunks.collect(),
-            path: file.path,
-            bytes: file.bytes,
-            hash,
-        })
-    });
-    hashed.await?
-}
-
-/// Returns the usual size, or a larger one that keeps the number of chunks low.
-fn chunk_size_for(size: u64) -> u64 {
-    let mut chunk_size = CHUNK_SIZE;
-    while size / chunk_size > MANY_CHUNKS && chunk_size < MAX_CHUNK {
-        chunk_size *= 2;
-    }
-    chunk_size
-}
-
-/// Reads a chunk again.
-pub(super) async fn read(file: &HashedFile, chunk: &LocalChunk) -> Result<Bytes, TransferError> {
-    let (path, offset, size) = (file.path.clone(), chunk.offset, chunk.size);
-    if let Some(bytes) = &file.bytes {
-        return Ok(bytes.slice(offset as usize..(offset + size) as usize));
-    }
-    let content = blocking(move || {
-        let mut content = vec![0; usize::try_from(size).unwrap_or_default()];
-        let read = fs::File::open(&path).and_then(|file| file.read_exact_at(&mut content, offset));
-        let problem = |error| TransferError::io(format!("read {} again", path.display()), error);
-        read.map(|()| Bytes::from(content)).map_err(problem)
-    });
-    content.await?
 }
 
 #[cfg(test)]
 mod tests {
     use std::fs;
 
-    use super::{CHUNK_SIZE, LocalFiles, chunk_size_for, name_of};
+    use super::{LocalFiles, name_of};
 
     #[test]
     fn files_of_a_folder_are_named_by_their_path() {
@@ -229,13 +276,27 @@ mod tests {
             fs::write(folder.path().join(name), name).unwrap();
         }
         std::os::unix::fs::symlink("top", folder.path().join("link")).unwrap();
+        std::os::unix::net::UnixListener::bind(folder.path().join("socket")).unwrap();
         let found = LocalFiles::find(folder.path(), Some("photos/")).unwrap();
         let ids: Vec<_> = found.files.iter().filter_map(|file| file.id.as_deref()).collect();
-        assert_eq!(ids, ["photos/a/b/ü", "photos/a/one", "photos/top"]);
-        assert_eq!(found.skipped, [folder.path().join("link")]);
+        assert_eq!(
+            ids,
+            [
+                "photos/",
+                "photos/a/",
+                "photos/a/b/",
+                "photos/a/b/ü",
+                "photos/a/one",
+                "photos/link",
+                "photos/top"
+            ]
+        );
+        assert_eq!(found.skipped, [folder.path().join("socket")]);
         let name = folder.path().file_name().unwrap().to_str();
         assert_eq!(
-            LocalFiles::find(folder.path(), None).unwrap().folder.as_deref(),
+            LocalFiles::find(folder.path(), None).unwrap().folders[0]
+                .prefix
+                .strip_suffix('/'),
             name
         );
         assert!(LocalFiles::find(&folder.path().join("missing"), None).is_err());
@@ -255,7 +316,7 @@ mod tests {
         ] {
             let found = LocalFiles::find(&folder.path().join(path), None).unwrap();
             let ids: Vec<_> = found.files.iter().filter_map(|file| file.id.as_deref()).collect();
-            assert_eq!((ids, found.skipped.len()), (vec![id], 0), "{path}");
+            assert_eq!((ids[1], found.skipped.len()), (id, 0), "{path}");
         }
     }
 
@@ -271,13 +332,5 @@ mod tests {
                 *here.file_name().unwrap()
             );
         }
-    }
-
-    #[test]
-    fn large_files_have_larger_chunks() {
-        assert_eq!(chunk_size_for(0), CHUNK_SIZE);
-        assert_eq!(chunk_size_for(1 << 30), CHUNK_SIZE);
-        assert_eq!(chunk_size_for(40 << 30), 2 * CHUNK_SIZE);
-        assert_eq!(chunk_size_for(1 << 50), 8 * CHUNK_SIZE);
     }
 }

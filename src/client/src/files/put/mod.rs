@@ -1,36 +1,49 @@
 //! Stores files on storage nodes.
 //!
-//! New files are registered first, because that selects the nodes. A file that has other content keeps it until the new
-//! content is stored: its chunks belong to a temporary file until then.
+//! Each file is hashed, begun as an upload, sent and committed. The steps of different files overlap.
 
+mod content;
+mod exclusions;
 mod local_files;
+mod mirror;
+mod protocol;
 mod registration;
 mod upload;
 
-use std::path::PathBuf;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use futures::stream::BoxStream;
 use futures::{StreamExt as _, stream};
+use parking_lot::Mutex;
 use serde::Serialize;
+use tokio::sync::mpsc;
+use tokio::time::sleep;
+use tokio_stream::wrappers::ReceiverStream;
+use zephyrfs_proto::coordinator::UploadLimits;
+use zephyrfs_runtime::panics::blocking;
 
-use super::{Files, MAX_CHUNK, Transfer, TransferError};
+use super::attributes::Kind;
+use super::{Files, MAX_CHUNK, Outcome, Report, Transfer, TransferError};
+use content::HashedFile;
+pub use exclusions::Exclusions;
+use local_files::LocalFile;
 pub use local_files::LocalFiles;
-use local_files::{HashedFile, LocalFile};
-use registration::Registered;
+use protocol::{Commit, Plan, RETRY_DELAY};
 
-/// Files that are hashed ahead of their transfer.
-const HASHED_AHEAD: usize = 4;
+/// Files that are hashed at the same time.
+const HASHED: usize = 4;
 
-/// Files that are registered together.
-const BATCH: usize = 256;
-
-/// Batches that are registered at the same time.
-const BATCHES: usize = 2;
+/// Files that wait between two steps. Those that wait are begun or committed together.
+const BATCH: usize = 128;
 
 /// Files that are uploaded at the same time.
 const UPLOADS: usize = 64;
+
+/// Further commits of a file, if the coordinator does not count the copies that nodes have confirmed.
+const COMMITS: usize = 4;
+
+/// The quota of a file of this size is checked before the file is read.
+const LARGE_FILE: u64 = 256 << 20;
 
 /// Options for storing files.
 #[derive(Debug, Clone)]
@@ -68,11 +81,30 @@ pub struct StoredFiles {
     pub has_misleading_id: bool,
 }
 
+/// Options of [`Files::store`].
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct StoreOptions {
+    /// As in [`PutOptions`]. By default 2, or 1 if the policy of a file asks for only one copy.
+    pub durability: Option<usize>,
+    /// As in [`PutOptions`].
+    pub chunk_size: Option<u64>,
+    /// Delete the stored files that the local folders lack, unless they are excluded or anything fails.
+    pub mirror: bool,
+    /// Change nothing, and report what would happen.
+    pub dry_run: bool,
+}
+
 /// State that the uploads of one call share.
 struct Uploads {
     transfer: Transfer,
-    durability: usize,
+    limits: UploadLimits,
+    /// The cluster is new enough.
+    has_uploads: bool,
+    /// Durability; 0 for the default.
+    copies: u32,
     sent: AtomicU64,
+    report: Mutex<Report>,
 }
 
 impl Files {
@@ -89,143 +121,302 @@ impl Files {
         self.put(LocalFiles::in_memory(id, content), options).await
     }
 
-    /// Stores a file or a folder. Repeating the call after an error is safe.
+    /// Like [`Self::store`], with a short result.
     ///
     /// # Errors
     /// Any [`TransferError`]; for a folder `Incomplete`, after all files were tried.
     pub async fn put(&self, local: LocalFiles, options: &PutOptions) -> Result<StoredFiles, TransferError> {
-        if options.durability == 0 || !matches!(options.chunk_size, None | Some(1..=MAX_CHUNK)) {
-            let rule = "the durability must be at least 1, and the chunk size 1 byte to 32 MiB";
+        let options = StoreOptions {
+            durability: Some(options.durability),
+            chunk_size: options.chunk_size,
+            ..StoreOptions::default()
+        };
+        let folder = local.folders().next().map(str::to_owned);
+        let mut report = self.store(local, &options).await?;
+        let (files, size) = report.stored();
+        match report.failures.len() {
+            0 => Ok(StoredFiles {
+                id: folder
+                    .or(report.changes.pop().map(|change| change.id))
+                    .unwrap_or_default(),
+                files,
+                size,
+                sent: report.sent,
+                has_misleading_id: report.has_misleading_id,
+            }),
+            1 if folder.is_none() => Err(report.failures.remove(0).1),
+            failed => Err(TransferError::Incomplete {
+                total: files + failed,
+                failures: report.failures,
+            }),
+        }
+    }
+
+    /// Stores files and folders. Each file appears, or replaces its predecessor, only once it is complete. Repeating the call is
+    /// safe, and sends only what is missing.
+    ///
+    /// # Errors
+    /// `Invalid` or `Client` if nothing was tried. The report has the failures of single files.
+    pub async fn store(
+        &self,
+        mut local: LocalFiles,
+        options: &StoreOptions,
+    ) -> Result<Report, TransferError> {
+        if options.durability == Some(0) || !matches!(options.chunk_size, None | Some(1..=MAX_CHUNK)) {
+            let rule = "the durability must be at least 1, and the chunk size 1 byte to 1 GiB";
             return Err(TransferError::Invalid(rule.to_owned()));
         }
-        let uploads = Uploads {
-            transfer: Transfer::new(self),
-            durability: options.durability,
-            sent: AtomicU64::new(0),
+        let transfer = Transfer::new(self);
+        let limits = protocol::limits(&transfer, None).await?;
+        let extra = mirror::compare(&transfer, &mut local, options.mirror).await?;
+        let mut report = Report {
+            failures: local.failures,
+            ..Report::default()
         };
-        uploads
-            .transfer
-            .start(local.files.iter().map(|file| file.size).sum());
-        let (total, mut stored, mut failures) = (local.files.len(), Vec::new(), Vec::new());
-        let mut results = uploads.store(local.files, options.chunk_size);
-        while let Some((path, result)) = results.next().await {
-            match result {
-                Ok(file) => stored.push(file),
-                Err(error) if local.folder.is_none() => return Err(error),
-                Err(error) => failures.push((path.display().to_string(), error)),
+        for path in local.skipped {
+            report.add(path.display().to_string(), 0, Outcome::Skipped);
+        }
+        if limits.is_none() {
+            let notice = "the cluster is not upgraded yet: links, empty folders, times and modes are not stored, and replaced files cannot be restored";
+            report.notices.push(notice.to_owned());
+            for link in local.files.iter().filter(|file| file.kind() == Kind::Link) {
+                report.add(link.path.display().to_string(), 0, Outcome::Skipped);
             }
+            local.files.retain(|file| file.kind() == Kind::File);
         }
-        drop(results);
-        if !failures.is_empty() {
-            return Err(TransferError::Incomplete { total, failures });
+        transfer.start(local.files.iter().map(|file| file.size).sum());
+        let uploads = Uploads {
+            transfer,
+            has_uploads: limits.is_some(),
+            limits: limits.unwrap_or(registration::LIMITS),
+            copies: options
+                .durability
+                .map_or(0, |copies| u32::try_from(copies).unwrap_or(u32::MAX)),
+            sent: AtomicU64::new(0),
+            report: Mutex::new(report),
+        };
+        uploads.store(local.files, options).await;
+        let mut report = uploads.report.into_inner();
+        report.sent = uploads.sent.load(Ordering::Relaxed);
+        if report.failures.is_empty() {
+            uploads
+                .transfer
+                .delete_all(extra, options.dry_run, &mut report)
+                .await;
+        } else if !extra.is_empty() {
+            report
+                .notices
+                .push("nothing was deleted, because some files failed".to_owned());
         }
-        Ok(StoredFiles {
-            files: stored.len(),
-            size: stored.iter().map(|file| file.size).sum(),
-            has_misleading_id: matches!(&stored[..], [file]
-                if blake3::Hash::from_hex(&file.id).is_ok() && !file.id.eq_ignore_ascii_case(&file.hash)),
-            id: local
-                .folder
-                .or(stored.pop().map(|file| file.id))
-                .unwrap_or_default(),
-            sent: uploads.sent.into_inner(),
-        })
+        Ok(report.sorted())
     }
 }
-
-/// A file that was stored.
-struct StoredFile {
-    hash: String,
-    id: String,
-    size: u64,
-}
-
-type Outcome = (PathBuf, Result<StoredFile, TransferError>);
 
 impl Uploads {
-    /// Hashes, registers and uploads files. The steps of different files overlap.
-    fn store(&self, files: Vec<LocalFile>, chunk_size: Option<u64>) -> BoxStream<'_, Outcome> {
-        stream::iter(files)
-            .map(move |file| async move {
-                let path = file.path.clone();
-                (path, local_files::hash(file, chunk_size).await)
-            })
-            .buffered(HASHED_AHEAD)
-            .ready_chunks(BATCH)
-            .map(|batch| self.register(batch))
-            .buffered(BATCHES)
-            .flat_map(stream::iter)
-            .map(move |(path, registered)| async move {
-                let result = match registered {
-                    Ok((file, registered)) => self.upload(file, registered).await,
-                    Err(error) => Err(error),
-                };
-                (path, result)
-            })
-            .buffer_unordered(UPLOADS)
-            .boxed()
+    /// The steps are joined by channels. In a chain of streams, a step would not be polled while the next one is busy, and its
+    /// requests would time out.
+    async fn store(&self, files: Vec<LocalFile>, options: &StoreOptions) {
+        let (hashed, to_begin) = mpsc::channel(BATCH);
+        let hashing = async move {
+            let hashed = &hashed;
+            let hash = |file| async move {
+                if let Some(file) = self.hash(file, options.chunk_size).await {
+                    pass_on(hashed, file).await;
+                }
+            };
+            stream::iter(files).for_each_concurrent(HASHED, hash).await;
+        };
+        if options.dry_run || !self.has_uploads {
+            tokio::join!(biased; hashing, self.store_singly(to_begin, options.dry_run));
+            return;
+        }
+        let ((begun, to_send), (sent, to_commit)) = (mpsc::channel(BATCH), mpsc::channel(BATCH));
+        tokio::join!(biased; hashing, self.begin_all(to_begin, begun), self.send_all(to_send, sent), self.commit_all(to_commit));
     }
 
-    /// Registers files together. Those that could not be read keep their errors.
-    async fn register(
-        &self,
-        batch: Vec<(PathBuf, Result<HashedFile, TransferError>)>,
-    ) -> Vec<(PathBuf, Result<(HashedFile, Registered), TransferError>)> {
-        let (mut files, mut results) = (Vec::new(), Vec::new());
-        for (path, hashed) in batch {
-            match hashed {
-                Ok(file) => files.push(file),
-                Err(error) => results.push((path, Err(error))),
+    async fn store_singly(&self, hashed: mpsc::Receiver<HashedFile>, is_dry_run: bool) {
+        let store = |file: HashedFile| async move {
+            let result = if is_dry_run {
+                self.compare(&file).await
+            } else {
+                self.store_by_registration(&file).await
+            };
+            self.record(file, result);
+        };
+        ReceiverStream::new(hashed)
+            .for_each_concurrent(UPLOADS, store)
+            .await;
+    }
+
+    /// Returns `None` after a failure.
+    async fn hash(&self, file: LocalFile, chunk_size: Option<u64>) -> Option<HashedFile> {
+        let path = file.path.clone();
+        let hashing = async {
+            let (length, max) = (
+                file.id.as_ref().map_or(0, String::len),
+                self.limits.max_file_id_length,
+            );
+            if length as u64 > max.unsigned_abs() {
+                return Err(TransferError::Rejected(format!(
+                    "its id would have {length} bytes, but the limit is {max}"
+                )));
             }
-        }
-        let registered = registration::register(&self.transfer, files).await;
-        results.extend(registered.into_iter().map(|(file, result)| {
-            let path = file.path.clone();
-            (path, result.map(|registered| (file, registered)))
-        }));
-        results
+            let mut limits = self.limits;
+            if file.size >= LARGE_FILE && self.has_uploads && file.id.is_some() {
+                limits = protocol::limits(&self.transfer, file.id.as_deref())
+                    .await?
+                    .unwrap_or(limits);
+            }
+            let chunk_size = content::chunk_size_for(&file, chunk_size, &limits)?;
+            blocking(move || HashedFile::read(file, chunk_size)).await?
+        };
+        let result = hashing.await;
+        result
+            .map_err(|error| {
+                self.report
+                    .lock()
+                    .failures
+                    .push((path.display().to_string(), error))
+            })
+            .ok()
     }
 
-    async fn upload(&self, file: HashedFile, registered: Registered) -> Result<StoredFile, TransferError> {
-        match registered {
-            Registered::Placed(placements) => self.upload_chunks(&file, placements).await?,
-            Registered::HasOtherContent => self.replace(&file).await?,
-        }
-        Ok(StoredFile {
-            size: file.size,
-            id: file.id,
-            hash: file.hash,
+    /// Returns what an upload would do.
+    async fn compare(&self, file: &HashedFile) -> Result<Outcome, TransferError> {
+        self.transfer.advance(file.size);
+        Ok(match self.transfer.file(&file.id).await? {
+            None => Outcome::New,
+            Some(known)
+                if known.file_hash != file.hash || Kind::of(known.attributes.as_ref()) != file.kind() =>
+            {
+                Outcome::Replaced
+            }
+            Some(known) if self.has_uploads && known.attributes != file.attributes => Outcome::Updated,
+            Some(_) => Outcome::Unchanged,
         })
     }
 
-    /// Uploads new content as a temporary file, so that the old content stays readable until the new one is stored.
-    async fn replace(&self, file: &HashedFile) -> Result<(), TransferError> {
-        let (transfer, temporary) = (&self.transfer, file.temporary());
-        let replaced = registration::current_hash(transfer, &file.id).await?;
-        let placements = registration::register_alone(transfer, &temporary, None).await?;
-        let since = registration::registered_at(transfer, &temporary).await?;
-        if since.is_some() {
-            self.upload_chunks(file, placements).await?;
-            // Only the temporary file protects the chunks. If it was gone for a while, some may have been deleted.
-            if registration::registered_at(transfer, &temporary).await? == since {
-                if registration::is_unreadable(transfer, &temporary.id).await? {
-                    return Err(TransferError::Rejected(format!(
-                        "file {} was not replaced: new chunks became unreadable during the upload; try again",
-                        file.id
-                    )));
+    async fn begin_all(
+        &self,
+        mut hashed: mpsc::Receiver<HashedFile>,
+        begun: mpsc::Sender<(HashedFile, Plan)>,
+    ) {
+        let mut waiting = Vec::new();
+        while !waiting.is_empty() || hashed.recv_many(&mut waiting, BATCH).await > 0 {
+            let files: Vec<HashedFile> = waiting.drain(..self.fitting(waiting.iter())).collect();
+            let avoid: Vec<String> = self
+                .transfer
+                .suspects
+                .all()
+                .into_iter()
+                .map(|(id, _)| id)
+                .collect();
+            let plans = self.begin(&files.iter().collect::<Vec<_>>(), &avoid).await;
+            for (file, plan) in files.into_iter().zip(plans) {
+                match plan {
+                    Ok(plan) => pass_on(&begun, (file, plan)).await,
+                    Err(error) => self.record(file, Err(error)),
                 }
-                registration::register_alone(transfer, file, Some(&replaced)).await?;
-                return registration::delete(transfer, &temporary.id).await;
             }
         }
-        // Another command may have registered the same content.
-        if registration::current_hash(transfer, &file.id).await? == file.hash {
-            let placements = registration::register_alone(transfer, file, Some(&file.hash)).await?;
-            return self.upload_chunks(file, placements).await;
-        }
-        Err(TransferError::Rejected(format!(
-            "file {} was not replaced: another command is replacing it too, or has deleted the temporary file {}; try again",
-            file.id, temporary.id
-        )))
     }
+
+    async fn send_all(
+        &self,
+        begun: mpsc::Receiver<(HashedFile, Plan)>,
+        sent: mpsc::Sender<(HashedFile, String)>,
+    ) {
+        let sent = &sent;
+        let send = |(file, plan): (HashedFile, Plan)| async move {
+            let upload_id = plan.upload_id.clone();
+            match self.send_file(&file, plan).await {
+                Ok(()) => pass_on(sent, (file, upload_id)).await,
+                Err(error) => {
+                    if matches!(error, TransferError::Changed { .. }) {
+                        self.abort(&file, upload_id).await;
+                    }
+                    self.record(file, Err(error));
+                }
+            }
+        };
+        ReceiverStream::new(begun)
+            .for_each_concurrent(UPLOADS, send)
+            .await;
+    }
+
+    async fn commit_all(&self, mut sent: mpsc::Receiver<(HashedFile, String)>) {
+        let mut waiting: Vec<(HashedFile, String)> = Vec::new();
+        while !waiting.is_empty() || sent.recv_many(&mut waiting, BATCH).await > 0 {
+            let count = self.fitting(waiting.iter().map(|(file, _)| file));
+            let files: Vec<_> = waiting.drain(..count).collect();
+            let uploads: Vec<_> = files.iter().map(|(file, id)| (file, id.as_str())).collect();
+            let commits = self.commit(&uploads).await;
+            let finish = |((file, _), commit): ((HashedFile, String), _)| async move {
+                let result = self.finish(&file, commit).await;
+                self.record(file, result);
+            };
+            stream::iter(files.into_iter().zip(commits))
+                .for_each_concurrent(UPLOADS, finish)
+                .await;
+        }
+    }
+
+    /// Continues an upload whose commit lacked copies, or that has ended in the meantime.
+    async fn finish(
+        &self,
+        file: &HashedFile,
+        mut commit: Result<Commit, TransferError>,
+    ) -> Result<Outcome, TransferError> {
+        let mut attempts = 0;
+        loop {
+            match commit? {
+                Commit::Done(outcome) => return Ok(outcome),
+                Commit::Lacking(reason) if attempts == COMMITS => {
+                    return Err(TransferError::Rejected(reason));
+                }
+                Commit::Lacking(_) if attempts > 0 => sleep(RETRY_DELAY).await,
+                Commit::Lacking(_) => {}
+            }
+            attempts += 1;
+            let plan = self.begin_alone(file, &[]).await?;
+            let lacking = plan
+                .chunks
+                .iter()
+                .filter(|chunk| chunk.stored.len() < plan.copies);
+            for node in lacking.flat_map(|chunk| &chunk.assigned) {
+                self.transfer.suspects.blame(
+                    node,
+                    format!("{node}: it has not reported its copy to the coordinator"),
+                );
+            }
+            let upload_id = plan.upload_id.clone();
+            self.send_file(file, plan).await?;
+            commit = self
+                .commit(&[(file, &upload_id)])
+                .await
+                .pop()
+                .ok_or(TransferError::Aborted)?;
+        }
+    }
+
+    fn record(&self, file: HashedFile, result: Result<Outcome, TransferError>) {
+        let mut report = self.report.lock();
+        match result {
+            Ok(_) if file.kind() == Kind::Folder => {}
+            Ok(outcome) => {
+                report.has_misleading_id |=
+                    blake3::Hash::from_hex(&file.id).is_ok() && !file.id.eq_ignore_ascii_case(&file.hash);
+                if file.id == file.hash {
+                    report.hashed.push((file.path, file.hash));
+                }
+                report.add(file.id, file.size, outcome);
+            }
+            Err(error) => report.failures.push((file.path.display().to_string(), error)),
+        }
+    }
+}
+
+async fn pass_on<T>(next: &mpsc::Sender<T>, item: T) {
+    // Each step reads until the previous one has ended.
+    let _never_closed = next.send(item).await;
 }

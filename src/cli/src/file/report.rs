@@ -1,0 +1,194 @@
+//! Output of the commands that change many files.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+
+use serde::Serialize;
+use zephyrfs_client::{Change, Outcome, Report, TransferError};
+
+use super::transfer::size;
+use crate::display;
+use crate::exit::CliError;
+use crate::session::Session;
+
+/// Files that are named for each outcome. A dry run names all.
+const MAX_SHOWN: usize = 10;
+
+/// How a command reports.
+#[derive(Clone, Copy)]
+pub(super) struct Wording {
+    done: &'static str,
+    planned: &'static str,
+    /// What the failed files were not.
+    missed: &'static str,
+    /// Outcomes that are counted even if no file has them.
+    usual: &'static [Outcome],
+}
+
+pub(super) const PUT: Wording = Wording {
+    done: "Stored",
+    planned: "Would store",
+    missed: "stored; once the causes above are gone, repeat the command to store the rest",
+    usual: &[
+        Outcome::New,
+        Outcome::Replaced,
+        Outcome::Unchanged,
+        Outcome::Skipped,
+    ],
+};
+pub(super) const DELETE: Wording = Wording {
+    done: "Deleted",
+    planned: "Would delete",
+    missed: "deleted",
+    usual: &[Outcome::Deleted],
+};
+pub(super) const RESTORE: Wording = Wording {
+    done: "Restored",
+    planned: "Would restore",
+    missed: "restored",
+    usual: &[Outcome::New],
+};
+
+const OUTCOMES: [(Outcome, &str); 6] = [
+    (Outcome::New, "new"),
+    (Outcome::Replaced, "replaced"),
+    (Outcome::Updated, "updated"),
+    (Outcome::Unchanged, "unchanged"),
+    (Outcome::Deleted, "deleted"),
+    (Outcome::Skipped, "skipped"),
+];
+
+/// The result as JSON.
+#[derive(Serialize)]
+struct Summary<'r> {
+    id: &'r str,
+    files: usize,
+    size: u64,
+    sent: u64,
+    #[serde(flatten)]
+    counts: BTreeMap<&'static str, usize>,
+    failed: usize,
+    dry_run: bool,
+    /// All but the unchanged files.
+    changes: Vec<&'r Change>,
+}
+
+/// Prints a report about a file or folder. Returns its first failure.
+pub(super) fn print(
+    session: &mut Session<'_>,
+    wording: Wording,
+    id: &str,
+    dry_run: bool,
+    report: Report,
+) -> Result<(), CliError> {
+    let (files, size) = match wording.usual {
+        [Outcome::Deleted] => (
+            report.changes.len(),
+            report
+                .changes
+                .iter()
+                .fold(0, |sum, file| file.size.saturating_add(sum)),
+        ),
+        _ => report.stored(),
+    };
+    let summary = Summary {
+        id,
+        files,
+        size,
+        sent: report.sent,
+        counts: OUTCOMES
+            .into_iter()
+            .map(|(outcome, name)| (name, report.with(outcome).count()))
+            .collect(),
+        failed: report.failures.len(),
+        dry_run,
+        changes: report
+            .changes
+            .iter()
+            .filter(|change| change.outcome != Outcome::Unchanged)
+            .collect(),
+    };
+    // The error of a single file says it all.
+    let is_single_failure = report.changes.is_empty() && summary.failed == 1;
+    if !is_single_failure {
+        let printed = session
+            .output
+            .result(&summary, |summary| render(summary, wording, &report));
+        // A closed pipe must not hide failures.
+        if summary.failed == 0 {
+            printed?;
+        }
+    }
+    for notice in &report.notices {
+        session.output.note(&display::escaped(notice));
+    }
+    let total = files + report.failures.len();
+    fail(session, report.failures, total, wording.missed)
+}
+
+fn render(summary: &Summary<'_>, wording: Wording, report: &Report) -> String {
+    let (mut text, mut counts) = (String::new(), Vec::new());
+    for (outcome, name) in OUTCOMES {
+        let count = report.with(outcome).count();
+        if count > 0 || wording.usual.contains(&outcome) {
+            counts.push(format!("{count} {name}"));
+        }
+        let shown = match outcome {
+            Outcome::Unchanged => 0,
+            _ if summary.dry_run => count,
+            Outcome::New | Outcome::Updated => 0,
+            _ => MAX_SHOWN,
+        };
+        // Writing to a string cannot fail.
+        for change in report.with(outcome).take(shown) {
+            let _ = writeln!(text, "{name:>8} {}", display::text(&change.id));
+        }
+        if count > shown && shown > 0 {
+            let _ = writeln!(text, "{name:>8} and {} more", count - shown);
+        }
+    }
+    let verb = if summary.dry_run {
+        wording.planned
+    } else {
+        wording.done
+    };
+    let _ = write!(
+        text,
+        "{verb} {} ({}, {} failed)",
+        sum_up(summary.id, summary.files, summary.size),
+        counts.join(", "),
+        summary.failed
+    );
+    if wording.done == PUT.done && !summary.dry_run {
+        let _ = write!(text, "; {} were sent", size(summary.sent));
+    }
+    text + "\n"
+}
+
+pub(super) fn sum_up(name: &str, files: usize, bytes: u64) -> String {
+    let plural = if files == 1 { "" } else { "s" };
+    format!("{}: {files} file{plural}, {}", display::text(name), size(bytes))
+}
+
+/// Lists the failures among `total` files, and returns the first one.
+pub(super) fn fail(
+    session: &mut Session<'_>,
+    failures: Vec<(String, TransferError)>,
+    total: usize,
+    missed: &str,
+) -> Result<(), CliError> {
+    let (failed, mut first) = (failures.len(), None);
+    for (name, error) in failures.into_iter().take(MAX_SHOWN) {
+        let error = CliError::from(error);
+        if total > 1 || !error.to_string().contains(&display::escaped(&name)) {
+            session.output.note(&format!("{}: {error}", display::text(&name)));
+        }
+        first.get_or_insert(error);
+    }
+    if failed > 0 && total > 1 {
+        session
+            .output
+            .note(&format!("{failed} of {total} files were not {missed}"));
+    }
+    first.map_or(Ok(()), Err)
+}

@@ -1,0 +1,224 @@
+//! `coordinator policy`: copies, retention and quotas by prefix.
+
+use std::time::Duration;
+
+use clap::{ArgGroup, Args, Subcommand};
+use zephyrfs_client::Request;
+use zephyrfs_proto::coordinator::{ChangePolicyResponse, FilePolicy, ListPoliciesResponse, SetPolicyRequest};
+use zephyrfs_runtime::duration;
+
+use crate::arguments::{ClientArgs, WriteArgs};
+use crate::exit::CliError;
+use crate::session::{Session, post_request};
+use crate::table::{self, Align};
+use crate::{display, values};
+
+/// Value that clears a setting.
+const DEFAULT: &str = "default";
+
+/// A dry run reads all files below the prefix.
+const DRY_RUN_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Set the copies, the retention and the quota of folders
+#[derive(Debug, Args)]
+pub(crate) struct PolicyCommand {
+    #[command(flatten)]
+    pub(crate) client: ClientArgs,
+    #[command(subcommand)]
+    pub(crate) action: PolicyAction,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum PolicyAction {
+    /// Create or change a policy; it applies to existing files too
+    ///
+    /// Settings that you leave out stay as they are. With `default`, a shorter prefix or the configuration decides.
+    #[command(group(ArgGroup::new("settings").required(true).multiple(true)))]
+    Set {
+        #[command(flatten)]
+        change: ChangeArgs,
+        /// Number of copies of each chunk
+        #[arg(long, value_name = "N", value_parser = copies, group = "settings")]
+        copies: Option<u32>,
+        /// Time for which deleted and replaced files can be restored, such as 30d; 0s for none
+        #[arg(long, value_name = "DURATION", value_parser = keep_deleted, group = "settings")]
+        keep_deleted: Option<String>,
+        /// Maximum size of the files, without their copies and deleted versions
+        #[arg(long, value_name = "SIZE", value_parser = quota, group = "settings")]
+        quota: Option<i64>,
+    },
+    /// List the policies with their usage
+    List,
+    /// Remove a policy; its files follow a shorter prefix or the configuration
+    Remove(ChangeArgs),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ChangeArgs {
+    /// Start of the file ids, such as photos/; / for all files
+    #[arg(value_parser = prefix)]
+    prefix: String,
+    /// Change nothing, and show the bytes that would be copied or deleted
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    write: WriteArgs,
+}
+
+/// An empty argument is more likely an unset variable than a wish to change all files.
+fn prefix(text: &str) -> Result<String, String> {
+    if text == "/" {
+        Ok(String::new())
+    } else {
+        values::id(text)
+    }
+}
+
+fn copies(text: &str) -> Result<u32, String> {
+    let copies = if text == DEFAULT {
+        Some(0)
+    } else {
+        text.parse().ok().filter(|copies| *copies > 0)
+    };
+    copies.ok_or_else(|| format!("it must be at least 1, or `{DEFAULT}`"))
+}
+
+fn keep_deleted(text: &str) -> Result<String, String> {
+    if text == DEFAULT {
+        Ok(String::new())
+    } else {
+        values::with_unit(text).map(duration::to_text)
+    }
+}
+
+fn quota(text: &str) -> Result<i64, String> {
+    if text == DEFAULT {
+        Ok(0)
+    } else {
+        values::size(text).map(|size| size.as_u64().cast_signed())
+    }
+}
+
+impl PolicyAction {
+    /// Runs the subcommand.
+    ///
+    /// # Errors
+    /// Any [`CliError`].
+    pub(crate) async fn run(self, session: &mut Session<'_>) -> Result<(), CliError> {
+        let (dry_run, request) = match self {
+            Self::List => {
+                return session
+                    .show(&["policies"], |list: ListPoliciesResponse| {
+                        render_list(list.items)
+                    })
+                    .await;
+            }
+            Self::Set {
+                change:
+                    ChangeArgs {
+                        prefix,
+                        dry_run,
+                        write,
+                    },
+                copies,
+                keep_deleted,
+                quota,
+            } => {
+                if !prefix.is_empty() && !prefix.ends_with('/') {
+                    let prefix = display::escaped(&prefix);
+                    session.output.note(&format!(
+                        "the policy covers all ids that start with {prefix}, not only the folder {prefix}/"
+                    ));
+                }
+                let body = SetPolicyRequest {
+                    prefix,
+                    copies,
+                    keep_deleted,
+                    quota,
+                    dry_run,
+                };
+                (dry_run, post_request(&["policies"], &body, write.retry_safety())?)
+            }
+            Self::Remove(ChangeArgs {
+                prefix,
+                dry_run,
+                write,
+            }) => {
+                let request = Request::delete(["policies"], write.retry_safety());
+                (
+                    dry_run,
+                    request
+                        .query("prefix", prefix)
+                        .query("dry_run", dry_run.to_string()),
+                )
+            }
+        };
+        if dry_run {
+            session.set_default_timeout(DRY_RUN_TIMEOUT);
+        }
+        let response = session.send(&request).await?;
+        session.output.response(&response, render_change)
+    }
+}
+
+fn render_change(
+    ChangePolicyResponse {
+        message,
+        policy,
+        effect,
+        ..
+    }: ChangePolicyResponse,
+) -> String {
+    let mut text = policy.map_or_else(String::new, |policy| render_list(vec![policy]) + "\n");
+    if let Some(effect) = effect {
+        let bound = if effect.is_complete { "" } else { "at least " };
+        text += &table::fields([
+            (
+                "Would copy",
+                format!("{bound}{}", display::size(effect.bytes_to_copy)),
+            ),
+            (
+                "Would delete",
+                format!("{bound}{}", display::size(effect.bytes_to_delete)),
+            ),
+            (
+                "Deleted files that would expire",
+                format!("{bound}{}", effect.expiring_files),
+            ),
+        ]);
+    }
+    text + &display::outcome(message, String::new)
+}
+
+fn render_list(policies: Vec<FilePolicy>) -> String {
+    let header = [
+        ("PREFIX", Align::Left),
+        ("COPIES", Align::Right),
+        ("KEEP DELETED", Align::Right),
+        ("QUOTA", Align::Right),
+        ("USED", Align::Right),
+        ("FILES", Align::Right),
+        ("STATE", Align::Left),
+    ];
+    let state = |policy: &FilePolicy| match policy.quota {
+        _ if policy.is_pending => "being applied",
+        1.. if policy.used_bytes > policy.quota => "over quota",
+        _ => "applied",
+    };
+    let row = |policy: FilePolicy| {
+        vec![
+            display::text(if policy.prefix.is_empty() {
+                "/"
+            } else {
+                &policy.prefix
+            }),
+            display::optional((policy.copies > 0).then(|| policy.copies.to_string()).as_deref()),
+            display::text(&policy.keep_deleted),
+            display::optional((policy.quota > 0).then(|| display::size(policy.quota)).as_deref()),
+            display::size(policy.used_bytes),
+            policy.files.to_string(),
+            state(&policy).to_owned(),
+        ]
+    };
+    table::rows(&header, policies.into_iter().map(row))
+}

@@ -1,0 +1,275 @@
+//! Lists, deletes and restores the files of a folder: those whose ids start with its id and a slash.
+
+use std::collections::BTreeMap;
+use std::time::SystemTime;
+
+use futures::{StreamExt as _, stream};
+use serde::Serialize;
+use serde::de::IgnoredAny;
+use zephyrfs_proto::coordinator::{DeletedFile, FileSummary, RestoreFileRequest, RestoreFileResponse};
+
+use super::attributes::Kind;
+use super::{Files, Outcome, Report, Transfer, TransferError};
+use crate::calls::post;
+use crate::{ClientError, Request, StatusCode};
+
+/// Requests that run at the same time.
+const REQUESTS: usize = 32;
+
+/// The content of a folder.
+#[derive(Debug, Default, Serialize)]
+#[non_exhaustive]
+pub struct Listing {
+    /// Folders directly in it.
+    pub folders: Vec<FolderSummary>,
+    /// Files and links directly in it.
+    #[serde(rename = "items")]
+    pub files: Vec<FileSummary>,
+    /// There are more than the limit.
+    pub is_truncated: bool,
+}
+
+/// A folder with everything below it.
+#[derive(Debug, Serialize)]
+#[non_exhaustive]
+pub struct FolderSummary {
+    /// Its id, with a slash at the end.
+    pub prefix: String,
+    /// Number of files and links.
+    pub files: u64,
+    /// Their size in bytes.
+    pub size: u64,
+}
+
+/// Options for restoring deleted and replaced files.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct RestoreOptions {
+    /// Version of a single file; by default the latest one.
+    pub version: Option<String>,
+    /// Restore the first version that was deleted or replaced at this time or later, instead of the latest one.
+    pub since: Option<SystemTime>,
+    /// In a folder, also replace files that exist.
+    pub overwrite: bool,
+    /// Change nothing, and report what would happen.
+    pub dry_run: bool,
+}
+
+/// An entry of a folder.
+pub(super) struct Entry {
+    pub(super) id: String,
+    pub(super) size: u64,
+    pub(super) kind: Kind,
+}
+
+impl Entry {
+    pub(super) fn of(file: FileSummary) -> Self {
+        Self {
+            size: file.file_size.unsigned_abs(),
+            kind: Kind::of(file.attributes.as_ref()),
+            id: file.file_id,
+        }
+    }
+}
+
+/// Returns the start of the ids in a folder.
+pub(super) fn prefix_of(folder: &str) -> String {
+    format!("{}/", folder.trim_end_matches('/'))
+}
+
+/// Returns the request for all entries whose ids start with a prefix.
+pub(super) fn all_below(prefix: &str) -> Request<'static> {
+    Request::get(["files"])
+        .query("prefix", prefix)
+        .query("all_kinds", "true")
+}
+
+impl Files {
+    /// Lists up to `limit` files and folders whose ids start with a prefix. Everything after the next slash is summed up, so this
+    /// reads the whole list.
+    ///
+    /// # Errors
+    /// `Client`.
+    pub async fn list(&self, prefix: &str, limit: usize) -> Result<Listing, TransferError> {
+        let mut listing = Listing::default();
+        let add = |file: FileSummary| {
+            let is_folder = Kind::of(file.attributes.as_ref()) == Kind::Folder;
+            let name = file.file_id.get(prefix.len()..).unwrap_or_default();
+            let folder = name.find('/').map(|slash| &file.file_id[..=prefix.len() + slash]);
+            let is_known =
+                folder.is_some() && listing.folders.last().map(|last| last.prefix.as_str()) == folder;
+            if is_folder && name.is_empty() {
+                return true;
+            }
+            if !is_known && listing.folders.len() + listing.files.len() >= limit {
+                listing.is_truncated = true;
+                return false;
+            }
+            let Some(folder) = folder else {
+                listing.files.push(file);
+                return true;
+            };
+            if !is_known {
+                listing.folders.push(FolderSummary {
+                    prefix: folder.to_owned(),
+                    files: 0,
+                    size: 0,
+                });
+            }
+            if let Some(last) = listing.folders.last_mut().filter(|_| !is_folder) {
+                (last.files, last.size) = (
+                    last.files + 1,
+                    last.size.saturating_add(file.file_size.unsigned_abs()),
+                );
+            }
+            true
+        };
+        Transfer::new(self).visit(all_below(prefix), add).await?;
+        Ok(listing)
+    }
+
+    /// Deletes a folder with everything in it, and a file with this id.
+    ///
+    /// # Errors
+    /// `NotFound` or `Client`. The report has the failures of single files.
+    pub async fn delete_folder(&self, id: &str, dry_run: bool) -> Result<Report, TransferError> {
+        let (transfer, prefix) = (Transfer::new(self), prefix_of(id));
+        let mut entries = transfer
+            .list(all_below(&prefix), |file| Some(Entry::of(file)))
+            .await?;
+        if id != prefix
+            && let Some(file) = transfer.file(id).await?
+        {
+            let (size, kind) = (file.file_size.unsigned_abs(), Kind::of(file.attributes.as_ref()));
+            entries.push(Entry {
+                id: file.file_id,
+                size,
+                kind,
+            });
+        }
+        if entries.is_empty() {
+            return Err(TransferError::NotFound(format!(
+                "there is no file or folder {id}"
+            )));
+        }
+        let mut report = Report::default();
+        transfer.delete_all(entries, dry_run, &mut report).await;
+        Ok(report.sorted())
+    }
+
+    /// Restores a deleted or replaced file, or those of a folder. What a restored file replaces can be restored in turn.
+    ///
+    /// # Errors
+    /// `NotFound` or `Client`. The report has the failures of single files.
+    pub async fn restore(&self, id: &str, options: &RestoreOptions) -> Result<Report, TransferError> {
+        let (transfer, prefix) = (Transfer::new(self), prefix_of(id));
+        let since = options.since.map(|since| {
+            since
+                .duration_since(SystemTime::UNIX_EPOCH)
+                .unwrap_or_default()
+                .as_secs()
+        });
+        let mut chosen: BTreeMap<String, (String, Entry)> = BTreeMap::new();
+        let choose = |DeletedFile {
+                          file,
+                          version,
+                          deleted_at,
+                          ..
+                      }: DeletedFile| {
+            let entry = Entry::of(file.unwrap_or_default());
+            let is_meant = match &options.version {
+                Some(wanted) => entry.id == id && version == *wanted,
+                None => entry.id == id || entry.id.starts_with(&prefix),
+            };
+            // Versions come in the order of their time.
+            let is_in_time = since
+                .is_none_or(|since| deleted_at.unsigned_abs() >= since && !chosen.contains_key(&entry.id));
+            if is_meant && is_in_time {
+                chosen.insert(entry.id.clone(), (version, entry));
+            }
+            true
+        };
+        transfer
+            .visit(Request::get(["deleted-files"]).query("prefix", id), choose)
+            .await?;
+        let is_single = chosen
+            .get(id)
+            .is_some_and(|(_, entry)| entry.kind != Kind::Folder);
+        if is_single {
+            chosen.retain(|other, _| other == id);
+        }
+        if chosen.is_empty() {
+            return Err(TransferError::NotFound(format!(
+                "there is no such deleted version of a file or folder {id}"
+            )));
+        }
+        let (transfer, may_replace) = (&transfer, is_single || options.overwrite);
+        let restoring = stream::iter(chosen.into_values()).map(|(version, entry)| async move {
+            let outcome = transfer
+                .restore(&entry.id, version, may_replace, options.dry_run)
+                .await;
+            (entry, outcome)
+        });
+        let mut report = Report::default();
+        report.record(restoring.buffer_unordered(REQUESTS).collect().await);
+        Ok(report.sorted())
+    }
+}
+
+impl Transfer {
+    /// Deletes entries. Those that are gone already count as deleted.
+    pub(super) async fn delete_all(&self, entries: Vec<Entry>, dry_run: bool, report: &mut Report) {
+        let deleting = stream::iter(entries).map(|entry| async move {
+            let mut deleted = Ok(Outcome::Deleted);
+            if !dry_run {
+                let request = Request::delete(["files", &entry.id], self.new_key());
+                deleted = self.look_up::<IgnoredAny>(&request).await.and(deleted);
+            }
+            (entry, deleted)
+        });
+        report.record(deleting.buffer_unordered(REQUESTS).collect().await);
+    }
+
+    async fn restore(
+        &self,
+        id: &str,
+        version: String,
+        may_replace: bool,
+        dry_run: bool,
+    ) -> Result<Outcome, ClientError> {
+        if dry_run {
+            return Ok(match self.file(id).await? {
+                None => Outcome::New,
+                Some(_) if may_replace => Outcome::Replaced,
+                Some(_) => Outcome::Skipped,
+            });
+        }
+        let request = RestoreFileRequest {
+            file_id: id.to_owned(),
+            version,
+            replaces: (!may_replace).then(String::new),
+        };
+        match self
+            .ask(&post(&["deleted-files", "restore"], &request, self.new_key())?)
+            .await
+        {
+            Err(ClientError::Rejected {
+                status: StatusCode::PRECONDITION_FAILED,
+                ..
+            }) => Ok(Outcome::Skipped),
+            response => Ok(Outcome::named(&response?.read::<RestoreFileResponse>()?.outcome)),
+        }
+    }
+}
+
+impl Report {
+    fn record(&mut self, results: Vec<(Entry, Result<Outcome, ClientError>)>) {
+        for (entry, result) in results {
+            match result {
+                Ok(_) if entry.kind == Kind::Folder => {}
+                Ok(outcome) => self.add(entry.id, entry.size, outcome),
+                Err(error) => self.failures.push((entry.id, error.into())),
+            }
+        }
+    }
+}

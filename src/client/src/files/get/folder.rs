@@ -1,0 +1,183 @@
+//! Writes the entries of a stored folder.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use futures::{StreamExt as _, future, stream};
+use zephyrfs_proto::coordinator::{FileAttributes, FileSummary};
+use zephyrfs_runtime::panics::blocking;
+
+use super::destination::Destination;
+use super::{Downloads, ReadFiles, partial};
+use crate::TransferError;
+use crate::files::attributes::Kind;
+use crate::files::folders::{all_below, prefix_of};
+
+/// Files that are read at the same time.
+const DOWNLOADS: usize = 32;
+
+/// Failures with the ids of their entries.
+type Failures = Vec<(String, TransferError)>;
+
+/// The stored entries by kind, each ordered by id.
+#[derive(Default)]
+struct Entries {
+    /// With true if the file has attributes.
+    files: Vec<(String, bool)>,
+    folders: Vec<(String, FileAttributes)>,
+    links: Vec<(String, FileAttributes)>,
+    size: u64,
+}
+
+/// The stored folder and its local place.
+struct Target {
+    to: PathBuf,
+    folder: String,
+    overwrite: bool,
+}
+
+impl Target {
+    fn of(&self, id: &str, has_attributes: bool) -> Result<Destination, TransferError> {
+        let mut destination = Destination::in_folder(&self.to, &self.folder, id, has_attributes)?;
+        (destination.may_replace, destination.takes_mode) = (self.overwrite, self.overwrite);
+        Ok(destination)
+    }
+
+    fn of_folder(&self, id: &str) -> Result<Destination, TransferError> {
+        if id == prefix_of(&self.folder) {
+            return Ok(Destination::base(&self.to, self.overwrite));
+        }
+        self.of(id.strip_suffix('/').unwrap_or(id), true)
+    }
+}
+
+impl Downloads {
+    /// Links come after all files, so that nothing is written through them. Folders get their attributes last, because each new
+    /// entry changes their time, and their mode may forbid it.
+    pub(super) async fn read_folder(&self, folder: &str, to: &Path) -> Result<ReadFiles, TransferError> {
+        let Entries {
+            files,
+            folders,
+            links,
+            size,
+        } = self.list(folder).await?;
+        if Destination::base(to, false).stdout().is_some() {
+            return Err(TransferError::Invalid(format!(
+                "{folder} is a folder, and cannot be written to the standard output"
+            )));
+        }
+        let total = files.len() + links.len();
+        self.transfer.start(size);
+        let target = Arc::new(Target {
+            to: to.to_owned(),
+            folder: folder.to_owned(),
+            overwrite: self.options.overwrite,
+        });
+        let shared = Arc::clone(&target);
+        let (folders, mut failures) = blocking(move || create_folders(&shared, folders)).await?;
+        // A stored file could have the name of an incomplete one. Random names cannot collide.
+        let may_resume = !files
+            .iter()
+            .any(|(id, _)| id.to_lowercase().contains(partial::PREFIX));
+        let reading = stream::iter(files).map(|(id, has_attributes)| {
+            let destination = target.of(&id, has_attributes);
+            async move {
+                let read = async {
+                    let mut destination = destination?;
+                    destination.may_resume = may_resume;
+                    let found = self.transfer.file(&id).await?;
+                    let found = found.filter(|file| Kind::of(file.attributes.as_ref()) == Kind::File);
+                    let found = found.ok_or_else(|| {
+                        TransferError::NotFound("it was deleted in the meantime".to_owned())
+                    })?;
+                    self.read(found, destination).await
+                };
+                read.await.err().map(|error| (id, error))
+            }
+        });
+        failures.extend(
+            reading
+                .buffer_unordered(DOWNLOADS)
+                .filter_map(future::ready)
+                .collect::<Failures>()
+                .await,
+        );
+        failures.extend(blocking(move || finish(&target, links, folders)).await?);
+        if !failures.is_empty() {
+            return Err(TransferError::Incomplete {
+                total: total.max(failures.len()),
+                failures,
+            });
+        }
+        Ok(ReadFiles {
+            path: to.to_owned(),
+            files: total,
+            size,
+            is_stdout: false,
+        })
+    }
+
+    async fn list(&self, folder: &str) -> Result<Entries, TransferError> {
+        let mut entries = Entries::default();
+        let add = |FileSummary {
+                       file_id,
+                       file_size,
+                       attributes,
+                       ..
+                   }| {
+            entries.size = entries.size.saturating_add(file_size.unsigned_abs());
+            match (Kind::of(attributes.as_ref()), attributes) {
+                (Kind::Folder, Some(attributes)) => entries.folders.push((file_id, attributes)),
+                (Kind::Link, Some(attributes)) => entries.links.push((file_id, attributes)),
+                (_, attributes) => entries.files.push((file_id, attributes.is_some())),
+            }
+            true
+        };
+        self.transfer.visit(all_below(&prefix_of(folder)), add).await?;
+        if entries.files.is_empty() && entries.folders.is_empty() && entries.links.is_empty() {
+            return Err(TransferError::NotFound(format!(
+                "there is no file or folder {folder}"
+            )));
+        }
+        Ok(entries)
+    }
+}
+
+/// Returns the folders that exist now, and the failures of the others.
+fn create_folders(
+    target: &Target,
+    folders: Vec<(String, FileAttributes)>,
+) -> (Vec<(String, Destination, FileAttributes)>, Failures) {
+    let (mut created, mut failures) = (Vec::new(), Vec::new());
+    for (id, attributes) in folders {
+        match target
+            .of_folder(&id)
+            .and_then(|destination| destination.create_folder(&attributes))
+        {
+            Ok(destination) => created.push((id, destination, attributes)),
+            Err(error) => failures.push((id, error)),
+        }
+    }
+    (created, failures)
+}
+
+fn finish(
+    target: &Target,
+    links: Vec<(String, FileAttributes)>,
+    folders: Vec<(String, Destination, FileAttributes)>,
+) -> Failures {
+    let links = links.into_iter().map(|(id, attributes)| {
+        let created = target
+            .of(&id, true)
+            .and_then(|destination| destination.create_link(&attributes));
+        (id, created)
+    });
+    let folders = folders
+        .into_iter()
+        .rev()
+        .map(|(id, destination, attributes)| (id, destination.finish_folder(&attributes)));
+    links
+        .chain(folders)
+        .filter_map(|(id, result)| Some((id, result.err()?)))
+        .collect()
+}

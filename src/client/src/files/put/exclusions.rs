@@ -1,0 +1,99 @@
+//! Patterns of paths that are neither stored nor deleted.
+
+use glob::{MatchOptions, Pattern};
+
+use crate::TransferError;
+
+const OPTIONS: MatchOptions = MatchOptions {
+    case_sensitive: true,
+    require_literal_separator: true,
+    require_literal_leading_dot: false,
+};
+
+/// Patterns as in rsync: `*.tmp` and `build/cache` match at any depth, `/notes` only at the top, and `cache/` only folders. `**`
+/// stands for any number of folders. Everything in an excluded folder is excluded too.
+#[derive(Debug, Clone, Default)]
+pub struct Exclusions(Vec<Rule>);
+
+#[derive(Debug, Clone)]
+struct Rule {
+    pattern: Pattern,
+    only_folders: bool,
+}
+
+impl Exclusions {
+    /// Parses patterns.
+    ///
+    /// # Errors
+    /// `Invalid`.
+    pub fn new(patterns: impl IntoIterator<Item: AsRef<str>>) -> Result<Self, TransferError> {
+        let parse = |text: &str| {
+            let path = text.trim_end_matches('/');
+            let anchored = match path.strip_prefix('/').or(path.strip_prefix("./")) {
+                Some(path) => path.to_owned(),
+                None => format!("**/{path}"),
+            };
+            let invalid =
+                |problem: &str| TransferError::Invalid(format!("the pattern {text:?} is invalid: {problem}"));
+            if path.is_empty() {
+                return Err(invalid("it has no name"));
+            }
+            Ok(Rule {
+                pattern: Pattern::new(&anchored).map_err(|error| invalid(error.msg))?,
+                only_folders: text.ends_with('/'),
+            })
+        };
+        patterns
+            .into_iter()
+            .map(|text| parse(text.as_ref()))
+            .collect::<Result<_, _>>()
+            .map(Self)
+    }
+
+    /// Returns true if a path is excluded. It is relative to the stored folder, and ends with a slash if it is a folder.
+    pub fn contains(&self, path: &str) -> bool {
+        let folders = path.match_indices('/').map(|(slash, _)| (&path[..slash], true));
+        let file = (!path.ends_with('/') && !path.is_empty()).then_some((path, false));
+        folders.chain(file).any(|(path, is_folder)| {
+            let mut rules = self.0.iter().filter(|rule| is_folder || !rule.only_folders);
+            rules.any(|rule| rule.pattern.matches_with(path, OPTIONS))
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Exclusions;
+
+    #[test]
+    fn patterns_match_as_in_rsync() {
+        for (pattern, excluded, kept) in [
+            (
+                "*.tmp",
+                &["a.tmp", "d/.b.tmp", "x.tmp/y"][..],
+                &["a.tmp2", "tmp", ""][..],
+            ),
+            ("/notes", &["notes", "notes/", "notes/a"], &["d/notes"]),
+            (
+                "cache/",
+                &["cache/", "d/cache/x"],
+                &["cache", "d/cache", "mycache/"],
+            ),
+            (
+                "build/*.o",
+                &["build/a.o", "d/build/a.o"],
+                &["build/d/a.o", "a.o"],
+            ),
+            (".git/**", &[".git/a", "d/.git/a/b"], &[".gitignore"]),
+        ] {
+            let exclusions = Exclusions::new([pattern]).unwrap();
+            assert!(excluded.iter().all(|path| exclusions.contains(path)), "{pattern}");
+            assert!(!kept.iter().any(|path| exclusions.contains(path)), "{pattern}");
+        }
+        assert!(
+            ["[", "/", ""]
+                .iter()
+                .all(|pattern| Exclusions::new([pattern]).is_err())
+        );
+    }
+}

@@ -1,0 +1,264 @@
+//! Begins and commits uploads, many with one request.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+use zephyrfs_proto::coordinator::{
+    AbortUploadRequest, BeginUploadsRequest, BeginUploadsResponse, ChunkTargets, CommitUploadsRequest,
+    CommitUploadsResponse, NewUpload, Refusal, UploadChunk, UploadCommit, UploadLimits,
+};
+
+use super::Uploads;
+use super::content::HashedFile;
+use crate::calls::post;
+use crate::files::Outcome;
+use crate::files::transfer::Transfer;
+use crate::{ApiResponse, ClientError, Request, RetrySafety, StatusCode, TransferError};
+
+pub(super) const RETRY_DELAY: Duration = Duration::from_millis(500);
+
+/// A request has about this many bytes at most, unless it is for a single file.
+const REQUEST_BYTES: usize = 512 << 10;
+
+/// Number of nodes that a request may avoid.
+const MAX_AVOIDED: usize = 100;
+
+/// Bytes of a chunk in a request, and of a file without its texts.
+const CHUNK_BYTES: usize = 120;
+const FILE_BYTES: usize = 400;
+
+/// The nodes for the chunks of a file.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Plan {
+    pub(super) upload_id: String,
+    /// Number of nodes that must have each chunk.
+    pub(super) copies: usize,
+    pub(super) chunks: Vec<ChunkTargets>,
+    /// Addresses by the id of the node.
+    pub(super) addresses: Arc<HashMap<String, String>>,
+}
+
+/// Returns the limits of uploads, optionally for one file; `None` if the cluster has no uploads yet.
+pub(super) async fn limits(
+    transfer: &Transfer,
+    id: Option<&str>,
+) -> Result<Option<UploadLimits>, ClientError> {
+    let request = Request::get(["uploads", "limits"]);
+    match transfer
+        .look_up(
+            &id.into_iter()
+                .fold(request, |request, id| request.query("id", id)),
+        )
+        .await
+    {
+        Err(ClientError::Rejected {
+            status: StatusCode::CONFLICT,
+            ..
+        }) => Ok(None),
+        limits => limits,
+    }
+}
+
+/// Result of a commit. The upload can be continued after `Lacking`.
+pub(super) enum Commit {
+    Done(Outcome),
+    Lacking(String),
+}
+
+impl Uploads {
+    /// Returns the number of files at the start of a list that fit in one request; at least one.
+    pub(super) fn fitting<'f>(&self, files: impl Iterator<Item = &'f HashedFile>) -> usize {
+        let max_bytes =
+            REQUEST_BYTES.min((self.limits.max_chunks.unsigned_abs() as usize).saturating_mul(CHUNK_BYTES));
+        let mut bytes = 0;
+        let fits = |file: &&HashedFile| {
+            let target = file
+                .attributes
+                .as_ref()
+                .map_or(0, |attributes| attributes.link_target.len());
+            bytes +=
+                FILE_BYTES + 2 * (file.id.len() + file.name.len() + target) + file.chunks.len() * CHUNK_BYTES;
+            bytes <= max_bytes
+        };
+        files
+            .take(self.limits.max_files.unsigned_abs() as usize)
+            .take_while(fits)
+            .count()
+            .max(1)
+    }
+
+    /// Begins or continues uploads.
+    pub(super) async fn begin(
+        &self,
+        files: &[&HashedFile],
+        avoid: &[String],
+    ) -> Vec<Result<Plan, TransferError>> {
+        let request = |positions: &[usize]| {
+            let uploads = positions.iter().map(|at| self.describe(files[*at])).collect();
+            let avoid_nodes = avoid.iter().take(MAX_AVOIDED).cloned().collect();
+            post(
+                &["uploads"],
+                &BeginUploadsRequest { uploads, avoid_nodes },
+                RetrySafety::Idempotent,
+            )
+        };
+        let read = |response: &ApiResponse| {
+            let BeginUploadsResponse { results, nodes } = response.read()?;
+            let addresses: Arc<HashMap<_, _>> = Arc::new(
+                nodes
+                    .into_iter()
+                    .map(|node| (node.node_id, node.address))
+                    .collect(),
+            );
+            let plans = results.into_iter().map(|result| match result.refusal {
+                Some(refusal) => Err(refusal),
+                None => Ok(Plan {
+                    upload_id: result.upload_id,
+                    copies: (result.copies as usize).max(1),
+                    chunks: result.chunks,
+                    addresses: Arc::clone(&addresses),
+                }),
+            });
+            Ok(plans.collect())
+        };
+        self.ask_for_each(files.len(), request, read).await
+    }
+
+    pub(super) async fn begin_alone(
+        &self,
+        file: &HashedFile,
+        avoid: &[String],
+    ) -> Result<Plan, TransferError> {
+        self.begin(&[file], avoid)
+            .await
+            .pop()
+            .unwrap_or(Err(TransferError::Aborted))
+    }
+
+    fn describe(&self, file: &HashedFile) -> NewUpload {
+        let chunks = file.chunks.iter().map(|chunk| UploadChunk {
+            hash: chunk.hash.to_string(),
+            size: chunk.size.cast_signed(),
+        });
+        NewUpload {
+            file_id: file.id.clone(),
+            file_name: file.name.clone(),
+            file_size: file.size.cast_signed(),
+            file_hash: file.hash.clone(),
+            chunks: chunks.collect(),
+            attributes: file.attributes.clone(),
+            copies: self.copies,
+            replaces: None,
+        }
+    }
+
+    /// Commits uploads, each given with its id.
+    pub(super) async fn commit(&self, files: &[(&HashedFile, &str)]) -> Vec<Result<Commit, TransferError>> {
+        let request = |positions: &[usize]| {
+            let uploads = positions.iter().map(|at| UploadCommit {
+                file_id: files[*at].0.id.clone(),
+                upload_id: files[*at].1.to_owned(),
+                copies: self.copies,
+                replaces: None,
+            });
+            post(
+                &["uploads", "commit"],
+                &CommitUploadsRequest {
+                    uploads: uploads.collect(),
+                },
+                self.transfer.new_key(),
+            )
+        };
+        let read = |response: &ApiResponse| {
+            let results = response.read::<CommitUploadsResponse>()?.results.into_iter();
+            let commits = results.map(|result| match result.refusal {
+                None => Ok(Commit::Done(Outcome::named(&result.outcome))),
+                Some(refusal) if matches!(refusal.error.as_str(), "too few copies" | "upload not found") => {
+                    Ok(Commit::Lacking(refusal.details))
+                }
+                Some(refusal) => Err(refusal),
+            });
+            Ok(commits.collect())
+        };
+        self.ask_for_each(files.len(), request, read).await
+    }
+
+    /// Ends an upload that no later command can continue. If that fails, it expires.
+    pub(super) async fn abort(&self, file: &HashedFile, upload_id: String) {
+        let body = AbortUploadRequest {
+            file_id: file.id.clone(),
+            upload_id,
+        };
+        let aborting = async {
+            self.transfer
+                .ask(&post(&["uploads", "abort"], &body, RetrySafety::Idempotent)?)
+                .await
+        };
+        if let Err(error) = aborting.await {
+            tracing::debug!(%error, file_id = file.id, "Cannot abort an upload");
+        }
+    }
+
+    /// Sends a request for a number of files, and repeats it for those with a temporary refusal.
+    async fn ask_for_each<T>(
+        &self,
+        count: usize,
+        request: impl Fn(&[usize]) -> Result<Request<'static>, ClientError>,
+        read: impl Fn(&ApiResponse) -> Result<Vec<Result<T, Refusal>>, ClientError>,
+    ) -> Vec<Result<T, TransferError>> {
+        let until = Instant::now() + self.transfer.files.timeout;
+        let (mut left, mut done): (Vec<usize>, Vec<_>) = ((0..count).collect(), Vec::new());
+        while !left.is_empty() {
+            let asking = async {
+                let request = request(&left)?;
+                let response = self.transfer.ask(&request).await?;
+                match read(&response)? {
+                    results if results.len() == left.len() => Ok(results),
+                    results => Err(ClientError::InvalidResponse {
+                        url: response.url().to_owned(),
+                        problem: format!("{} results for {} files", results.len(), left.len()),
+                    }),
+                }
+            };
+            let results = match asking.await {
+                Ok(results) => results,
+                Err(error) => {
+                    done.extend(left.into_iter().map(|at| (at, Err(error.duplicate().into()))));
+                    break;
+                }
+            };
+            for (at, result) in std::mem::take(&mut left).into_iter().zip(results) {
+                match result {
+                    Err(refusal) if refusal.is_temporary && Instant::now() < until => left.push(at),
+                    result => done.push((at, result.map_err(refused))),
+                }
+            }
+            if !left.is_empty() {
+                sleep(RETRY_DELAY).await;
+            }
+        }
+        done.sort_by_key(|(at, _)| *at);
+        done.into_iter().map(|(_, result)| result).collect()
+    }
+}
+
+fn refused(
+    Refusal {
+        error,
+        details,
+        is_temporary,
+        ..
+    }: Refusal,
+) -> TransferError {
+    match error.as_str() {
+        "unknown outcome" => ClientError::UnknownOutcome {
+            attempts: details,
+            retry_safety: RetrySafety::Idempotent,
+        }
+        .into(),
+        _ if is_temporary => ClientError::Unavailable { attempts: details }.into(),
+        _ => TransferError::Rejected(details),
+    }
+}

@@ -1,0 +1,94 @@
+//! Limits the chunks in transit.
+
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::Instant;
+
+use super::TransferError;
+
+/// Chunks that are sent, read or confirmed at the same time.
+const CHUNKS: usize = 48;
+
+/// Bytes in transit at first, and at most. The maximum limits the memory.
+const FIRST_BYTES: u32 = 1 << 20;
+const MAX_BYTES: u32 = 24 << 20;
+
+/// Larger chunks are transferred in parts, and need no more memory than this.
+pub(super) const IN_MEMORY: u32 = 8 << 20;
+
+/// The window grows with each chunk that is transferred quickly. On a slow line, many parallel transfers would only starve each
+/// other, and an interruption would waste them all.
+#[derive(Debug)]
+pub(super) struct Window {
+    chunks: Semaphore,
+    bytes: Semaphore,
+    size: AtomicU32,
+}
+
+/// A part of the window.
+pub(super) struct Share<'w> {
+    window: &'w Window,
+    permit: SemaphorePermit<'w>,
+    began: Instant,
+}
+
+impl Window {
+    pub(super) const fn new() -> Self {
+        Self {
+            chunks: Semaphore::const_new(CHUNKS),
+            bytes: Semaphore::const_new(FIRST_BYTES as usize),
+            size: AtomicU32::new(FIRST_BYTES),
+        }
+    }
+
+    /// Waits until a further chunk may be worked on.
+    pub(super) async fn slot(&self) -> Result<SemaphorePermit<'_>, TransferError> {
+        self.chunks
+            .acquire()
+            .await
+            .map_err(|_closed| TransferError::Aborted)
+    }
+
+    /// Waits until the content of a chunk may be transferred.
+    pub(super) async fn share(&self, size: u64) -> Result<Share<'_>, TransferError> {
+        let wanted = u32::try_from(size).unwrap_or(IN_MEMORY).min(IN_MEMORY);
+        let take = async |bytes| {
+            self.bytes
+                .acquire_many(bytes)
+                .await
+                .map_err(|_closed| TransferError::Aborted)
+        };
+        loop {
+            // A chunk that is larger than the window travels alone.
+            let bytes = wanted.min(self.size.load(Ordering::Relaxed));
+            let permit = take(bytes).await?;
+            if bytes == wanted.min(self.size.load(Ordering::Relaxed)) {
+                return Ok(Share {
+                    window: self,
+                    permit,
+                    began: Instant::now(),
+                });
+            }
+        }
+    }
+}
+
+impl Share<'_> {
+    /// Records that the chunk has arrived.
+    pub(super) fn finish(self) {
+        let bytes = u32::try_from(self.permit.num_permits()).unwrap_or_default();
+        let quick = Duration::from_millis(if bytes >= 128 << 10 { 5_000 } else { 500 });
+        let grow = |size: u32| Some(size + bytes).filter(|size| *size <= MAX_BYTES);
+        if self.began.elapsed() < quick
+            && self
+                .window
+                .size
+                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, grow)
+                .is_ok()
+        {
+            self.window.bytes.add_permits(bytes as usize);
+        }
+    }
+}
