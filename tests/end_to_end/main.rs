@@ -28,4 +28,5 @@ mod status_page;
 mod stop_signals;
 mod stored_files;
 mod tasks;
+mod uploads;
 mod watch;

@@ -87,6 +87,15 @@ impl TestStore {
         &self.address
     }
 
+    /// Returns the socket address of the node, which differs from its URL if it advertises another one.
+    pub async fn listening(&self) -> String {
+        let ready = until("the storage node listens", async || {
+            self.process.log.events("Storage node ready").pop()
+        })
+        .await;
+        ready["address"].as_str().unwrap_or_default().to_owned()
+    }
+
     /// Returns the directory of a disk.
     pub fn disk(&self, number: usize) -> PathBuf {
         disk_path(self.data.path(), number)

@@ -10,7 +10,7 @@ use zephyrfs_tests::ProcessOutput;
 use super::{StorageNetwork, chunk_ids};
 
 impl StorageNetwork {
-    async fn get_to(&self, id: &str, to: &str, options: &[&str], code: i32) -> ProcessOutput {
+    pub(super) async fn get_to(&self, id: &str, to: &str, options: &[&str], code: i32) -> ProcessOutput {
         let to = self.path(to).display().to_string();
         let read = self
             .run(&[&["file", "get", id, "--to", &to], options].concat())
@@ -19,7 +19,7 @@ impl StorageNetwork {
         read
     }
 
-    fn read(&self, name: &str) -> Vec<u8> {
+    pub(super) fn read(&self, name: &str) -> Vec<u8> {
         fs::read(self.path(name)).unwrap()
     }
 }
@@ -56,8 +56,11 @@ async fn folder_replaces_local_files_only_on_request_and_follows_no_link() {
     let mine = network.create("x", 5);
     symlink("..", network.path("links/sub")).unwrap();
     symlink("../x", network.path("links/video.part")).unwrap();
-    network.get_to("d", "links", &["--overwrite"], 1).await;
-    assert_eq!(network.read("x"), mine);
+    for (options, code) in [(&[][..], 1), (&["--overwrite"], 0)] {
+        network.get_to("d", "links", options, code).await;
+        assert_eq!(network.read("x"), mine);
+    }
+    assert_eq!(network.read("links/sub/x"), files[2].1);
     network.end().await;
 }
 

@@ -2,11 +2,15 @@
 
 mod access;
 mod chaos;
+mod daily_use;
 mod disks;
 mod downloads;
 mod nodes;
+mod released_client;
+mod slow_networks;
 mod stories;
 mod transfers;
+mod trees;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -32,10 +36,18 @@ struct StorageNetwork {
 
 impl StorageNetwork {
     async fn start(stores: usize) -> Self {
+        Self::start_with(stores, &[]).await
+    }
+
+    async fn start_with(stores: usize, arguments: &[&str]) -> Self {
         let settings = TempDir::new().unwrap();
         let config = settings.path().join("config.yaml");
         fs::write(&config, SETTINGS).unwrap();
-        let coordinator = TestNode::start_with(&[], &["--config", &config.display().to_string()]).await;
+        let coordinator = TestNode::start_with(
+            &[],
+            &[&["--config", &config.display().to_string()], arguments].concat(),
+        )
+        .await;
         let mut network = Self {
             coordinator,
             stores: Vec::new(),

@@ -161,6 +161,7 @@ impl Processes {
             ("gc_grace", policy.gc_grace),
             ("trim_after", policy.trim_after),
             ("quarantine", policy.quarantine),
+            ("upload_timeout", policy.upload_timeout),
         ];
         let times = times.map(|(key, time)| format!("coordinator.{key}={}ms", time.as_millis()));
         let factor = format!("coordinator.replication_factor={}", policy.replication_factor);

@@ -1,16 +1,18 @@
-//! Users who store, read and delete files.
+//! Users who store, read, delete and restore files.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::join_all;
 use rand::RngExt as _;
 use rand::seq::{IndexedRandom as _, IteratorRandom as _};
+use serde_json::json;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 use zephyrfs_client::{ClientError, Request, RetrySafety, StatusCode};
 
 use super::ledger::Version;
-use super::{CHUNK, Dice, Finding, Kind, Property, Story, TIMEOUT, World};
+use super::recovery::text;
+use super::{CHUNK, Dice, Finding, Kind, Property, Story, TIMEOUT, World, hash};
 
 /// An upload that takes more heartbeat intervals is killed.
 const MAX_UPLOAD: u32 = 200;
@@ -65,6 +67,7 @@ impl<W: World> Story<'_, W> {
         let (id, contents) = match (kind, idle, earlier) {
             (Kind::Get, Some(id), _) => return self.check_readable(&id).await.map(|()| true),
             (Kind::Delete, Some(id), _) => return Ok(self.delete(&id).await.is_ok()),
+            (Kind::Undelete, ..) => return Ok(self.undelete(dice).await.unwrap_or_default()),
             (Kind::Replace, Some(id), _) => (id, vec![fresh]),
             (Kind::InterruptedPut, Some(id), _) if dice.random() => (id, vec![fresh]),
             (Kind::Put | Kind::InterruptedPut | Kind::AbandonedPut, ..) => (new, vec![fresh]),
@@ -162,6 +165,47 @@ impl<W: World> Story<'_, W> {
             }) => Ok(()),
             Err(error) => Err(error),
         }
+    }
+
+    /// Returns false if no version can be restored.
+    async fn undelete(&mut self, dice: &mut Dice) -> Result<bool, ClientError> {
+        let listed = self.list("deleted-files").await?;
+        let is_idle = |id: &str| {
+            self.clients
+                .busy
+                .get(id)
+                .is_some_and(|until| *until <= Instant::now())
+        };
+        let idle = listed
+            .iter()
+            .filter(|deleted| is_idle(text(&deleted["file"]["file_id"])));
+        let Some(deleted) = idle.choose(dice) else {
+            return Ok(false);
+        };
+        let id = text(&deleted["file"]["file_id"]);
+        let version = self
+            .clients
+            .history
+            .iter()
+            .find(|version| deleted["file"]["file_hash"] == hash(&version.content));
+        let version = version.unwrap().clone();
+        self.note(format!("Undelete {id}"));
+        let is_restored = self
+            .order(
+                &["deleted-files", "restore"],
+                json!({"file_id": id, "version": deleted["version"]}),
+            )
+            .await;
+        self.clients
+            .busy
+            .insert(id.to_owned(), Instant::now() + self.beat * 3);
+        // An earlier state lists versions whose chunks were rightly deleted since then.
+        if self.was_restored() {
+            self.ledger.files.remove(id);
+        } else {
+            self.ledger.restore(id, version, is_restored);
+        }
+        Ok(is_restored)
     }
 
     /// Reads a file. No fault begins or ends in the meantime.

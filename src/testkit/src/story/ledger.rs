@@ -106,12 +106,27 @@ impl Ledger {
             .retain(|id, versions| earlier.files.get(id) == Some(versions));
     }
 
-    /// Returns the chunks of the files whose version is certain.
+    /// Records that a deleted version may be the file again. It must have kept its copies.
+    pub(super) fn restore(&mut self, id: &str, version: Version, is_certain: bool) {
+        for chunk in &version.chunks {
+            self.peak.entry(chunk.clone()).or_insert(1);
+        }
+        if is_certain {
+            self.files.insert(id.to_owned(), vec![version]);
+        } else if let Some(versions) = self.files.get_mut(id) {
+            versions.push(version);
+        }
+    }
+
+    /// Returns the files whose version is certain, each with each of its chunks.
+    pub(super) fn needs(&self) -> impl Iterator<Item = (&String, &String)> {
+        let certain = self.files.iter().filter(|(_, versions)| versions.len() == 1);
+        certain.flat_map(|(id, versions)| versions[0].chunks.iter().map(move |chunk| (id, chunk)))
+    }
+
+    /// Returns the chunks of those files.
     pub(super) fn needed(&self) -> impl Iterator<Item = &String> {
-        self.files
-            .values()
-            .filter(|versions| versions.len() == 1)
-            .flat_map(|versions| &versions[0].chunks)
+        self.needs().map(|(_, chunk)| chunk)
     }
 
     /// Checks that the product destroyed nothing. `factor` is the lowest replication factor so far. Damage within the last

@@ -3,6 +3,7 @@
 mod clients;
 mod ledger;
 mod plan;
+mod policies;
 mod recovery;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -254,6 +255,15 @@ impl<W: World> Story<'_, W> {
         !self.plan.is_foreign && self.report.happened.iter().all(is_expected)
     }
 
+    /// Returns true if the coordinator has returned, or will return, to an earlier state.
+    fn was_restored(&self) -> bool {
+        self.report
+            .happened
+            .range(Kind::EmptyState..=Kind::Rollback)
+            .next()
+            .is_some()
+    }
+
     /// Checks that `status` names a fault that is about to end. Overlapping faults could hide it, so they are skipped.
     async fn check_noticed(&self, kind: Kind, node: usize) -> Result<(), Finding> {
         let (problem, beats) = match kind {
@@ -332,6 +342,7 @@ impl<W: World> Story<'_, W> {
                 self.world.set_factor(factor).await;
                 true
             }
+            Kind::ChangePolicy => self.change_policy(dice).await,
             _ if kind.is_action() => self.begin_client(kind, dice).await?,
             _ => self.begin_fault(kind, node, lasts, dice).await,
         })

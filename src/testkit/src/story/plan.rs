@@ -76,6 +76,8 @@ pub enum Kind {
     Replace,
     /// A file is deleted
     Delete,
+    /// A deleted or replaced file is restored
+    Undelete,
     /// Earlier content is stored again
     PutAgain,
     /// A new file shares chunks with another one
@@ -96,6 +98,8 @@ pub enum Kind {
     Maintenance,
     /// The replication factor changes
     ChangeFactor,
+    /// A policy for some files is set or removed
+    ChangePolicy,
     /// An operator keeps unknown chunks
     Keep,
     /// An operator approves the deletion of unknown chunks
@@ -232,6 +236,7 @@ impl Plan {
             node_inactive_after: beat * 6,
             repair_delay_last: beat * 6,
             quarantine: beat * 12,
+            upload_timeout: beat * 12,
             ..Policy::default()
         };
         if self.has_default_delays {

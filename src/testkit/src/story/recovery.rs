@@ -10,6 +10,7 @@ use zephyrfs_client::{ClientError, Request};
 use zephyrfs_core::row::TaskReason;
 
 use super::ledger::count_copies;
+use super::policies::MAX_COPIES;
 use super::{Dice, Finding, Kind, Property, SCRUB, Story, TIMEOUT, World};
 
 /// Time for restoring copies in addition to the configured delays, in heartbeat intervals. Repair after a dead node fits well.
@@ -31,11 +32,11 @@ impl From<ClientError> for Finding {
     }
 }
 
-fn text(value: &Value) -> &str {
+pub(super) fn text(value: &Value) -> &str {
     value.as_str().unwrap()
 }
 
-fn items(value: &Value) -> &[Value] {
+pub(super) fn items(value: &Value) -> &[Value] {
     value.as_array().unwrap()
 }
 
@@ -47,7 +48,11 @@ impl<W: World> Story<'_, W> {
             self.eventually(self.beat * 8, Self::check_unknown_chunks).await?;
         }
         let scrubbed = Instant::now() + self.beat * SCRUB;
-        while self.in_service().len() < self.factor() {
+        if self.has_only(Kind::Put) {
+            self.check_files_are_complete().await?;
+        }
+        let has_policies = self.report.happened.contains(&Kind::ChangePolicy);
+        while self.in_service().len() < if has_policies { MAX_COPIES } else { self.factor() } {
             self.world.begin(Kind::NewNode, 0, dice).await;
         }
         if !self.stranded.is_empty() {
@@ -159,6 +164,16 @@ impl<W: World> Story<'_, W> {
         }
     }
 
+    /// Checks that no interrupted upload has left a file that cannot be read.
+    async fn check_files_are_complete(&mut self) -> Result<(), Finding> {
+        for file in self.list("files").await? {
+            if let Err(error) = self.world.get(text(&file["file_id"]).to_owned()).await {
+                return Property::Readable.fails("an incomplete upload is a file", error);
+            }
+        }
+        Ok(())
+    }
+
     fn give_up_lost_files(&mut self) {
         let copies = count_copies(&self.world.truth());
         self.ledger
@@ -173,7 +188,7 @@ impl<W: World> Story<'_, W> {
             .collect()
     }
 
-    async fn list(&self, name: &str) -> Result<Vec<Value>, ClientError> {
+    pub(super) async fn list(&self, name: &str) -> Result<Vec<Value>, ClientError> {
         let page = self
             .world
             .operator()
@@ -193,27 +208,30 @@ impl<W: World> Story<'_, W> {
         Ok(())
     }
 
-    /// Returns the id of each chunk of the registered files, by its hash.
-    async fn registered_chunks(&self) -> Result<BTreeMap<String, String>, ClientError> {
-        let mut chunks = BTreeMap::new();
+    /// Returns the id and the wanted copies of each chunk of the registered files, by its hash.
+    async fn registered_chunks(&self) -> Result<BTreeMap<String, (String, usize)>, ClientError> {
+        let (mut chunks, demands) = (BTreeMap::new(), self.demands().await?);
         for file in self.list("files").await? {
-            let file = self.ask(&["files", text(&file["file_id"])]).await?;
-            chunks.extend(items(&file["file_info"]["chunks"]).iter().map(|chunk| {
-                (
-                    text(&chunk["hash"]).to_owned(),
-                    text(&chunk["chunk_id"]).to_owned(),
-                )
-            }));
+            let id = text(&file["file_id"]);
+            for chunk in items(&self.ask(&["files", id]).await?["file_info"]["chunks"]) {
+                let (chunk_id, wanted) = chunks.entry(text(&chunk["hash"]).to_owned()).or_default();
+                (*chunk_id, *wanted) = (text(&chunk["chunk_id"]).to_owned(), demands.of(id).max(*wanted));
+            }
         }
         Ok(chunks)
     }
 
     async fn check_redundancy(&mut self) -> Result<(), Finding> {
-        let copies = count_copies(&self.world.truth());
-        let lacking: Vec<_> = self
+        let (demands, copies) = (self.demands().await?, count_copies(&self.world.truth()));
+        let lacking: BTreeSet<_> = self
             .ledger
-            .needed()
-            .filter(|chunk| copies.get(*chunk).is_some_and(|copies| *copies < self.factor()))
+            .needs()
+            .filter(|(file, chunk)| {
+                copies
+                    .get(*chunk)
+                    .is_some_and(|copies| *copies < demands.of(file))
+            })
+            .map(|(_, chunk)| chunk)
             .collect();
         lacking.first().map_or(Ok(()), |chunk| {
             Property::Healing.fails(
@@ -284,6 +302,7 @@ impl<W: World> Story<'_, W> {
                 format!("{} are lost, but {pass}", lost.len()),
             );
         }
+        self.check_usage().await?;
         for file in self.list("fsck").await? {
             let Some(versions) = self.ledger.files.get(text(&file["file_id"])) else {
                 continue;
@@ -294,10 +313,12 @@ impl<W: World> Story<'_, W> {
                 .map(|chunk| holders(chunk).len())
                 .min()
                 .unwrap();
+            let is_short = |chunk: &String| holders(chunk).len() < chunks[chunk].1;
+            let lacks_copies = versions[0].chunks.iter().any(is_short);
             let is_true = match text(&file["health"]) {
-                "healthy" => fewest >= self.factor(),
+                "healthy" => !lacks_copies,
                 "degraded" | "unconfirmed" if is_in_doubt => fewest > 0,
-                "degraded" => (1..self.factor()).contains(&fewest),
+                "degraded" => fewest > 0 && lacks_copies,
                 "unavailable" | "lost" => fewest == 0,
                 _ => false,
             };
@@ -308,7 +329,7 @@ impl<W: World> Story<'_, W> {
                 );
             }
         }
-        for (chunk, id) in &chunks {
+        for (chunk, (id, _)) in &chunks {
             let explained = self.ask(&["chunks", id, "explain"]).await?;
             let counted = items(&explained["replicas"])
                 .iter()
@@ -331,14 +352,8 @@ impl<W: World> Story<'_, W> {
         }
         self.check_redundancy().await?;
         self.check_no_tasks().await?;
-        let was_restored = self
-            .report
-            .happened
-            .range(Kind::EmptyState..=Kind::Rollback)
-            .next()
-            .is_some();
         // Without inventories, nothing can find the chunks that an older state lacks, so their nodes are never drained.
-        let has_hidden_chunks = self.plan.is_foreign && was_restored;
+        let has_hidden_chunks = self.plan.is_foreign && self.was_restored();
         if let Some(node) = self
             .draining
             .iter()
@@ -365,14 +380,15 @@ impl<W: World> Story<'_, W> {
                 .copied()
                 .filter(|node| nodes[*node].chunks.contains(chunk))
                 .collect();
-            let symptom = if !registered.contains_key(chunk) {
+            let wanted = registered.get(chunk).map_or(0, |(_, wanted)| *wanted);
+            let symptom = if wanted == 0 {
                 if has_hidden_chunks {
                     continue;
                 }
                 "garbage is not freed"
-            } else if holders.len() > self.factor() {
+            } else if holders.len() > wanted {
                 "surplus copies stay"
-            } else if zones(&holders) < zones(&serving).min(self.factor()) {
+            } else if zones(&holders) < zones(&serving).min(wanted) {
                 "copies share a zone"
             } else {
                 continue;

@@ -67,16 +67,40 @@ fn random_stories_that_need_each_safeguard_keep_all_properties() {
     }
 }
 
+#[test]
+fn random_stories_with_undelete_and_policies_keep_all_properties() {
+    use Kind::{ChangePolicy, DeadNode, Delete, InterruptedPut, Replace, SharedChunks, Undelete};
+    let mut happened = BTreeSet::new();
+    for seed in 0..4 {
+        let kinds = [
+            ChangePolicy,
+            DeadNode,
+            Delete,
+            InterruptedPut,
+            Replace,
+            SharedChunks,
+            Undelete,
+        ];
+        let (report, _) = simulate(&Plan::random(seed, &kinds, EVENTS));
+        assert_eq!(report.finding, None, "seed {seed}");
+        happened.extend(report.happened);
+    }
+    assert!(happened.contains(&Undelete) && happened.contains(&ChangePolicy));
+}
+
 /// These found faults: a late registration, overwritten last copies, a truncated unknown chunk, a lost disk with new chunks,
 /// a cancelled deletion of a copy that never arrived, late heartbeats taken for lost disks, and forgotten copies and earlier contents
 /// on nodes without inventories.
 #[test]
 fn random_stories_that_once_failed_keep_all_properties() {
+    // Another list of kinds would give these seeds other events.
+    let mut kinds = Kind::all();
+    kinds.retain(|kind| !matches!(kind, Kind::Undelete | Kind::ChangePolicy));
     for seed in [
         293, 926, 1032, 828, 2417, 2567, 124, 312, 834, 2846, 34, 5859, 6913, 7626,
     ] {
         assert_eq!(
-            simulate(&Plan::random(seed, &Kind::all(), EVENTS)).0.finding,
+            simulate(&Plan::random(seed, &kinds, EVENTS)).0.finding,
             None,
             "seed {seed}"
         );

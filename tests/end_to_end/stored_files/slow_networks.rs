@@ -1,0 +1,104 @@
+//! Slow links, slow clients and hung nodes.
+
+use std::fs;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream};
+use zephyrfs_tests::{TestStore, until};
+
+use super::{StorageNetwork, chunk_ids, random};
+
+/// Passes on about 1 Mbit/s until either side closes.
+async fn trickle(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin) {
+    let mut part = vec![0; 12_500];
+    while let Ok(size @ 1..) = from.read(&mut part).await
+        && to.write_all(&part[..size]).await.is_ok()
+    {
+        tokio::time::sleep(Duration::from_micros(size as u64 * 8)).await;
+    }
+}
+
+impl StorageNetwork {
+    /// Adds a node that clients can only reach through the returned listener.
+    async fn add_store_behind_listener(&mut self) -> TcpListener {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = format!("http://{}", listener.local_addr().unwrap());
+        self.stores
+            .push(TestStore::start(&self.urls(), &["--advertise", &address]).await);
+        listener
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn chunk_may_take_longer_than_the_timeout_while_it_moves() {
+    let mut network = StorageNetwork::start(0).await;
+    let listener = network.add_store_behind_listener().await;
+    let listening = network.stores[0].listening().await;
+    tokio::spawn(async move {
+        while let Ok((client, _)) = listener.accept().await {
+            let (client, node) = (
+                client.into_split(),
+                TcpStream::connect(&listening).await.unwrap().into_split(),
+            );
+            tokio::spawn(trickle(client.0, node.1));
+            tokio::spawn(trickle(node.0, client.1));
+        }
+    });
+    let content = network.create("f", 800_000);
+    network.put("f", &["--durability", "1", "--timeout", "3s"]).await;
+    network.get_to("f", "copy", &["--timeout", "3s"], 0).await;
+    assert!(network.read("copy") == content);
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn hung_node_is_avoided_after_its_first_timeout() {
+    let mut network = StorageNetwork::start_with(2, &["--set", "coordinator.replication_factor=2"]).await;
+    let listener = network.add_store_behind_listener().await;
+    let held = Arc::new(Mutex::new(Vec::new()));
+    let connections = Arc::clone(&held);
+    tokio::spawn(async move {
+        while let Ok((connection, _)) = listener.accept().await {
+            connections.lock().push(connection);
+        }
+    });
+    fs::create_dir(network.path("d")).unwrap();
+    for number in 0..400 {
+        network.create(&format!("d/{number}"), 100);
+    }
+    assert_eq!(network.put("d", &["--timeout", "3s"]).await["new"], 400);
+    // It was selected for two thirds of the files.
+    let tried = held.lock().len();
+    assert!((1..150).contains(&tried), "{tried} connections");
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slow_uploads_block_no_other_client() {
+    let network = StorageNetwork::start(1).await;
+    let (socket, mut slow) = (network.stores[0].listening().await, Vec::new());
+    for _ in 0..40 {
+        let id = chunk_ids(&random(8), 8).remove(0);
+        let mut connection = TcpStream::connect(&socket).await.unwrap();
+        let start = format!("PUT /chunks/{id} HTTP/1.1\r\nHost: node\r\nContent-Length: 4000000\r\n\r\nx");
+        connection.write_all(start.as_bytes()).await.unwrap();
+        until("the node receives the upload", async || {
+            let head = network
+                .http()
+                .head(format!("http://{socket}/chunks/{id}"))
+                .send()
+                .await
+                .unwrap();
+            (head.headers()["received-bytes"] == "1").then_some(())
+        })
+        .await;
+        slow.push(connection);
+    }
+    let content = network.create("f", 1 << 20);
+    network.put("f", &["--durability", "1"]).await;
+    assert!(network.get("f").await == content);
+    network.end().await;
+}
