@@ -43,6 +43,7 @@ const KINDS: &str = "SELECT \
     (SELECT count(*) FROM requests), \
     (SELECT count(*) FROM tasks WHERE kind = 'replicate'), \
     (SELECT count(*) FROM tasks WHERE kind = 'delete'), \
+    (SELECT count(*) FROM policies), \
     (SELECT count(*) FROM tokens)";
 
 /// Sends a request that must succeed, and returns the answer.
@@ -119,6 +120,7 @@ async fn fill(rest: &Rest) {
     for file in ["first", "second", "third"] {
         upload(rest, file, &["shared".to_owned(), format!("{file}-1")]).await;
     }
+    fill_below_policy(rest).await;
     upload(rest, "deleted", &names("deleted", 3)).await;
     send(rest, "DELETE", "/files/deleted", json!({})).await;
     until("nodes have tasks of both kinds", async || {
@@ -132,6 +134,31 @@ async fn fill(rest: &Rest) {
         (has("replicate") && has("delete")).then_some(())
     })
     .await;
+}
+
+/// Creates a policy with a file, a deleted version, a link and an upload.
+async fn fill_below_policy(rest: &Rest) {
+    let policy = json!({"prefix": "kept-", "copies": 2, "keep_deleted": "30d", "quota": 1_000_000});
+    send(rest, "POST", "/policies", policy).await;
+    until("the policy is applied", async || {
+        (rest.get("/api/v1/policies").await.body["items"][0]["is_pending"] == false).then_some(())
+    })
+    .await;
+    for file in ["kept-file", "kept-deleted"] {
+        upload(rest, file, &["shared".to_owned(), format!("{file}-1")]).await;
+    }
+    send(rest, "DELETE", "/files/kept-deleted", json!({})).await;
+    let attributes = json!({"kind": "link", "mode": 0o777, "modified_at": 5, "modified_nanos": 6, "link_target": "kept-file"});
+    let uploads = ["kept-link", "kept-upload"]
+        .map(|id| json!({"file_id": id, "file_name": id, "attributes": attributes}));
+    let begun = send(rest, "POST", "/uploads", json!({"uploads": uploads})).await;
+    let commit =
+        json!({"uploads": [{"file_id": "kept-link", "upload_id": begun["results"][0]["upload_id"]}]});
+    assert_eq!(
+        send(rest, "POST", "/uploads/commit", commit).await["results"][0]["outcome"],
+        "new",
+        "{begun}"
+    );
 }
 
 fn signal(node: &TestNode, name: &str) {
@@ -163,6 +190,10 @@ async fn paths(rest: &Rest) -> Vec<String> {
     let others = [
         KEYED_PATH,
         "/tokens",
+        "/policies",
+        "/uploads",
+        "/deleted-files",
+        "/files/kept-link",
         "/nodes/active",
         "/network/stats",
         "/network/status",

@@ -52,8 +52,10 @@ fn permitted(operation: &str) -> &'static [&'static str] {
         "CheckStop",
     ];
     match operation {
-        "RegisterFile" | "RegisterFiles" => &["client", "n1", "operator"],
-        "DeleteFile" => &["client", "operator"],
+        "RegisterFile" | "RegisterFiles" | "BeginUploads" | "CommitUploads" | "AbortUpload" => {
+            &["client", "n1", "operator"]
+        }
+        "DeleteFile" | "RestoreFile" => &["client", "operator"],
         "RegisterNode"
         | "UnregisterNode"
         | "NodeHeartbeat"

@@ -123,6 +123,12 @@ async fn request_body_examples_are_valid_requests() {
         ("/api/v1/files", "post", "", 200),
         ("/api/v1/chunks/{id}/locations", "put", "report-0", 200),
         ("/api/v1/nodes/{id}/heartbeat", "post", "node-1", 200),
+        ("/api/v1/uploads", "post", "", 200),
+        ("/api/v1/uploads/commit", "post", "", 200),
+        // The ids of uploads and versions are made up.
+        ("/api/v1/uploads/abort", "post", "", 404),
+        ("/api/v1/deleted-files/restore", "post", "", 404),
+        ("/api/v1/policies", "post", "", 200),
         ("/api/v1/nodes/{id}/maintenance", "post", "node-1", 200),
         // No other node can store the copies of this one.
         ("/api/v1/nodes/{id}/drain", "post", "node-1", 409),
@@ -189,7 +195,7 @@ async fn common_parameters_and_headers_are_described() {
             }
         }
     }
-    assert_eq!(reads, 21);
+    assert_eq!(reads, 25);
     server.end().await;
 }
 

@@ -48,7 +48,7 @@ async fn file_is_registered_read_and_deleted() {
         rest,
         json!({
             "file_id": "f1", "file_name": "f1.bin", "file_size": 2_000, "file_hash": "hash of f1",
-            "owner_node_id": "owner", "created_at": created, "last_accessed": created,
+            "owner_node_id": "owner", "created_at": created, "last_accessed": created, "attributes": null,
         })
     );
 

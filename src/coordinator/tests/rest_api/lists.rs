@@ -51,6 +51,7 @@ async fn pages_cover_the_list_without_overlap() {
         "chunk_count",
         "owner_node_id",
         "created_at",
+        "attributes",
     ];
     assert_eq!(keys, expected.map(str::to_owned).into());
     server.end().await;

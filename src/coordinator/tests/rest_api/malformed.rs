@@ -154,11 +154,11 @@ async fn invalid_request_targets_are_rejected() {
         .get("/api/v1/nodes/%00")
         .await
         .assert_error(400, "node_id: must not contain control characters");
-    let long = "x".repeat(257);
+    let long = "x".repeat(2_049);
     server
         .get(&format!("/api/v1/files/{long}"))
         .await
-        .assert_error(400, "file_id: must be at most 256 bytes");
+        .assert_error(400, "file_id: must be at most 2048 bytes");
     let endless = "x".repeat(33_000);
     server
         .get(&format!("/api/v1/files/{endless}"))

@@ -185,6 +185,20 @@ async fn chunk_explanation_describes_copies_and_delays() {
     assert_eq!(of(&nodes[0])["node_status"], "inactive");
 
     assert_eq!(server.delete("/api/v1/files/f").await.status, 200);
+    let kept = server.get("/api/v1/why/chunk/c").await.body;
+    assert!(
+        text(&kept["summary"]).contains("of a deleted version of f"),
+        "{kept}"
+    );
+    let version = &server.get("/api/v1/deleted-files").await.body["items"][0]["version"];
+    let restore = json!({"file_id": "f", "version": version});
+    assert_eq!(
+        server.post("/api/v1/deleted-files/restore", restore).await.status,
+        200
+    );
+    let keep_none = json!({"prefix": "", "keep_deleted": "0s"});
+    assert_eq!(server.post("/api/v1/policies", keep_none).await.status, 200);
+    assert_eq!(server.delete("/api/v1/files/f").await.status, 200);
     let released = server.get("/api/v1/why/chunk/c").await.body;
     assert!(
         text(&released["summary"]).contains("no file contains it: its copies are deleted after"),

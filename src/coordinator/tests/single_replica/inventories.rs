@@ -6,7 +6,7 @@ use zephyrfs_coordinator::service::{
     ChunkDescription, InventoryResult, LocationUpdate, RequestContext, ServiceError,
 };
 use zephyrfs_core::Command;
-use zephyrfs_core::command::{DeleteCopies, TrimCopies, TrimPlan, UpdateCluster};
+use zephyrfs_core::command::{DeleteCopies, DeleteFile, TrimCopies, TrimPlan, UpdateCluster};
 use zephyrfs_core::engine::Engine as _;
 use zephyrfs_core::row::{DataSettings, TaskReason};
 use zephyrfs_core::units::{Millis, Timestamp};
@@ -134,10 +134,11 @@ async fn inventory_without_changes_is_not_recorded() {
     }
     replica.register_nodes(&["c"]).await;
     replica
-        .service
-        .delete_file("g".to_owned(), context())
-        .await
-        .unwrap();
+        .execute(Command::DeleteFile(DeleteFile {
+            file: "g".into(),
+            keep_for: Millis::new(0),
+        }))
+        .await;
     let copies = ["a", "b"].map(|node| ("z".into(), node.into()));
     replica
         .execute(Command::DeleteCopies(DeleteCopies {

@@ -112,6 +112,7 @@ mod tests {
     fn world_with_deleted_file() -> World {
         let mut world = World::with_nodes(["n1"]);
         world.supervise();
+        world.advance(Millis::new(1));
         world.apply(NewFile::new("f", ["a"]).on(["n1"])).unwrap();
         world.apply(locations("a", LocationChange::Add, ["n1"])).unwrap();
         world

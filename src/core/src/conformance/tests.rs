@@ -82,6 +82,15 @@ fn sequences_produce_every_response_and_rejection() {
         "TokenNotFound",
         "TooManyReplicas",
         "VerifiedDeletion",
+        "FilePromoted",
+        "FilesDiscarded",
+        "PoliciesChanged",
+        "PolicyNotFound",
+        "QuotaExceeded",
+        "QuotaPending",
+        "TooFewCopies",
+        "UploadBegun",
+        "UploadNotFound",
     ];
     let mut runner = TestRunner::deterministic();
     let mut seen: BTreeSet<String> = BTreeSet::new();

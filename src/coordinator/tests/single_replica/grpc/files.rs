@@ -116,7 +116,7 @@ async fn malformed_requests_name_the_field_and_change_nothing() {
     assert_invalid(client.register_file(negative).await, "chunks[1].size");
     let twice = file("f", vec![chunk("c", 0), chunk("d", 0)]);
     assert_invalid(client.register_file(twice).await, "chunks[1].index");
-    let long = file_info(&"f".repeat(257));
+    let long = file_info(&"f".repeat(2_049));
     assert_invalid(client.get_file_info(long).await, "file_id");
     let list = wire::ListFilesRequest {
         page_token: "?".to_owned(),

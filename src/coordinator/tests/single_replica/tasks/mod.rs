@@ -7,9 +7,11 @@ mod list;
 mod protocols;
 mod slots;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::Value;
+use zephyrfs_coordinator::jobs::{Job as _, Retention};
 use zephyrfs_coordinator::service::{
     ChunkLocation, FileRegistration, HeartbeatReport, LocationUpdate, LocationsQuery, NodeRemoval, PageQuery,
     Policy, Repair, RequestContext, TaskDetails, TaskListQuery,
@@ -58,6 +60,10 @@ impl Harness {
             left -= step;
             self.repair().await;
         }
+        Retention::new(Arc::clone(&self.replica.service))
+            .run(time)
+            .await
+            .unwrap();
     }
 
     /// Runs two rounds of repair as a leader that has led for this time.

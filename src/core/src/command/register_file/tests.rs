@@ -478,14 +478,6 @@ fn file_without_chunks_needs_no_node() {
 }
 
 #[test]
-fn number_of_loaded_chunks_is_bounded_for_a_large_file() {
-    let Command::RegisterFile(file) = NewFile::new("f", ["a"]).on(["n1"]).into() else {
-        panic!("not a file");
-    };
-    assert_eq!(file.reads().file_chunks, [("f".into(), crate::command::PAGE)]);
-}
-
-#[test]
 fn file_is_only_replaced_if_it_is_the_expected_version() {
     let mut world = World::with_nodes(["n1"]);
     let version = |hash: &str, replaces: Option<&str>| {
