@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use zephyrfs_cli::display;
 use zephyrfs_cli::table;
 use zephyrfs_core::id::NodeId;
-use zephyrfs_core::row::{FileRow, Row};
+use zephyrfs_core::row::{FileRow, PolicySettings, Row};
 
 /// Maximum number of names of each kind that are shown.
 const SHOWN: usize = 10;
@@ -18,6 +18,8 @@ pub(super) struct Difference {
     files: HashMap<[u8; 16], [u8; 8]>,
     nodes: BTreeSet<NodeId>,
     tokens: BTreeMap<String, String>,
+    /// Settings by prefix: those of the backup, and the newer ones.
+    policies: BTreeMap<String, [PolicySettings; 2]>,
     lost: Names,
     replaced: Names,
     new_nodes: Names,
@@ -35,8 +37,11 @@ impl Difference {
     /// Adds a row of the backup.
     pub(super) fn restored(&mut self, row: &Row) {
         match row {
-            Row::File(id, file) => {
+            Row::File(id, file) if id.is_current() => {
                 self.files.insert(hash(id.as_str()), content(file));
+            }
+            Row::Policy(prefix, policy) => {
+                self.policies.entry(prefix.clone()).or_default()[0] = policy.settings
             }
             Row::Node(id, _) => {
                 self.nodes.insert(id.clone());
@@ -51,11 +56,14 @@ impl Difference {
     /// Adds a row of the newer state.
     pub(super) fn current(&mut self, row: &Row) {
         match row {
-            Row::File(id, file) => match self.files.remove(&hash(id.as_str())) {
+            Row::File(id, file) if id.is_current() => match self.files.remove(&hash(id.as_str())) {
                 None => self.lost.add(id.as_str()),
                 Some(restored) if restored != content(file) => self.replaced.add(id.as_str()),
                 Some(_) => {}
             },
+            Row::Policy(prefix, policy) => {
+                self.policies.entry(prefix.clone()).or_default()[1] = policy.settings
+            }
             Row::Node(id, _) if !self.nodes.remove(id) => self.new_nodes.add(id.as_str()),
             Row::Token(id, token) if self.tokens.remove(id).is_none() => {
                 self.new_tokens.add(&token.name);
@@ -74,6 +82,14 @@ impl Difference {
         for node in &self.nodes {
             forgotten.add(node.as_str());
         }
+        let mut policies = Names::default();
+        for (prefix, _) in self
+            .policies
+            .iter()
+            .filter(|(_, [restored, newer])| restored != newer)
+        {
+            policies.add(if prefix.is_empty() { "/" } else { prefix });
+        }
         let deleted = Names {
             count: self.files.len(),
             first: Vec::new(),
@@ -82,6 +98,7 @@ impl Difference {
             ("Files lost", self.lost.render()),
             ("Files with previous content", self.replaced.render()),
             ("Deleted files that return", deleted.render()),
+            ("Policies that change", policies.render()),
             ("Storage nodes that must register again", self.new_nodes.render()),
             ("Forgotten storage nodes that return", forgotten.render()),
             ("Tokens that become invalid", self.new_tokens.render()),

@@ -149,7 +149,8 @@ fn doubt_about_newest(backups: &[StoredBackup]) -> Option<(&StoredBackup, String
     let (chosen, newest) = verified.next()?;
     // Without a description, only the size tells. A few files hardly show in it.
     let is_larger = |other: &&StoredBackup| {
-        other.description.is_none() && (newest.files == 0 || other.bytes / 2 > chosen.bytes)
+        other.description.is_none()
+            && (newest.files == 0 && other.bytes > chosen.bytes || other.bytes / 2 > chosen.bytes)
     };
     if let Some(other) = backups.iter().find(is_larger) {
         let reason = format!(
@@ -161,12 +162,14 @@ fn doubt_about_newest(backups: &[StoredBackup]) -> Option<(&StoredBackup, String
     let mut clusters = BTreeSet::from([&newest.cluster_id]);
     verified.find_map(|(backup, earlier)| {
         // A coordinator that lost its disk starts a new, empty cluster. A restored one has a new id too, but its files.
-        let reason = if clusters.insert(&earlier.cluster_id) && earlier.files > newest.files.saturating_mul(2)
-        {
+        let is_other = clusters.insert(&earlier.cluster_id);
+        let reason = if is_other && earlier.files > newest.files.saturating_mul(2) {
             format!(
                 "is from another cluster and has {} files instead of {}",
                 earlier.files, newest.files
             )
+        } else if is_other && newest.files == 0 {
+            "is from another cluster, and may have deleted files that can be restored".to_owned()
         } else if earlier.cluster_id == newest.cluster_id && earlier.index > newest.index {
             "contains later writes".to_owned()
         } else if newest.created_at().since(earlier.created_at()) < RIVAL_AGE
@@ -238,7 +241,14 @@ mod tests {
             assert_eq!(find(&backups, LATEST).is_err(), is_refused, "{newest:?}");
             assert!(find(&backups, &backups[0].name).is_ok());
         }
-        for (files, bytes, is_refused) in [(0, 100, true), (5, 300, true), (5, 150, false)] {
+        assert!(
+            find(
+                &[("empty", 0, 3, false), ("all deleted", 0, 50, false)].map(backup),
+                LATEST
+            )
+            .is_err()
+        );
+        for (files, bytes, is_refused) in [(0, 150, true), (0, 100, false), (5, 300, true), (5, 150, false)] {
             let mut backups = [("restarted", files, 3, false), ("a", 20, 50, false)].map(backup);
             (backups[0].bytes, backups[1].bytes, backups[1].description) = (100, bytes, None);
             assert_eq!(find(&backups, LATEST).is_err(), is_refused, "{files} {bytes}");
