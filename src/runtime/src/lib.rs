@@ -4,6 +4,7 @@ pub mod clock;
 pub mod duration;
 pub mod files;
 pub mod json_field;
+pub mod memory;
 pub mod panics;
 mod random;
 pub mod text;

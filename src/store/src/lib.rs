@@ -175,6 +175,7 @@ pub fn main() -> ExitCode {
         eprintln!("store: {error}");
         return ExitCode::FAILURE;
     }
+    zephyrfs_runtime::memory::avoid_huge_pages();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .max_blocking_threads(DISK_THREADS)
         .enable_all()
