@@ -49,7 +49,7 @@ impl WatcherState {
         let mut state = Self::default();
         for row in rows {
             match row {
-                Row::File(id, _) => {
+                Row::File(id, _) if id.is_current() => {
                     state.files.insert(id.clone());
                 }
                 Row::Chunk(id, chunk) => {

@@ -358,7 +358,7 @@ fn maintenance_says_that_it_ends_a_drain() {
 }
 
 #[test]
-fn slow_replacement_fails_if_its_chunks_were_collected_in_the_meantime() {
+fn slow_replacement_sends_its_chunks_again_if_they_were_collected_in_the_meantime() {
     in_virtual_time(async {
         let mut scene = Scene::of(2, 1, false).await;
         scene.put("f", 1).await;
@@ -368,23 +368,17 @@ fn slow_replacement_fails_if_its_chunks_were_collected_in_the_meantime() {
                 .await
                 .unwrap_err();
         }
-        // A second command takes over the temporary file, and is killed.
-        let mut second = scene.world.put("f".to_owned(), vec![2; CHUNK].into(), 1);
-        while scene.copies() < 3 {
-            tokio::time::timeout(Duration::from_millis(1), &mut second)
-                .await
-                .unwrap_err();
-        }
-        drop(second);
-        sleep(MINUTE * 5).await;
-        assert_eq!(scene.copies(), 2);
-        assert!(slow.await.unwrap_err().contains("was not replaced"));
-        assert_eq!(scene.world.get("f".to_owned()).await.unwrap().len(), CHUNK);
+        // The client is suspended until its upload has expired.
+        sleep(MINUTE * 10).await;
+        assert_eq!(scene.copies(), 1);
+        assert_ne!(scene.world.get("f".to_owned()).await.unwrap(), [1; CHUNK]);
+        slow.await.unwrap();
+        assert_eq!(scene.world.get("f".to_owned()).await.unwrap(), [1; CHUNK]);
     });
 }
 
 #[test]
-fn replacement_fails_if_its_chunks_were_lost_during_the_upload() {
+fn replacement_is_not_committed_with_chunks_that_were_lost_during_the_upload() {
     in_virtual_time(async {
         let mut scene = Scene::of(2, 1, false).await;
         scene.put("f", 1).await;
@@ -401,9 +395,12 @@ fn replacement_fails_if_its_chunks_were_lost_during_the_upload() {
         sleep(Duration::from_secs(1)).await;
         scene.suffer(Kind::ReplacedDisk, 1 - node, 1).await;
         let files = scene.get(&["fsck"]).await;
-        assert_eq!(files["items"][1]["health"], "lost", "{files}");
-        assert!(slow.await.unwrap_err().contains("unreadable"));
-        assert_ne!(scene.world.get("f".to_owned()).await.unwrap(), [1; CHUNK]);
+        assert_eq!(files["items"][0]["health"], "healthy", "{files}");
+        let is_replaced = slow.await.is_ok();
+        assert_eq!(
+            scene.world.get("f".to_owned()).await.unwrap() == [1; CHUNK],
+            is_replaced
+        );
     });
 }
 
