@@ -3,8 +3,10 @@
 use std::fs;
 use std::io::Write as _;
 use std::process::{Command, Stdio};
+use std::time::UNIX_EPOCH;
 
 use serde_json::{Value, json};
+use tempfile::TempDir;
 use zephyrfs_tests::{binary, until, until_ok};
 
 use super::{StorageNetwork, chunk_ids};
@@ -202,5 +204,116 @@ async fn file_that_is_too_large_is_refused_before_it_is_read() {
         ended.code != Some(0) && ended.stderr.contains("quota"),
         "{ended:?}"
     );
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn repeating_the_restore_of_a_folder_does_not_undo_it() {
+    let network = StorageNetwork::start(2).await;
+    network.ask("policy set / --keep-deleted 1h").await;
+    fs::create_dir(network.path("d")).unwrap();
+    let good = network.create("d/a", 10);
+    network.ask("file put @d").await;
+    // Times of files have whole seconds.
+    let created = network.ask("file show d/a").await["file_info"]["created_at"]
+        .as_u64()
+        .unwrap();
+    until("a second has passed", async || {
+        (UNIX_EPOCH.elapsed().unwrap().as_secs() > created).then_some(())
+    })
+    .await;
+    network.create("d/a", 11);
+    network.ask("file put @d").await;
+    for (options, replaced) in [
+        ("d --within 1h", 1),
+        ("d --within 1h", 0),
+        ("d", 0),
+        ("d/a --within 1h", 0),
+    ] {
+        assert_eq!(
+            network.ask(&format!("file restore {options} --overwrite")).await["replaced"],
+            replaced,
+            "{options}"
+        );
+        network.get_to("d/a", "copy", &[], 0).await;
+        assert!(network.read("copy") == good, "{options}");
+    }
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_name_becomes_a_file_and_a_folder() {
+    let network = StorageNetwork::start(2).await;
+    network.ask("policy set / --keep-deleted 1h").await;
+    fs::create_dir(network.path("d")).unwrap();
+    network.create("d/a", 10);
+    network.ask("file put @d").await;
+    let [file, folder] = ["d/a", "d"].map(|name| network.path(name).display().to_string());
+    for (path, to) in [
+        (&file, "d"),
+        (&file, "d/a/"),
+        (&file, "d/a/b/c"),
+        (&folder, "d/a/b/"),
+    ] {
+        let ended = network.run(&["file", "put", path, "--to", to]).await;
+        assert!(
+            ended.code == Some(2) && ended.stderr.contains("cannot have its name"),
+            "{to}: {ended:?}"
+        );
+    }
+    fs::remove_file(network.path("d/a")).unwrap();
+    fs::create_dir(network.path("d/a")).unwrap();
+    network.create("d/a/z", 10);
+    network.ask("file put @d --delete").await;
+    assert_eq!(network.ask("file restore d").await["skipped"], 1);
+    assert_eq!(network.run(&["file", "restore", "d/a"]).await.code, Some(2));
+    network.ask("file delete -r d").await;
+    network.ask("file restore d").await;
+    assert_eq!(network.ids().await, ["d/a/z"]);
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dry_run_of_a_backup_counts_current_files_and_names_changed_policies() {
+    let location = TempDir::new().unwrap();
+    let setting = format!("--set=backup.location={}", location.path().display());
+    let network = StorageNetwork::start_with(2, &[&setting]).await;
+    network.create("a", 10);
+    for command in [
+        "policy set / --keep-deleted 1h",
+        "file put @a --to d/",
+        "file delete d/a",
+        "backup create",
+    ] {
+        network.ask(command).await;
+    }
+    let name = network.ask(&format!("backup list {setting}")).await[0]["name"].clone();
+    for command in ["file restore d/a", "policy set d/ --copies 1", "backup create"] {
+        network.ask(command).await;
+    }
+    let ended = network
+        .run(&[
+            "backup",
+            "restore",
+            name.as_str().unwrap(),
+            "--dry-run",
+            "--against",
+            "latest",
+            &setting,
+        ])
+        .await;
+    let shown = ended
+        .stdout
+        .split_whitespace()
+        .collect::<Vec<_>>()
+        .join(" ")
+        .replace(':', "");
+    for line in [
+        "Files lost 1 d/a",
+        "Deleted files that return 0",
+        "Policies that change 1 d/",
+    ] {
+        assert!(shown.contains(line), "{ended:?}");
+    }
     network.end().await;
 }

@@ -140,18 +140,29 @@ impl FileAction {
             Self::Delete { id, write, .. } => {
                 let render =
                     |deleted: Success| display::outcome(deleted.message, || format!("{id} was deleted"));
-                if id.ends_with('/') && session.catalogue()?.list(&id, 0).await?.is_truncated {
-                    return Err(CliError::Local(format!(
-                        "{} is a folder; add -r to delete it",
-                        display::escaped(&id)
-                    )));
+                if id.ends_with('/') && is_folder(&id, session).await? {
+                    return Err(CliError::Local(needs_recursive(&id)));
                 }
-                session
+                let deleted = session
                     .delete(&["files", &id], write.retry_safety(), render)
-                    .await
+                    .await;
+                if matches!(deleted, Err(CliError::NotFound(_)))
+                    && matches!(is_folder(&format!("{id}/"), session).await, Ok(true))
+                {
+                    session.output.note(&needs_recursive(&id));
+                }
+                deleted
             }
         }
     }
+}
+
+async fn is_folder(prefix: &str, session: &Session<'_>) -> Result<bool, CliError> {
+    Ok(session.catalogue()?.list(prefix, 0).await?.is_truncated)
+}
+
+fn needs_recursive(id: &str) -> String {
+    format!("{} is a folder; add -r to delete it", display::escaped(id))
 }
 
 async fn restore(args: RestoreArgs, session: &mut Session<'_>) -> Result<(), CliError> {
@@ -165,7 +176,8 @@ async fn restore(args: RestoreArgs, session: &mut Session<'_>) -> Result<(), Cli
     let mut report = session.catalogue()?.restore(&args.id, &options).await?;
     if report.with(Outcome::Skipped).next().is_some() {
         report.notices.push(
-            "files that exist were skipped; add --overwrite to restore their earlier content".to_owned(),
+            "files whose names are in use were skipped; add --overwrite to restore their earlier content"
+                .to_owned(),
         );
     }
     report::print(session, report::RESTORE, &args.id, args.dry_run, report)

@@ -180,7 +180,8 @@ pub(super) fn fail(
     let (failed, mut first) = (failures.len(), None);
     for (name, error) in failures.into_iter().take(MAX_SHOWN) {
         let error = CliError::from(error);
-        if total > 1 || !error.to_string().contains(&display::escaped(&name)) {
+        // The caller prints the first one.
+        if first.is_some() || !error.to_string().contains(&display::escaped(&name)) {
             session.output.note(&format!("{}: {error}", display::text(&name)));
         }
         first.get_or_insert(error);

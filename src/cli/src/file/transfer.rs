@@ -118,7 +118,7 @@ pub(super) async fn put(args: PutArgs, session: &mut Session<'_>) -> Result<(), 
         );
     }
     if args.id.is_none() && args.to.is_none() && !args.dry_run {
-        // Nobody can guess these ids.
+        // The user cannot guess these ids.
         for (path, id) in report.hashed.clone() {
             let name = path.file_name().map_or_else(String::new, escape);
             report.notices.push(format!(

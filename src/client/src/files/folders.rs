@@ -9,12 +9,13 @@ use serde::de::IgnoredAny;
 use zephyrfs_proto::coordinator::{DeletedFile, FileSummary, RestoreFileRequest, RestoreFileResponse};
 
 use super::attributes::Kind;
+use super::clashes::{self, Taken};
 use super::{Files, Outcome, Report, Transfer, TransferError};
 use crate::calls::post;
 use crate::{ClientError, Request, StatusCode};
 
 /// Requests that run at the same time.
-const REQUESTS: usize = 32;
+pub(super) const REQUESTS: usize = 32;
 
 /// The content of a folder.
 #[derive(Debug, Default, Serialize)]
@@ -157,63 +158,83 @@ impl Files {
         Ok(report.sorted())
     }
 
-    /// Restores a deleted or replaced file, or those of a folder. What a restored file replaces can be restored in turn.
+    /// Restores a deleted or replaced file, or those of a folder. What a restored file replaces can be restored in turn. For a
+    /// folder, or with `since`, repeating the call does not undo it.
     ///
     /// # Errors
     /// `NotFound` or `Client`. The report has the failures of single files.
     pub async fn restore(&self, id: &str, options: &RestoreOptions) -> Result<Report, TransferError> {
-        let (transfer, prefix) = (Transfer::new(self), prefix_of(id));
-        let since = options.since.map(|since| {
-            since
-                .duration_since(SystemTime::UNIX_EPOCH)
-                .unwrap_or_default()
-                .as_secs()
-        });
-        let mut chosen: BTreeMap<String, (String, Entry)> = BTreeMap::new();
-        let choose = |DeletedFile {
-                          file,
-                          version,
-                          deleted_at,
-                          ..
-                      }: DeletedFile| {
-            let entry = Entry::of(file.unwrap_or_default());
-            let is_meant = match &options.version {
-                Some(wanted) => entry.id == id && version == *wanted,
-                None => entry.id == id || entry.id.starts_with(&prefix),
-            };
-            // Versions come in the order of their time.
-            let is_in_time = since
-                .is_none_or(|since| deleted_at.unsigned_abs() >= since && !chosen.contains_key(&entry.id));
-            if is_meant && is_in_time {
-                chosen.insert(entry.id.clone(), (version, entry));
-            }
-            true
-        };
-        transfer
-            .visit(Request::get(["deleted-files"]).query("prefix", id), choose)
-            .await?;
-        let is_single = chosen
-            .get(id)
-            .is_some_and(|(_, entry)| entry.kind != Kind::Folder);
-        if is_single {
-            chosen.retain(|other, _| other == id);
-        }
-        if chosen.is_empty() {
+        let transfer = &Transfer::new(self);
+        let mut versions = transfer.choose_versions(id, options).await?;
+        let is_single = versions
+            .first()
+            .is_some_and(|first| first.entry.id == id && first.entry.kind != Kind::Folder);
+        versions
+            .retain(|version| (version.entry.id == id && version.entry.kind != Kind::Folder) == is_single);
+        if versions.is_empty() {
             return Err(TransferError::NotFound(format!(
                 "there is no such deleted version of a file or folder {id}"
             )));
         }
-        let (transfer, may_replace) = (&transfer, is_single || options.overwrite);
-        let restoring = stream::iter(chosen.into_values()).map(|(version, entry)| async move {
-            let outcome = transfer
-                .restore(&entry.id, version, may_replace, options.dry_run)
-                .await;
+        let root = if is_single { id.to_owned() } else { prefix_of(id) };
+        let mut created = BTreeMap::new();
+        let note = |file: FileSummary| {
+            created.insert(file.file_id, file.created_at);
+            !is_single
+        };
+        transfer.visit(all_below(&root), note).await?;
+        let mut taken = Taken::around(transfer, vec![root]).await?;
+        taken.0.extend(created.keys().cloned());
+
+        let (mut report, mut results, mut due) = (Report::default(), Vec::new(), Vec::new());
+        for version in versions {
+            match created.get(&version.entry.id) {
+                Some(_) if !is_single && !options.overwrite => {
+                    results.push((version.entry, Ok(Outcome::Skipped)))
+                }
+                // Only a restore makes a file older than the end of its predecessor.
+                Some(created) if *created < version.deleted_at && (!is_single || options.since.is_some()) => {
+                    results.push((version.entry, Ok(Outcome::Unchanged)));
+                }
+                Some(_) => due.push((version, Outcome::Replaced)),
+                None => match taken.in_way_of(&version.entry.id) {
+                    None => {
+                        taken.0.insert(version.entry.id.clone());
+                        due.push((version, Outcome::New));
+                    }
+                    Some(other) if is_single => return Err(clashes::refusal(&other)),
+                    Some(_) if !options.overwrite => results.push((version.entry, Ok(Outcome::Skipped))),
+                    Some(other) => report.failures.push((version.entry.id, clashes::refusal(&other))),
+                },
+            }
+        }
+        let restore = |(Version { token, entry, .. }, expected): (Version, Outcome)| async move {
+            let outcome = if options.dry_run {
+                Ok(expected)
+            } else {
+                transfer
+                    .restore(&entry.id, token, is_single || options.overwrite)
+                    .await
+            };
             (entry, outcome)
-        });
-        let mut report = Report::default();
-        report.record(restoring.buffer_unordered(REQUESTS).collect().await);
+        };
+        report.record(results);
+        report.record(
+            stream::iter(due)
+                .map(restore)
+                .buffer_unordered(REQUESTS)
+                .collect()
+                .await,
+        );
         Ok(report.sorted())
     }
+}
+
+/// A deleted version of an entry.
+struct Version {
+    token: String,
+    deleted_at: i64,
+    entry: Entry,
 }
 
 impl Transfer {
@@ -230,20 +251,51 @@ impl Transfer {
         report.record(deleting.buffer_unordered(REQUESTS).collect().await);
     }
 
-    async fn restore(
-        &self,
-        id: &str,
-        version: String,
-        may_replace: bool,
-        dry_run: bool,
-    ) -> Result<Outcome, ClientError> {
-        if dry_run {
-            return Ok(match self.file(id).await? {
-                None => Outcome::New,
-                Some(_) if may_replace => Outcome::Replaced,
-                Some(_) => Outcome::Skipped,
-            });
+    /// Returns one version of each entry with this id or below it. Where they clash, the first one is meant.
+    async fn choose_versions(&self, id: &str, options: &RestoreOptions) -> Result<Vec<Version>, ClientError> {
+        let since = options.since.map(|since| {
+            since
+                .duration_since(SystemTime::UNIX_EPOCH)
+                .unwrap_or_default()
+                .as_secs()
+        });
+        let (mut chosen, prefix) = (BTreeMap::new(), prefix_of(id));
+        let choose = |deleted: DeletedFile| {
+            let (token, deleted_at, entry) = (
+                deleted.version,
+                deleted.deleted_at,
+                Entry::of(deleted.file.unwrap_or_default()),
+            );
+            let is_meant = match &options.version {
+                Some(wanted) => entry.id == id && token == *wanted,
+                None => entry.id == id || entry.id.starts_with(&prefix),
+            };
+            // Versions come in the order of their time.
+            let is_in_time = since
+                .is_none_or(|since| deleted_at.unsigned_abs() >= since && !chosen.contains_key(&entry.id));
+            if is_meant && is_in_time {
+                chosen.insert(
+                    entry.id.clone(),
+                    Version {
+                        token,
+                        deleted_at,
+                        entry,
+                    },
+                );
+            }
+            true
+        };
+        self.visit(Request::get(["deleted-files"]).query("prefix", id), choose)
+            .await?;
+        let mut versions: Vec<Version> = chosen.into_values().collect();
+        versions.sort_by(|one, other| one.token.cmp(&other.token));
+        if since.is_none() {
+            versions.reverse();
         }
+        Ok(versions)
+    }
+
+    async fn restore(&self, id: &str, version: String, may_replace: bool) -> Result<Outcome, ClientError> {
         let request = RestoreFileRequest {
             file_id: id.to_owned(),
             version,

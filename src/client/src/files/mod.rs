@@ -2,6 +2,7 @@
 
 mod attributes;
 pub mod chunking;
+mod clashes;
 mod error;
 mod folders;
 mod get;

@@ -152,9 +152,19 @@ impl Transfer {
     pub(super) async fn visit<T: DeserializeOwned>(
         &self,
         list: Request<'_>,
+        visit: impl FnMut(T) -> bool,
+    ) -> Result<(), ClientError> {
+        self.visit_by(list, 1_000, visit).await
+    }
+
+    /// Like [`Self::visit`], with pages of this size.
+    pub(super) async fn visit_by<T: DeserializeOwned>(
+        &self,
+        list: Request<'_>,
+        page_size: usize,
         mut visit: impl FnMut(T) -> bool,
     ) -> Result<(), ClientError> {
-        let list = list.query("limit", "1000");
+        let list = list.query("limit", page_size.to_string());
         let mut request = list.clone();
         loop {
             let page: List<T> = self.ask(&request).await?.read()?;

@@ -61,8 +61,15 @@ impl PromoteFile {
         if let Some(old) = known.filter(|old| same.is_none() && is_kept(&file, old, self.keep_for, view)) {
             draft.keep_version(id, &file, old);
         }
+        // A restored file keeps its age, which tells a repeated restore that nothing is left to undo.
+        let is_restore = self.source.stage() == Stage::Deleted;
+        let created_at = if is_restore {
+            source.created_at
+        } else {
+            same.map_or(context.now, |same| same.created_at)
+        };
         let row = FileRow {
-            created_at: same.map_or(context.now, |same| same.created_at),
+            created_at,
             ..source.clone()
         };
         draft.put_file(&file, row);
@@ -97,7 +104,7 @@ impl PromoteFile {
 
     /// Counts addresses, because two nodes with the same one are one copy for a reader.
     fn count_confirmed(&self, row: &ChunkRow, view: &View) -> u32 {
-        // Nobody is promised new copies by a restore, and the version must not expire while a doubt is cleared.
+        // A restore promises no new copies, and the version must not expire while a doubt is cleared.
         let is_restore = self.source.stage() == Stage::Deleted;
         let nodes = row
             .nodes_in(ReplicaState::Stored)

@@ -359,7 +359,7 @@ impl<N: NodeLookup> Planner<'_, N> {
     fn summarize(&mut self, id: &ChunkId, row: &ChunkRow, health: &ChunkHealth) {
         let summary = &mut self.finding.summary;
         let condition = match Condition::of(row, self.round.nodes, self.round.policy.wanted) {
-            // Nobody relies on an upload or a deleted file, and deleting a lost file has to end its alert.
+            // No reader relies on an upload or a deleted file, and deleting a lost file has to end its alert.
             condition if condition.is_unreadable() && row.stage() != Some(Stage::Current) => {
                 Condition::Unconfirmed
             }

@@ -143,10 +143,10 @@ impl Destination {
                     .create(&path)
                     .and_then(|()| if_possible(set_mode(&self.open_folder()?, mode | WRITABLE)));
             };
-            // A folder with other content belongs to the user. One with this mode is from an earlier command.
+            // A folder with other content, or a more private one, belongs to the user. One with this mode is from an earlier command.
             self.takes_mode = self.takes_mode
                 || found.mode() & 0o3777 | WRITABLE == mode | WRITABLE
-                || path.read_dir()?.next().is_none();
+                || mode & !found.mode() & 0o077 == 0 && path.read_dir()?.next().is_none();
             if self.takes_mode {
                 if_possible(fs::set_permissions(
                     &path,

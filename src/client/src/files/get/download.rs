@@ -200,7 +200,7 @@ impl Downloads {
     }
 }
 
-/// Returns the place unless the chunk is there already, or could be copied from the same place in the `old` file.
+/// Returns the place unless it already has the chunk, or that could be copied from the same place in the `old` file.
 fn reuse(chunk: &Chunk, mut place: Place, old: Option<&File>) -> Result<Option<Place>, TransferError> {
     if place.used > 0 && chunk.is_in(&place.file) {
         return Ok(None);

@@ -25,7 +25,7 @@ const ATTEMPTS: u32 = 3;
 const MAX_UNLISTED: usize = 64;
 
 /// Time without an answer after which the next node is asked too.
-const PATIENCE: Duration = Duration::from_secs(2);
+const HEDGE_AFTER: Duration = Duration::from_secs(2);
 
 /// Reasons why nodes did not deliver a chunk, by their id.
 type Failures = BTreeMap<String, String>;
@@ -98,7 +98,7 @@ impl Downloads {
             let (node, opened) = tokio::select! {
                 biased;
                 Some(answer) = opening.next() => answer,
-                () = sleep(PATIENCE), if !sources.is_empty() => continue,
+                () = sleep(HEDGE_AFTER), if !sources.is_empty() => continue,
                 else => return None,
             };
             asked.retain(|(other, _)| other.id != node.id);

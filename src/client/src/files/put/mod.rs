@@ -23,11 +23,12 @@ use zephyrfs_proto::coordinator::UploadLimits;
 use zephyrfs_runtime::panics::blocking;
 
 use super::attributes::Kind;
+use super::names::unescape;
 use super::{Files, MAX_CHUNK, Outcome, Report, Transfer, TransferError};
 use content::HashedFile;
 pub use exclusions::Exclusions;
-use local_files::LocalFile;
 pub use local_files::LocalFiles;
+use local_files::{LocalFile, Source};
 use protocol::{Commit, Plan, RETRY_DELAY};
 
 /// Files that are hashed at the same time.
@@ -260,6 +261,14 @@ impl Uploads {
                 return Err(TransferError::Rejected(format!(
                     "its id would have {length} bytes, but the limit is {max}"
                 )));
+            }
+            if !self.has_uploads
+                && matches!(file.source, Source::FileSystem(_))
+                && file.id.as_deref().is_some_and(|id| unescape(id) != id)
+            {
+                return Err(TransferError::Rejected(
+                    "its name cannot be stored until the cluster is upgraded".to_owned(),
+                ));
             }
             let mut limits = self.limits;
             if file.size >= LARGE_FILE && self.has_uploads && file.id.is_some() {
