@@ -95,7 +95,8 @@ impl fmt::Display for Release {
 }
 
 /// Fields that were added to answers since the first release. Existing clients ignore them.
-const ADDED_FIELDS: [&str; 6] = [
+const ADDED_FIELDS: [&str; _] = [
+    "attributes",
     "obstacle",
     "heartbeat_interval_ms",
     "open_addresses",
