@@ -28,6 +28,10 @@ def before_call(context: Any, case: Any, kwargs: dict[str, Any]) -> None:
         return
     if case.operation.path.endswith("/files/register"):
         make_chunks_unique(case.body)
+    if case.operation.path.endswith("/policies"):
+        # A change needs a setting, and the limits of these two are not in the schema.
+        case.body["copies"] = (case.body.get("copies") or 0) % 4
+        case.body["keep_deleted"] = "30d" if case.body.get("keep_deleted") else ""
     if case.operation.path.endswith("/files"):
         for file in case.body["files"]:
             make_chunks_unique(file)

@@ -4,7 +4,7 @@
 //! filled in with the current limits when the description is built.
 
 use utoipa::openapi::schema::AdditionalProperties;
-use utoipa::openapi::{Components, ObjectBuilder, Ref, RefOr, Schema, Type};
+use utoipa::openapi::{Components, ObjectBuilder, OneOfBuilder, Ref, RefOr, Schema, Type};
 use utoipa::{Number, ToSchema};
 use zephyrfs_core::event::ChangeKind;
 use zephyrfs_core::row::NodeStatus;
@@ -32,6 +32,7 @@ macro_rules! components {
                     .schemas
                     .insert(super::$name::name().into_owned(), RefOr::T(build(limits)));
             })*
+            bound_shared_requests(components, limits);
         }
     };
 }
@@ -128,6 +129,45 @@ components! {
     NodeStatusWord: |_| one_of(&NodeStatus::ALL.map(NodeStatus::as_str));
     TaskStateWord: |_| one_of(&["pending", "issued"]);
     ChangeKindWord: |_| one_of(&ChangeKind::ALL.map(ChangeKind::as_str));
+}
+
+/// Adds limits to the requests that are generated from gRPC messages, in which every field is optional and unlimited.
+fn bound_shared_requests(components: &mut Components, limits: &Limits) {
+    let files = |name| RefOr::T(array(reference(name), 1, limits.max_files_per_request));
+    let nodes = array(reference("Id"), 0, limits.max_node_ids_per_request);
+    let nullable = |name| {
+        let null = ObjectBuilder::new().schema_type(Type::Null);
+        RefOr::T(OneOfBuilder::new().item(null).item(reference(name)).into())
+    };
+    for (message, field, mut schema, is_required) in [
+        ("BeginUploadsRequest", "uploads", files("NewUpload"), true),
+        ("BeginUploadsRequest", "avoid_nodes", RefOr::T(nodes), false),
+        ("CommitUploadsRequest", "uploads", files("UploadCommit"), true),
+        ("AbortUploadRequest", "file_id", reference("FileId"), true),
+        ("AbortUploadRequest", "upload_id", reference("Id"), true),
+        ("RestoreFileRequest", "file_id", reference("FileId"), true),
+        ("RestoreFileRequest", "version", reference("Id"), true),
+        ("RestoreFileRequest", "replaces", nullable("Hash"), false),
+        ("SetPolicyRequest", "prefix", reference("FilePrefix"), false),
+        ("SetPolicyRequest", "quota", nullable("ByteCount"), false),
+    ] {
+        let Some(RefOr::T(Schema::Object(message))) = components.schemas.get_mut(message) else {
+            continue;
+        };
+        let description = match message.properties.get(field) {
+            Some(RefOr::T(Schema::Object(old))) => old.description.clone(),
+            Some(RefOr::T(Schema::Array(old))) => old.description.clone(),
+            _ => None,
+        };
+        match &mut schema {
+            RefOr::Ref(new) => new.description = description.unwrap_or_default(),
+            RefOr::T(Schema::Array(new)) => new.description = description,
+            RefOr::T(Schema::OneOf(new)) => new.description = description,
+            RefOr::T(_) => {}
+        }
+        message.properties.insert(field.to_owned(), schema);
+        message.required.extend(is_required.then(|| field.to_owned()));
+    }
 }
 
 fn reference(name: &str) -> RefOr<Schema> {
