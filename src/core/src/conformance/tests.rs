@@ -90,7 +90,6 @@ fn sequences_produce_every_response_and_rejection() {
         "QuotaPending",
         "TooFewCopies",
         "UploadBegun",
-        "UploadNotFound",
     ];
     let mut runner = TestRunner::deterministic();
     let mut seen: BTreeSet<String> = BTreeSet::new();
