@@ -95,7 +95,7 @@ impl fmt::Display for Release {
 }
 
 /// Fields that were added to answers since the first release. Existing clients ignore them.
-const ADDED_FIELDS: [&str; _] = [
+const ADDED_FIELDS: [&str; 7] = [
     "attributes",
     "obstacle",
     "heartbeat_interval_ms",
