@@ -222,21 +222,21 @@ async fn repeating_the_restore_of_a_folder_does_not_undo_it() {
         (UNIX_EPOCH.elapsed().unwrap().as_secs() > created).then_some(())
     })
     .await;
-    network.create("d/a", 11);
-    network.ask("file put @d").await;
-    for (options, replaced) in [
-        ("d --within 1h", 1),
-        ("d --within 1h", 0),
-        ("d", 0),
-        ("d/a --within 1h", 0),
-    ] {
-        assert_eq!(
-            network.ask(&format!("file restore {options} --overwrite")).await["replaced"],
-            replaced,
-            "{options}"
-        );
-        network.get_to("d/a", "copy", &[], 0).await;
-        assert!(network.read("copy") == good, "{options}");
+    // The second accident replaces the restored file.
+    for size in [11, 12] {
+        network.create("d/a", size);
+        network.ask("file put @d").await;
+        for (options, replaced) in [
+            ("d --within 1h", 1),
+            ("d --within 1h", 0),
+            ("d", 0),
+            ("d/a --within 1h", 0),
+        ] {
+            let report = network.ask(&format!("file restore {options} --overwrite")).await;
+            assert_eq!(report["replaced"], replaced, "{options}");
+            network.get_to("d/a", "copy", &[], 0).await;
+            assert!(network.read("copy") == good, "{options}");
+        }
     }
     network.end().await;
 }

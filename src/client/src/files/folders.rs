@@ -48,7 +48,7 @@ pub struct FolderSummary {
 pub struct RestoreOptions {
     /// Version of a single file; by default the latest one.
     pub version: Option<String>,
-    /// Restore the first version that was deleted or replaced at this time or later, instead of the latest one.
+    /// Of the versions that were deleted or replaced at this time or later, restore the oldest one instead of the latest.
     pub since: Option<SystemTime>,
     /// In a folder, also replace files that exist.
     pub overwrite: bool,
@@ -192,8 +192,9 @@ impl Files {
                 Some(_) if !is_single && !options.overwrite => {
                     results.push((version.entry, Ok(Outcome::Skipped)))
                 }
-                // Only a restore makes a file older than the end of its predecessor.
-                Some(created) if *created < version.deleted_at && (!is_single || options.since.is_some()) => {
+                Some(created)
+                    if version.is_undone_by(*created) && (!is_single || options.since.is_some()) =>
+                {
                     results.push((version.entry, Ok(Outcome::Unchanged)));
                 }
                 Some(_) => due.push((version, Outcome::Replaced)),
@@ -233,8 +234,26 @@ impl Files {
 /// A deleted version of an entry.
 struct Version {
     token: String,
+    created_at: i64,
     deleted_at: i64,
     entry: Entry,
+}
+
+impl Version {
+    /// Compares it with a version that has ended earlier. With `since`, the one that existed then is best, or else the oldest.
+    /// That need not be the first to end: it may have been restored, and replaced again.
+    fn is_better_than(&self, earlier: Option<&Self>, since: Option<i64>) -> bool {
+        since.is_none_or(|since| {
+            self.deleted_at >= since
+                && earlier
+                    .is_none_or(|earlier| earlier.created_at >= since && self.created_at < earlier.created_at)
+        })
+    }
+
+    /// Returns true if a current file with this time of creation is older, which only a restore can cause.
+    const fn is_undone_by(&self, created_at: i64) -> bool {
+        created_at <= self.created_at && created_at < self.deleted_at
+    }
 }
 
 impl Transfer {
@@ -259,29 +278,22 @@ impl Transfer {
                 .unwrap_or_default()
                 .as_secs()
         });
-        let (mut chosen, prefix) = (BTreeMap::new(), prefix_of(id));
+        let since = since.map(u64::cast_signed);
+        let (mut chosen, prefix) = (BTreeMap::<String, Version>::new(), prefix_of(id));
         let choose = |deleted: DeletedFile| {
-            let (token, deleted_at, entry) = (
-                deleted.version,
-                deleted.deleted_at,
-                Entry::of(deleted.file.unwrap_or_default()),
-            );
-            let is_meant = match &options.version {
-                Some(wanted) => entry.id == id && token == *wanted,
-                None => entry.id == id || entry.id.starts_with(&prefix),
+            let file = deleted.file.unwrap_or_default();
+            let version = Version {
+                token: deleted.version,
+                created_at: file.created_at,
+                deleted_at: deleted.deleted_at,
+                entry: Entry::of(file),
             };
-            // Versions come in the order of their time.
-            let is_in_time = since
-                .is_none_or(|since| deleted_at.unsigned_abs() >= since && !chosen.contains_key(&entry.id));
-            if is_meant && is_in_time {
-                chosen.insert(
-                    entry.id.clone(),
-                    Version {
-                        token,
-                        deleted_at,
-                        entry,
-                    },
-                );
+            let is_meant = match &options.version {
+                Some(wanted) => version.entry.id == id && version.token == *wanted,
+                None => version.entry.id == id || version.entry.id.starts_with(&prefix),
+            };
+            if is_meant && version.is_better_than(chosen.get(&version.entry.id), since) {
+                chosen.insert(version.entry.id.clone(), version);
             }
             true
         };

@@ -39,7 +39,8 @@ impl Exclusions {
                 return Err(invalid("it has no name"));
             }
             Ok(Rule {
-                pattern: Pattern::new(&anchored).map_err(|error| invalid(error.msg))?,
+                pattern: Pattern::new(&to_glob(&anchored).map_err(invalid)?)
+                    .map_err(|error| invalid(error.msg))?,
                 only_folders: text.ends_with('/'),
             })
         };
@@ -59,6 +60,35 @@ impl Exclusions {
             rules.any(|rule| rule.pattern.matches_with(path, OPTIONS))
         })
     }
+}
+
+/// Translates the forms that rsync has and `glob` would misread: `[^a]` and backslashes.
+fn to_glob(pattern: &str) -> Result<String, &'static str> {
+    if !pattern.trim_start_matches("**/").contains(['*', '?', '[']) {
+        return Ok(pattern.to_owned());
+    }
+    let (mut glob, mut letters) = (String::new(), pattern.chars().peekable());
+    while let Some(letter) = letters.next() {
+        match letter {
+            '\\' => glob += &Pattern::escape(&letters.next().ok_or("it ends with a backslash")?.to_string()),
+            '[' => {
+                let mut set = String::from("[");
+                set.extend(letters.next_if(|first| matches!(first, '^' | '!')).map(|_| '!'));
+                // The first member can be a closing bracket.
+                set.extend(letters.next());
+                set.extend(std::iter::from_fn(|| letters.next_if(|member| *member != ']')));
+                set.extend(letters.next());
+                if set[1..].contains("[:") || set.contains('\\') {
+                    return Err(
+                        "classes and backslashes are not supported in brackets; list the characters, as in [0-9]",
+                    );
+                }
+                glob += &set;
+            }
+            _ => glob.push(letter),
+        }
+    }
+    Ok(glob)
 }
 
 #[cfg(test)]
@@ -84,6 +114,9 @@ mod tests {
                 &["build/a.o", "d/build/a.o"],
                 &["build/d/a.o", "a.o"],
             ),
+            ("[^a].log", &["1.log", "^.log"], &["a.log"]),
+            (r"w\[1\].txt", &["w[1].txt"], &["w1.txt"]),
+            (r"a\b", &[r"a\b"], &["ab"]),
             (".git/**", &[".git/a", "d/.git/a/b"], &[".gitignore"]),
         ] {
             let exclusions = Exclusions::new([pattern]).unwrap();
@@ -91,7 +124,7 @@ mod tests {
             assert!(!kept.iter().any(|path| exclusions.contains(path)), "{pattern}");
         }
         assert!(
-            ["[", "/", ""]
+            ["[", "/", "", "[[:digit:]].log"]
                 .iter()
                 .all(|pattern| Exclusions::new([pattern]).is_err())
         );
