@@ -26,6 +26,7 @@ def before_call(context: Any, case: Any, kwargs: dict[str, Any]) -> None:
         case.headers["Idempotency-Key"] = new_name()
     if not isinstance(case.body, dict):
         return
+    case.body = with_plain_integers(case.body)
     if case.operation.path.endswith("/files/register"):
         make_chunks_unique(case.body)
     if case.operation.path.endswith("/policies"):
@@ -42,3 +43,14 @@ def make_chunks_unique(file: dict[str, Any]) -> None:
     for index, chunk in enumerate(file["chunks"] or []):
         chunk["chunk_id"] = new_name()
         chunk["index"] = index
+
+
+def with_plain_integers(value: Any) -> Any:
+    """Writes 5.0 as 5. For a schema both are integers, but the API takes only the second."""
+    if isinstance(value, dict):
+        return {key: with_plain_integers(item) for key, item in value.items()}
+    if isinstance(value, list):
+        return [with_plain_integers(item) for item in value]
+    if isinstance(value, float) and value.is_integer() and abs(value) < 2**63:
+        return int(value)
+    return value
