@@ -101,7 +101,7 @@ pub enum StoreError {
     #[error(
         "the Raft log is damaged: {path}: {reason}; if the other replicas have a leader, move the whole data directory away \
          and start again, so that this one copies their data; otherwise keep the files, and run `coordinator recover` on an \
-         intact replica or restore a backup"
+         intact replica, or save the state with `coordinator export --without-log`, or restore a backup"
     )]
     DamagedLog {
         /// Path of the damaged or missing file.
@@ -176,7 +176,7 @@ pub enum StoreError {
     },
     /// The log and the state in the data directory belong to different replicas.
     #[error(
-        "{state} and the Raft log beside it belong to different replicas: one of them was replaced; restore the missing one, \
+        "{state} and the Raft log beside it belong to different replicas, or one of them is missing or empty; restore the missing one, \
          or move the whole data directory away so that this replica rejoins; if an import was interrupted, run it again"
     )]
     Mismatched {

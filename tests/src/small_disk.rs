@@ -47,6 +47,19 @@ impl SmallDisk {
         path
     }
 
+    /// Creates empty files until no inode is left.
+    ///
+    /// # Panics
+    /// If their number cannot be limited.
+    pub fn use_all_inodes(&self) {
+        assert!(
+            run("mount", &["-o", "remount,nr_inodes=100"], &self.0),
+            "cannot limit the inodes"
+        );
+        let mut names = (0..).map(|number| self.0.join(format!("empty-{number}")));
+        names.find(|path| std::fs::write(path, "").is_err());
+    }
+
     /// Changes the size.
     ///
     /// # Panics

@@ -17,6 +17,9 @@ const MAX_SHARE: u64 = 4;
 /// Part of the reserve that only a running process may use, as a divisor.
 const LAST_SHARE: u64 = 4;
 
+/// With fewer free inodes, a disk counts as full: a snapshot and a new segment of the log need several files.
+const MIN_INODES: u64 = 4;
+
 /// Free space of a disk, in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DiskSpace {
@@ -39,8 +42,14 @@ impl DiskSpace {
     /// If the path does not exist.
     pub fn of(path: &Path) -> io::Result<Self> {
         let found = rustix::fs::statvfs(path)?;
+        // Some file systems have no fixed number of inodes.
+        let has_inodes = found.f_files == 0 || found.f_favail >= MIN_INODES;
         Ok(Self {
-            available: found.f_bavail.saturating_mul(found.f_frsize),
+            available: if has_inodes {
+                found.f_bavail.saturating_mul(found.f_frsize)
+            } else {
+                0
+            },
             reserve: reserve(found.f_blocks.saturating_mul(found.f_frsize)),
         })
     }

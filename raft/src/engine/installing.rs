@@ -37,6 +37,14 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         })
     }
 
+    /// Returns the reason why the last snapshot could not be written, unless the replica has made progress since.
+    pub(super) fn snapshot_failure(&self) -> Option<String> {
+        let (applied, reason) = self.unwritten_snapshot.lock().clone()?;
+        (applied == self.applied_index()).then(|| {
+            format!("this replica cannot write the snapshot that it needs; check its disk: {reason}")
+        })
+    }
+
     /// Includes the space of a partial snapshot, which is continued or replaced.
     fn room_for_snapshot(&self) -> u64 {
         self.disk
@@ -126,6 +134,12 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         }
         *self.oversized_snapshot.lock() = None;
         let id = SnapshotId { sender, applied };
+        let peer_error = |error: ReceiveError| {
+            if matches!(error, ReceiveError::Discarded(_) | ReceiveError::Store(_)) {
+                *self.unwritten_snapshot.lock() = Some((self.applied_index(), error.to_string()));
+            }
+            peer_error(error)
+        };
         let mut incoming = self.store.receive(id).await.map_err(peer_error)?;
         let resume = InstallReply {
             step: Some(ReplyStep::Resume(

@@ -97,6 +97,8 @@ pub struct RaftEngine<R: AsyncRuntime, D> {
     log_scrub: Arc<futures::lock::Mutex<()>>,
     /// The last snapshot that did not fit on the disk.
     oversized_snapshot: Mutex<Option<installing::OversizedSnapshot>>,
+    /// Applied index at which a snapshot could not be written, and the reason.
+    unwritten_snapshot: Mutex<Option<(u64, String)>>,
     compaction: Mutex<zephyrfs_proto::peer::Compaction>,
     /// All entries that were committed before the start are applied again.
     recovered: AtomicBool,
@@ -143,7 +145,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         } else if self.lacks_space_for_snapshot() {
             "the snapshot that it needs, beside its current state"
         } else {
-            return None;
+            return self.snapshot_failure();
         };
         Some(format!(
             "the disk of this replica has no space for {needed} ({} MiB left); free or add space",

@@ -127,6 +127,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
             max_pending_bytes,
             log_scrub: Arc::default(),
             oversized_snapshot: Mutex::default(),
+            unwritten_snapshot: Mutex::default(),
             compaction: Mutex::default(),
             recovered: AtomicBool::new(false),
         });

@@ -45,11 +45,28 @@ impl StoppedReplica {
         Self::open_on::<TokioRuntime, _>(disk)
     }
 
+    /// Opens only the state, for a replica whose log is damaged. The latest writes may be missing.
+    ///
+    /// # Errors
+    /// As [`Self::open`].
+    pub fn open_without_log(disk: &Files) -> Result<Self, StoreError> {
+        Self::open_with::<TokioRuntime, _>(disk, None)
+    }
+
     pub(crate) fn open_on<R: AsyncRuntime, D: Disk>(disk: &D) -> Result<Self, StoreError> {
+        let log = StoppedLog::<R>::open(disk)?.ok_or_else(|| StoreError::NothingToExport {
+            path: disk.name(DatabaseKind::State),
+        })?;
+        Self::open_with(disk, Some(&log))
+    }
+
+    fn open_with<R: AsyncRuntime, D: Disk>(
+        disk: &D,
+        log: Option<&StoppedLog<R>>,
+    ) -> Result<Self, StoreError> {
         let no_rows = || StoreError::NothingToExport {
             path: disk.name(DatabaseKind::State),
         };
-        let log = StoppedLog::<R>::open(disk)?.ok_or_else(no_rows)?;
         let database = open_database_read_only(disk, DatabaseKind::State, CACHE_BYTES)?;
         // The state may be missing or uninitialized. Then the log contains all entries.
         let database = match database {
@@ -64,11 +81,14 @@ impl StoppedReplica {
         Base::create(&database)?;
         let base = Arc::new(Base::last(&database)?);
         let mut state = State::open(base, &disk.name(DatabaseKind::State))?;
-        log.check_pair(disk, state.header().raft_id)?;
-        let applied = state.header().applied.map(|applied| applied.index);
-        for entry in log.entries_after(applied)? {
-            apply_entry::<R>(&mut state, &entry?)?;
+        if let Some(log) = log {
+            log.check_pair(disk, state.header().raft_id)?;
+            let applied = state.header().applied.map(|applied| applied.index);
+            for entry in log.entries_after(applied)? {
+                apply_entry::<R>(&mut state, &entry?)?;
+            }
         }
+        let raft_id = log.map_or(state.header().raft_id, StoppedLog::raft_id);
         if state.header().applied.is_none() {
             return Err(no_rows());
         }
@@ -78,7 +98,7 @@ impl StoppedReplica {
             .map(|(id, name, ..)| (*id, name.clone()))
             .collect();
         members.sort();
-        let (own, others): (Vec<_>, Vec<_>) = members.into_iter().partition(|(id, _)| *id == log.raft_id());
+        let (own, others): (Vec<_>, Vec<_>) = members.into_iter().partition(|(id, _)| *id == raft_id);
         let names = |members: Vec<(u64, String)>| members.into_iter().map(|(_, name)| name);
         Ok(Self {
             state,

@@ -73,6 +73,9 @@ pub(crate) fn recover<R: AsyncRuntime, D: Disk>(
         });
     }
     let applied = header.applied.map(log_id_from_record::<R>);
+    if tail.purged.map(|purged| purged.index) > applied.map(|applied| applied.index) {
+        return Err(StoreError::OlderState { path });
+    }
     let last = tail.last.max(applied).ok_or_else(nothing)?;
     let members = membership.iter().flat_map(|membership| &membership.members);
     let mut left_behind: Vec<String> = members

@@ -104,7 +104,11 @@ impl<R: AsyncRuntime> StoppedLog<R> {
     ) -> Result<impl Iterator<Item = Result<Entry<R>, StoreError>> + use<R>, StoreError> {
         let purged = self.tail.purged.as_ref().map(|purged| purged.index);
         if purged > applied {
-            let detail = format!("the log begins after index {purged:?}, and the state ends at {applied:?}");
+            let detail = format!(
+                "the log begins after index {}, and the state ends at {}",
+                purged.unwrap_or_default(),
+                applied.unwrap_or_default()
+            );
             return Err(StoreError::corrupt("log", detail));
         }
         // The first entry of all has index 0.

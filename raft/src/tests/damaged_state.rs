@@ -219,6 +219,28 @@ async fn replica_stops_if_its_directory_is_deleted_or_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn replica_stops_if_its_log_is_truncated_and_its_state_can_be_saved() {
+    let directory = super::support::new_directory(true);
+    let engine = start(disk(directory.path())).await;
+    engine.execute(node("n"), TIMEOUT).await.unwrap();
+    engine.stop().await.unwrap();
+    drop(engine);
+    let engine = start(disk(directory.path())).await;
+    let segment = directory.path().join("coordinator.journal/0000000001.segment");
+    let segment = std::fs::File::options().write(true).open(segment).unwrap();
+    segment
+        .set_len(segment.metadata().unwrap().len() - 4_096)
+        .unwrap();
+    let failure = failure_of(&engine).await;
+    assert!(failure.contains("0000000001.segment"), "{failure}");
+    let crashed = TempDir::new().unwrap();
+    write_files(crashed.path(), &content(directory.path()));
+    assert!(StoppedReplica::open(&disk(crashed.path())).is_err());
+    let saved = StoppedReplica::open_without_log(&disk(crashed.path())).unwrap();
+    assert_eq!(saved.totals().nodes(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn log_beside_a_wrong_state_can_be_read_to_find_its_cluster() {
     let (directory, other) = (stopped().await, stopped().await);
     std::fs::copy(other.path().join(STATE), directory.path().join(STATE)).unwrap();

@@ -140,7 +140,7 @@ fn load_last(segment: &mut Segment, state: &State, index: &mut Index) -> Result<
 }
 
 /// Reads the description at the start of a segment, and the number of sectors.
-fn read_start(file: &DiskFile, state: &State, number: u32) -> Result<(SegmentStart, u32), Error> {
+pub(crate) fn read_start(file: &DiskFile, state: &State, number: u32) -> Result<(SegmentStart, u32), Error> {
     let bytes = u32::try_from(file.size()?).unwrap_or_default();
     let sectors = bytes / SECTOR_BYTES as u32;
     if sectors == 0 {

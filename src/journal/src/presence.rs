@@ -1,9 +1,10 @@
-//! Finds files that were deleted or emptied under an open journal, which would go on writing to them.
+//! Finds files that were deleted, emptied or truncated under an open journal, which would go on writing to them.
 
 use crate::disk::Disk;
 use crate::error::Error;
+use crate::load::read_start;
 use crate::names;
-use crate::sector::{SECTOR_BYTES, offset};
+use crate::sector::offset;
 use crate::state::State;
 use crate::storage::{Access, Storage};
 
@@ -27,14 +28,15 @@ pub fn missing_file(storage: impl Storage + 'static) -> Result<Option<String>, E
         } else {
             1
         };
-        let mut start = [0; SECTOR_BYTES];
-        if let Some(file) = disk.open(&name, Access::Read)?
-            && file.size()? >= offset(sectors.max(1))
-        {
-            file.read(0, &mut start)?;
-        }
+        let is_whole = match disk.open(&name, Access::Read)? {
+            Some(file) if file.size()? >= offset(sectors) => match read_start(&file, &state, number) {
+                Err(Error::Damaged { .. }) => false,
+                read => read.map(|_| true)?,
+            },
+            Some(_) | None => false,
+        };
         // It may have been released in the meantime.
-        if start == [0; SECTOR_BYTES] && read_state()?.is_none_or(|now| now.first_segment <= number) {
+        if !is_whole && read_state()?.is_none_or(|now| now.first_segment <= number) {
             return Ok(Some(disk.path(&name)));
         }
     }

@@ -82,3 +82,23 @@ async fn leader_with_a_full_disk_hands_over() {
     assert_ne!(cluster.until_leader().await, "c");
     cluster.end_expecting_error("The disk is nearly full").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test root"]
+async fn follower_without_inodes_is_not_healthy() {
+    let (cluster, disk) = cluster_led_by("a").await;
+    disk.use_all_inodes();
+    until("it no longer counts", async || {
+        let status = cluster.replica("a").status().await.ok()?;
+        (!status.member("c")?.healthy).then_some(())
+    })
+    .await;
+    until("it reports the problem", async || {
+        cluster
+            .replica("c")
+            .events("The disk is nearly full, so no files can be registered; free or add space")
+            .pop()
+    })
+    .await;
+    cluster.end_expecting_error("The disk is nearly full").await;
+}

@@ -73,6 +73,11 @@ async fn state_that_is_older_than_its_log_is_replaced() {
         &replica.data().join("coordinator.db"),
         &saved.path().join("coordinator.db"),
     );
+    let refused = replica.command(&["recover", "--accept-data-loss"]).await;
+    assert!(
+        refused.code == Some(2) && refused.stderr.contains("ends before the Raft log"),
+        "{refused:?}"
+    );
     replica.start();
     cluster.until_healthy().await;
     cluster.until_same_rows().await;

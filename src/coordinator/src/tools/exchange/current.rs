@@ -39,11 +39,15 @@ impl CurrentData {
                     rows: Rows::Database(Box::new(export)),
                 })
             }
-            DatabaseEngine::Redb => Self::open_replica(config, output),
+            DatabaseEngine::Redb => Self::open_replica(config, true, output),
         }
     }
 
-    fn open_replica(config: &Config, output: &mut Output<'_>) -> Result<Self, CliError> {
+    pub(super) fn open_replica(
+        config: &Config,
+        with_log: bool,
+        output: &mut Output<'_>,
+    ) -> Result<Self, CliError> {
         let path = config.database_path();
         // `Files::new` would create the directory.
         if path.parent().is_some_and(|directory| !directory.exists()) {
@@ -54,7 +58,17 @@ impl CurrentData {
         }
         let location = path.display().to_string();
         let disk = Files::new(path).map_err(rejected)?;
-        let replica = StoppedReplica::open(&disk).map_err(not_stopped)?;
+        let replica = if with_log {
+            StoppedReplica::open(&disk)
+        } else {
+            StoppedReplica::open_without_log(&disk)
+        };
+        let replica = replica.map_err(not_stopped)?;
+        let (part, lost) = if with_log {
+            ("log", "")
+        } else {
+            ("state", "; later writes are missing")
+        };
         let others = match replica.others() {
             [] => String::new(),
             others => format!(
@@ -63,7 +77,7 @@ impl CurrentData {
             ),
         };
         output.note(&format!(
-            "the log of {} ends at term {}, index {}{others}",
+            "the {part} of {} ends at term {}, index {}{lost}{others}",
             replica.name(),
             replica.term(),
             replica.index()

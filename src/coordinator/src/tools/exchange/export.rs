@@ -14,7 +14,7 @@ use zephyrfs_core::units::AppliedIndex;
 use zephyrfs_service::dump_file::{DumpFile, DumpSummary, DumpWriter, WriteError};
 
 use super::{CurrentData, bar, is_pipe};
-use crate::config::ConfigArgs;
+use crate::config::{ConfigArgs, DatabaseEngine};
 use crate::tools::settings;
 
 /// Write all data to a dump file, for `coordinator import` with any engine
@@ -27,6 +27,9 @@ use crate::tools::settings;
 pub(crate) struct ExportCommand {
     /// Dump file to create; - for stdout
     file: PathBuf,
+    /// Export only the state of a replica whose Raft log is damaged. After a crash, the latest writes are missing
+    #[arg(long)]
+    without_log: bool,
     #[command(flatten)]
     config: ConfigArgs,
 }
@@ -38,7 +41,11 @@ impl ExportCommand {
     /// `Config`; `Rejected` if the data cannot be exported; `Local` if the file cannot be written; `Output`.
     pub(crate) async fn run(&self, output: &mut Output<'_>) -> Result<(), CliError> {
         let loaded = settings::load(&self.config)?;
-        let current = CurrentData::open(&loaded.config, output).await?;
+        let current = if self.without_log && loaded.config.database.engine == DatabaseEngine::Redb {
+            CurrentData::open_replica(&loaded.config, false, output)?
+        } else {
+            CurrentData::open(&loaded.config, output).await?
+        };
         let (location, index) = (current.location.clone(), current.index());
         let mut sink = Sink::begin(&self.file, current.totals())?;
         current.dump(&mut |row| sink.write(&row)).await?;
