@@ -18,6 +18,8 @@ x-settings: &settings
   TLS_MODE: required
   TLS_CA_FILE: /certs/ca.crt
   AUTH_MODE: enforce
+  # Remove this while clients or storage nodes older than 0.13 are in use.
+  AUTH_LEGACY_NODE_ACCESS: "false"
 
 services:
   postgres:

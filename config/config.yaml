@@ -151,15 +151,22 @@ tls:
   # cert_file: /etc/zephyrfs/tls.crt
   # key_file: /etc/zephyrfs/tls.key
   # ca_file: /etc/zephyrfs/ca.crt
+  # Certificate and key for other replicas, if those above are only for clients (TLS_PEER_CERT_FILE, TLS_PEER_KEY_FILE).
+  # peer_cert_file: /etc/zephyrfs/peer.crt
+  # peer_key_file: /etc/zephyrfs/peer.key
 
 # Permissions of clients, see docs/security.md.
 auth:
   # off, log (everybody may do everything, but missing permissions are logged) or enforce (AUTH_MODE).
   mode: off
+  # Storage nodes accept certificates and tickets for all chunks, which programs before 0.13 need (AUTH_LEGACY_NODE_ACCESS).
+  legacy_node_access: true
   # OpenID Connect provider whose tokens are accepted too, the audience that they must have, and the claim with the role.
   # oidc_issuer: https://login.example.org
   # oidc_audience: coordinator
   oidc_role_claim: zephyrfs_role
+  # Authorities of the provider, instead of those of this system.
+  # oidc_ca_file: /etc/zephyrfs/login-ca.crt
 
 log:
   # debug, info, warn or error (LOG_LEVEL, --log-level).

@@ -12,7 +12,12 @@ const JSON_MARKER: &str = "JSON";
 const REQUEST_MARKER: &str = "JSON request";
 
 /// Examples of request bodies, for the OpenAPI description.
-const EXAMPLES: [(&str, &str); 5] = [
+const EXAMPLES: [(&str, &str); 6] = [
+    (
+        "IssueTicketsRequest",
+        r#"{"operation": "read", "file_id": "docs/note.txt",
+            "chunks": [{"chunk_id": "ea8f163db38682925e4491c5e58d4bb3506ef8c14eb78a86e908c5624a67200f", "node_id": "node-1"}]}"#,
+    ),
     (
         "BeginUploadsRequest",
         r#"{"uploads": [{"file_id": "docs/note.txt", "file_name": "note.txt", "file_size": 5,

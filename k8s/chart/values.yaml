@@ -25,6 +25,8 @@ tls:
   secretName: coordinator-tls
   # Let cert-manager create and renew the certificate.
   certManager: false
+  # Set it to false unless clients or storage nodes older than 0.13 are in use; see docs/security.md.
+  legacyNodeAccess: true
 
 # Store the data in an existing PostgreSQL server. The Secret has its URL under the key `url`.
 postgres:

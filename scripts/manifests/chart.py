@@ -15,12 +15,12 @@ from manifests.kustomization import render, schema_problems
 
 CHART = "k8s/chart"
 NAMESPACE = "zephyrfs"
-TLS = {"tls": {"enabled": True}}
+TLS = {"tls": {"enabled": True, "legacyNodeAccess": False}}
 POSTGRES = {"postgres": {"enabled": True}}
 # Folder in k8s/ -> the values for the same deployment.
 EQUIVALENTS: dict[str, dict[str, Any]] = {
     "base": {},
-    "overlays/cert-manager": {"tls": {"enabled": True, "certManager": True}},
+    "overlays/cert-manager": {"tls": {"enabled": True, "certManager": True, "legacyNodeAccess": False}},
     "overlays/five-replicas": {"replicas": 5},
     "overlays/monitoring": {"monitoring": {"enabled": True}},
     "overlays/one-node": {"separateMachines": False},

@@ -44,7 +44,7 @@ impl TestAuthority {
         let authority = Authority::from_pem(&self.authority.certificate, &self.authority.key).unwrap();
         let request = Request {
             name: name.to_owned(),
-            role,
+            role: role.to_owned(),
             hosts: vec!["localhost".to_owned(), "127.0.0.1".to_owned()],
             valid_for: DAY,
         };

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::WholeNumber;
-use super::bounded::{Id, Span};
+use super::bounded::{FileId, Id, OptionalId, Span};
 use crate::coordinator::{ClusterMember, ForeignReplica};
 
 /// The replicas of the coordinator, as seen by the replica that answers.
@@ -67,6 +67,10 @@ pub struct ClusterStatus {
     #[serde(default)]
     #[schema(required)]
     pub open_addresses: Vec<String>,
+    /// True if permissions are enforced, but storage nodes still accept certificates and tickets that are valid for all chunks.
+    #[serde(default)]
+    #[schema(required)]
+    pub legacy_node_access: bool,
     #[serde(default)]
     #[schema(required)]
     pub members: Vec<ClusterMember>,
@@ -168,6 +172,23 @@ pub struct CreateTokenRequest {
     /// Time until it expires, such as `90d`. Null or omitted: never.
     #[schema(value_type = Option<Span>)]
     pub valid_for: Option<String>,
+    /// Limits a `viewer` or a `client` to the files whose ids start with one of these.
+    #[serde(default)]
+    #[schema(value_type = Vec<FileId>, max_items = 100)]
+    pub prefixes: Vec<String>,
+}
+
+/// A certificate to revoke.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[schema(examples(json!({"serial": "5f0c2a91d3b84e67a1c09d7e3b2f6a48", "name": "stolen laptop"})))]
+pub struct RevokeCertificateRequest {
+    /// Serial number in hex digits, as `openssl x509 -serial` prints it.
+    #[schema(pattern = "^:*([0-9a-fA-F]:*){1,128}$")]
+    pub serial: String,
+    /// Name for the list of tokens.
+    #[serde(default)]
+    #[schema(value_type = OptionalId)]
+    pub name: String,
 }
 
 /// Name of a role.
@@ -218,6 +239,10 @@ pub struct TokenRecord {
     /// End of its validity. Null if it has none.
     #[schema(required)]
     pub expires_at: Option<String>,
+    /// Starts of the ids of the files that the role applies to. Empty for all files.
+    #[serde(default)]
+    #[schema(required)]
+    pub prefixes: Vec<String>,
 }
 
 /// Overview of the API.

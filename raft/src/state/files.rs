@@ -6,7 +6,7 @@ use std::ops::Bound;
 use serde::{Deserialize, Serialize};
 use zephyrfs_core::event::PreviousFile;
 use zephyrfs_core::id::{ChunkId, ContentHash, FileId, NodeId};
-use zephyrfs_core::row::{AppliedPolicies, Attributes, ChunkRow, FileChunk, FileRow};
+use zephyrfs_core::row::{AppliedPolicies, Attributes, ChunkRow, FileChunk, FileRow, Provenance};
 use zephyrfs_core::units::{ByteSize, Timestamp};
 
 use super::chunks::{self, IndexEntry, SegmentChanges};
@@ -31,6 +31,8 @@ struct StoredFile {
     attributes: Option<Box<Attributes>>,
     #[serde(default, rename = "policies@10")]
     policies: AppliedPolicies,
+    #[serde(default, rename = "provenance@11")]
+    provenance: Provenance,
 }
 
 pub(super) fn load(tables: &LayeredTables, id: &FileId) -> Result<Option<FileRow>, StoreError> {
@@ -66,6 +68,7 @@ fn to_row(tables: &LayeredTables, stored: StoredFile) -> Result<FileRow, StoreEr
         chunks,
         attributes,
         policies,
+        provenance,
     } = stored;
     let mut file_chunks = Vec::with_capacity(chunks as usize);
     for segment in 0..segment_count(chunks) {
@@ -91,6 +94,7 @@ fn to_row(tables: &LayeredTables, stored: StoredFile) -> Result<FileRow, StoreEr
         chunks: file_chunks.into(),
         attributes,
         policies,
+        provenance,
     })
 }
 
@@ -129,6 +133,7 @@ pub(super) fn put(
         chunks,
         attributes,
         policies,
+        provenance,
     } = row;
     let mut stored = StoredFile {
         name: name.clone(),
@@ -138,6 +143,7 @@ pub(super) fn put(
         created_at: *created_at,
         attributes: attributes.clone(),
         policies: policies.clone(),
+        provenance: provenance.clone(),
         handle: 0,
         chunks: u32::try_from(chunks.len())
             .map_err(|_| StoreError::corrupt(Table::Files.name(), "too many chunks"))?,

@@ -117,6 +117,7 @@ pub(super) fn file(id: &str, chunks: u32) -> Proposal {
         }
     };
     proposal(Command::RegisterFile(RegisterFile {
+        author: zephyrfs_core::command::Author::Trusted,
         file: FileId::from(id),
         name: format!("{id}.bin"),
         size: ByteSize::new(u64::from(chunks) << 22),

@@ -110,7 +110,10 @@ pub const fn error_status(error: &ServiceError) -> ErrorStatus {
         ServiceError::NoSuchTask { .. } => {
             domain_error(Code::NotFound, StatusCode::NOT_FOUND, "task not found")
         }
-        ServiceError::ForeignNode { .. } => {
+        ServiceError::NoReceipt { .. } => {
+            failure(Code::PermissionDenied, StatusCode::FORBIDDEN, "receipt missing")
+        }
+        ServiceError::ForeignNode { .. } | ServiceError::Forbidden { .. } => {
             failure(Code::PermissionDenied, StatusCode::FORBIDDEN, "forbidden")
         }
         ServiceError::Internal => failure(
@@ -186,7 +189,7 @@ const fn rejected(rejection: &Rejection) -> ErrorStatus {
         Rejection::TokenNotFound { .. } => {
             domain_error(Code::NotFound, StatusCode::NOT_FOUND, "token not found")
         }
-        Rejection::TokenNotForNode { .. } => {
+        Rejection::TokenNotForNode { .. } | Rejection::ForeignFile { .. } => {
             failure(Code::PermissionDenied, StatusCode::FORBIDDEN, "forbidden")
         }
         Rejection::UploadNotFound { .. } => {

@@ -1,4 +1,4 @@
-//! `coordinator cert`: creates the certificates of a cluster, so that it needs no other authority.
+//! `coordinator cert`: creates the certificates of a cluster, so that it needs no other authority, and revokes them.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write as _};
@@ -6,12 +6,17 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
-use zephyrfs_tls::Role;
-use zephyrfs_tls::{Authority, Issued, REPLICA, Request, TlsError};
+use zephyrfs_client::RetrySafety;
+use zephyrfs_proto::rest::{RevokeCertificateRequest, Success};
+use zephyrfs_tls::{Authority, Grant, Issued, REPLICA, Request, Role, TlsError};
 
+use crate::arguments::ClientArgs;
+use crate::display;
 use crate::exit::CliError;
-use crate::output::Output;
+use crate::output::{Format, Output, Streams};
+use crate::session::Session;
 use crate::values;
 
 const AUTHORITY: &str = "ca";
@@ -26,7 +31,7 @@ pub(crate) struct CertCommand {
     #[arg(long, value_name = "DIRECTORY", default_value = "certs", global = true)]
     dir: PathBuf,
     #[command(subcommand)]
-    subject: Subject,
+    action: Action,
 }
 
 #[derive(Subcommand)]
@@ -64,9 +69,35 @@ enum Subject {
         /// What the client may do
         #[arg(long, value_enum, default_value = "client")]
         role: Role,
+        /// Limit a viewer or a client to the files whose ids start with this, such as photos/; can be repeated
+        #[arg(long = "prefix", value_name = "PREFIX", value_parser = NonEmptyStringValueParser::new())]
+        prefixes: Vec<String>,
         #[command(flatten)]
         options: IssueArgs,
     },
+}
+
+#[derive(Subcommand)]
+enum Action {
+    #[command(flatten)]
+    Create(Subject),
+    /// Make a running cluster refuse a certificate, also on open connections. This cannot be undone
+    Revoke(Revocation),
+}
+
+#[derive(Args)]
+struct Revocation {
+    /// File with the certificate
+    #[arg(required_unless_present = "serial", conflicts_with = "serial")]
+    file: Option<PathBuf>,
+    /// Its serial number instead, as the audit log shows it
+    #[arg(long, value_name = "HEX")]
+    serial: Option<String>,
+    /// Revoke even the certificate of a replica, which cuts it off from the others while it uses it
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    client: ClientArgs,
 }
 
 #[derive(Args)]
@@ -82,21 +113,79 @@ struct IssueArgs {
     replace: bool,
 }
 
-/// Creates a certificate and its key.
+/// Runs the command.
 ///
 /// # Errors
-/// `Rejected` if a file exists or the authority is missing; `Local` if a file cannot be written; `Output`.
-pub(crate) fn run(command: CertCommand, output: &mut Output<'_>) -> Result<(), CliError> {
-    let CertCommand { dir, subject } = command;
+/// `Rejected` if a file exists or the authority is missing; `Local` if a file cannot be used; `Output`; those of a request.
+pub(crate) async fn run(
+    CertCommand { dir, action }: CertCommand,
+    streams: Streams<'_>,
+) -> Result<(), CliError> {
+    match action {
+        Action::Create(subject) => create(&dir, subject, &mut Output::new(streams, Some(Format::Table))),
+        Action::Revoke(revocation) => revoke(revocation, streams).await,
+    }
+}
+
+async fn revoke(
+    Revocation {
+        file,
+        serial,
+        force,
+        client,
+    }: Revocation,
+    streams: Streams<'_>,
+) -> Result<(), CliError> {
+    let subject = file.map(|file| zephyrfs_tls::Subject::in_file(&file)).transpose();
+    let request = match subject.map_err(|error| CliError::Local(error.to_string()))? {
+        Some(subject) if subject.has_role(REPLICA) && !force => {
+            return Err(CliError::Rejected(format!(
+                "{} is a replica; give it a new certificate first, then revoke the old one with --force",
+                display::text(&subject.name)
+            )));
+        }
+        Some(subject) => RevokeCertificateRequest {
+            serial: subject.serial,
+            name: subject.name,
+        },
+        None => RevokeCertificateRequest {
+            serial: serial.unwrap_or_default(),
+            name: String::new(),
+        },
+    };
+    let render = |revoked: Success| display::outcome(revoked.message, || "revoked".to_owned());
+    let mut session = Session::new(&client, streams)?;
+    session
+        .post(
+            &["certificates", "revoke"],
+            &request,
+            RetrySafety::Idempotent,
+            render,
+        )
+        .await
+}
+
+/// Creates a certificate and its key.
+fn create(dir: &Path, subject: Subject, output: &mut Output<'_>) -> Result<(), CliError> {
     let (name, issued, replace) = match subject {
         Subject::Ca { name, valid_for } => (AUTHORITY.to_owned(), Authority::create(&name, valid_for), false),
         Subject::Replica { name, mut options } => {
             let own = [&name, "localhost", "127.0.0.1", "::1"].map(str::to_owned);
             options.hosts.extend(own);
-            issue(&dir, name, REPLICA, options)?
+            issue(dir, name, REPLICA, options)?
         }
-        Subject::Node { name, options } => issue(&dir, name, Role::Node.as_str(), options)?,
-        Subject::Client { name, role, options } => issue(&dir, name, role.as_str(), options)?,
+        Subject::Node { name, options } => issue(dir, name, Role::Node.as_str(), options)?,
+        Subject::Client { role, prefixes, .. } if !prefixes.is_empty() && !role.takes_prefixes() => {
+            return Err(CliError::Rejected(
+                "--prefix needs the role viewer or client".to_owned(),
+            ));
+        }
+        Subject::Client {
+            name,
+            role,
+            prefixes,
+            options,
+        } => issue(dir, name, &Grant { role, prefixes }.to_string(), options)?,
     };
     let Issued { certificate, key } = issued.map_err(|error| CliError::Rejected(error.to_string()))?;
     let files = [("crt", certificate, 0o644), ("key", key, 0o600)]
@@ -112,7 +201,7 @@ pub(crate) fn run(command: CertCommand, output: &mut Output<'_>) -> Result<(), C
             existing.display()
         )));
     }
-    fs::create_dir_all(&dir).map_err(|error| cannot_write(&dir, &error))?;
+    fs::create_dir_all(dir).map_err(|error| cannot_write(dir, &error))?;
     for (path, content, mode) in &files {
         write_whole(path, content, *mode).map_err(|error| cannot_write(path, &error))?;
     }
@@ -122,7 +211,7 @@ pub(crate) fn run(command: CertCommand, output: &mut Output<'_>) -> Result<(), C
 
 type Named = (String, Result<Issued, TlsError>, bool);
 
-fn issue(dir: &Path, name: String, role: &'static str, options: IssueArgs) -> Result<Named, CliError> {
+fn issue(dir: &Path, name: String, role: &str, options: IssueArgs) -> Result<Named, CliError> {
     if name == AUTHORITY || name.contains('/') {
         return Err(CliError::Rejected(format!(
             "`{name}` cannot be the name of a file here"
@@ -147,7 +236,7 @@ fn issue(dir: &Path, name: String, role: &'static str, options: IssueArgs) -> Re
     hosts.dedup();
     let request = Request {
         name: name.clone(),
-        role,
+        role: role.to_owned(),
         hosts,
         valid_for,
     };

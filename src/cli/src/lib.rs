@@ -40,7 +40,7 @@ use exit::CliError;
 use file::FileCommand;
 use fsck::FsckCommand;
 use node::NodeCommand;
-use output::{Format, Output, Streams};
+use output::Streams;
 use policy::PolicyCommand;
 use repair::RepairCommand;
 use session::Session;
@@ -165,6 +165,6 @@ async fn execute(command: Command, streams: Streams<'_>) -> Result<(), CliError>
             let mut session = Session::new(&command.client, streams)?;
             command.run(&mut session).await
         }
-        Command::Cert(command) => cert::run(command, &mut Output::new(streams, Some(Format::Table))),
+        Command::Cert(command) => cert::run(command, streams).await,
     }
 }

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use serde_json::json;
-use zephyrfs_client::RetrySafety;
-use zephyrfs_proto::rest::{CreatedToken, Success, TokenRecord};
-use zephyrfs_tls::Role;
+use zephyrfs_client::{Request, RetrySafety};
+use zephyrfs_proto::rest::{ClusterStatus, CreatedToken, Success, TokenRecord};
+use zephyrfs_tls::{Role, token_id};
 
 use crate::arguments::{ClientArgs, ListArgs, WriteArgs};
 use crate::display;
@@ -15,6 +16,8 @@ use crate::list;
 use crate::session::Session;
 use crate::table::{self, Align};
 use crate::values;
+
+const FIRST_WITH_PREFIXES: u32 = 11;
 
 /// Create, list and revoke tokens, which identify clients without a certificate
 #[derive(Debug, Args)]
@@ -38,15 +41,18 @@ pub(crate) enum TokenAction {
         /// Storage node that the token belongs to. Without it, a token with the role `node` admits one new node
         #[arg(long, value_name = "ID", value_parser = values::id)]
         node: Option<String>,
+        /// Limit a viewer or a client to the files whose ids start with this, such as photos/; can be repeated
+        #[arg(long = "prefix", value_name = "PREFIX", value_parser = NonEmptyStringValueParser::new())]
+        prefixes: Vec<String>,
         /// Time until it expires [default: never]
         #[arg(long, value_name = "DURATION", value_parser = values::token_validity)]
         valid_for: Option<Duration>,
     },
-    /// List tokens, without their secret parts
+    /// List tokens, without their secret parts, and revoked certificates
     List(ListArgs),
     /// Revoke a token
     Revoke {
-        /// Id of the token: the part between the first and the second underscore
+        /// The token, or its id: the part between the first and the second underscore
         #[arg(value_parser = values::id)]
         id: String,
         #[command(flatten)]
@@ -65,11 +71,20 @@ impl TokenAction {
                 name,
                 role,
                 node,
+                prefixes,
                 valid_for,
             } => {
                 let valid_for = valid_for.map(|span| format!("{}s", span.as_secs()));
-                let body =
-                    json!({"name": name, "role": role.as_str(), "node_id": node, "valid_for": valid_for});
+                let body = json!({"name": name, "role": role.as_str(), "node_id": node, "valid_for": valid_for, "prefixes": prefixes});
+                if !prefixes.is_empty() {
+                    // An older coordinator would ignore them, and create a token for all files.
+                    let cluster: ClusterStatus = session.send(&Request::get(["cluster"])).await?.read()?;
+                    if cluster.data_version < FIRST_WITH_PREFIXES {
+                        return Err(CliError::Rejected(format!(
+                            "--prefix needs data version {FIRST_WITH_PREFIXES}; `coordinator cluster status` shows when it rises"
+                        )));
+                    }
+                }
                 // A second attempt would create another token.
                 let safety = RetrySafety::Unsafe;
                 let render = |created: CreatedToken| display::text(&created.token) + "\n";
@@ -79,7 +94,7 @@ impl TokenAction {
             Self::Revoke { id, write } => {
                 let render = |revoked: Success| display::outcome(revoked.message, || "revoked".to_owned());
                 session
-                    .delete(&["tokens", &id], write.retry_safety(), render)
+                    .delete(&["tokens", token_id(&id)], write.retry_safety(), render)
                     .await
             }
         }
@@ -93,6 +108,7 @@ fn render(tokens: &[TokenRecord]) -> String {
         ("ROLE", Align::Left),
         ("NODE", Align::Left),
         ("EXPIRES", Align::Left),
+        ("PREFIXES", Align::Left),
     ];
     let row = |token: &TokenRecord| {
         vec![
@@ -101,6 +117,11 @@ fn render(tokens: &[TokenRecord]) -> String {
             display::text(&token.role),
             display::optional(token.node_id.as_deref()),
             display::optional(token.expires_at.as_deref()),
+            display::optional(
+                Some(token.prefixes.join(" "))
+                    .filter(|text| !text.is_empty())
+                    .as_deref(),
+            ),
         ]
     };
     table::rows(&header, tokens.iter().map(row))

@@ -43,7 +43,7 @@ pub use files::{
     PutOptions, ReadFiles, Report, RestoreOptions, StoreOptions, StoredFiles, TransferError, chunking,
     escape,
 };
-pub use nodes::{Download, NodeClient, NodeError, RECEIVED_BYTES};
+pub use nodes::{Download, NodeClient, NodeError, RECEIPT, RECEIVED_BYTES};
 pub use request::{IdempotencyKey, InvalidKey, Request, RetrySafety};
 pub use reqwest::{StatusCode, Url};
 pub use response::ApiResponse;

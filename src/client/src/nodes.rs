@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use parking_lot::Mutex;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE};
 use reqwest::redirect::Policy;
-use reqwest::{Body, Method, RequestBuilder, Response, StatusCode};
+use reqwest::{Body, Method, RequestBuilder, Response, StatusCode, Url};
 use tokio::time::{Instant, sleep, timeout};
-use zephyrfs_tls::{ClientFiles, TICKET_VALIDITY, Token};
+use zephyrfs_runtime::text::ends_in_folder;
+use zephyrfs_tls::{ClientFiles, Token};
 
 use crate::error::ClientError;
 use crate::stall::{Stalls, Watch};
@@ -29,6 +29,12 @@ const STALLED: &str = "no progress";
 /// cannot tell by itself, because its buffers can hold a whole chunk.
 pub const RECEIVED_BYTES: &str = "received-bytes";
 
+/// Header with which a client asks for proof that it has sent a chunk, and in which the node returns it.
+pub const RECEIPT: &str = "receipt";
+
+/// Maximum length of a receipt. A node must not be able to make a commit too large.
+const MAX_RECEIPT: usize = 110;
+
 /// Minimum rate of an upload to a node that answers, but does not tell its progress, in bytes per second.
 const MIN_UPLOAD_RATE: u64 = 8 << 10;
 
@@ -39,14 +45,27 @@ const MIN_DISK_RATE: u64 = 8 << 20;
 const MAX_REASON: usize = 300;
 
 /// HTTP client of storage nodes. Connections are reused.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct NodeClient {
+    /// Shows no certificate.
     http: Http,
-    token: Option<Token>,
-    /// Shown to storage nodes instead of the token, which they could abuse.
-    ticket: Mutex<Option<(Instant, Token)>>,
+    pass: Pass,
     timeout: Duration,
-    stalls: Stalls,
+    stalls: Arc<Stalls>,
+}
+
+/// What the client shows to a node.
+#[derive(Debug, Clone)]
+enum Pass {
+    /// A ticket of the coordinator.
+    Ticket(Token),
+    /// Its own credentials, which are valid for all chunks.
+    Legacy {
+        /// Shows its certificate.
+        certified: Option<reqwest::Client>,
+        /// The node gets a ticket made from it, because it could abuse the token itself.
+        token: Option<Token>,
+    },
 }
 
 /// Failure of a request to a storage node.
@@ -90,7 +109,7 @@ impl NodeError {
 }
 
 impl NodeClient {
-    /// Creates a client. It identifies itself with the certificate in `files`, or with tickets of the token.
+    /// Creates a client. Without [a ticket](Self::with_ticket), it uses legacy access: the certificate in `files`, or the token.
     ///
     /// # Errors
     /// If the files cannot be used.
@@ -99,24 +118,29 @@ impl NodeClient {
         files: &ClientFiles,
         token: Option<Token>,
     ) -> Result<Self, ClientError> {
-        let tls = files.config("http/1.1").map_err(ClientError::Tls)?;
-        let http = reqwest::Client::builder()
-            .tls_backend_preconfigured(tls)
-            .no_proxy()
-            .redirect(Policy::none())
-            .connect_timeout(CONNECT_TIMEOUT)
-            .user_agent(user_agent)
-            .build()
-            .map_err(ClientError::HttpClient)?;
+        let build = |files: &ClientFiles| {
+            reqwest::Client::builder()
+                .tls_backend_preconfigured(files.config("http/1.1").map_err(ClientError::Tls)?)
+                .no_proxy()
+                .redirect(Policy::none())
+                .connect_timeout(CONNECT_TIMEOUT)
+                .user_agent(user_agent)
+                .build()
+                .map_err(ClientError::HttpClient)
+        };
+        let client = build(&ClientFiles {
+            ca: files.ca.clone(),
+            identity: None,
+        })?;
+        let certified = files.identity.as_ref().map(|_| build(files)).transpose()?;
         Ok(Self {
             http: Http {
-                client: http,
+                client,
                 transport: None,
             },
-            token,
-            ticket: Mutex::default(),
+            pass: Pass::Legacy { certified, token },
             timeout: STALL_TIMEOUT,
-            stalls: Stalls::default(),
+            stalls: Arc::default(),
         })
     }
 
@@ -134,10 +158,12 @@ impl NodeClient {
                 client,
                 transport: Some(transport),
             },
-            token: None,
-            ticket: Mutex::default(),
+            pass: Pass::Legacy {
+                certified: None,
+                token: None,
+            },
             timeout: STALL_TIMEOUT,
-            stalls: Stalls::default(),
+            stalls: Arc::default(),
         })
     }
 
@@ -145,6 +171,20 @@ impl NodeClient {
     #[must_use]
     pub fn with_timeout(self, timeout: Duration) -> Self {
         Self { timeout, ..self }
+    }
+
+    /// Returns a client that shows only this ticket of the coordinator. An empty one stands for legacy access.
+    #[must_use]
+    pub fn with_ticket(&self, ticket: &str) -> Self {
+        let pass = ticket.parse().map_or_else(|_| self.pass.clone(), Pass::Ticket);
+        Self { pass, ..self.clone() }
+    }
+
+    /// Returns true if requests to an address are encrypted. Only those carry a ticket.
+    pub fn is_encrypted(address: &str) -> bool {
+        address
+            .get(..8)
+            .is_some_and(|scheme| scheme.eq_ignore_ascii_case("https://"))
     }
 
     /// Returns a value for `chunk` in other calls that only the node with this id accepts. Its address may lead to another one.
@@ -182,7 +222,7 @@ impl NodeClient {
         match self
             .send(
                 address,
-                self.request(method, address, chunk),
+                self.request(method, address, chunk)?,
                 &self.watch(address, size),
             )
             .await
@@ -231,7 +271,9 @@ impl NodeClient {
         Err(NodeError::Refused {
             address: address.to_owned(),
             status,
-            reason: String::from_utf8_lossy(&text).trim().to_owned(),
+            reason: String::from_utf8_lossy(&text)
+                .trim()
+                .replace(char::is_control, " "),
         })
     }
 
@@ -240,26 +282,37 @@ impl NodeClient {
     /// # Errors
     /// [`NodeError`]; the node may have the chunk nevertheless.
     pub async fn put(&self, address: &str, chunk: &str, content: Bytes) -> Result<(), NodeError> {
-        self.put_body(address, chunk, content.len() as u64, content.into())
+        self.put_body(address, chunk, content.len() as u64, content.into(), false)
             .await
+            .map(drop)
     }
 
-    /// Like [`Self::put`], for a body of `size` bytes that may be a stream.
+    /// Like [`Self::put`], for a body of `size` bytes that may be a stream. Returns the receipt if one is wanted.
     pub(crate) async fn put_body(
         &self,
         address: &str,
         chunk: &str,
         size: u64,
         body: Body,
-    ) -> Result<(), NodeError> {
-        let request = self.request(Method::PUT, address, chunk);
+        wants_receipt: bool,
+    ) -> Result<Option<String>, NodeError> {
+        let request = self.request(Method::PUT, address, chunk)?;
+        let request = if wants_receipt {
+            request.header(RECEIPT, "wanted")
+        } else {
+            request
+        };
+        let receipt = |response: Response| {
+            let text = response.headers().get(RECEIPT)?.to_str().ok();
+            text.filter(|text| text.len() <= MAX_RECEIPT).map(str::to_owned)
+        };
         let request = request
             .header(CONTENT_TYPE, "application/octet-stream")
             .header(CONTENT_LENGTH, size);
         let watch = self.watch(address, size);
         tokio::select! {
             biased;
-            response = self.send(address, request.body(body), &watch) => response.map(drop),
+            response = self.send(address, request.body(body), &watch) => response.map(receipt),
             never = self.follow_upload(address, chunk, size, &watch) => match never {},
         }
     }
@@ -270,7 +323,10 @@ impl NodeClient {
         loop {
             sleep(self.timeout / 4).await;
             // Without an answer there is no progress, and the upload ends with a stall.
-            let Ok(response) = self.http.send(self.request(Method::HEAD, address, chunk)).await else {
+            let Ok(request) = self.request(Method::HEAD, address, chunk) else {
+                continue;
+            };
+            let Ok(response) = self.http.send(request).await else {
                 continue;
             };
             let received = response.headers().get(RECEIVED_BYTES);
@@ -294,39 +350,59 @@ impl NodeClient {
         Ok(Download {
             address: address.to_owned(),
             response: self
-                .send(address, self.request(Method::GET, address, chunk), &watch)
+                .send(address, self.request(Method::GET, address, chunk)?, &watch)
                 .await?,
             watch,
             idle_since: Instant::now(),
         })
     }
 
-    fn request(&self, method: Method, address: &str, chunk: &str) -> RequestBuilder {
+    /// Builds a request. The address comes from a node, and the id of the chunk from any user, so neither may choose the path.
+    fn request(&self, method: Method, address: &str, chunk: &str) -> Result<RequestBuilder, NodeError> {
         let scheme = if address.contains("://") { "" } else { "http://" };
-        let url = format!("{scheme}{}/chunks/{chunk}", address.trim_end_matches('/'));
-        let request = self.http.client.request(method, url);
-        match self.ticket() {
+        let base = Url::parse(&format!("{scheme}{address}")).ok();
+        let base = base.filter(|url| matches!(url.scheme(), "http" | "https") && ends_in_folder(address));
+        let mut url = base.ok_or_else(|| NodeError::Unreachable {
+            address: address.to_owned(),
+            reason: "this is no address of a storage node".to_owned(),
+        })?;
+        let (is_encrypted, has_path) = (url.scheme() == "https", url.path() != "/");
+        let (id, node) = chunk
+            .split_once("?node=")
+            .map_or((chunk, None), |(id, node)| (id, Some(node)));
+        if let Ok(mut path) = url.path_segments_mut() {
+            path.pop_if_empty().extend(["chunks", id]);
+        }
+        url.set_query(node.map(|node| format!("node={node}")).as_deref());
+        let (client, ticket) = match &self.pass {
+            _ if !is_encrypted => (None, None),
+            Pass::Ticket(ticket) => (None, Some(ticket.clone())),
+            // Below a path may be another service that trusts the certificate.
+            Pass::Legacy { certified, token } => (
+                certified.as_ref().filter(|_| !has_path),
+                token.as_ref().and_then(Token::ticket),
+            ),
+        };
+        let request = client.unwrap_or(&self.http.client).request(method, url);
+        Ok(match ticket {
             Some(ticket) => request.header(AUTHORIZATION, ticket.header()),
             None => request,
-        }
-    }
-
-    /// Returns a ticket that is valid for at least half of the usual time.
-    fn ticket(&self) -> Option<Token> {
-        let token = self.token.as_ref()?;
-        let mut last = self.ticket.lock();
-        if let Some((created, ticket)) = &*last
-            && created.elapsed() < TICKET_VALIDITY / 2
-        {
-            return Some(ticket.clone());
-        }
-        let ticket = token.ticket()?;
-        *last = Some((Instant::now(), ticket.clone()));
-        Some(ticket)
+        })
     }
 }
 
 impl Download {
+    /// Returns the size that the node has announced.
+    pub fn size(&self) -> Option<u64> {
+        self.response
+            .headers()
+            .get(CONTENT_LENGTH)?
+            .to_str()
+            .ok()?
+            .parse()
+            .ok()
+    }
+
     /// Returns the next part; `None` at the end.
     ///
     /// # Errors
@@ -357,5 +433,48 @@ fn stalled(address: &str, watch: &Watch) -> NodeError {
     NodeError::Unreachable {
         address: address.to_owned(),
         reason: format!("{STALLED} for {}", humantime::format_duration(watch.timeout)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use reqwest::Method;
+
+    use super::{ClientFiles, NodeClient};
+
+    #[test]
+    fn address_and_id_cannot_choose_the_path_or_expose_a_ticket() {
+        let token = "zfs_0_1".parse().ok();
+        let legacy = NodeClient::new("test", &ClientFiles::default(), token).unwrap();
+        for nodes in [legacy.with_ticket("zfc_x"), legacy] {
+            let build =
+                |address, chunk| Some(nodes.request(Method::GET, address, chunk).ok()?.build().unwrap());
+            for (address, chunk, url) in [
+                ("n:1", "c", "http://n:1/chunks/c"),
+                (
+                    "https://n/store/",
+                    "c?node=a%2Fb",
+                    "https://n/store/chunks/c?node=a%2Fb",
+                ),
+                ("https://n", "../drain#?x", "https://n/chunks/..%2Fdrain%23%3Fx"),
+            ] {
+                let request = build(address, chunk).unwrap();
+                assert_eq!(request.url().as_str(), url);
+                assert_eq!(
+                    request.headers().contains_key("authorization"),
+                    url.starts_with("https")
+                );
+            }
+            for address in [
+                "https://n/drain#",
+                "https://n/drain?",
+                "https://n/a/%2E./b",
+                "https://u@n",
+                "file:///a",
+                "n\\a",
+            ] {
+                assert!(build(address, "c").is_none(), "{address}");
+            }
+        }
     }
 }

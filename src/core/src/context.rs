@@ -46,6 +46,11 @@ impl Context {
         self.version >= Version(9)
     }
 
+    /// Returns true if files record their [`Provenance`](crate::row::Provenance).
+    pub fn records_provenance(&self) -> bool {
+        self.version >= Version(11)
+    }
+
     /// Returns true if a file with this hash meets the condition of a request. An empty `expected` means that the file must
     /// not exist. Before version 6, it also matched a file without a hash.
     pub(crate) fn is_expected_hash(&self, hash: &ContentHash, expected: &ContentHash) -> bool {

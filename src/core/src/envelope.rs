@@ -30,11 +30,19 @@ pub struct Idempotency {
     pub keep_for: Millis,
     /// Text to remember with the response.
     #[cfg(any(test, feature = "next-version"))]
-    #[serde(default, rename = "note@11")]
+    #[serde(default, rename = "note@12")]
     pub note: Option<String>,
 }
 
 impl Idempotency {
+    /// Follows the caller in a stored key. Keys of clients contain no control characters.
+    pub(crate) const SEPARATOR: char = '\u{1}';
+
+    /// Returns the stored form of a key that belongs to one caller.
+    pub fn key_of(caller: &str, key: &str) -> String {
+        format!("{caller}{}{key}", Self::SEPARATOR)
+    }
+
     /// Creates a key for a request with this digest.
     pub const fn new(key: String, fingerprint: Fingerprint, keep_for: Millis) -> Self {
         Self {

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::command::MAX_POLICIES;
+use crate::envelope::Idempotency;
 use crate::id::{ChunkId, ContentHash, FileId, NodeId, Stage};
 use crate::units::ByteSize;
 
@@ -70,7 +71,7 @@ pub enum Rejection {
         limit: u32,
     },
     /// The idempotency key was used for another request.
-    #[error("the idempotency key {key:?} was used for another request; use a new key")]
+    #[error("the idempotency key {:?} was used for another request; use a new key", key.rsplit(Idempotency::SEPARATOR).next().unwrap_or(key))]
     IdempotencyKeyReused {
         /// Key that the client sent.
         key: String,
@@ -219,6 +220,13 @@ pub enum Rejection {
     #[error("there are {MAX_POLICIES} policies already; remove one first")]
     #[serde(rename = "TooManyPolicies@10")]
     TooManyPolicies,
+    /// A storage node would change a file or an upload of another owner.
+    #[error("file {file} belongs to someone else; a storage node may only replace files that it registered")]
+    #[serde(rename = "ForeignFile@11")]
+    ForeignFile {
+        /// Id of the file.
+        file: FileId,
+    },
 }
 
 impl Rejection {

@@ -42,6 +42,9 @@ pub enum Response {
         placements: Vec<Placement>,
         /// Target number of replicas per chunk.
         wanted: u32,
+        /// The file had other content before.
+        #[serde(default, rename = "is_replaced@11")]
+        is_replaced: bool,
     },
     /// The file was deleted.
     FileDeleted,

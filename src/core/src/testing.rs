@@ -236,6 +236,7 @@ impl NewFile {
             targets: Vec::new(),
         };
         Self(RegisterFile {
+            author: crate::command::Author::Trusted,
             file: id.into(),
             name: format!("{id}.bin"),
             size: ByteSize::new(1_000),

@@ -7,6 +7,13 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
+use rustix::fs::Mode;
+
+/// Makes the files and directories that this process creates from now on private to its user.
+pub fn keep_private() {
+    rustix::process::umask(Mode::RWXG | Mode::RWXO);
+}
+
 /// The mounted file systems. Content and names are durable only after their sync.
 #[expect(missing_docs, reason = "the other methods work like those of `std::fs`")]
 pub trait FileSystem: Debug + Send + Sync {

@@ -36,6 +36,12 @@ fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<Cow<'_, str>, 
     text.map(Cow::from).map_err(|_| NoText::Utf16)
 }
 
+/// Returns true if a path that is appended to the address of a storage node stays below it, and is the end of the URL's path.
+pub fn ends_in_folder(address: &str) -> bool {
+    let is_dots = |part: &str| matches!(part.to_ascii_lowercase().replace("%2e", ".").as_str(), "." | "..");
+    !address.contains(['?', '#', '@', '\\']) && !address.split('/').any(is_dots)
+}
+
 #[cfg(test)]
 mod tests {
     use super::{NoText, decode};

@@ -210,7 +210,12 @@ impl Service {
             ..ReadSet::default()
         };
         let view = self.engine.view(reads, context.freshness);
-        self.read("the chunk", context.deadline, view).await
+        let view = self.read("the chunk", context.deadline, view).await?;
+        // The answer for an unknown chunk is the same, so it does not show what others have stored.
+        let home = view.value.chunks.get(id).and_then(|chunk| chunk.home.as_ref());
+        let is_within = home.is_some_and(|home| context.scope.reach().includes(home.parts().0));
+        context.scope.require(is_within, format_args!("chunk {id}"))?;
+        Ok(view)
     }
 }
 

@@ -112,8 +112,13 @@ impl Service {
         let Some(key) = context.idempotency_key.clone() else {
             return Ok(None);
         };
+        let mut key: String = validate::id(&self.limits, "idempotency-key", key)?;
+        // All replicas begin at the same time, so that a retry finds its key at any of them.
+        if let Some(identity) = context.scope.identity().filter(|_| self.has_authors()) {
+            key = Idempotency::key_of(&blake3::hash(identity.key().as_bytes()).to_hex()[..32], &key);
+        }
         Ok(Some(Idempotency::new(
-            validate::id(&self.limits, "idempotency-key", key)?,
+            key,
             fingerprint(),
             Millis::from(self.policy().keep_requests),
         )))

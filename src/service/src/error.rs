@@ -3,7 +3,7 @@
 //! `api::error` maps them to gRPC and HTTP statuses in one table.
 
 use zephyrfs_core::Rejection;
-use zephyrfs_core::id::NodeId;
+use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::repair::Shortfall;
 use zephyrfs_core::units::AppliedIndex;
 
@@ -57,6 +57,20 @@ pub enum ServiceError {
         node: String,
         /// Node that the client is.
         own: String,
+    },
+    /// The caller may call the operation, but not for this target.
+    #[error("{reason}")]
+    Forbidden {
+        /// The target, and the limit of the credentials.
+        reason: String,
+    },
+    /// A caller with prefixes has not shown that it had a chunk of its upload.
+    #[error(
+        "chunk {chunk} needs a receipt: send it to a node with the header `receipt: wanted`, and commit with the value of that header in the response"
+    )]
+    NoReceipt {
+        /// First such chunk.
+        chunk: ChunkId,
     },
     /// The core rejected the command, for example because a node does not exist or has no space.
     #[error("{rejection}")]
@@ -181,6 +195,8 @@ impl ServiceError {
             | Self::NoSuchTask { index, .. }
             | Self::DrainRefused { index, .. } => Some(*index),
             Self::ForeignNode { .. }
+            | Self::Forbidden { .. }
+            | Self::NoReceipt { .. }
             | Self::Invalid(_)
             | Self::TooLarge(_)
             | Self::UnknownOperation { .. }

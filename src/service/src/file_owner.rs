@@ -5,7 +5,7 @@ use std::time::Instant;
 use tracing::warn;
 use zephyrfs_core::command::{AssignReplicas, CopyPlan, PAGE};
 use zephyrfs_core::engine::At;
-use zephyrfs_core::id::NodeId;
+use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::row::TaskReason;
 use zephyrfs_core::{Command, Placement, Response};
 
@@ -18,13 +18,14 @@ impl Service {
     pub(crate) async fn add_owner(
         &self,
         owner: &NodeId,
+        may_get: impl Fn(&ChunkId) -> bool,
         registered: &mut At<RegisteredFile>,
         deadline: Option<Instant>,
     ) {
         let placements = &mut registered.value.placements;
         let lacking = placements
             .iter_mut()
-            .filter(|placement| !placement.nodes.contains(owner));
+            .filter(|placement| !placement.nodes.contains(owner) && may_get(&placement.chunk));
         let mut lacking: Vec<&mut Placement> = lacking.collect();
         let most = lacking.iter().map(|placement| placement.nodes.len()).max();
         let wanted = u32::try_from(most.unwrap_or_default()).unwrap_or(u32::MAX);

@@ -66,6 +66,7 @@ impl Service {
         context: RequestContext,
     ) -> Result<At<FileDetails>, ServiceError> {
         let id: FileId = validate::id(&self.limits.for_files(), "file_id", file_id)?;
+        self.check_lookup(&id, &context)?;
         let reads = ReadSet {
             file_chunks: vec![(id.clone(), usize::MAX)],
             files: vec![id.clone()],
@@ -84,6 +85,18 @@ impl Service {
             id,
         };
         Ok(At { index, value })
+    }
+
+    /// Checks that a request may read a file. A folder above its prefixes is no file, whatever is stored.
+    fn check_lookup(&self, id: &FileId, context: &RequestContext) -> Result<(), ServiceError> {
+        match (context.scope.is_parent(id), context.scope.is_enforced()) {
+            (false, _) => context.scope.check_file(id),
+            (true, false) => Ok(()),
+            (true, true) => Err(ServiceError::Rejected {
+                rejection: Rejection::missing(id),
+                index: self.engine.totals().index,
+            }),
+        }
     }
 
     /// Deletes a file. It can be restored for a while if its chunks were stored.
@@ -109,10 +122,11 @@ impl Service {
         context: RequestContext,
     ) -> Result<At<()>, ServiceError> {
         let file: FileId = validate::id(&self.limits.for_files(), "file_id", file_id)?;
+        context.scope.check_file(&file)?;
         let fingerprint = Fingerprinter::of("delete_file").text(file.as_str());
         self.refresh_cluster_state().await?;
         let deletion = DeleteFile {
-            file,
+            file: file.clone(),
             keep_for: self.keep_for(),
         };
         let (fingerprint, command) = match expected_hash {
@@ -130,7 +144,8 @@ impl Service {
             }
         };
         let idempotency = self.idempotency(&context, || fingerprint.finish())?;
-        let At { index, value } = self.propose(command, idempotency, context.deadline).await?;
+        let deleting = self.propose(command, idempotency, context.deadline);
+        let At { index, value } = context.scope.audit(&file, deleting, |_| Some("deleted")).await?;
         let Response::FileDeleted = value else {
             return Err(unexpected_response("delete_file"));
         };
@@ -154,13 +169,7 @@ impl Service {
         let limit = validate::page_size(&limits, page.limit)?;
         let prefix = validate::plain_text("prefix", prefix, limits.max_id_length)?;
         let after: Option<FileId> = decode_token(&limits, &page.token)?;
-        let files = self.files_below(
-            (Stage::Current, &prefix),
-            after,
-            limit,
-            context.freshness,
-            context.deadline,
-        );
+        let files = self.visible_files((Stage::Current, &prefix), after, limit, &context);
         let At { index, value: page } = files.await?;
         let items = page.items.into_iter();
         let value = ListPage {
@@ -171,6 +180,44 @@ impl Service {
             next_page_token: page.next.as_ref().map(|id| encode_token(id.as_str())),
         };
         Ok(At { index, value })
+    }
+
+    /// Like [`Self::files_below`], with only the files that a request may see.
+    pub(crate) async fn visible_files(
+        &self,
+        (stage, prefix): (Stage, &str),
+        after: Option<FileId>,
+        limit: usize,
+        context: &RequestContext,
+    ) -> Result<At<Page<FileId, FileRow>>, ServiceError> {
+        let (mut items, mut index) = (Vec::<(FileId, FileRow)>::new(), None);
+        let mut next = None;
+        for prefix in context.scope.narrow(prefix)? {
+            if items.len() >= limit {
+                next = items.last().map(|(id, _)| id.clone());
+                break;
+            }
+            let after = after.clone().filter(|after| after.parts().0 >= prefix);
+            let freshness = index.map_or(context.freshness, local_at);
+            let page = self
+                .files_below(
+                    (stage, prefix),
+                    after,
+                    limit - items.len(),
+                    freshness,
+                    context.deadline,
+                )
+                .await?;
+            items.extend(page.value.items);
+            (index, next) = (Some(page.index), page.value.next);
+            if next.is_some() {
+                break;
+            }
+        }
+        Ok(At {
+            index: index.unwrap_or_default(),
+            value: Page { items, next },
+        })
     }
 
     /// Returns a page of the files in a stage whose public ids start with a prefix.
@@ -240,7 +287,7 @@ fn chunks_of(id: &FileId, file: &FileRow, view: &View) -> Result<Vec<FileChunkDe
             Ok(FileChunkDetails {
                 id: entry.id.clone(),
                 hash: chunk.hash.clone(),
-                size: chunk.size,
+                size: file.size_of(&entry.id, chunk),
                 index: entry.index,
                 nodes: chunk.nodes_stored_first().cloned().collect(),
             })

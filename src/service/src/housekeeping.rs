@@ -1,4 +1,4 @@
-//! Housekeeping: forgets expired responses and completes unfinished releases of chunks.
+//! Housekeeping: forgets expired responses and tokens, and completes unfinished releases of chunks.
 //!
 //! Each command checks its own preconditions, so concurrent rounds, or a round on a stale replica, are harmless. Runs
 //! on request (`cleanup`) and periodically as jobs.
@@ -68,6 +68,7 @@ impl<'a> Round<'a> {
         let mut round = Self::begin(service);
         round.forget_requests().await?;
         round.finish_releases().await?;
+        service.remove_expired_tokens().await?;
         Ok(At {
             index: round.index,
             value: round.reclaimed,

@@ -10,6 +10,7 @@ pub mod dump_file;
 pub mod jobs;
 
 mod admin;
+mod authors;
 mod backup;
 mod brake;
 mod chunks;
@@ -30,6 +31,7 @@ mod fingerprint;
 mod health;
 mod heartbeats;
 mod housekeeping;
+mod identity;
 mod ids;
 mod inventory;
 mod limits;
@@ -47,12 +49,14 @@ mod registration;
 mod repair;
 mod request;
 mod reservations;
+mod scope;
 mod silent_nodes;
 mod stages;
 mod state;
 mod stored_chunks;
 mod supervision;
 mod tasks;
+mod tickets;
 mod tokens;
 mod uploads;
 mod validate;
@@ -72,6 +76,7 @@ pub use file_policies::{ChangedPolicy, PolicyDetails, PolicyEffect};
 pub use files::{FileChunkDetails, FileDetails, FileSummary};
 pub use health::{FileHealth, Problem, ProblemKind, Severity, StopCheck};
 pub use housekeeping::HousekeepingResult;
+pub use identity::{Credential, Identity, Reach};
 pub use ids::IdSource;
 pub use inventory::{Inventory, InventoryResult};
 pub use limits::Limits;
@@ -85,14 +90,16 @@ pub use repair::{PassReport, Repair, RepairReport, RepairStatistics, RunningPass
 pub use request::{
     ActiveNodesQuery, ChunkDescription, FileAttributes, FileListQuery, FileRegistration, FileRestoration,
     HeartbeatReport, LocationUpdate, LocationsQuery, NewToken, NewUpload, NodeListQuery, NodeRegistration,
-    NodeRemoval, NodeStateRequest, PageQuery, PolicyChange, ReportedStats, RequestContext, Scope,
-    TaskListQuery, UploadCommit, WatchQuery,
+    NodeRemoval, NodeStateRequest, PageQuery, PolicyChange, ReportedStats, RequestContext, TaskListQuery,
+    TicketCheck, TicketRequest, UploadCommit, WatchQuery,
 };
+pub use scope::{Caller, Scope};
 pub use stages::StagedFile;
 pub use state::Service;
 pub use stored_chunks::{ChangeReport, RejectedCopies, VerificationReport};
 pub use tasks::TaskDetails;
-pub use tokens::{CreatedToken, TokenDetails, TokenHolder, TokenText, is_own_token};
+pub use tickets::{Permit, Tickets, Verdict};
+pub use tokens::{CreatedToken, TokenDetails, TokenText, is_own_token};
 pub use uploads::{BegunUpload, UploadLimits};
 pub use watch::{ChangeDetails, ChangedReplica, CutOff, Watch, WatchItem, Watchers};
 pub use why::{ChunkFacts, NodeFacts, TaskCount, Why, WhyReplica};

@@ -19,9 +19,10 @@ use crate::drains::NodeStateSet;
 use crate::engine_error::unexpected_response;
 use crate::error::ServiceError;
 use crate::fingerprint::Fingerprinter;
+use crate::identity::Credential;
 use crate::page::{ListPage, decode_token, encode_token};
 use crate::request::{
-    ActiveNodesQuery, NodeListQuery, NodeRegistration, NodeRemoval, NodeStateRequest, RequestContext, Scope,
+    ActiveNodesQuery, NodeListQuery, NodeRegistration, NodeRemoval, NodeStateRequest, RequestContext,
 };
 use crate::state::Service;
 use crate::validate::{self, ValidRegistration};
@@ -106,16 +107,16 @@ impl Service {
             capacity,
             capabilities,
         } = registration;
-        if let (Some(node), Scope::Only(_)) = (&node, &context.scope) {
-            context.scope.check(node.as_str())?;
-        }
-        let own = match &context.scope {
-            Scope::Only(own) => Some(NodeId::from(&**own)),
-            Scope::All | Scope::Join(_) => None,
-        };
-        let node = node.or(own).unwrap_or_else(|| self.ids.node());
-        if let Scope::Join(token) = &context.scope {
-            self.assign_token(token, &node, &context).await?;
+        let (caller, is_unnamed) = (context.scope.node(), node.is_none());
+        let own = caller.and_then(|caller| caller.node.clone());
+        let node = node
+            .or(own.filter(|_| context.scope.is_enforced()))
+            .unwrap_or_else(|| self.ids.node());
+        match caller.map(|caller| (&caller.node, &caller.credential)) {
+            Some((None, Credential::Token(token))) => self.assign_token(token, &node, &context).await?,
+            // With enforcement it would have got its own id.
+            _ if is_unnamed => {}
+            _ => context.scope.check(node.as_str())?,
         }
         let peers = self.peers_for(&node, context.deadline).await?;
         let cluster_id = self.engine.status().cluster_id;

@@ -26,6 +26,8 @@ pub struct Policy {
     pub gc_grace: Duration,
     /// Time after which an upload expires unless it is renewed.
     pub upload_timeout: Duration,
+    /// Storage nodes accept certificates, and tickets for all chunks.
+    pub legacy_node_access: bool,
     /// Time that a node has to finish or renew a task.
     pub node_timeout: Duration,
     /// Time to wait for a silent node before its copies are replaced.
@@ -59,6 +61,7 @@ impl Default for Policy {
             keep_requests: Duration::from_secs(24 * 60 * 60),
             gc_grace: Duration::from_secs(60 * 60),
             upload_timeout: Duration::from_secs(24 * 60 * 60),
+            legacy_node_access: true,
             node_timeout: Duration::from_secs(30),
             repair_delay: Duration::from_secs(15 * 60),
             repair_delay_few: Duration::from_secs(3 * 60),

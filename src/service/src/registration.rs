@@ -8,13 +8,14 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use tracing::debug;
-use zephyrfs_core::command::{ChunkPlan, PromoteFile, RegisterFile};
+use zephyrfs_core::command::{Author, ChunkPlan, PromoteFile, RegisterFile};
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::placement::PlanNodes;
-use zephyrfs_core::row::Fingerprint;
+use zephyrfs_core::row::{FileRow, Fingerprint, ReplicaState};
 use zephyrfs_core::units::ByteSize;
 use zephyrfs_core::{Command, Idempotency, Placement, ReadSet, Rejection, Response};
+use zephyrfs_tls::Permission;
 
 use crate::engine::local;
 use crate::engine_error::{inconsistent_state, unexpected_response};
@@ -23,6 +24,7 @@ use crate::fingerprint::Fingerprinter;
 use crate::node_map::NodeMap;
 use crate::node_selection::ReservedPlan;
 use crate::request::{FileRegistration, RequestContext};
+use crate::scope::Scope;
 use crate::state::Service;
 use crate::validate::{self, ValidFile};
 
@@ -33,6 +35,8 @@ const MAX_ATTEMPTS: u32 = 3;
 struct KnownChunks {
     /// These chunks reserve no further space.
     chunks: BTreeSet<ChunkId>,
+    /// Some node has confirmed a copy of these.
+    stored: BTreeSet<ChunkId>,
     /// Highest number of nodes with an old copy of the same chunk. They cannot take a new one, or would overwrite it.
     max_deleting: usize,
     /// The file gives one of them other content.
@@ -49,11 +53,15 @@ pub(crate) struct Placing<'a> {
     pub(crate) upload_copies: Option<u32>,
     /// Nodes that get no new copies.
     pub(crate) avoid: &'a [NodeId],
+    pub(crate) author: &'a Author,
+    pub(crate) scope: &'a Scope,
 }
 
 /// What the selection of nodes was based on.
 pub(crate) struct Placed {
     pub(crate) node_map: Arc<NodeMap>,
+    /// Chunks that some node had confirmed before.
+    pub(crate) stored: BTreeSet<ChunkId>,
     /// Number of copies that the file's policy asks for.
     pub(crate) policy_copies: Option<u32>,
 }
@@ -82,18 +90,38 @@ impl Service {
         if let Some(owner) = &file.owner {
             context.scope.check(owner.as_str())?;
         }
+        check_hashes(&file, &context.scope)?;
+        let is_same = |known: &FileRow| {
+            let ids = file.places().map(|at| &file.chunks[at].id);
+            known.hash == file.hash
+                && known.size == file.size
+                && known.chunks.iter().map(|chunk| &chunk.id).eq(ids)
+        };
+        let author = self.author_for(&[&file.id], is_same, &context).await?;
         let idempotency = self.idempotency(&context, || fingerprint_of(&file))?;
         let placing = Placing {
             file: &file,
             upload_copies: None,
             avoid: &[],
+            author: &author,
+            scope: &context.scope,
         };
-        let (At { index, value }, placed) = self
-            .place_file(placing, Command::RegisterFile, idempotency, context.deadline)
-            .await?;
+        let registering = self.place_file(placing, Command::RegisterFile, idempotency, context.deadline);
+        let result_of = |(registered, _): &(At<Response>, _)| {
+            matches!(
+                registered.value,
+                Response::FileRegistered {
+                    is_replaced: true,
+                    ..
+                }
+            )
+            .then_some("replaced")
+        };
+        let (At { index, value }, placed) = context.scope.audit(&file.id, registering, result_of).await?;
         let Response::FileRegistered {
             mut placements,
             wanted,
+            ..
         } = value
         else {
             return Err(unexpected_response("register_file"));
@@ -111,7 +139,10 @@ impl Service {
             .as_ref()
             .filter(|owner| placed.node_map.is_active(owner))
         {
-            self.add_owner(owner, &mut registered, context.deadline).await;
+            let may_get =
+                |chunk: &ChunkId| !matches!(author, Author::Node(_)) || !placed.stored.contains(chunk);
+            self.add_owner(owner, may_get, &mut registered, context.deadline)
+                .await;
         }
         Ok(registered)
     }
@@ -141,12 +172,16 @@ impl Service {
                 Err(ServiceError::Rejected {
                     rejection: Rejection::ChunkConflict { chunk, .. },
                     ..
-                }) => self.free_chunk_id(&file.id, chunk, deadline).await?,
+                }) => {
+                    self.free_chunk_id((&file.id, placing.scope), chunk, deadline)
+                        .await?
+                }
                 _ => false,
             };
             if !is_freed && (attempts == MAX_ATTEMPTS || !should_retry(&result, attempts > 1)) {
                 let placed = Placed {
                     node_map,
+                    stored: known.stored,
                     policy_copies: known.policy_copies,
                 };
                 return Ok((self.translate_rejection(file, result, deadline).await?, placed));
@@ -165,6 +200,8 @@ impl Service {
             file,
             upload_copies,
             avoid,
+            author,
+            scope,
         }: Placing<'_>,
         known: &KnownChunks,
         node_map: &NodeMap,
@@ -202,13 +239,23 @@ impl Service {
             &new_bytes,
             wanted as usize + known.max_deleting,
         );
+        let mut chunks = chunk_plans(file, plan.targets);
+        if let Author::Node(own) = author {
+            // Otherwise it would get a task to fetch any chunk that it names.
+            for chunk in chunks.iter_mut().filter(|chunk| known.stored.contains(&chunk.id)) {
+                chunk
+                    .targets
+                    .retain(|target| plan.nodes.get(*target as usize) != Some(own));
+            }
+        }
         let command = RegisterFile {
             file: file.id.clone(),
             name: file.name.clone(),
             size: file.size,
             hash: file.hash.clone(),
-            owner: file.owner.clone(),
-            chunks: chunk_plans(file, plan.targets),
+            owner: file.owner.clone().or_else(|| scope.owner()),
+            author: author.clone(),
+            chunks,
             nodes: plan.nodes,
             wanted,
             max_replicas: self.policy().max_nodes_per_chunk,
@@ -263,6 +310,11 @@ impl Service {
             max_deleting,
             overwrites,
             policy_copies,
+            stored: chunks
+                .iter()
+                .filter(|(_, row)| row.nodes_in(ReplicaState::Stored).next().is_some())
+                .map(|(id, _)| id.clone())
+                .collect(),
             chunks: chunks.into_keys().collect(),
         })
     }
@@ -321,6 +373,22 @@ impl Service {
         let name = if has_same_hash { "size" } else { "hash" };
         Ok(format!("chunks[{}].{name}", described.position))
     }
+}
+
+/// Refuses another hash for an id that looks like one. It would keep everybody from storing that content.
+fn check_hashes(file: &ValidFile, scope: &Scope) -> Result<(), ServiceError> {
+    if scope
+        .identity()
+        .is_none_or(|identity| identity.reach(Permission::Operate).is_some())
+    {
+        return Ok(());
+    }
+    let wrong = file.chunks.iter().find(|chunk| {
+        validate::is_hash(chunk.id.as_str()) && !chunk.id.as_str().eq_ignore_ascii_case(chunk.hash.as_str())
+    });
+    wrong.map_or(Ok(()), |chunk| {
+        scope.forbid(format!("chunks[{}].hash: must equal the chunk id, because an id of 64 hex digits is reserved for the content with that hash", chunk.position))
+    })
 }
 
 /// Returns true if selecting nodes again may succeed. `is_fresh` says that the nodes were read for this attempt.

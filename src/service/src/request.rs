@@ -1,12 +1,11 @@
 //! Requests as received, with unchecked values. [`super::validate`] checks them.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use zephyrfs_core::engine::Freshness;
 
-use crate::error::ServiceError;
+use crate::scope::Scope;
 
 /// Options that a client sends along with any request.
 #[derive(Debug, Clone, Default)]
@@ -18,44 +17,10 @@ pub struct RequestContext {
     /// Time at which the client stops waiting. Without it writes have the default timeout, and reads wait as long as
     /// the engine does.
     pub deadline: Option<Instant>,
-    /// Storage nodes that the request may act for.
+    /// Targets that the request may touch.
     pub scope: Scope,
     /// The process of a storage node that sent the request, if it names itself.
     pub process: Option<Box<crate::NodeProcess>>,
-}
-
-/// Storage nodes that a request may act for.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub enum Scope {
-    /// All.
-    #[default]
-    All,
-    /// The one with this id.
-    Only(Arc<str>),
-    /// None yet: the token with this id admits a new one.
-    Join(Arc<str>),
-}
-
-impl Scope {
-    /// Checks that the request may act for a node. An empty id is no node; its validation says so.
-    ///
-    /// # Errors
-    /// [`ServiceError::ForeignNode`].
-    pub fn check(&self, node: &str) -> Result<(), ServiceError> {
-        let own = match self {
-            Self::All => return Ok(()),
-            Self::Only(own) if **own == *node => return Ok(()),
-            Self::Only(own) => own.to_string(),
-            Self::Join(_) => "that it registers first".to_owned(),
-        };
-        if node.is_empty() {
-            return Ok(());
-        }
-        Err(ServiceError::ForeignNode {
-            node: node.to_owned(),
-            own,
-        })
-    }
 }
 
 /// Requested page of a list.
@@ -235,6 +200,38 @@ pub struct UploadCommit {
     pub copies: u32,
     /// As in [`FileRegistration`].
     pub replaces: Option<String>,
+    /// Receipts of storage nodes, by the position of their chunk in the file.
+    pub receipts: Vec<String>,
+}
+
+/// Tickets to issue.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct TicketRequest {
+    /// `read`, `write` or `delete`.
+    pub operation: String,
+    /// File with the chunks; may be empty.
+    pub file_id: String,
+    /// Upload of that file; may be empty.
+    pub upload_id: String,
+    /// Ids of a chunk and of a node, for each ticket.
+    pub chunks: Vec<(String, String)>,
+}
+
+/// A request that a storage node has received. Older nodes send only the ticket.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct TicketCheck {
+    /// Ticket of the client.
+    pub ticket: String,
+    /// Name, roles and serial number of its certificate, if it has shown no ticket.
+    pub certificate: Option<(String, Vec<String>, String)>,
+    /// Id of the node.
+    pub node_id: String,
+    /// Id of the chunk.
+    pub chunk_id: String,
+    /// As in [`TicketRequest`].
+    pub operation: String,
+    /// The node has received the content from the client, which has asked for a receipt.
+    pub wants_receipt: bool,
 }
 
 /// A deleted version to restore.
@@ -333,11 +330,15 @@ pub struct NewToken {
     pub node_id: Option<String>,
     /// Time until it expires; `None` if it never does.
     pub valid_for: Option<Duration>,
+    /// Starts of the ids of the files that the role applies to; empty for all files.
+    pub prefixes: Vec<String>,
 }
 
 /// Selects the changes to watch.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default)]
 pub struct WatchQuery {
+    /// Files that the watcher may see.
+    pub scope: Scope,
     /// Start after this index; `None` starts with the next change.
     pub after: Option<u64>,
     /// Kinds of changes: `node`, `file`, `chunk`, `task`, `cluster`; empty means all.

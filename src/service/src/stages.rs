@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-use zephyrfs_core::command::{DiscardFiles, Lifetimes, PAGE, PromoteFile};
+use zephyrfs_core::command::{Author, DiscardFiles, Lifetimes, PAGE, PromoteFile};
 use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{At, EngineError, Freshness};
 use zephyrfs_core::id::{ChunkId, FileId, Stage};
@@ -18,6 +18,7 @@ use crate::files::FileSummary;
 use crate::fingerprint::Fingerprinter;
 use crate::page::{ListPage, decode_token_pair, encode_token_pair};
 use crate::request::{FileListQuery, FileRestoration, RequestContext};
+use crate::scope::Scope;
 use crate::state::Service;
 use crate::validate;
 
@@ -121,7 +122,7 @@ impl Service {
         let after: Option<(FileId, String)> = decode_token_pair(&limits, &page.token)?;
         let after = after.map(|(file, token)| file.staged(stage, &token));
         let At { index, value: page } = self
-            .files_below((stage, &prefix), after, limit, context.freshness, deadline)
+            .visible_files((stage, &prefix), after, limit, &context)
             .await?;
         self.refresh_cluster_state().await?;
         let (policies, lifetimes) = (
@@ -154,12 +155,13 @@ impl Service {
         context: RequestContext,
     ) -> Result<At<FileOutcome>, ServiceError> {
         let source = self.staged_id(request.file_id, Stage::Deleted, request.version)?;
-        self.promote(source, 1, request.replaces, context).await
+        let author = self.author_for(&[&source], |_| false, &context).await?;
+        self.promote((source, author), 1, request.replaces, context).await
     }
 
     pub(crate) async fn promote(
         &self,
-        source: FileId,
+        (source, author): (FileId, Author),
         copies: u32,
         replaces: Option<String>,
         context: RequestContext,
@@ -177,12 +179,20 @@ impl Service {
         })?;
         self.refresh_cluster_state().await?;
         let command = Command::PromoteFile(PromoteFile {
-            source,
+            source: source.clone(),
+            author,
             copies,
             replaces: replaces.map(Into::into),
             keep_for: self.lifetimes().deleted,
         });
-        let At { index, value } = self.propose(command, idempotency, context.deadline).await?;
+        let result_of = |promoted: &At<Response>| match promoted.value {
+            Response::FilePromoted {
+                outcome: FileOutcome::Replaced,
+            } => Some("replaced"),
+            _ => (source.stage() == Stage::Deleted).then_some("restored"),
+        };
+        let promoting = self.propose(command, idempotency, context.deadline);
+        let At { index, value } = context.scope.audit(&source, promoting, result_of).await?;
         let Response::FilePromoted { outcome } = value else {
             return Err(unexpected_response("promote_file"));
         };
@@ -196,7 +206,7 @@ impl Service {
     /// kept. Returns false if there is none. An id that is the hash of its chunk never gets other content.
     pub(crate) async fn free_chunk_id(
         &self,
-        file: &FileId,
+        (file, scope): (&FileId, &Scope),
         chunk: &ChunkId,
         deadline: Option<Instant>,
     ) -> Result<bool, ServiceError> {
@@ -218,6 +228,19 @@ impl Service {
         let Some(version) = holder.filter(|holder| holder.stage() == Stage::Deleted) else {
             return Ok(false);
         };
+        // Only who could have replaced the file may end its version.
+        if scope.author() != Author::Trusted && scope.is_enforced() {
+            let context = RequestContext {
+                deadline,
+                ..RequestContext::default()
+            };
+            let view = self.view_of_files(&[version], &context).await?.value;
+            if !scope.shows(version.parts().0)
+                || scope.author().check(version, view.files.get(version)).is_err()
+            {
+                return Ok(false);
+            }
+        }
         let command = Command::DiscardFiles(DiscardFiles {
             files: vec![version.clone()],
             lifetimes: None,

@@ -7,6 +7,7 @@ use prometheus::IntCounterVec;
 use zephyrfs_core::Engine;
 use zephyrfs_core::repair::BrakePolicy;
 use zephyrfs_core::units::Timestamp;
+use zephyrfs_tls::TicketKey;
 
 use crate::backup::Backups;
 use crate::backups::Location;
@@ -31,6 +32,10 @@ pub struct Service {
     pub(crate) cluster_state: ClusterState,
     /// See [`Service::has_stages`].
     pub(crate) has_stages: AtomicBool,
+    /// See [`Service::has_authors`].
+    pub(crate) has_authors: AtomicBool,
+    /// Signs the tickets of this process. It is never stored.
+    pub(crate) ticket_key: Option<TicketKey>,
     pub(crate) backups: Backups,
     pub(crate) ids: IdSource,
     /// Number of proposed commands by name and outcome.
@@ -73,6 +78,10 @@ impl Service {
             configured: Arc::new(policy),
             cluster_state: ClusterState::default(),
             has_stages: AtomicBool::new(false),
+            has_authors: AtomicBool::new(false),
+            ticket_key: TicketKey::new(&rand::random())
+                .inspect_err(|error| tracing::error!(%error, "Cannot create a key for tickets"))
+                .ok(),
             ids,
             commands,
         }

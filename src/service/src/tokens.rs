@@ -1,23 +1,25 @@
-//! Tokens that identify clients: creation, list, revocation, and their check.
+//! Tokens that identify clients: creation, list, revocation, and their check. Revoked certificates are stored among them.
 //!
 //! A token is `zfs_ID_SECRET`. The coordinator stores the id and a digest of the secret. A secret of 128 random bits cannot be
 //! guessed, so a fast digest is enough.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::time::SystemTime;
 
-use zephyrfs_core::command::{ChangeToken, TokenChange};
+use zephyrfs_core::command::{ChangeToken, PAGE, TokenChange};
 use zephyrfs_core::engine::At;
 use zephyrfs_core::id::NodeId;
-use zephyrfs_core::row::{Fingerprint, TokenRow};
-use zephyrfs_core::units::{AppliedIndex, Millis};
-use zephyrfs_core::{Command, ReadSet, Response};
-use zephyrfs_tls::{TOKEN_PREFIX, Ticket, secret_digest};
+use zephyrfs_core::row::{Fingerprint, TokenKind, TokenRow};
+use zephyrfs_core::units::{AppliedIndex, Millis, Timestamp};
+use zephyrfs_core::{Command, ReadSet, Rejection, Response, View};
+use zephyrfs_tls::{TOKEN_PREFIX, Ticket, secret_digest, serial_number, token_id};
 
 use crate::engine::local;
 use crate::engine_error::unexpected_response;
-use crate::error::ServiceError;
+use crate::error::{InvalidField, ServiceError};
 use crate::fingerprint::Fingerprinter;
+use crate::identity::Identity;
 use crate::page::{ListPage, decode_token, encode_token};
 use crate::request::{NewToken, PageQuery, RequestContext};
 use crate::state::Service;
@@ -26,6 +28,9 @@ use crate::validate;
 /// Number of hex digits of the id and of the secret.
 const ID_DIGITS: usize = 16;
 const SECRET_DIGITS: usize = 32;
+
+/// Maximum number of prefixes of a token.
+const MAX_PREFIXES: usize = 100;
 
 /// A token in plain text. It is shown once, in the response of its creation.
 #[derive(Clone, PartialEq, Eq)]
@@ -47,19 +52,6 @@ pub struct TokenDetails {
     pub id: String,
     /// The row, except its digest.
     pub row: TokenRow,
-}
-
-/// The holder of a valid token.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct TokenHolder {
-    /// Id of the token.
-    pub id: String,
-    /// Name of the client.
-    pub name: String,
-    /// Role of the client.
-    pub role: String,
-    /// Storage node that the token belongs to.
-    pub node: Option<NodeId>,
 }
 
 impl TokenText {
@@ -90,24 +82,31 @@ impl Service {
             role,
             node_id,
             valid_for,
+            prefixes,
         } = new;
+        validate::at_most("prefixes", "prefixes", prefixes.len(), MAX_PREFIXES)?;
+        let limits = self.limits.for_files();
+        let prefixes = prefixes
+            .into_iter()
+            .map(|prefix| validate::id(&limits, "prefixes", prefix))
+            .collect::<Result<_, _>>()?;
         let name: String = validate::id(&self.limits, "name", name)?;
         let node = node_id
             .map(|node| validate::id(&self.limits, "node_id", node))
             .transpose()?;
         let id = format!("{:016x}", rand::random::<u64>());
         let secret = format!("{:032x}", rand::random::<u128>());
-        let command = Command::ChangeToken(ChangeToken {
-            token: id.clone(),
-            change: TokenChange::Create {
-                name,
-                role,
-                digest: digest(&secret),
-                valid_for: valid_for.map(Millis::from),
-                node,
-            },
-        });
-        let index = self.change_token(command, None, &context).await?;
+        context.scope.describe(format_args!("id {id}"));
+        let change = TokenChange::Create {
+            name,
+            role,
+            digest: digest(&secret),
+            valid_for: valid_for.map(Millis::from),
+            node,
+            prefixes,
+            kind: TokenKind::Token,
+        };
+        let index = self.change_token(id.clone(), change, None, &context).await?;
         let text = TokenText(format!("{TOKEN_PREFIX}{id}_{secret}"));
         Ok(At {
             index,
@@ -115,7 +114,7 @@ impl Service {
         })
     }
 
-    /// Returns a page of tokens.
+    /// Returns a page of tokens, followed by revoked certificates.
     ///
     /// # Errors
     /// [`ServiceError`].
@@ -136,6 +135,7 @@ impl Service {
             items: page
                 .items
                 .into_iter()
+                .filter(|(_, row)| row.kind != TokenKind::TicketKey)
                 .map(|(id, row)| TokenDetails { id, row })
                 .collect(),
             next_page_token: page.next.as_deref().map(encode_token),
@@ -148,14 +148,102 @@ impl Service {
     /// # Errors
     /// [`ServiceError`]; `Rejected` if it does not exist.
     pub async fn revoke_token(&self, id: String, context: RequestContext) -> Result<At<()>, ServiceError> {
-        let token: String = validate::id(&self.limits, "token", id)?;
+        // People paste whole tokens.
+        let token: String = validate::id(&self.limits, "token", token_id(&id).to_owned())?;
+        // Deleting the row of a revoked certificate would make it valid again.
+        if token.starts_with(&revocation_row("")) {
+            let (rejection, index) = (Rejection::TokenNotFound { token }, self.engine.totals().index);
+            return Err(ServiceError::Rejected { rejection, index });
+        }
         let fingerprint = Fingerprinter::of("revoke_token").text(&token).finish();
-        let command = Command::ChangeToken(ChangeToken {
-            token,
-            change: TokenChange::Revoke,
-        });
-        let index = self.change_token(command, Some(fingerprint), &context).await?;
+        let index = self
+            .change_token(token, TokenChange::Revoke, Some(fingerprint), &context)
+            .await?;
         Ok(At { index, value: () })
+    }
+
+    /// Revokes the certificate with a serial number for ever. `name` is only shown in the list.
+    ///
+    /// # Errors
+    /// [`ServiceError`]; `Unsupported` before data version 11.
+    pub async fn revoke_certificate(
+        &self,
+        serial: &str,
+        name: String,
+        context: RequestContext,
+    ) -> Result<At<()>, ServiceError> {
+        let serial = serial_number(serial)
+            .ok_or_else(|| InvalidField::new("serial", "must be 1 to 128 hex digits"))?;
+        let change = TokenChange::Create {
+            name: validate::plain_text("name", name, self.limits.max_id_length)?,
+            role: "revoked certificate".to_owned(),
+            digest: Fingerprint::from_bytes([0; 32]),
+            valid_for: None,
+            node: None,
+            prefixes: Vec::new(),
+            kind: TokenKind::RevokedCertificate,
+        };
+        let index = self
+            .change_token(revocation_row(&serial), change, None, &context)
+            .await?;
+        Ok(At { index, value: () })
+    }
+
+    /// Returns the serial numbers of all revoked certificates, as far as this replica knows.
+    ///
+    /// # Errors
+    /// [`ServiceError`] if the state cannot be read.
+    pub async fn revoked_certificates(&self) -> Result<BTreeSet<String>, ServiceError> {
+        let start = revocation_row("");
+        let (mut after, mut serials) = (Some(start.clone()), BTreeSet::new());
+        while after.is_some() {
+            let page = self
+                .read("the revoked certificates", None, self.engine.tokens(after, PAGE))
+                .await?;
+            serials.extend(
+                page.items
+                    .iter()
+                    .filter_map(|(id, _)| id.strip_prefix(&start))
+                    .map(str::to_owned),
+            );
+            after = page.next;
+        }
+        Ok(serials)
+    }
+
+    pub(crate) async fn is_revoked(&self, serial: &str) -> Result<bool, ServiceError> {
+        Ok(!self
+            .view_of_token(revocation_row(serial))
+            .await?
+            .tokens
+            .is_empty())
+    }
+
+    /// Removes the tokens and keys that have expired.
+    pub(crate) async fn remove_expired_tokens(&self) -> Result<(), ServiceError> {
+        let mut after = None;
+        loop {
+            let page = self
+                .read("the list of tokens", None, self.engine.tokens(after, PAGE))
+                .await?;
+            let now = self.engine.now();
+            for (token, row) in page.items.into_iter().filter(|(_, row)| row.is_expired(now)) {
+                let command = Command::ChangeToken(ChangeToken {
+                    token: token.clone(),
+                    change: TokenChange::Revoke,
+                });
+                match self.propose_internal(command).await {
+                    Ok(_) => tracing::info!(id = token, name = row.name, "Expired token removed"),
+                    // An operator or another round was faster.
+                    Err(ServiceError::Rejected { .. }) => {}
+                    Err(error) => return Err(error),
+                }
+            }
+            after = page.next;
+            if after.is_none() {
+                return Ok(());
+            }
+        }
     }
 
     /// Assigns a token for new storage nodes to the first one.
@@ -165,19 +253,21 @@ impl Service {
         node: &NodeId,
         context: &RequestContext,
     ) -> Result<(), ServiceError> {
-        let command = Command::ChangeToken(ChangeToken {
-            token: token.to_owned(),
-            change: TokenChange::Assign { node: node.clone() },
-        });
-        self.change_token(command, None, context).await.map(drop)
+        let change = TokenChange::Assign { node: node.clone() };
+        match self.change_token(token.to_owned(), change, None, context).await {
+            Err(error @ ServiceError::Rejected { .. }) => context.scope.refuse(error),
+            assigned => assigned.map(drop),
+        }
     }
 
-    async fn change_token(
+    pub(crate) async fn change_token(
         &self,
-        command: Command,
+        token: String,
+        change: TokenChange,
         fingerprint: Option<Fingerprint>,
         context: &RequestContext,
     ) -> Result<AppliedIndex, ServiceError> {
+        let command = Command::ChangeToken(ChangeToken { token, change });
         let idempotency = match fingerprint {
             Some(fingerprint) => self.idempotency(context, || fingerprint)?,
             None => None,
@@ -193,7 +283,7 @@ impl Service {
     ///
     /// # Errors
     /// [`ServiceError`] if the state cannot be read.
-    pub async fn holder_of(&self, token: &str) -> Result<Option<TokenHolder>, ServiceError> {
+    pub async fn holder_of(&self, token: &str) -> Result<Option<Identity>, ServiceError> {
         let Some((id, secret)) = parse(token) else {
             return Ok(None);
         };
@@ -201,11 +291,11 @@ impl Service {
             .await
     }
 
-    /// Returns the holder of the token that a ticket belongs to; `None` if the ticket is invalid.
+    /// Returns the holder of the token that a legacy ticket belongs to; `None` if the ticket is invalid.
     ///
     /// # Errors
     /// [`ServiceError`] if the state cannot be read.
-    pub async fn holder_of_ticket(&self, ticket: &str) -> Result<Option<TokenHolder>, ServiceError> {
+    pub(crate) async fn holder_of_ticket(&self, ticket: &str) -> Result<Option<Identity>, ServiceError> {
         let Some(ticket) = Ticket::parse(ticket) else {
             return Ok(None);
         };
@@ -219,23 +309,34 @@ impl Service {
         &self,
         id: &str,
         is_proven: impl Fn(&TokenRow) -> bool,
-    ) -> Result<Option<TokenHolder>, ServiceError> {
+    ) -> Result<Option<Identity>, ServiceError> {
+        let view = self.view_of_token(id.to_owned()).await?;
+        let row = valid_token(&view, id, self.engine.now()).filter(|row| is_proven(row));
+        Ok(row.map(|row| Identity::of_token(id, row)))
+    }
+
+    async fn view_of_token(&self, id: String) -> Result<View, ServiceError> {
         let reads = ReadSet {
-            tokens: vec![id.to_owned()],
+            tokens: vec![id],
             ..ReadSet::default()
         };
-        let view = self
+        Ok(self
             .read("the token", None, self.engine.view(reads, local()))
-            .await?;
-        let row = view.value.tokens.get(id);
-        let is_valid = |row: &&TokenRow| is_proven(row) && !row.is_expired(self.engine.now());
-        Ok(row.filter(is_valid).map(|row| TokenHolder {
-            id: id.to_owned(),
-            name: row.name.clone(),
-            role: row.role.clone(),
-            node: row.node.clone(),
-        }))
+            .await?
+            .value)
     }
+}
+
+/// Returns the token of a client, unless it has expired.
+pub(crate) fn valid_token<'v>(view: &'v View, id: &str, now: Timestamp) -> Option<&'v TokenRow> {
+    view.tokens
+        .get(id)
+        .filter(|row| row.kind == TokenKind::Token && !row.is_expired(now))
+}
+
+/// Returns the id of the row for a revoked certificate. These sort after all others.
+pub(crate) fn revocation_row(serial: &str) -> String {
+    format!("revoked-{serial}")
 }
 
 /// Returns true if the coordinator created a token, or if it looks so.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use zephyrfs_core::command::{BeginUpload, DiscardFiles, PromoteFile, RegisterFile};
+use zephyrfs_core::command::{Author, BeginUpload, DiscardFiles, PromoteFile, RegisterFile};
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::{FileId, NodeId, RequestId, Stage};
 use zephyrfs_core::repair::NodeLookup as _;
@@ -46,6 +46,8 @@ pub struct BegunUpload {
     pub copies: u32,
     /// Nodes for each chunk, in the order of the request.
     pub chunks: Vec<UploadTargets>,
+    /// For each chunk: the commit needs a receipt for it.
+    pub needs_receipt: Vec<bool>,
     /// Addresses of these nodes.
     pub addresses: BTreeMap<NodeId, String>,
 }
@@ -61,6 +63,7 @@ impl Service {
         context: RequestContext,
     ) -> Result<At<UploadLimits>, ServiceError> {
         let file: Option<FileId> = validate::optional_id(&self.limits.for_files(), "file_id", file_id)?;
+        file.iter().try_for_each(|file| context.scope.check_file(file))?;
         let reads = ReadSet {
             files: file.iter().cloned().collect(),
             policies: true,
@@ -112,12 +115,16 @@ impl Service {
     ) -> Result<At<BegunUpload>, ServiceError> {
         let copies = validate::copies(self.policy().max_nodes_per_chunk, upload.copies)?;
         let (mut file, attributes) = validate::upload(&self.limits, upload)?;
-        let upload_id = upload_id(&file, attributes.as_ref());
+        let author = self.author_for(&[&file.id], |_| false, &context).await?;
+        let proven = self.proven_chunks(&file.id, &context).await?;
+        let upload_id = upload_id(&file, attributes.as_ref(), context.scope.owner().as_ref());
         file.id = file.id.staged(Stage::Upload, &upload_id);
         let placing = Placing {
             file: &file,
             upload_copies: Some(copies),
             avoid,
+            author: &author,
+            scope: &context.scope,
         };
         let command = |registration: RegisterFile| {
             Command::BeginUpload(BeginUpload {
@@ -126,7 +133,8 @@ impl Service {
                 avoid: avoid.to_vec(),
             })
         };
-        let (At { index, value }, placed) = self.place_file(placing, command, None, context.deadline).await?;
+        let begun = self.place_file(placing, command, None, context.deadline).await;
+        let (At { index, value }, placed) = begun.inspect_err(|error| context.scope.note_rejection(error))?;
         let Response::UploadBegun { chunks } = value else {
             return Err(unexpected_response("begin_upload"));
         };
@@ -145,6 +153,14 @@ impl Service {
         let value = BegunUpload {
             upload_id,
             copies: PromoteFile::copies_for(copies, placed.policy_copies),
+            needs_receipt: file
+                .places()
+                .map(|at| {
+                    proven
+                        .as_ref()
+                        .is_some_and(|proven| !proven.contains(&file.chunks[at].id))
+                })
+                .collect(),
             addresses: nodes.into_iter().filter_map(address).collect(),
             chunks: file
                 .places()
@@ -164,10 +180,19 @@ impl Service {
         context: RequestContext,
     ) -> Result<FileResults<FileOutcome>, ServiceError> {
         self.require_stages()?;
-        let commit = |commit: UploadCommit, context| async move {
+        let commit = |commit: UploadCommit, context: RequestContext| async move {
             let source = self.staged_id(commit.file_id, Stage::Upload, commit.upload_id)?;
             let copies = validate::copies(self.policy().max_nodes_per_chunk, commit.copies)?;
-            self.promote(source, copies, commit.replaces, context).await
+            let mut author = self
+                .author_for(&[&source, &source.public()], |_| false, &context)
+                .await?;
+            if context.scope.prefixes().is_some()
+                && self.check_receipts(&source, commit.receipts, &context).await?
+            {
+                author = Author::Trusted;
+            }
+            self.promote((source, author), copies, commit.replaces, context)
+                .await
         };
         self.for_each_file("uploads", uploads, context, commit).await
     }
@@ -183,6 +208,8 @@ impl Service {
         context: RequestContext,
     ) -> Result<At<()>, ServiceError> {
         let upload = self.staged_id(file_id, Stage::Upload, upload_id)?;
+        context.scope.check_file(&upload)?;
+        self.check_owner(&[&upload], |_| false, &context).await?;
         let idempotency = self.idempotency(&context, || {
             Fingerprinter::of("abort_upload").text(upload.as_str()).finish()
         })?;
@@ -202,7 +229,7 @@ impl Service {
 }
 
 /// Derives the id of an upload from its file, so that a client that starts again continues it.
-fn upload_id(file: &ValidFile, attributes: Option<&Attributes>) -> String {
+fn upload_id(file: &ValidFile, attributes: Option<&Attributes>, owner: Option<&NodeId>) -> String {
     let mut digest = Fingerprinter::of("upload").list(fingerprint_of(file).as_bytes(), |digest, byte| {
         digest.number((*byte).into())
     });
@@ -216,6 +243,10 @@ fn upload_id(file: &ValidFile, attributes: Option<&Attributes>) -> String {
             FileKind::Folder => digest.text(""),
             FileKind::Link(target) => digest.text(target),
         };
+    }
+    // Otherwise a node could take over the upload of another client.
+    if let Some(owner) = owner {
+        digest = digest.text("owner").text(owner.as_str());
     }
     let mut id = [0; 16];
     id.copy_from_slice(&digest.finish().as_bytes()[..16]);

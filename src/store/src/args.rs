@@ -14,7 +14,7 @@ use zephyrfs_tls::CredentialArgs;
 
 /// Storage node of ZephyrFS: keeps chunks as files, and serves them over HTTP
 ///
-/// With --cert-file and --key-file, the node serves HTTPS, and its clients need a certificate of --ca-file or a token.
+/// With --cert-file and --key-file, the node serves HTTPS. If it has credentials, its clients need tickets of the coordinator.
 #[derive(Debug, Parser)]
 #[command(name = "store", version)]
 pub(crate) struct Args {
@@ -65,7 +65,7 @@ pub(crate) struct Args {
     /// Time in which all chunks are read once, to find damaged ones
     #[arg(long, env = "STORE_SCRUB", value_name = "TIME", default_value = "14d", value_parser = duration)]
     pub(crate) scrub: Duration,
-    /// Who may read and store chunks [default: `clients` with --cert-file, otherwise `everybody`]
+    /// Who may read and store chunks [default: `clients` with a certificate or a token, otherwise `everybody`]
     #[arg(long, env = "STORE_ACCESS", value_enum)]
     pub(crate) access: Option<Access>,
     /// Minimum level of log messages
@@ -83,7 +83,7 @@ pub(crate) struct Args {
 pub(crate) enum Access {
     /// Everybody who reaches the node
     Everybody,
-    /// Clients and nodes with a certificate or a token
+    /// Clients and nodes that the coordinator permits
     Clients,
 }
 

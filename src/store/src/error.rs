@@ -31,6 +31,9 @@ pub(crate) enum StartError {
     Listen { address: SocketAddr, source: io::Error },
     #[error("cannot start the async runtime: {0}")]
     Runtime(io::Error),
-    #[error("--access clients needs --cert-file, --key-file and --ca-file")]
+    #[error(
+        "a node of a protected cluster must serve HTTPS, or strangers could read and store chunks; use --cert-file and --key-file \
+         (`coordinator cert node`), or --advertise with the https:// address of a proxy"
+    )]
     NoCertificate,
 }

@@ -25,13 +25,15 @@ use axum::http::Uri;
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
-use zephyrfs_client::Transport;
 use zephyrfs_client::agent::{Links, SharedLinks};
+use zephyrfs_client::{NodeClient, Transport};
 use zephyrfs_runtime::Random;
 use zephyrfs_runtime::panics::supervise;
 use zephyrfs_server::http::{self, ServerOptions};
 use zephyrfs_server::logging::{self, Log};
-use zephyrfs_tls::{Acceptor, Certificates, Credentials, NewFiles, Port, TlsFiles};
+use zephyrfs_tls::{
+    Acceptor, Certificates, Credentials, NewFiles, Port, Subject, TICKETS_CAPABILITY, TlsFiles, Usage,
+};
 
 use api::Gate;
 use args::{Access, Args, Request};
@@ -176,6 +178,7 @@ pub fn main() -> ExitCode {
         return ExitCode::FAILURE;
     }
     zephyrfs_runtime::memory::avoid_huge_pages();
+    zephyrfs_runtime::files::keep_private();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .max_blocking_threads(DISK_THREADS)
         .enable_all()
@@ -202,15 +205,7 @@ async fn run(args: Args) -> Result<(), StartError> {
     };
     let credentials = args.credentials.read()?;
     let certificates = certificates(&credentials)?;
-    let has_authority = certificates.is_some() && credentials.files.ca.is_some();
-    let access = args.access.unwrap_or(if has_authority {
-        Access::Clients
-    } else {
-        Access::Everybody
-    });
-    if access == Access::Clients && !has_authority {
-        return Err(StartError::NoCertificate);
-    }
+    let access = access(&args, &credentials)?;
     let listener = TcpListener::bind(args.listen).await;
     let listener = listener.map_err(|source| StartError::Listen {
         address: args.listen,
@@ -276,12 +271,52 @@ async fn run(args: Args) -> Result<(), StartError> {
     tokio::join!(serving, stopping).1
 }
 
+/// Returns who may use the chunks. A node with credentials belongs to a protected cluster, so it must not be open by default.
+fn access(args: &Args, credentials: &Credentials) -> Result<Access, StartError> {
+    let subject = credentials
+        .files
+        .identity
+        .as_ref()
+        .map(|(certificate, _)| Subject::in_file(certificate));
+    let has_certificate = subject.is_some();
+    let has_role = subject.is_some_and(|subject| {
+        credentials.files.ca.is_some() || subject.is_ok_and(|subject| !subject.roles.is_empty())
+    });
+    let usual = if has_role || credentials.token.is_some() {
+        Access::Clients
+    } else {
+        Access::Everybody
+    };
+    let access = args.access.unwrap_or(usual);
+    // Clients send tickets only over HTTPS, which a proxy may provide.
+    let is_encrypted = args
+        .advertise
+        .as_deref()
+        .filter(|address| address.contains("://"))
+        .map_or(has_certificate, NodeClient::is_encrypted);
+    if access == Access::Clients && !is_encrypted {
+        return Err(StartError::NoCertificate);
+    }
+    Ok(access)
+}
+
 fn certificates(credentials: &Credentials) -> Result<Option<Certificates>, StartError> {
     let Some((certificate, key)) = credentials.files.identity.clone() else {
         return Ok(None);
     };
     let ca = credentials.files.ca.clone();
-    Ok(Some(Certificates::load(TlsFiles { certificate, key, ca })?))
+    let usage = if credentials.token.is_none() && ca.is_some() {
+        Usage::Node
+    } else {
+        Usage::Server
+    };
+    Ok(Some(Certificates::load(TlsFiles {
+        certificate,
+        key,
+        ca,
+        peer: None,
+        usage,
+    })?))
 }
 
 /// Uses new certificates when their files change.
@@ -324,6 +359,7 @@ fn capabilities(args: &Args) -> HashMap<String, String> {
         ("rack", args.rack.clone()),
         ("host", Some(host)),
         ("chunks-http", Some("1".to_owned())),
+        (TICKETS_CAPABILITY, Some("1".to_owned())),
     ];
     let named = domains
         .into_iter()

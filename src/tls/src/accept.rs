@@ -12,7 +12,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
 use tokio_rustls::{Accept, TlsAcceptor};
 
-use crate::certificates::Certificates;
+use crate::certificates::{Accepted, Certificates};
 use crate::client_info::ClientInfo;
 use crate::failure_log::FailureLog;
 use crate::failures::Failures;
@@ -83,6 +83,10 @@ impl Acceptor {
             let failures = self.failures.as_ref();
             failures.is_some_and(|failures| failures.are_too_many(address.ip()))
         });
+        let began = self
+            .certificates
+            .clone()
+            .map(|certificates| (certificates.generation(), certificates));
         let config = self
             .certificates
             .as_ref()
@@ -95,6 +99,8 @@ impl Acceptor {
         };
         ServerStream {
             state,
+            began,
+            accepted: None,
             port: self.port,
             accepts_plain: self.accepts_plain,
             client,
@@ -108,6 +114,9 @@ impl Acceptor {
 #[derive(Debug)]
 pub struct ServerStream {
     state: State,
+    /// The certificates, and their generation at the start of the handshake.
+    began: Option<(u64, Certificates)>,
+    accepted: Option<Accepted>,
     port: Port,
     accepts_plain: bool,
     client: ClientInfo,
@@ -151,6 +160,13 @@ impl ServerStream {
                 self.count_failure(&error);
                 return Poll::Ready(Err(error));
             }
+        }
+        // A client that has renewed its certificate shows the new one when it connects again.
+        if let Some(Err(error)) = self.accepted.as_mut().map(Accepted::check) {
+            let error = io::Error::new(io::ErrorKind::ConnectionAborted, error);
+            self.log.note(self.port, &self.client, &error);
+            (self.state, self.accepted) = (State::Failed, None);
+            return Poll::Ready(Err(error));
         }
         match &mut self.state {
             State::Open(socket) => Poll::Ready(Ok(Pin::new(socket))),
@@ -201,6 +217,11 @@ impl ServerStream {
                 let certificate = connection.peer_certificates().and_then(<[_]>::first);
                 let subject = certificate.and_then(|certificate| Subject::of(certificate));
                 self.check_peer(subject.as_ref())?;
+                if let (Some(chain), Some((generation, certificates))) =
+                    (connection.peer_certificates(), self.began.take())
+                {
+                    self.accepted = Some(Accepted::new(certificates, generation, chain));
+                }
                 if let Some(subject) = subject {
                     self.client.certificate.get_or_init(|| subject);
                 }

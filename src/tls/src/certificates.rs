@@ -1,15 +1,22 @@
 //! Certificates in use. They are replaced when their files change.
 
+use std::collections::BTreeSet;
 use std::fmt;
+use std::path::Path;
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, SystemTime};
 
 use parking_lot::{Mutex, RwLock};
+use rustls::pki_types::CertificateDer;
 use rustls::{ClientConfig, ServerConfig};
 
 use crate::error::TlsError;
 use crate::files::{Contents, TlsFiles};
 use crate::loaded::{Loaded, Port, Validity};
+use crate::revocation::Revoked;
+
+const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The certificates of this process. Clones share them.
 #[derive(Clone)]
@@ -20,6 +27,47 @@ struct Shared {
     /// Contents of the files that are in use.
     used: Mutex<Contents>,
     current: RwLock<Arc<Loaded>>,
+    revoked: Revoked,
+    /// Rises whenever a certificate that was accepted may no longer be.
+    generation: AtomicU64,
+}
+
+/// The certificate of a client, which must stay valid while its connection is open.
+#[derive(Debug)]
+pub(crate) struct Accepted {
+    certificates: Certificates,
+    chain: Vec<CertificateDer<'static>>,
+    /// The last check holds for this generation, and until this time.
+    generation: u64,
+    end: SystemTime,
+}
+
+impl Accepted {
+    /// Starts to follow a certificate that a handshake accepted, which began at `generation`.
+    pub(crate) fn new(
+        certificates: Certificates,
+        generation: u64,
+        chain: &[CertificateDer<'static>],
+    ) -> Self {
+        let validity = Validity::of(Path::new(""), chain);
+        Self {
+            certificates,
+            chain: chain.to_vec(),
+            generation,
+            end: validity.map_or(SystemTime::UNIX_EPOCH, |validity| validity.end),
+        }
+    }
+
+    /// Checks that the certificate has not expired, was not revoked, and still has a trusted authority.
+    pub(crate) fn check(&mut self) -> Result<(), rustls::Error> {
+        let (generation, now) = (self.certificates.generation(), SystemTime::now());
+        if generation != self.generation || now > self.end {
+            self.certificates.current().verify(&self.chain)?;
+            // The chain may contain an expired certificate that is not needed.
+            (self.generation, self.end) = (generation, self.end.max(now + RECHECK_INTERVAL));
+        }
+        Ok(())
+    }
 }
 
 /// Validity of the certificates in use.
@@ -49,17 +97,26 @@ impl Certificates {
     /// [`TlsError`].
     pub fn load(files: TlsFiles) -> Result<Self, TlsError> {
         let contents = files.read()?;
-        let loaded = Loaded::new(&files, &contents)?;
+        let revoked = Revoked::default();
+        let loaded = Loaded::new(&files, &contents, &revoked)?;
         Ok(Self(Arc::new(Shared {
             files,
             used: Mutex::new(contents),
             current: RwLock::new(Arc::new(loaded)),
+            revoked,
+            generation: AtomicU64::new(0),
         })))
     }
 
-    /// Checks if the files have changed, and uses the new ones. Open connections continue.
+    /// Checks if the files have changed, and uses the new ones. Open connections continue while their authority is trusted.
     pub fn reload(&self) -> NewFiles {
-        let Shared { files, used, current } = &*self.0;
+        let Shared {
+            files,
+            used,
+            current,
+            revoked,
+            generation,
+        } = &*self.0;
         let contents = match files.read() {
             Ok(contents) => contents,
             Err(error) => return NewFiles::Unusable(error),
@@ -68,7 +125,7 @@ impl Certificates {
         if *used == contents {
             return NewFiles::Unchanged;
         }
-        match Loaded::new(files, &contents) {
+        match Loaded::new(files, &contents, revoked) {
             Ok(loaded) if loaded.certificate.end <= SystemTime::now() => {
                 NewFiles::Unusable(TlsError::Expired {
                     path: files.certificate.clone(),
@@ -77,10 +134,24 @@ impl Certificates {
             Ok(loaded) => {
                 *used = contents;
                 *current.write() = Arc::new(loaded);
+                generation.fetch_add(1, Ordering::AcqRel);
                 NewFiles::InUse
             }
             Err(error) => NewFiles::Unusable(error),
         }
+    }
+
+    /// Refuses the certificates with these serial numbers, also on open connections.
+    pub fn revoke(&self, serials: BTreeSet<String>) {
+        let mut revoked = self.0.revoked.0.write();
+        if *revoked != serials {
+            *revoked = serials;
+            self.0.generation.fetch_add(1, Ordering::AcqRel);
+        }
+    }
+
+    pub(crate) fn generation(&self) -> u64 {
+        self.0.generation.load(Ordering::Acquire)
     }
 
     /// Returns when the certificates in use expire.

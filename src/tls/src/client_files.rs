@@ -3,16 +3,19 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use rustls::client::WantsClientCert;
+use parking_lot::Mutex;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{ResolvesClientCert, WantsClientCert};
 use rustls::crypto::{CryptoProvider, ring, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::sign::CertifiedKey;
 use rustls::{
     ClientConfig, ConfigBuilder, DigitallySignedStruct, RootCertStore, SignatureScheme, WantsVerifier,
 };
 
 use crate::error::TlsError;
 use crate::files::{certificates, private_key, read};
+use crate::loaded::may_identify;
 
 /// Files of a program that calls a coordinator, in PEM format.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -54,15 +57,44 @@ impl ClientFiles {
         let Some((certificate, key)) = &self.identity else {
             return Ok(builder.with_no_client_auth());
         };
-        let chain = certificates(certificate, &read(certificate)?)?;
-        builder
-            .with_client_auth_cert(chain, private_key(key, &read(key)?)?)
-            .map_err(|error| TlsError::Pair {
-                certificate: certificate.clone(),
-                key: key.clone(),
-                reason: error.to_string(),
-            })
+        let paths = (certificate.clone(), key.clone());
+        let last = Mutex::new(read_identity(&paths)?);
+        Ok(builder.with_client_cert_resolver(Arc::new(CurrentIdentity { paths, last })))
     }
+}
+
+/// Shows the certificate that is in its file at the time of a handshake.
+#[derive(Debug)]
+struct CurrentIdentity {
+    paths: (PathBuf, PathBuf),
+    last: Mutex<Arc<CertifiedKey>>,
+}
+
+impl ResolvesClientCert for CurrentIdentity {
+    fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
+        let mut last = self.last.lock();
+        match read_identity(&self.paths) {
+            Ok(current) if may_identify(&current.cert[0]) => *last = current,
+            // The two files are replaced one after the other.
+            unusable => tracing::debug!(error = ?unusable.err(), "The previous certificate stays in use"),
+        }
+        // A node with a token may have a certificate only for serving.
+        may_identify(&last.cert[0]).then(|| Arc::clone(&last))
+    }
+
+    fn has_certs(&self) -> bool {
+        true
+    }
+}
+
+fn read_identity((certificate, key): &(PathBuf, PathBuf)) -> Result<Arc<CertifiedKey>, TlsError> {
+    let chain = certificates(certificate, &read(certificate)?)?;
+    let identity = CertifiedKey::from_der(chain, private_key(key, &read(key)?)?, &ring::default_provider());
+    identity.map(Arc::new).map_err(|error| TlsError::Pair {
+        certificate: certificate.clone(),
+        key: key.clone(),
+        reason: error.to_string(),
+    })
 }
 
 fn builder() -> Result<ConfigBuilder<ClientConfig, WantsVerifier>, TlsError> {

@@ -1,7 +1,7 @@
 //! Command line options with which programs identify themselves to a coordinator.
 
+use std::env;
 use std::path::{Path, PathBuf};
-use std::{env, fs};
 
 use clap::Args;
 
@@ -63,21 +63,13 @@ impl CredentialArgs {
 
 /// Reads the token of the user; `None` if there is none. It is no option, because other users of the system see those.
 fn read_token(file: Option<&Path>) -> Result<Option<Token>, TlsError> {
-    let (text, origin) = match file {
-        Some(path) => {
-            let text = fs::read_to_string(path).map_err(|source| TlsError::Read {
-                path: path.to_owned(),
-                source,
-            })?;
-            (text, path.display().to_string())
-        }
-        None => match env::var(TOKEN_VARIABLE) {
-            Ok(text) if !text.is_empty() => (text, TOKEN_VARIABLE.to_owned()),
-            Ok(_) | Err(_) => return Ok(None),
-        },
-    };
-    let token = text
-        .parse()
-        .map_err(|reason| TlsError::Token { origin, reason })?;
-    Ok(Some(token))
+    if let Some(path) = file {
+        return Token::in_file(path).map(Some);
+    }
+    let text = env::var(TOKEN_VARIABLE).ok().filter(|text| !text.is_empty());
+    let token = text.map(|text| text.parse()).transpose();
+    token.map_err(|reason| TlsError::Token {
+        origin: TOKEN_VARIABLE.to_owned(),
+        reason,
+    })
 }

@@ -50,6 +50,17 @@ pub enum TlsError {
         /// The reason.
         reason: String,
     },
+    /// A certificate is valid, but not for what it is needed.
+    #[error("the certificate in {path} {problem}")]
+    Unsuitable {
+        /// The file.
+        path: PathBuf,
+        /// What it lacks, and what to do.
+        problem: &'static str,
+    },
+    /// An authority cannot issue certificates.
+    #[error("the authority cannot be used: {0}")]
+    Authority(String),
     /// A certificate without its key, or the reverse.
     #[error("--cert-file and --key-file are only useful together")]
     Incomplete,

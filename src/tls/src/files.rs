@@ -12,7 +12,7 @@ use crate::error::TlsError;
 /// Larger files are not read. A bundle of all public authorities has a quarter of a megabyte.
 const MAX_BYTES: u64 = 4 << 20;
 
-const BYTE_ORDER_MARK: &[u8] = b"\xEF\xBB\xBF";
+const BEGIN: &[u8] = b"-----BEGIN ";
 
 /// Files in PEM format.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -23,6 +23,21 @@ pub struct TlsFiles {
     pub key: PathBuf,
     /// Certificates of the authorities that others must have theirs from; `None` accepts no certificates of clients.
     pub ca: Option<PathBuf>,
+    /// Certificate and key for other replicas, if they differ from those for clients.
+    pub peer: Option<(PathBuf, PathBuf)>,
+    /// What the certificate is needed for besides serving.
+    pub usage: Usage,
+}
+
+/// What a certificate is needed for besides serving clients.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Usage {
+    /// Nothing.
+    Server,
+    /// It also identifies a storage node to the coordinators.
+    Node,
+    /// It also identifies a replica to the others.
+    Replica,
 }
 
 /// Contents of the files, to notice changes.
@@ -31,6 +46,8 @@ pub(crate) struct Contents {
     pub(crate) certificate: Vec<u8>,
     pub(crate) key: Vec<u8>,
     pub(crate) ca: Option<Vec<u8>>,
+    /// Certificate and key for other replicas.
+    pub(crate) peer: Option<(Vec<u8>, Vec<u8>)>,
 }
 
 impl TlsFiles {
@@ -39,6 +56,10 @@ impl TlsFiles {
             certificate: read(&self.certificate)?,
             key: read(&self.key)?,
             ca: self.ca.as_deref().map(read).transpose()?,
+            peer: match &self.peer {
+                Some((certificate, key)) => Some((read(certificate)?, read(key)?)),
+                None => None,
+            },
         })
     }
 }
@@ -50,16 +71,24 @@ pub(crate) fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
         if content.len() as u64 > MAX_BYTES {
             return Err(io::Error::other("the file is too large for certificates"));
         }
-        // Some editors begin a file with this mark.
-        if content.starts_with(BYTE_ORDER_MARK) {
-            content.drain(..BYTE_ORDER_MARK.len());
-        }
-        Ok(content)
+        Ok(separate_objects(&content))
     };
     read().map_err(|source| TlsError::Read {
         path: path.to_owned(),
         source,
     })
+}
+
+/// Starts a line at each object. One that follows a file without a final line end, or a byte order mark, would be skipped.
+fn separate_objects(content: &[u8]) -> Vec<u8> {
+    let mut separated = Vec::with_capacity(content.len());
+    for (at, byte) in content.iter().enumerate() {
+        if content[at..].starts_with(BEGIN) {
+            separated.push(b'\n');
+        }
+        separated.push(*byte);
+    }
+    separated
 }
 
 /// Decodes all certificates of a file. Other objects in it are skipped.

@@ -1,11 +1,17 @@
 //! Creates certificates, so that operators need no other program for it.
 
+use std::error::Error;
 use std::time::Duration;
 
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
     KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
 };
+use rustls::RootCertStore;
+use rustls::crypto::ring::default_provider;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::server::WebPkiClientVerifier;
 use time::OffsetDateTime;
 
 use crate::error::TlsError;
@@ -28,7 +34,7 @@ pub struct Request {
     /// Name of the holder.
     pub name: String,
     /// Role of the holder.
-    pub role: &'static str,
+    pub role: String,
     /// Host names and IP addresses at which the holder is reached.
     pub hosts: Vec<String>,
     /// Time until it expires.
@@ -36,7 +42,10 @@ pub struct Request {
 }
 
 /// An authority that issues certificates.
-pub struct Authority(Issuer<'static, KeyPair>);
+pub struct Authority {
+    issuer: Issuer<'static, KeyPair>,
+    certificate: CertificateDer<'static>,
+}
 
 impl Authority {
     /// Creates an authority. It cannot issue certificates for other authorities.
@@ -62,8 +71,16 @@ impl Authority {
     /// # Errors
     /// [`TlsError`].
     pub fn from_pem(certificate: &str, key: &str) -> Result<Self, TlsError> {
-        let key = KeyPair::from_pem(key)?;
-        Ok(Self(Issuer::from_ca_cert_pem(certificate, key)?))
+        let key = KeyPair::from_pem(key).map_err(|_| {
+            TlsError::Authority(
+                "its key must be in the format PKCS#8, without a password; `openssl pkey -in OLD.key -out ca.key` converts it".to_owned(),
+            )
+        })?;
+        let certificate = der(certificate)?;
+        Ok(Self {
+            issuer: Issuer::from_ca_cert_der(&certificate, key)?,
+            certificate,
+        })
     }
 
     /// Issues a certificate for servers and clients.
@@ -72,7 +89,24 @@ impl Authority {
     /// [`TlsError`].
     pub fn issue(&self, request: &Request) -> Result<Issued, TlsError> {
         let now = OffsetDateTime::now_utc();
-        self.issue_between(request, now - CLOCK_TOLERANCE, now + request.valid_for)
+        let issued = self.issue_between(request, now - CLOCK_TOLERANCE, now + request.valid_for)?;
+        self.verify(&der(&issued.certificate)?).map_err(|reason| {
+            TlsError::Authority(format!(
+                "its certificates would be refused ({reason}). Check that the key belongs to the first certificate of the file. If \
+                 its name repeats a part, as in DC=com,DC=example, issue certificates with the authority's own tools"
+            ))
+        })?;
+        Ok(issued)
+    }
+
+    /// Checks a new certificate as a server would.
+    fn verify(&self, certificate: &CertificateDer<'_>) -> Result<(), Box<dyn Error>> {
+        let mut roots = RootCertStore::empty();
+        roots.add(self.certificate.clone())?;
+        let verifier =
+            WebPkiClientVerifier::builder_with_provider(roots.into(), default_provider().into()).build()?;
+        verifier.verify_client_cert(certificate, &[], UnixTime::now())?;
+        Ok(())
     }
 
     pub(crate) fn issue_between(
@@ -90,7 +124,7 @@ impl Authority {
             }
         }
         let mut params = CertificateParams::new(request.hosts.clone())?;
-        params.distinguished_name = distinguished_name(&request.name, Some(request.role));
+        params.distinguished_name = distinguished_name(&request.name, Some(&request.role));
         params.use_authority_key_identifier_extension = true;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![
@@ -100,10 +134,15 @@ impl Authority {
         (params.not_before, params.not_after) = (begin, end);
         let key = new_key()?;
         Ok(Issued {
-            certificate: params.signed_by(&key, &self.0)?.pem(),
+            certificate: params.signed_by(&key, &self.issuer)?.pem(),
             key: key.serialize_pem(),
         })
     }
+}
+
+fn der(pem: &str) -> Result<CertificateDer<'static>, TlsError> {
+    let certificate = CertificateDer::from_pem_slice(pem.trim_start_matches('\u{feff}').as_bytes());
+    certificate.map_err(|error| TlsError::Authority(format!("its certificate is not in PEM format: {error}")))
 }
 
 fn distinguished_name(name: &str, role: Option<&str>) -> DistinguishedName {

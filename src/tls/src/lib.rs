@@ -7,6 +7,7 @@
 
 mod accept;
 mod certificates;
+mod chunk_ticket;
 mod client_files;
 mod client_info;
 mod connect;
@@ -17,6 +18,7 @@ mod failures;
 mod files;
 mod issue;
 mod loaded;
+mod revocation;
 mod role;
 mod socket;
 mod subject;
@@ -27,17 +29,18 @@ mod token;
 
 pub use accept::{Acceptor, ServerStream};
 pub use certificates::{Certificates, Expiry, NewFiles};
+pub use chunk_ticket::{ChunkOperation, ChunkTicket, Receipt, TICKETS_CAPABILITY, TicketHead, TicketKey};
 pub use client_files::{ClientFiles, unverified};
 pub use client_info::ClientInfo;
 pub use connect::{Connector, PeerStream};
 pub use credential_args::{CredentialArgs, Credentials};
 pub use error::TlsError;
 pub use failures::Failures;
-pub use files::TlsFiles;
+pub use files::{TlsFiles, Usage};
 pub use issue::{Authority, Issued, Request};
 pub use loaded::{Port, Validity};
-pub use role::{Extent, Permission, Role};
+pub use role::{Extent, Grant, Permission, Role};
 pub use rustls::ClientConfig;
-pub use subject::{ORGANIZATION_PREFIX, REPLICA, Subject};
+pub use subject::{ORGANIZATION_PREFIX, REPLICA, Subject, serial_number};
 pub use ticket::{TICKET_VALIDITY, Ticket, secret_digest};
-pub use token::{InvalidToken, PREFIX as TOKEN_PREFIX, Token};
+pub use token::{InvalidToken, PREFIX as TOKEN_PREFIX, Token, token_id};

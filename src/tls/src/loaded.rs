@@ -4,15 +4,17 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use rustls::crypto::{CryptoProvider, ring};
-use rustls::pki_types::CertificateDer;
-use rustls::server::WebPkiClientVerifier;
+use rustls::crypto::ring;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
+use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use x509_parser::parse_x509_certificate;
 
 use crate::error::TlsError;
-use crate::files::{Contents, TlsFiles, certificates, private_key};
+use crate::files::{Contents, TlsFiles, Usage, certificates, private_key};
+use crate::revocation::{Revoked, RevokingVerifier};
+use crate::subject::{REPLICA, Subject};
 
 /// Longest time before the end of a certificate at which it should have been replaced.
 const MAX_NOTICE: Duration = Duration::from_hours(14 * 24);
@@ -35,62 +37,137 @@ pub(crate) struct Loaded {
     /// `None` without an authority to check replicas against.
     peers: Option<Arc<ServerConfig>>,
     client: Option<Arc<ClientConfig>>,
-    /// Validity of the certificate, and of the authority that expires first.
+    verifier: Option<Arc<dyn ClientCertVerifier>>,
+    /// Validity of the certificate and of the authority that expire first.
     pub(crate) certificate: Validity,
     pub(crate) ca: Option<Validity>,
 }
 
-impl Loaded {
-    pub(crate) fn new(files: &TlsFiles, contents: &Contents) -> Result<Self, TlsError> {
-        let provider = Arc::new(ring::default_provider());
-        let chain = certificates(&files.certificate, &contents.certificate)?;
-        let certificate = Validity::of(&files.certificate, &chain[..1])?;
-        let authorities = match (&files.ca, &contents.ca) {
-            (Some(path), Some(content)) => Some(Authorities::new(path, content, &provider)?),
-            (None, _) | (_, None) => None,
-        };
-        let pair_error = |error: rustls::Error| TlsError::Pair {
-            certificate: files.certificate.clone(),
-            key: files.key.clone(),
-            reason: error.to_string(),
-        };
-        let server = |verifier: Option<Arc<dyn ClientCertVerifier>>, protocol: &str| {
-            let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
-                .with_safe_default_protocol_versions()
-                .map_err(pair_error)?;
-            let builder = match verifier {
-                Some(verifier) => builder.with_client_cert_verifier(verifier),
-                None => builder.with_no_client_auth(),
-            };
-            let key = private_key(&files.key, &contents.key)?;
-            let mut config = builder.with_single_cert(chain.clone(), key).map_err(pair_error)?;
-            config.alpn_protocols = vec![protocol.as_bytes().to_owned()];
-            Ok::<_, TlsError>(Arc::new(config))
-        };
-        let optional = authorities
-            .as_ref()
-            .map(|authorities| Arc::clone(&authorities.optional));
-        let client = |authorities: &Authorities| {
-            let mut config = ClientConfig::builder_with_provider(Arc::clone(&provider))
-                .with_safe_default_protocol_versions()
-                .map_err(pair_error)?
-                .with_root_certificates(Arc::clone(&authorities.roots))
-                .with_client_auth_cert(chain.clone(), private_key(&files.key, &contents.key)?)
-                .map_err(pair_error)?;
-            config.alpn_protocols = vec![b"h2".to_vec()];
-            Ok::<_, TlsError>(Arc::new(config))
-        };
+/// A certificate of this process with its key.
+struct Identity<'f> {
+    paths: (&'f Path, &'f Path),
+    chain: Vec<CertificateDer<'static>>,
+    key: PrivateKeyDer<'static>,
+    validity: Validity,
+}
+
+impl<'f> Identity<'f> {
+    fn new(paths: (&'f Path, &'f Path), (certificate, key): (&[u8], &[u8])) -> Result<Self, TlsError> {
+        let chain = certificates(paths.0, certificate)?;
         Ok(Self {
-            grpc: server(optional.clone(), "h2")?,
-            http: server(optional, "http/1.1")?,
+            validity: Validity::of(paths.0, &chain[..1])?,
+            key: private_key(paths.1, key)?,
+            paths,
+            chain,
+        })
+    }
+
+    fn error(&self, error: &rustls::Error) -> TlsError {
+        TlsError::Pair {
+            certificate: self.paths.0.to_owned(),
+            key: self.paths.1.to_owned(),
+            reason: error.to_string(),
+        }
+    }
+
+    /// Checks what others would only refuse at the next connection, which may be days later.
+    fn check(&self, usage: Usage) -> Result<(), TlsError> {
+        let (serves, identifies) = purposes(&self.chain[0]);
+        let is_replica = Subject::of(&self.chain[0]).is_some_and(|subject| subject.has_role(REPLICA));
+        let problem = match usage {
+            _ if !serves => "lacks the extended key usage serverAuth",
+            Usage::Node if !identifies => {
+                "lacks the extended key usage clientAuth, so the coordinators would refuse it; add that, or give the node a token"
+            }
+            Usage::Replica if !identifies => {
+                "lacks the extended key usage clientAuth, so other replicas would refuse it; add that, or set tls.peer_cert_file to a certificate that has it"
+            }
+            Usage::Replica if !is_replica => {
+                "lacks the organization zephyrfs:replica, so other replicas would refuse it; add that, or set tls.peer_cert_file to a certificate that has it"
+            }
+            Usage::Server | Usage::Node | Usage::Replica => return Ok(()),
+        };
+        Err(TlsError::Unsuitable {
+            path: self.paths.0.to_owned(),
+            problem,
+        })
+    }
+
+    fn server(
+        &self,
+        verifier: Option<&Arc<dyn ClientCertVerifier>>,
+        protocol: &str,
+    ) -> Result<Arc<ServerConfig>, TlsError> {
+        let builder = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+            .with_safe_default_protocol_versions()
+            .map_err(|error| self.error(&error))?;
+        let builder = match verifier {
+            Some(verifier) => builder.with_client_cert_verifier(Arc::clone(verifier)),
+            None => builder.with_no_client_auth(),
+        };
+        let config = builder.with_single_cert(self.chain.clone(), self.key.clone_key());
+        let mut config = config.map_err(|error| self.error(&error))?;
+        config.alpn_protocols = vec![protocol.as_bytes().to_owned()];
+        // A resumed session skips the check of the certificate, and keeps a client from showing its new one.
+        config.session_storage = Arc::new(NoServerSessionStorage {});
+        config.send_tls13_tickets = 0;
+        Ok(Arc::new(config))
+    }
+
+    fn client(&self, authorities: &Authorities) -> Result<Arc<ClientConfig>, TlsError> {
+        let mut config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+            .with_safe_default_protocol_versions()
+            .map_err(|error| self.error(&error))?
+            .with_root_certificates(Arc::clone(&authorities.roots))
+            .with_client_auth_cert(self.chain.clone(), self.key.clone_key())
+            .map_err(|error| self.error(&error))?;
+        config.alpn_protocols = vec![b"h2".to_vec()];
+        Ok(Arc::new(config))
+    }
+}
+
+impl Loaded {
+    pub(crate) fn new(files: &TlsFiles, contents: &Contents, revoked: &Revoked) -> Result<Self, TlsError> {
+        let public = Identity::new(
+            (&files.certificate, &files.key),
+            (&contents.certificate, &contents.key),
+        )?;
+        let separate = files.peer.as_ref().zip(contents.peer.as_ref());
+        let separate = separate
+            .map(|(paths, (certificate, key))| Identity::new((&paths.0, &paths.1), (certificate, key)))
+            .transpose()?;
+        let peer = separate.as_ref().unwrap_or(&public);
+        public.check(Usage::Server)?;
+        peer.check(files.usage)?;
+        let authorities = files.ca.as_ref().zip(contents.ca.as_ref());
+        let authorities = authorities
+            .map(|(path, content)| Authorities::new(path, content, revoked))
+            .transpose()?;
+        let authorities = authorities.as_ref();
+        let optional = authorities.map(|authorities| &authorities.optional);
+        Ok(Self {
+            grpc: public.server(optional, "h2")?,
+            http: public.server(optional, "http/1.1")?,
             peers: authorities
-                .as_ref()
-                .map(|authorities| server(Some(Arc::clone(&authorities.required)), "h2"))
+                .map(|authorities| peer.server(Some(&authorities.required), "h2"))
                 .transpose()?,
-            client: authorities.as_ref().map(client).transpose()?,
-            certificate,
+            client: authorities
+                .map(|authorities| peer.client(authorities))
+                .transpose()?,
+            verifier: optional.cloned(),
+            certificate: std::cmp::min_by_key(public.validity, peer.validity, |validity| validity.end),
             ca: authorities.map(|authorities| authorities.validity),
         })
+    }
+
+    /// Checks the certificate of a client as a handshake would now.
+    pub(crate) fn verify(&self, chain: &[CertificateDer<'_>]) -> Result<(), rustls::Error> {
+        let (Some(verifier), [certificate, others @ ..]) = (&self.verifier, chain) else {
+            return Err(rustls::Error::NoCertificatesPresented);
+        };
+        verifier
+            .verify_client_cert(certificate, others, UnixTime::now())
+            .map(drop)
     }
 
     pub(crate) fn server(&self, port: Port) -> Option<Arc<ServerConfig>> {
@@ -115,7 +192,7 @@ struct Authorities {
 }
 
 impl Authorities {
-    fn new(path: &Path, content: &[u8], provider: &Arc<CryptoProvider>) -> Result<Self, TlsError> {
+    fn new(path: &Path, content: &[u8], revoked: &Revoked) -> Result<Self, TlsError> {
         let trusted = certificates(path, content)?;
         let invalid = |reason: String| TlsError::Certificate {
             path: path.to_owned(),
@@ -128,12 +205,20 @@ impl Authorities {
                 .map_err(|error| invalid(error.to_string()))?;
         }
         let roots = Arc::new(roots);
-        let clients =
-            || WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(provider));
-        let optional = clients().allow_unauthenticated().build();
+        let provider = Arc::new(ring::default_provider());
+        let verifier = |is_mandatory| {
+            let builder =
+                WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider));
+            let inner = builder.build().map_err(|error| invalid(error.to_string()))?;
+            Ok::<_, TlsError>(Arc::new(RevokingVerifier {
+                inner,
+                is_mandatory,
+                revoked: revoked.clone(),
+            }))
+        };
         Ok(Self {
-            optional: optional.map_err(|error| invalid(error.to_string()))?,
-            required: clients().build().map_err(|error| invalid(error.to_string()))?,
+            optional: verifier(false)?,
+            required: verifier(true)?,
             validity: Validity::of(path, &trusted)?,
             roots,
         })
@@ -152,7 +237,7 @@ pub struct Validity {
 
 impl Validity {
     /// Returns the validity of the certificate that expires first.
-    fn of(path: &Path, certificates: &[CertificateDer<'_>]) -> Result<Self, TlsError> {
+    pub(crate) fn of(path: &Path, certificates: &[CertificateDer<'_>]) -> Result<Self, TlsError> {
         let mut first = Self {
             end: time(i64::MAX),
             renew_by: time(i64::MAX),
@@ -175,7 +260,23 @@ impl Validity {
 }
 
 /// Converts seconds since 1970. Certificates without an end have the year 9999, and later times may not be representable.
-fn time(seconds: i64) -> SystemTime {
+pub(crate) fn time(seconds: i64) -> SystemTime {
     let seconds = u64::try_from(seconds).unwrap_or_default();
     SystemTime::UNIX_EPOCH + Duration::from_secs(seconds.min(u64::from(u32::MAX) << 8))
+}
+
+/// Returns whether a certificate may be used by a server, and by a client.
+fn purposes(certificate: &[u8]) -> (bool, bool) {
+    let parsed = parse_x509_certificate(certificate).ok();
+    let listed = parsed
+        .as_ref()
+        .and_then(|(_, parsed)| parsed.extended_key_usage().ok()?);
+    listed.map_or((true, true), |listed| {
+        (listed.value.server_auth, listed.value.client_auth)
+    })
+}
+
+/// Returns true if a client may use a certificate.
+pub(crate) fn may_identify(certificate: &[u8]) -> bool {
+    purposes(certificate).1
 }

@@ -1,6 +1,14 @@
 //! Roles and their permissions.
 
+use std::fmt;
+
 use clap::ValueEnum;
+use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
+
+use crate::subject::{ORGANIZATION_PREFIX, REPLICA};
+
+/// Characters of a prefix that are written with a percent sign.
+const ESCAPED: &AsciiSet = &CONTROLS.add(b',').add(b'%');
 
 /// What a client may do. The role is part of its certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -15,13 +23,25 @@ pub enum Role {
     Operator,
 }
 
+/// A role, and the files that it applies to. Certificates and providers write it as `client` or `client:photos/,docs/`.
+/// Programs that do not know prefixes see an unknown role in the second form, and permit nothing.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Grant {
+    /// The role.
+    pub role: Role,
+    /// Starts of the ids of the files; empty for all files.
+    pub prefixes: Vec<String>,
+}
+
 /// What an operation does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Permission {
     /// Shows nothing that is stored, such as health checks.
     Nothing,
-    /// Reads.
+    /// Reads what concerns no file, or only the files that the client may see.
     Read,
+    /// Reads what may concern any file.
+    ReadAll,
     /// Registers files.
     RegisterFiles,
     /// Deletes files.
@@ -50,7 +70,7 @@ impl Permission {
     /// Returns the lowest role with the permission.
     pub const fn lowest_role(self) -> Role {
         match self {
-            Self::Nothing | Self::Read => Role::Viewer,
+            Self::Nothing | Self::Read | Self::ReadAll => Role::Viewer,
             Self::RegisterFiles | Self::DeleteFiles => Role::Client,
             Self::ActForNode => Role::Node,
             Self::Operate => Role::Operator,
@@ -76,19 +96,98 @@ impl Role {
         }
     }
 
-    /// Returns true if a client with this role may store chunks on storage nodes, and not only read them.
-    pub const fn may_store_chunks(self) -> bool {
-        self.extent(Permission::RegisterFiles).is_some()
+    /// Returns true if the role can be limited to the files below prefixes.
+    pub const fn takes_prefixes(self) -> bool {
+        matches!(self, Self::Viewer | Self::Client)
     }
 
     /// Returns the extent of a permission; `None` if the role does not have it.
     pub const fn extent(self, permission: Permission) -> Option<Extent> {
         match (self, permission) {
             (Self::Operator, _)
-            | (_, Permission::Nothing | Permission::Read)
+            | (_, Permission::Nothing | Permission::Read | Permission::ReadAll)
             | (Self::Client, Permission::RegisterFiles | Permission::DeleteFiles) => Some(Extent::All),
             (Self::Node, Permission::RegisterFiles | Permission::ActForNode) => Some(Extent::OwnNode),
             (Self::Viewer | Self::Client | Self::Node, _) => None,
+        }
+    }
+}
+
+impl Grant {
+    /// Parses a grant, which may start with [`ORGANIZATION_PREFIX`]; `None` if the text is none.
+    pub fn parse(text: &str) -> Option<Self> {
+        let text = text.strip_prefix(ORGANIZATION_PREFIX).unwrap_or(text);
+        let Some((role, prefixes)) = text.split_once(':') else {
+            return Role::named(text).map(Self::from);
+        };
+        let decode = |prefix: &str| {
+            let prefix = percent_decode_str(prefix).decode_utf8().ok()?;
+            (!prefix.is_empty()).then(|| prefix.into_owned())
+        };
+        Some(Self {
+            role: Role::named(role).filter(|role| role.takes_prefixes())?,
+            prefixes: prefixes.split(',').map(decode).collect::<Option<_>>()?,
+        })
+    }
+
+    /// Like [`Self::parse`], for a certificate. A replica can propose every change anyway, so it counts as an operator.
+    pub fn in_certificate(text: &str) -> Option<Self> {
+        if text == REPLICA {
+            Some(Role::Operator.into())
+        } else {
+            Self::parse(text)
+        }
+    }
+
+    /// Returns the extent of a permission; `None` if the grant does not include it.
+    pub fn extent(&self, permission: Permission) -> Option<Extent> {
+        let is_beyond = permission == Permission::ReadAll && !self.prefixes.is_empty();
+        self.role.extent(permission).filter(|_| !is_beyond)
+    }
+}
+
+impl From<Role> for Grant {
+    fn from(role: Role) -> Self {
+        Self {
+            role,
+            prefixes: Vec::new(),
+        }
+    }
+}
+
+impl fmt::Display for Grant {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.role.as_str())?;
+        for (position, prefix) in self.prefixes.iter().enumerate() {
+            let separator = if position == 0 { ':' } else { ',' };
+            write!(f, "{separator}{}", utf8_percent_encode(prefix, ESCAPED))?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Grant, Role};
+
+    #[test]
+    fn doubtful_grant_permits_nothing() {
+        let grant = Grant {
+            role: Role::Client,
+            prefixes: ["a,b/", "100%", "ü:"].map(str::to_owned).into(),
+        };
+        assert_eq!(Grant::parse(&grant.to_string()), Some(grant));
+        assert_eq!(Grant::parse("zephyrfs:viewer"), Some(Role::Viewer.into()));
+        for wrong in [
+            "",
+            "client:",
+            "client:a/,",
+            "operator:a/",
+            "node:a/",
+            "replica",
+            "client:%ff",
+        ] {
+            assert_eq!(Grant::parse(wrong), None, "{wrong}");
         }
     }
 }

@@ -1,6 +1,13 @@
 //! The subject of a certificate: who has it, and in which role.
 
+use std::path::Path;
+use std::time::SystemTime;
+
 use x509_parser::parse_x509_certificate;
+
+use crate::error::TlsError;
+use crate::files::{certificates, read};
+use crate::loaded::time;
 
 /// An organization with this prefix names a role, as in `zephyrfs:operator`.
 pub const ORGANIZATION_PREFIX: &str = "zephyrfs:";
@@ -15,9 +22,25 @@ pub struct Subject {
     pub name: String,
     /// Roles, without [`ORGANIZATION_PREFIX`].
     pub roles: Vec<String>,
+    /// Serial number of the certificate, as [`serial_number`] returns it.
+    pub serial: String,
+    /// End of its validity.
+    pub end: SystemTime,
 }
 
 impl Subject {
+    /// Reads the subject of the first certificate in a file.
+    ///
+    /// # Errors
+    /// If the file has no certificate with a common name.
+    pub fn in_file(path: &Path) -> Result<Self, TlsError> {
+        let chain = certificates(path, &read(path)?)?;
+        Self::of(&chain[0]).ok_or_else(|| TlsError::Certificate {
+            path: path.to_owned(),
+            reason: "it has no common name".to_owned(),
+        })
+    }
+
     /// Reads the subject of a certificate; `None` if it cannot be decoded.
     pub(crate) fn of(certificate: &[u8]) -> Option<Self> {
         let (_, certificate) = parse_x509_certificate(certificate).ok()?;
@@ -28,6 +51,8 @@ impl Subject {
         Some(Self {
             name,
             roles: roles.map(str::to_owned).collect(),
+            serial: serial_number(&certificate.raw_serial_as_string())?,
+            end: time(certificate.validity().not_after.timestamp()),
         })
     }
 
@@ -35,4 +60,11 @@ impl Subject {
     pub fn has_role(&self, role: &str) -> bool {
         self.roles.iter().any(|own| own == role)
     }
+}
+
+/// Returns a serial number in lowercase hex digits, without colons and leading zeros; `None` if the text is none.
+pub fn serial_number(text: &str) -> Option<String> {
+    let digits = text.replace(':', "").to_ascii_lowercase();
+    let is_valid = (1..=128).contains(&digits.len()) && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
+    is_valid.then(|| format!("{:0>1}", digits.trim_start_matches('0')))
 }

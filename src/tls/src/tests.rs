@@ -12,7 +12,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use crate::{
     Acceptor, Authority, Certificates, Connector, Failures, Issued, NewFiles, PeerStream, Port, Request,
-    TlsError, TlsFiles,
+    TlsError, TlsFiles, Token, Usage,
 };
 
 const DAY: Duration = Duration::from_hours(24);
@@ -61,7 +61,7 @@ impl Files {
         let authority = Authority::from_pem(&self.ca.certificate, &self.ca.key).unwrap();
         let request = Request {
             name: "a".to_owned(),
-            role,
+            role: role.to_owned(),
             hosts: vec![host.to_owned()],
             valid_for: DAY,
         };
@@ -79,6 +79,8 @@ impl Files {
             certificate: self.dir.path().join("a.crt"),
             key: self.dir.path().join("a.key"),
             ca: Some(self.dir.path().join("ca.crt")),
+            peer: None,
+            usage: Usage::Server,
         }
     }
 
@@ -316,7 +318,7 @@ fn certificate_is_issued_only_for_names_of_hosts() {
     let issue = |host: &str| {
         authority.issue(&Request {
             name: "a".to_owned(),
-            role: "replica",
+            role: "replica".to_owned(),
             hosts: vec![host.to_owned()],
             valid_for: DAY,
         })
@@ -326,5 +328,130 @@ fn certificate_is_issued_only_for_names_of_hosts() {
     }
     for host in ["", "a b", "http://c1", "c1:8090", "*"] {
         assert!(matches!(issue(host), Err(TlsError::Host(_))), "{host}");
+    }
+}
+
+#[tokio::test]
+async fn open_connection_ends_with_the_validity_of_its_certificate() {
+    for cause in ["Expired", "UnknownIssuer", "Revoked"] {
+        let (files, now) = (Files::new("replica"), OffsetDateTime::now_utc());
+        let client = files.colleague("replica");
+        if cause == "Expired" {
+            client.issue_between("replica", "localhost", now - DAY, now + Duration::from_secs(2));
+        }
+        let (certificates, (listener, port)) = (files.load(), listen().await);
+        let acceptor = Acceptor::encrypted(Port::Peers, certificates.clone(), false);
+        let sending = async {
+            let mut stream = connect(&Connector::new(client.load(), false), "localhost", port)
+                .await
+                .unwrap();
+            while stream.write_u8(1).await.is_ok() && stream.flush().await.is_ok() {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        };
+        let receiving = async {
+            let mut stream = acceptor.accept(listener.accept().await.unwrap().0);
+            stream.read_u8().await.unwrap();
+            match cause {
+                "Revoked" => {
+                    certificates.revoke([stream.client().certificate().unwrap().serial.clone()].into())
+                }
+                "UnknownIssuer" => {
+                    files.write("ca.crt", &Authority::create("new", DAY).unwrap().certificate);
+                    assert!(matches!(certificates.reload(), NewFiles::InUse));
+                }
+                _ => {}
+            }
+            stream.read_to_end(&mut Vec::new()).await.unwrap_err()
+        };
+        let ((), error) = tokio::join!(sending, receiving);
+        assert!(format!("{error:?}").contains(cause), "{error:?}");
+    }
+}
+
+/// Replaces the certificate with one that a public authority would issue: only for servers, and without a role.
+fn renew_for_servers(files: &Files) {
+    let mut params = rcgen::CertificateParams::new(["localhost".to_owned()]).unwrap();
+    params.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ServerAuth];
+    let key = rcgen::KeyPair::generate().unwrap();
+    files.write("a.crt", &params.self_signed(&key).unwrap().pem());
+    files.write("a.key", &key.serialize_pem());
+}
+
+#[tokio::test]
+async fn certificate_only_for_servers_needs_another_one_for_replicas() {
+    let files = Files::new("replica");
+    let names = TlsFiles {
+        usage: Usage::Replica,
+        ..files.names()
+    };
+    let (single, replica) = (files.load(), Certificates::load(names.clone()).unwrap());
+    renew_for_servers(&files);
+    assert!(matches!(single.reload(), NewFiles::InUse));
+    let refused = replica.reload();
+    assert!(
+        matches!(&refused, NewFiles::Unusable(error) if error.to_string().contains("clientAuth")),
+        "{refused:?}"
+    );
+    Certificates::load(names.clone()).unwrap_err();
+
+    let colleague = files.colleague("replica");
+    let TlsFiles { certificate, key, .. } = colleague.names();
+    let separate = Certificates::load(TlsFiles {
+        peer: Some((certificate, key)),
+        ..names
+    })
+    .unwrap();
+    let server = Acceptor::encrypted(Port::Peers, separate.clone(), false);
+    let (_, reply) = exchange(&server, &Connector::new(separate, false), "localhost").await;
+    assert_eq!(reply.unwrap(), "bye");
+}
+
+#[tokio::test]
+async fn concatenated_authorities_are_all_trusted() {
+    let (files, other) = (Files::new("replica"), Files::new("replica"));
+    for joint in ["", "\u{feff}"] {
+        let both = format!(
+            "{}{joint}{}",
+            files.ca.certificate.trim_end(),
+            other.ca.certificate
+        );
+        for files in [&files, &other] {
+            files.write("ca.crt", &both);
+        }
+        let server = Acceptor::encrypted(Port::Peers, files.load(), false);
+        let (_, reply) = exchange(&server, &Connector::new(other.load(), false), "localhost").await;
+        assert_eq!(reply.unwrap(), "bye");
+    }
+}
+
+#[test]
+fn authority_with_another_key_issues_nothing() {
+    let [one, other] = [(); 2].map(|()| Authority::create("test", DAY).unwrap());
+    let request = Request {
+        name: "a".to_owned(),
+        role: "node".to_owned(),
+        hosts: Vec::new(),
+        valid_for: DAY,
+    };
+    let issued = Authority::from_pem(&one.certificate, &other.key)
+        .unwrap()
+        .issue(&request);
+    assert!(matches!(issued, Err(TlsError::Authority(_))));
+}
+
+#[test]
+fn token_follows_its_file() {
+    let files = Files::new("client");
+    files.write("token", "old\n");
+    let token = Token::in_file(&files.dir.path().join("token")).unwrap();
+    files.write("token", "new\n");
+    let began = std::time::Instant::now();
+    while token.header() != "Bearer new" {
+        assert!(
+            began.elapsed() < Duration::from_secs(30),
+            "the old token stays in use"
+        );
+        std::thread::sleep(Duration::from_millis(50));
     }
 }

@@ -1,4 +1,4 @@
-//! Tickets, with which clients identify themselves to storage nodes without showing them their token.
+//! Legacy tickets, which clients create from their token. They are valid for every chunk on every storage node.
 //!
 //! A ticket is `zft_ID_EXPIRY_SIGNATURE`. Its key is the digest of the token's secret part, which only the client and the
 //! coordinators know.

@@ -1,20 +1,33 @@
 //! Tokens, with which clients without a certificate identify themselves.
 
 use std::fmt;
+use std::path::{Path, PathBuf};
 use std::str::FromStr;
-use std::time::SystemTime;
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime};
 
 use hyper::header::HeaderValue;
+use parking_lot::Mutex;
 
-use crate::ticket;
+use crate::error::TlsError;
+use crate::{files, ticket};
+
+/// Time after which the file of a token is read again.
+const MAX_AGE: Duration = Duration::from_secs(1);
 
 /// Start of the tokens that coordinators create: `zfs_ID_SECRET`. It distinguishes them from other secrets, for programs that
 /// search for leaked ones.
 pub const PREFIX: &str = "zfs_";
 
 /// A secret that identifies a client. It is never shown.
-#[derive(Clone, PartialEq, Eq)]
-pub struct Token(HeaderValue);
+#[derive(Clone)]
+pub struct Token(Arc<Source>);
+
+enum Source {
+    Fixed(HeaderValue),
+    /// A file, its last usable content, and the time at which it was read.
+    File(PathBuf, Mutex<(HeaderValue, Instant)>),
+}
 
 /// Error for text that is no token. It does not contain the text.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -22,18 +35,67 @@ pub struct Token(HeaderValue);
 pub struct InvalidToken;
 
 impl Token {
-    /// Returns the value of the header `authorization`.
-    pub fn header(&self) -> HeaderValue {
-        self.0.clone()
+    /// Uses the token that is in a file, also after the file has changed.
+    ///
+    /// # Errors
+    /// If there is no token in the file now.
+    pub fn in_file(path: &Path) -> Result<Self, TlsError> {
+        let last = Mutex::new((read(path)?, Instant::now()));
+        Ok(Self(Arc::new(Source::File(path.to_owned(), last))))
     }
 
-    /// Returns a new ticket, which identifies the client to storage nodes; `None` if no coordinator created the token.
+    /// Returns the value of the header `authorization`.
+    pub fn header(&self) -> HeaderValue {
+        let (path, mut last) = match &*self.0 {
+            Source::Fixed(header) => return header.clone(),
+            Source::File(path, last) => (path, last.lock()),
+        };
+        if last.1.elapsed() >= MAX_AGE {
+            last.1 = Instant::now();
+            match read(path) {
+                Ok(header) => last.0 = header,
+                // The file is empty for a moment while it is written.
+                Err(error) => tracing::debug!(%error, "The previous token stays in use"),
+            }
+        }
+        last.0.clone()
+    }
+
+    /// Returns a new legacy ticket, which identifies the client to all storage nodes; `None` if no coordinator created the token.
     pub fn ticket(&self) -> Option<Self> {
-        let text = self.0.to_str().ok()?.strip_prefix("Bearer ")?;
+        let header = self.header();
+        let text = header.to_str().ok()?.strip_prefix("Bearer ")?;
         let (id, secret) = text.strip_prefix(PREFIX)?.split_once('_')?;
         ticket::issue(id, secret, SystemTime::now()).parse().ok()
     }
 }
+
+fn read(path: &Path) -> Result<HeaderValue, TlsError> {
+    let token = String::from_utf8_lossy(&files::read(path)?).parse::<Token>();
+    token
+        .map(|token| token.header())
+        .map_err(|reason| TlsError::Token {
+            origin: path.display().to_string(),
+            reason,
+        })
+}
+
+/// Returns the id in a whole token. Any other text is returned as it is.
+pub fn token_id(text: &str) -> &str {
+    let parts = text
+        .trim()
+        .strip_prefix(PREFIX)
+        .and_then(|rest| rest.split_once('_'));
+    parts.map_or(text, |(id, _)| id)
+}
+
+impl PartialEq for Token {
+    fn eq(&self, other: &Self) -> bool {
+        self.header() == other.header()
+    }
+}
+
+impl Eq for Token {}
 
 impl FromStr for Token {
     type Err = InvalidToken;
@@ -46,7 +108,7 @@ impl FromStr for Token {
         }
         let mut value = HeaderValue::try_from(format!("Bearer {text}")).map_err(|_| InvalidToken)?;
         value.set_sensitive(true);
-        Ok(Self(value))
+        Ok(Self(Arc::new(Source::Fixed(value))))
     }
 }
 

@@ -121,6 +121,7 @@ async fn fill(rest: &Rest) {
         upload(rest, file, &["shared".to_owned(), format!("{file}-1")]).await;
     }
     fill_below_policy(rest).await;
+    fill_for_permissions(rest).await;
     upload(rest, "deleted", &names("deleted", 3)).await;
     send(rest, "DELETE", "/files/deleted", json!({})).await;
     until("nodes have tasks of both kinds", async || {
@@ -159,6 +160,35 @@ async fn fill_below_policy(rest: &Rest) {
         "new",
         "{begun}"
     );
+}
+
+/// Creates a token with a prefix, a revoked certificate, a key for tickets and a restored file.
+async fn fill_for_permissions(rest: &Rest) {
+    send(
+        rest,
+        "POST",
+        "/tokens",
+        json!({"name": "limited", "role": "client", "prefixes": ["kept-"]}),
+    )
+    .await;
+    send(
+        rest,
+        "POST",
+        "/certificates/revoke",
+        json!({"serial": "0a", "name": "lost"}),
+    )
+    .await;
+    send(rest, "POST", "/tickets", json!({"operation": "read"})).await;
+    upload(rest, "kept-restored", &["shared".to_owned()]).await;
+    send(rest, "DELETE", "/files/kept-restored", json!({})).await;
+    let version = &rest.get("/api/v1/deleted-files?prefix=kept-restored").await.body["items"][0]["version"];
+    send(
+        rest,
+        "POST",
+        "/deleted-files/restore",
+        json!({"file_id": "kept-restored", "version": version}),
+    )
+    .await;
 }
 
 fn signal(node: &TestNode, name: &str) {

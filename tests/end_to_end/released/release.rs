@@ -95,8 +95,12 @@ impl fmt::Display for Release {
 }
 
 /// Fields that were added to answers since the first release. Existing clients ignore them.
-const ADDED_FIELDS: [&str; 7] = [
+const ADDED_FIELDS: [&str; 11] = [
     "attributes",
+    "created_at_millis",
+    "is_restored",
+    "legacy_node_access",
+    "prefixes",
     "obstacle",
     "heartbeat_interval_ms",
     "open_addresses",

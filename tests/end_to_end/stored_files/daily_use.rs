@@ -3,7 +3,6 @@
 use std::fs;
 use std::io::Write as _;
 use std::process::{Command, Stdio};
-use std::time::UNIX_EPOCH;
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -214,14 +213,6 @@ async fn repeating_the_restore_of_a_folder_does_not_undo_it() {
     fs::create_dir(network.path("d")).unwrap();
     let good = network.create("d/a", 10);
     network.ask("file put @d").await;
-    // Times of files have whole seconds.
-    let created = network.ask("file show d/a").await["file_info"]["created_at"]
-        .as_u64()
-        .unwrap();
-    until("a second has passed", async || {
-        (UNIX_EPOCH.elapsed().unwrap().as_secs() > created).then_some(())
-    })
-    .await;
     // The second accident replaces the restored file.
     for size in [11, 12] {
         network.create("d/a", size);
@@ -237,6 +228,31 @@ async fn repeating_the_restore_of_a_folder_does_not_undo_it() {
             network.get_to("d/a", "copy", &[], 0).await;
             assert!(network.read("copy") == good, "{options}");
         }
+    }
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn repeated_restore_stays_at_its_result_among_several_versions() {
+    let network = StorageNetwork::start(2).await;
+    network.ask("policy set / --keep-deleted 1h").await;
+    fs::create_dir(network.path("d")).unwrap();
+    let mut versions = Vec::new();
+    for size in [10, 11, 12] {
+        versions.push(network.create("d/a", size));
+        network.ask("file put @d").await;
+    }
+    network.ask("file delete -r d").await;
+    for (options, expected) in [
+        ("", 2),
+        ("", 2),
+        ("--within 1h ", 0),
+        ("--within 1h ", 0),
+        ("", 0),
+    ] {
+        network.ask(&format!("file restore d {options}--overwrite")).await;
+        network.get_to("d/a", "copy", &[], 0).await;
+        assert!(network.read("copy") == versions[expected], "{options}");
     }
     network.end().await;
 }

@@ -1,32 +1,102 @@
-//! Record of administrative changes and of denied requests: one log event each.
+//! Record of administrative changes, of deleted and replaced files, and of denied requests: one log event each.
 
 use std::fmt::{self, Write as _};
 use std::net::IpAddr;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
+use zephyrfs_service::{Caller, Credential, Identity, Reach};
+use zephyrfs_tls::TOKEN_PREFIX;
+use zephyrfs_trace::Trace;
+
+use super::gate::Gate;
 use super::operations::Operation;
 
-/// Maximum length of the details of a request, in bytes.
+/// Name of clients without credentials.
+const ANONYMOUS: &str = "anonymous";
+
+/// Maximum length of each part of the details of a request, in bytes.
 const MAX_DETAIL: usize = 500;
 
-/// What a request asks for, in addition to its operation. Handlers add it, because only they decode the request.
-#[derive(Debug, Clone, Default)]
-pub struct AuditDetail(Arc<OnceLock<String>>);
+/// A request, and where it comes from.
+pub(super) struct Origin {
+    pub(super) gate: Gate,
+    pub(super) operation: Operation,
+    pub(super) identity: Option<Arc<Identity>>,
+    pub(super) reach: Reach,
+    pub(super) address: Option<IpAddr>,
+    pub(super) trace: Trace,
+    /// What an administrative change asks for. Handlers add it, because only they decode the request.
+    pub(super) detail: Mutex<String>,
+}
 
-impl AuditDetail {
-    /// Adds the request, unless it is already known.
-    pub fn set(&self, request: &impl fmt::Debug) {
-        self.0.get_or_init(|| {
-            let mut text = Limited(String::new());
-            // Fails when the text is complete.
-            let _complete = write!(text, "{request:?}");
-            text.0
+impl Origin {
+    /// Writes a line. These events have their own target, so that they are written at every log level.
+    pub(super) fn write(&self, detail: &str, result: &str) {
+        let identity = self.identity.as_deref();
+        let credential = identity.map(|identity| match &identity.credential {
+            Credential::Token(id) => format!("token {id}"),
+            Credential::Certificate(serial) => format!("certificate {serial}"),
+            Credential::Provider(subject) => format!("subject {subject}"),
         });
+        let address = self.address.map(|address| address.to_string());
+        tracing::info!(
+            target: "audit",
+            operation = self.operation.name,
+            caller = identity.map_or(ANONYMOUS, |identity| &identity.name),
+            credential = credential.as_deref().unwrap_or("none"),
+            address = address.as_deref().unwrap_or("unknown"),
+            detail = without_secrets(detail),
+            result,
+            request_id = self.trace.id().as_str(),
+            "Audit"
+        );
+    }
+}
+
+impl Caller for Origin {
+    fn identity(&self) -> Option<&Identity> {
+        self.identity.as_deref()
     }
 
-    pub(super) fn as_str(&self) -> &str {
-        self.0.get().map_or("", String::as_str)
+    fn reach(&self) -> &Reach {
+        &self.reach
     }
+
+    fn is_enforced(&self) -> bool {
+        self.gate.is_enforced()
+    }
+
+    fn report_refusal(&self, reason: &dyn fmt::Display) {
+        if let Some(result) = self.gate.count_refusal() {
+            self.write(&limited(format_args!("{reason}")), result);
+        }
+    }
+
+    fn report_change(&self, file: &str, result: &str) {
+        self.write(file, result);
+    }
+
+    fn describe(&self, detail: fmt::Arguments<'_>) {
+        if self.operation.is_administrative() {
+            let mut known = self.detail.lock();
+            let separator = if known.is_empty() { "" } else { " " };
+            known.extend([separator, &limited(detail)]);
+        }
+    }
+}
+
+impl fmt::Debug for Origin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Origin").field(&self.identity).finish()
+    }
+}
+
+fn limited(detail: fmt::Arguments<'_>) -> String {
+    let mut text = Limited(String::new());
+    // Fails when the text is complete.
+    let _complete = text.write_fmt(detail);
+    text.0
 }
 
 /// Text of limited length.
@@ -44,54 +114,33 @@ impl fmt::Write for Limited {
     }
 }
 
-/// One line of the audit log.
-pub(super) struct AuditEvent<'a> {
-    pub(super) operation: Operation,
-    pub(super) caller: &'a str,
-    pub(super) address: Option<IpAddr>,
-    pub(super) detail: &'a str,
-    pub(super) result: &'a str,
-    pub(super) request_id: &'a str,
-}
-
-/// Writes a line. These events have their own target, so that they are written at every log level.
-pub(super) fn write(event: &AuditEvent<'_>) {
-    let AuditEvent {
-        operation,
-        caller,
-        address,
-        detail,
-        result,
-        request_id,
-    } = event;
-    let address = address.map(|address| address.to_string());
-    tracing::info!(
-        target: "audit",
-        operation = operation.name,
-        caller,
-        address = address.as_deref().unwrap_or("unknown"),
-        detail,
-        result,
-        request_id,
-        "Audit"
-    );
+/// Hides the secret part of tokens, which people paste where an id or a name belongs.
+fn without_secrets(detail: &str) -> String {
+    let is_digit = |character: char| character.is_ascii_hexdigit();
+    let hide = |part: &str| match part.split_once('_') {
+        Some((id, rest)) if id.len() == 16 && id.chars().all(is_digit) => {
+            format!("{id}_***{}", rest.trim_start_matches(is_digit))
+        }
+        _ => part.to_owned(),
+    };
+    detail
+        .split(TOKEN_PREFIX)
+        .map(hide)
+        .collect::<Vec<_>>()
+        .join(TOKEN_PREFIX)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{AuditDetail, MAX_DETAIL};
+    use super::{MAX_DETAIL, limited, without_secrets};
 
     #[test]
-    fn detail_is_the_first_request_and_not_too_long() {
-        let detail = AuditDetail::default();
-        assert_eq!(detail.as_str(), "");
-        detail.set(&"ü".repeat(MAX_DETAIL));
+    fn detail_is_short_and_has_no_secret() {
+        let long = limited(format_args!("{:?}", "ü".repeat(MAX_DETAIL)));
+        assert_eq!(long.len(), MAX_DETAIL - 1, "a quote and whole characters");
         assert_eq!(
-            detail.as_str().len(),
-            MAX_DETAIL - 1,
-            "a quote and whole characters"
+            without_secrets("/zfs_0123456789abcdef_00ff?x zfs_a_b"),
+            "/zfs_0123456789abcdef_***?x zfs_a_b"
         );
-        detail.set(&"other");
-        assert!(detail.as_str().starts_with("\"ü"));
     }
 }

@@ -2,23 +2,26 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
 
 use axum::http::HeaderMap;
-use zephyrfs_service::{Scope, Service};
-use zephyrfs_tls::{ClientInfo, Permission};
+use futures::FutureExt as _;
+use parking_lot::Mutex;
+use zephyrfs_service::{Caller, Identity, Reach, Scope, Service};
+use zephyrfs_tls::{ClientInfo, Subject};
 use zephyrfs_trace::{Stage, StageTimer, Trace};
 
-use super::audit::{self, AuditDetail, AuditEvent};
-use super::credentials::Credentials;
+use super::audit::Origin;
 use super::forwarded::TrustedProxies;
+use super::lapse::Lapse;
 use super::operations::Operation;
 use super::provider::Provider;
 use super::tokens::{TokenResult, Tokens, token_in};
 use crate::metrics::AccessMetrics;
 use crate::request_trace::start_trace;
 
-/// Name of clients without credentials.
-const ANONYMOUS: &str = "anonymous";
+/// Interval at which the token of an open stream is checked.
+const STREAM_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Effect of missing permissions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,13 +45,6 @@ struct Rules {
     tokens: Tokens,
 }
 
-/// Where a request comes from.
-struct Origin {
-    caller: String,
-    address: Option<IpAddr>,
-    trace: Trace,
-}
-
 /// The token of a request.
 pub enum RequestToken {
     /// It was checked recently.
@@ -65,12 +61,9 @@ pub struct CheckedToken(TokenResult);
 
 /// A request that may be executed.
 pub struct Admitted {
-    /// Storage nodes that it may act for.
-    pub scope: Scope,
-    /// Receives the request for the audit log; `None` if it needs none.
-    pub detail: Option<AuditDetail>,
-    operation: Operation,
-    origin: Origin,
+    origin: Arc<Origin>,
+    /// An administrative change that is not in the audit log yet.
+    is_unrecorded: bool,
 }
 
 impl Gate {
@@ -162,80 +155,135 @@ impl Gate {
         headers: &HeaderMap,
         token: Option<CheckedToken>,
     ) -> Result<Admitted, Denied> {
-        let (caller, credentials) = credentials(client, token);
-        let origin = Origin {
-            caller,
+        let identity = identify(client, token);
+        let reach = match &identity {
+            _ if operation.permission.is_nothing() || self.0.mode == AuthMode::Off => Ok(Reach::All),
+            Ok(identity) => identity
+                .reach(operation.permission)
+                .ok_or_else(|| forbidden(identity, operation)),
+            Err(denied) => Err(denied.clone()),
+        };
+        let denied = reach.as_ref().err().cloned();
+        let origin = Arc::new(Origin {
+            gate: self.clone(),
+            operation,
+            identity: identity.ok(),
+            reach: reach.unwrap_or(Reach::All),
             address: self.address(client, headers),
             // The health port does not follow its requests.
             trace: Trace::current().unwrap_or_else(|| start_trace(headers)),
-        };
-        let scope = match (credentials.scope(operation, &origin.caller), self.0.mode) {
-            (Ok(scope), AuthMode::Enforce) => scope,
-            // Without enforcement, nodes whose names are wrong work as before.
-            (Ok(_), AuthMode::Off | AuthMode::Log) | (Err(_), AuthMode::Off) => Scope::All,
-            (Err(denied), AuthMode::Log) => {
-                self.report(operation, &origin, &denied, "would be denied");
-                Scope::All
-            }
-            (Err(denied), AuthMode::Enforce) => {
-                self.report(operation, &origin, &denied, "denied");
+            detail: Mutex::default(),
+        });
+        if let Some(denied) = denied {
+            origin.report_refusal(&denied);
+            if self.is_enforced() {
                 return Err(denied);
             }
-        };
+        }
         Ok(Admitted {
-            scope,
-            detail: (operation.permission == Permission::Operate).then(AuditDetail::default),
-            operation,
             origin,
+            is_unrecorded: operation.is_administrative(),
         })
     }
 
-    fn report(&self, operation: Operation, origin: &Origin, denied: &Denied, result: &str) {
+    /// Counts a missing permission, and returns its result for the audit log; `None` if nothing depends on permissions.
+    pub(super) fn count_refusal(&self) -> Option<&'static str> {
+        let result = match self.0.mode {
+            AuthMode::Off => return None,
+            AuthMode::Log => "would be denied",
+            AuthMode::Enforce => "denied",
+        };
         if let Some(metrics) = &self.0.metrics {
             metrics.denied(result);
         }
-        origin.write(operation, &denied.to_string(), result);
+        Some(result)
+    }
+
+    /// Keeps the keys of the provider current. Never completes.
+    pub async fn refresh_keys(self) {
+        self.0.tokens.refresh_keys().await;
     }
 }
 
-/// Returns the name and the credentials of a client. A token counts more than a certificate.
-fn credentials(client: Option<&ClientInfo>, token: Option<CheckedToken>) -> (String, Credentials) {
-    let denied = match token {
-        None => {
-            return match client.and_then(ClientInfo::certificate) {
-                Some(subject) => (subject.name.clone(), Credentials::of_certificate(subject)),
-                None => (ANONYMOUS.to_owned(), Credentials::None),
-            };
-        }
-        Some(CheckedToken(TokenResult::Holder(holder))) => {
-            return (holder.name.clone(), Credentials::of_token(&holder));
-        }
-        Some(CheckedToken(TokenResult::Invalid)) => Denied::InvalidToken,
-        Some(CheckedToken(TokenResult::TooManyFailures)) => Denied::TooManyFailures,
-        Some(CheckedToken(TokenResult::Unavailable)) => Denied::Unavailable,
-    };
-    (ANONYMOUS.to_owned(), Credentials::Refused(denied))
+/// Returns who a client is. A token counts more than a certificate.
+fn identify(client: Option<&ClientInfo>, token: Option<CheckedToken>) -> Result<Arc<Identity>, Denied> {
+    if let Some(CheckedToken(result)) = token {
+        return result;
+    }
+    let Subject {
+        name,
+        roles,
+        serial,
+        end,
+    } = client.and_then(ClientInfo::certificate).ok_or(Denied::Unknown)?;
+    let expires_at = end.duration_since(UNIX_EPOCH).ok().map(|since| since.as_secs());
+    Ok(Arc::new(Identity::of_certificate(
+        name, roles, serial, expires_at,
+    )))
 }
 
-impl Origin {
-    fn write(&self, operation: Operation, detail: &str, result: &str) {
-        audit::write(&AuditEvent {
-            operation,
-            caller: &self.caller,
-            address: self.address,
-            detail,
-            result,
-            request_id: self.trace.id().as_str(),
-        });
+fn forbidden(identity: &Identity, operation: Operation) -> Denied {
+    let has_role = identity
+        .grants
+        .iter()
+        .any(|grant| grant.role.extent(operation.permission).is_some());
+    Denied::Forbidden {
+        caller: identity.name.clone(),
+        operation: operation.name,
+        needed: if has_role {
+            "viewer without prefixes"
+        } else {
+            operation.permission.lowest_role().as_str()
+        },
     }
 }
 
 impl Admitted {
+    /// Returns the targets that the request may touch.
+    pub fn scope(&self) -> Scope {
+        Scope::of(Arc::clone(&self.origin) as Arc<dyn Caller>)
+    }
+
+    /// Returns what ends the request, if it is a stream with a token.
+    pub(crate) fn lapse(&self, headers: &HeaderMap) -> Option<Lapse> {
+        let is_checked = self.origin.operation.is_stream()
+            && self.origin.identity.is_some()
+            && self.origin.gate.0.mode != AuthMode::Off;
+        let token = token_in(headers).filter(|_| is_checked)?.to_owned();
+        let origin = Arc::clone(&self.origin);
+        let lapse = async move {
+            let tokens = &origin.gate.0.tokens;
+            let denied = loop {
+                tokio::time::sleep(STREAM_CHECK_INTERVAL).await;
+                // A replica that cannot check tokens has no news to send either.
+                if let Err(denied @ Denied::InvalidToken(_)) = tokens.check(&token, None).await {
+                    break denied;
+                }
+            };
+            origin.report_refusal(&denied);
+            if !origin.is_enforced() {
+                std::future::pending::<()>().await;
+            }
+        };
+        Some(lapse.boxed())
+    }
+
     /// Records the result of an administrative change.
-    pub fn finish(self, result: &str) {
-        if let Some(detail) = &self.detail {
-            self.origin.write(self.operation, detail.as_str(), result);
+    pub fn finish(mut self, result: &str) {
+        self.record(result);
+    }
+
+    fn record(&mut self, result: &str) {
+        if std::mem::take(&mut self.is_unrecorded) {
+            self.origin.write(&self.origin.detail.lock(), result);
         }
+    }
+}
+
+impl Drop for Admitted {
+    /// The client has disconnected. Its change may still take effect.
+    fn drop(&mut self) {
+        self.record("unknown");
     }
 }
 
@@ -248,15 +296,18 @@ pub enum Denied {
          create`) in the header Authorization"
     )]
     Unknown,
-    /// The token is unknown, revoked or expired.
-    #[error("the token is invalid, expired or revoked")]
-    InvalidToken,
+    /// The token is not accepted, for this reason.
+    #[error("the token {0}")]
+    InvalidToken(String),
     /// The address has sent many invalid tokens.
     #[error("too many invalid tokens came from this address; retry in a few seconds")]
     TooManyFailures,
     /// The replica cannot check tokens now.
     #[error("this replica cannot check the token now; retry, or use another replica")]
     Unavailable,
+    /// The keys of the provider cannot be read, for this reason.
+    #[error("this replica cannot check the token now: {0}")]
+    NoKeys(String),
     /// The client lacks a permission.
     #[error("{caller} must not call {operation}: it needs the role {needed}")]
     Forbidden {
@@ -267,4 +318,11 @@ pub enum Denied {
         /// Lowest role that may call it.
         needed: &'static str,
     },
+}
+
+impl Denied {
+    /// Returns the denial of a token that tells a guesser nothing.
+    pub(crate) fn invalid_token() -> Self {
+        Self::InvalidToken("is invalid, expired or revoked".to_owned())
+    }
 }

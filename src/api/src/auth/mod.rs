@@ -1,21 +1,21 @@
 //! Who may do what, and a record of it.
 //!
 //! `operations` names the permission that each operation of the gRPC and REST APIs needs, and `role` the permissions of
-//! each role. [`Gate`] compares them with the credentials of a request.
+//! each role. [`Gate`] compares them with the credentials of a request. The service checks its targets.
 
 mod audit;
-mod credentials;
 mod forwarded;
 mod gate;
+mod lapse;
 mod operations;
 mod provider;
 #[cfg(test)]
 mod tests;
 mod tokens;
 
-pub use audit::AuditDetail;
 pub use forwarded::TrustedProxies;
 pub use gate::{Admitted, AuthMode, CheckedToken, Denied, Gate, RequestToken, UncheckedToken};
+pub(crate) use lapse::{Lapse, UntilLapse};
 pub use operations::{Operation, RESOURCES, rpc_name};
 pub use provider::{Provider, ProviderError, ProviderOptions};
 pub use zephyrfs_tls::{Permission, Role};

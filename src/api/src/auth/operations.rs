@@ -1,6 +1,8 @@
 //! Permission that each operation needs. Routes of the REST API have the operation id of the RPC that does the same.
 
-use zephyrfs_tls::Permission::{self, ActForNode, DeleteFiles, Nothing, Operate, Read, RegisterFiles};
+use zephyrfs_tls::Permission::{
+    self, ActForNode, DeleteFiles, Nothing, Operate, Read, ReadAll, RegisterFiles,
+};
 
 /// An operation of the API.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -21,31 +23,33 @@ static OPERATIONS: &[Operation] = &[
     operation("GetActiveNodes", Read),
     operation("GetFileInfo", Read),
     operation("FindChunkLocations", Read),
-    operation("GetNetworkStatus", Read),
-    operation("GetNetworkStats", Read),
     operation("ListFiles", Read),
     operation("GetNode", Read),
     operation("ListNodes", Read),
     operation("GetChunk", Read),
-    operation("ExplainChunk", Read),
-    operation("ListTasks", Read),
     operation("Watch", Read),
     operation("GetClusterStatus", Read),
-    operation("GetDrainStatus", Read),
-    operation("GetRepairStatus", Read),
-    operation("GetDeletions", Read),
-    operation("GetDatabaseStats", Read),
     operation("Why", Read),
-    operation("WhyChunk", Read),
-    operation("WhyNode", Read),
-    operation("WhyTask", Read),
     operation("WhyFile", Read),
     operation("CheckFiles", Read),
-    operation("CheckStop", Read),
     operation("GetUploadLimits", Read),
     operation("ListUploads", Read),
     operation("ListDeletedFiles", Read),
     operation("ListPolicies", Read),
+    operation("IssueTickets", Read),
+
+    operation("GetNetworkStatus", ReadAll),
+    operation("GetNetworkStats", ReadAll),
+    operation("ExplainChunk", ReadAll),
+    operation("ListTasks", ReadAll),
+    operation("GetDrainStatus", ReadAll),
+    operation("GetRepairStatus", ReadAll),
+    operation("GetDeletions", ReadAll),
+    operation("GetDatabaseStats", ReadAll),
+    operation("WhyChunk", ReadAll),
+    operation("WhyNode", ReadAll),
+    operation("WhyTask", ReadAll),
+    operation("CheckStop", ReadAll),
 
     operation("RegisterFile", RegisterFiles),
     operation("RegisterFiles", RegisterFiles),
@@ -86,11 +90,12 @@ static OPERATIONS: &[Operation] = &[
     operation("CreateToken", Operate),
     operation("ListTokens", Operate),
     operation("RevokeToken", Operate),
+    operation("RevokeCertificate", Operate),
     operation("CleanupDatabase", Operate),
 ];
 
 /// Metrics and the description of the gRPC API, which are no operations of the API.
-pub const RESOURCES: Operation = operation("Resources", Read);
+pub const RESOURCES: Operation = operation("Resources", ReadAll);
 
 /// Needed for what is not in the table. No role but the highest has it.
 const UNKNOWN: Operation = operation("Unknown", Operate);
@@ -111,6 +116,16 @@ impl Operation {
             .iter()
             .copied()
             .find(|operation| operation.name == name)
+    }
+
+    /// Returns true if each call is written to the audit log.
+    pub(super) fn is_administrative(self) -> bool {
+        self.permission == Operate || self.name == "UnregisterNode"
+    }
+
+    /// Returns true if a call can last much longer than a token.
+    pub(super) fn is_stream(self) -> bool {
+        matches!(self.name, "Watch" | "HeartbeatStream" | "ReportInventory")
     }
 
     /// Returns all operations.

@@ -1,22 +1,36 @@
 //! Tokens of an OpenID Connect provider, such as the login service of a company.
 //!
-//! They are signed, so the coordinator only needs the public keys of the provider. It fetches them when a token has an unknown
-//! key, and keeps them while the provider is unreachable.
+//! They are signed, so the coordinator only needs the public keys of the provider. It fetches them regularly, and when none of them
+//! verifies a token. It keeps them while the provider is unreachable.
 
+use std::error::Error;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jsonwebtoken::jwk::Jwk;
-use jsonwebtoken::{Algorithm, DecodingKey, Validation, decode, decode_header};
+use jsonwebtoken::{Algorithm, DecodingKey, get_current_timestamp};
+use parking_lot::RwLock;
 use reqwest::redirect::Policy;
 use serde::Deserialize;
-use serde_json::{Map, Value};
+use serde::de::DeserializeOwned;
+use serde_json::Value;
 use tokio::sync::Mutex;
 use zephyrfs_runtime::clock;
-use zephyrfs_service::TokenHolder;
-use zephyrfs_tls::Role;
-use zephyrfs_tls::{ClientFiles, TlsError};
+use zephyrfs_service::{Credential, Identity};
+use zephyrfs_tls::{ClientFiles, Grant, TlsError};
 
-/// Minimum time between two requests for keys. Anyone can send tokens with unknown keys.
+use super::gate::Denied;
+
+/// Interval between requests for keys. A key that the provider withdraws is accepted for this long.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(15);
+
+/// Seconds by which the clock of the provider may be ahead, and by which it may be behind.
+const MAX_AHEAD: f64 = 60.0;
+const MAX_BEHIND: f64 = 5.0;
+
+/// Minimum time before a token causes another request for keys. Anyone can send tokens with unknown keys.
 const FETCH_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Timeout of a request to the provider.
@@ -31,9 +45,6 @@ const DISCOVERY: &str = "/.well-known/openid-configuration";
 /// Claims that contain a readable name, the best one first.
 const NAMES: [&str; 3] = ["preferred_username", "email", "sub"];
 
-/// Roles from the highest to the lowest.
-const ROLES: [Role; 4] = [Role::Operator, Role::Client, Role::Node, Role::Viewer];
-
 /// The provider whose tokens are accepted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProviderOptions {
@@ -41,22 +52,34 @@ pub struct ProviderOptions {
     pub issuer: String,
     /// Audience that tokens must be meant for.
     pub audience: String,
-    /// Claim with the role, or a list of roles.
+    /// Claim with the role, or a list of roles. Dots lead into nested claims.
     pub role_claim: String,
+    /// Authorities that the provider has its certificate from; `None` for those of this system.
+    pub ca_file: Option<PathBuf>,
 }
 
 /// Checks the tokens of a provider.
 pub struct Provider {
     options: ProviderOptions,
-    http: reqwest::Client,
-    keys: Mutex<Keys>,
+    keys: RwLock<Vec<Jwk>>,
+    /// Held during a request for keys, which must not delay tokens with a known one.
+    last_fetch: Mutex<Fetch>,
 }
 
-/// Public keys of the provider.
+/// The last request for keys.
 #[derive(Default)]
-struct Keys {
-    keys: Vec<Jwk>,
-    fetched_at: Option<Instant>,
+struct Fetch {
+    at: Option<Instant>,
+    error: Option<String>,
+}
+
+/// The fields of a token's header that matter. Providers add others of any type.
+#[derive(Deserialize)]
+struct Header {
+    alg: Algorithm,
+    kid: Option<String>,
+    /// Extensions that must be understood.
+    crit: Option<Value>,
 }
 
 /// The provider cannot be used.
@@ -66,7 +89,7 @@ pub enum ProviderError {
     #[error(transparent)]
     Tls(#[from] TlsError),
     /// A request failed.
-    #[error("cannot read the keys of {issuer}: {source}")]
+    #[error("cannot read the keys of {issuer}: {}", causes(source))]
     Http {
         /// The provider.
         issuer: String,
@@ -101,57 +124,87 @@ impl Provider {
     /// # Errors
     /// [`ProviderError`].
     pub fn new(options: ProviderOptions) -> Result<Self, ProviderError> {
-        let http = reqwest::Client::builder()
-            .tls_backend_preconfigured(ClientFiles::default().config("http/1.1")?)
-            .redirect(Policy::none())
-            .timeout(FETCH_TIMEOUT)
-            .build();
+        http_client(&options)?;
         Ok(Self {
-            http: http.map_err(|source| failed(&options, source))?,
             options,
-            keys: Mutex::default(),
+            keys: RwLock::default(),
+            last_fetch: Mutex::default(),
         })
     }
 
-    /// Returns the holder of a token; `None` if it is invalid.
-    ///
-    /// # Errors
-    /// [`ProviderError`] if the keys cannot be read.
-    pub(super) async fn holder_of(&self, token: &str) -> Result<Option<TokenHolder>, ProviderError> {
-        let Ok(header) = decode_header(token) else {
-            return Ok(None);
-        };
+    /// Returns the holder of a token.
+    pub(super) async fn holder_of(&self, token: &str) -> Result<Identity, Denied> {
+        let (signed, signature) = token.rsplit_once('.').ok_or_else(Denied::invalid_token)?;
+        let (header, claims) = signed.split_once('.').ok_or_else(Denied::invalid_token)?;
+        let header: Header = decode(header)?;
         // With these, a public key could be used as the secret of a forged signature.
-        if matches!(header.alg, Algorithm::HS256 | Algorithm::HS384 | Algorithm::HS512) {
-            return Ok(None);
+        if matches!(header.alg, Algorithm::HS256 | Algorithm::HS384 | Algorithm::HS512)
+            || header.crit.is_some()
+        {
+            return Err(Denied::invalid_token());
         }
-        let key = self.key(header.kid.as_deref()).await?;
-        Ok(key.and_then(|key| self.verify(token, header.alg, &key)))
-    }
-
-    /// Returns the key with an id, and fetches the keys if it is unknown.
-    async fn key(&self, id: Option<&str>) -> Result<Option<Jwk>, ProviderError> {
-        let mut known = self.keys.lock().await;
-        let may_fetch = known
-            .fetched_at
-            .is_none_or(|at| clock::since(at) >= FETCH_INTERVAL);
-        if known.find(id).is_none() && may_fetch {
-            known.fetched_at = Some(clock::now());
-            match self.fetch().await {
-                Ok(keys) => known.keys = keys,
-                Err(error) => {
-                    tracing::warn!(%error, "Tokens with a new key of the provider are refused");
-                    return Err(error);
-                }
+        if !self.is_signed(&header, signed, signature) {
+            let failure = self.update_keys(FETCH_INTERVAL).await;
+            if !self.is_signed(&header, signed, signature) {
+                return Err(failure.map_or_else(Denied::invalid_token, Denied::NoKeys));
             }
         }
-        Ok(known.find(id).cloned())
+        self.identity(&decode(claims)?).map_err(Denied::InvalidToken)
+    }
+
+    fn is_signed(&self, header: &Header, signed: &str, signature: &str) -> bool {
+        let keys = self.keys.read();
+        // Providers with a single key may omit its id.
+        let is_named = |key: &&Jwk| {
+            header
+                .kid
+                .as_ref()
+                .map_or(keys.len() == 1, |id| key.common.key_id.as_ref() == Some(id))
+        };
+        keys.iter()
+            .filter(is_named)
+            .filter_map(|key| DecodingKey::from_jwk(key).ok())
+            .any(|key| {
+                key.family().algorithms().contains(&header.alg)
+                    && jsonwebtoken::crypto::verify(signature, signed.as_bytes(), &key, header.alg)
+                        .unwrap_or(false)
+            })
+    }
+
+    /// Fetches the keys regularly. Never completes.
+    pub(super) async fn refresh_keys(&self) {
+        loop {
+            self.update_keys(FETCH_INTERVAL).await;
+            tokio::time::sleep(REFRESH_INTERVAL).await;
+        }
+    }
+
+    /// Fetches the keys unless that was tried within `max_age`. Returns the error of the last attempt.
+    async fn update_keys(&self, max_age: Duration) -> Option<String> {
+        let mut last = self.last_fetch.lock().await;
+        if last.at.is_none_or(|at| clock::since(at) >= max_age) {
+            last.at = Some(clock::now());
+            let fetched = self.fetch().await.map(|keys| *self.keys.write() = keys);
+            let error = fetched.err().map(|error| error.to_string());
+            if let Some(error) = error.as_ref().filter(|_| error != last.error) {
+                tracing::warn!(
+                    error,
+                    "The keys of the provider cannot be updated; the known ones stay in use"
+                );
+            }
+            *last = Fetch {
+                at: Some(clock::now()),
+                error,
+            };
+        }
+        last.error.clone()
     }
 
     async fn fetch(&self) -> Result<Vec<Jwk>, ProviderError> {
-        let issuer = &self.options.issuer;
+        // The file with the authorities may have changed.
+        let (issuer, http) = (&self.options.issuer, &http_client(&self.options)?);
         let discovery: Discovery = self
-            .get(&format!("{}{DISCOVERY}", issuer.trim_end_matches('/')))
+            .get(http, &format!("{}{DISCOVERY}", issuer.trim_end_matches('/')))
             .await?;
         if discovery.issuer != *issuer {
             return Err(self.unusable(format!("it calls itself {}", discovery.issuer)));
@@ -159,7 +212,7 @@ impl Provider {
         if issuer.starts_with("https://") && !discovery.jwks_uri.starts_with("https://") {
             return Err(self.unusable("its keys are not protected by TLS".to_owned()));
         }
-        let set: KeySet = self.get(&discovery.jwks_uri).await?;
+        let set: KeySet = self.get(http, &discovery.jwks_uri).await?;
         let keys = set
             .keys
             .into_iter()
@@ -167,9 +220,13 @@ impl Provider {
         Ok(keys.collect())
     }
 
-    async fn get<T: for<'de> Deserialize<'de>>(&self, url: &str) -> Result<T, ProviderError> {
+    async fn get<T: DeserializeOwned>(
+        &self,
+        client: &reqwest::Client,
+        url: &str,
+    ) -> Result<T, ProviderError> {
         let http = |source| failed(&self.options, source);
-        let response = self.http.get(url).send().await.map_err(http)?;
+        let response = client.get(url).send().await.map_err(http)?;
         let mut response = response.error_for_status().map_err(http)?;
         let mut body = Vec::new();
         while let Some(part) = response.chunk().await.map_err(http)? {
@@ -188,49 +245,87 @@ impl Provider {
         }
     }
 
-    fn verify(&self, token: &str, algorithm: Algorithm, key: &Jwk) -> Option<TokenHolder> {
+    /// Returns the holder of signed claims, or what is wrong with the token.
+    #[expect(
+        clippy::cast_precision_loss,
+        clippy::cast_sign_loss,
+        reason = "times in tokens may have fractions"
+    )]
+    fn identity(&self, claims: &Value) -> Result<Identity, String> {
         let ProviderOptions {
             issuer,
             audience,
             role_claim,
+            ..
         } = &self.options;
-        let mut validation = Validation::new(algorithm);
-        validation.set_issuer(&[issuer]);
-        validation.set_audience(&[audience]);
-        validation.set_required_spec_claims(&["exp", "iss", "aud", "sub"]);
-        validation.validate_nbf = true;
-        let key = DecodingKey::from_jwk(key).ok()?;
-        let claims = decode::<Map<String, Value>>(token, &key, &validation)
-            .ok()?
-            .claims;
-        let text = |name: &str| {
-            claims
-                .get(name)
-                .and_then(Value::as_str)
-                .filter(|text| !text.is_empty())
-        };
-        Some(TokenHolder {
-            id: String::new(),
-            name: NAMES.iter().find_map(|name| text(name))?.to_owned(),
-            role: claims
-                .get(role_claim)
-                .and_then(highest_role)
-                .map_or("", Role::as_str)
+        let text = |name: &str| claims[name].as_str().filter(|text| !text.is_empty());
+        let now = get_current_timestamp() as f64;
+        let end = claims["exp"].as_f64().ok_or("has no claim exp")? + MAX_BEHIND;
+        if end <= now {
+            return Err("has expired".to_owned());
+        }
+        if !claims["nbf"].is_null() && claims["nbf"].as_f64().is_none_or(|start| start > now + MAX_AHEAD) {
+            return Err("is not valid yet; check the clocks".to_owned());
+        }
+        if text("iss") != Some(issuer) {
+            return Err(format!(
+                "has the issuer {}, but auth.oidc_issuer is {issuer}",
+                claims["iss"]
+            ));
+        }
+        if !texts(&claims["aud"]).any(|named| named == audience) {
+            return Err(format!(
+                "has the audience {}, but auth.oidc_audience is {audience}",
+                claims["aud"]
+            ));
+        }
+        let subject = text("sub")
+            .filter(|text| !text.contains(char::is_control))
+            .ok_or("has no usable claim sub")?;
+        Ok(Identity {
+            name: NAMES
+                .iter()
+                .find_map(|name| text(name))
+                .unwrap_or(subject)
                 .to_owned(),
-            node: text("sub").map(Into::into),
+            credential: Credential::Provider(subject.to_owned()),
+            grants: find_claim(claims, role_claim)
+                .into_iter()
+                .flat_map(texts)
+                .filter_map(Grant::parse)
+                .collect(),
+            node: Some(subject.into()),
+            expires_at: Some(end as u64),
         })
     }
 }
 
-impl Keys {
-    /// Returns the key with an id. Providers with a single key may omit it.
-    fn find(&self, id: Option<&str>) -> Option<&Jwk> {
-        match (id, &*self.keys) {
-            (None, [only]) => Some(only),
-            (None, _) => None,
-            (Some(_), keys) => keys.iter().find(|key| key.common.key_id.as_deref() == id),
-        }
-    }
+fn http_client(options: &ProviderOptions) -> Result<reqwest::Client, ProviderError> {
+    let files = ClientFiles {
+        ca: options.ca_file.clone(),
+        identity: None,
+    };
+    let builder = reqwest::Client::builder().tls_backend_preconfigured(files.config("http/1.1")?);
+    let http = builder.redirect(Policy::none()).timeout(FETCH_TIMEOUT).build();
+    http.map_err(|source| failed(options, source))
+}
+
+fn decode<T: DeserializeOwned>(part: &str) -> Result<T, Denied> {
+    let json = URL_SAFE_NO_PAD.decode(part).ok();
+    json.and_then(|json| serde_json::from_slice(&json).ok())
+        .ok_or_else(Denied::invalid_token)
+}
+
+/// Returns the innermost cause of a failed request, with advice if that is the certificate.
+fn causes(error: &reqwest::Error) -> String {
+    let causes = std::iter::successors(Some(error as &dyn Error), |error| (*error).source());
+    let cause = causes.last().map(ToString::to_string).unwrap_or_default();
+    let advice = if cause.contains("UnknownIssuer") {
+        "; set auth.oidc_ca_file to its authority"
+    } else {
+        ""
+    };
+    cause + advice
 }
 
 fn failed(options: &ProviderOptions, source: reqwest::Error) -> ProviderError {
@@ -240,13 +335,20 @@ fn failed(options: &ProviderOptions, source: reqwest::Error) -> ProviderError {
     }
 }
 
-/// Returns the highest role in a claim, which is a name or a list of names.
-fn highest_role(claim: &Value) -> Option<Role> {
-    let names: Vec<&str> = match claim {
-        Value::Array(names) => names.iter().filter_map(Value::as_str).collect(),
-        name => name.as_str().into_iter().collect(),
-    };
-    ROLES.into_iter().find(|role| names.contains(&role.as_str()))
+/// Returns the claim at a path. Names may contain dots themselves, as in `kubernetes.io.namespace`.
+fn find_claim<'c>(claims: &'c Value, path: &str) -> Option<&'c Value> {
+    let nested = |(at, _)| find_claim(claims.get(&path[..at])?, &path[at + 1..]);
+    claims
+        .get(path)
+        .or_else(|| path.match_indices('.').find_map(nested))
+}
+
+/// Returns the texts in a claim, which is a text or a list.
+fn texts(claim: &Value) -> impl Iterator<Item = &str> {
+    let list = claim
+        .as_array()
+        .map_or(std::slice::from_ref(claim), Vec::as_slice);
+    list.iter().filter_map(Value::as_str)
 }
 
 #[cfg(test)]
@@ -262,7 +364,9 @@ mod tests {
     use serde_json::{Value, json};
     use tokio::net::TcpListener;
 
-    use super::{FETCH_INTERVAL, Provider, ProviderOptions};
+    use zephyrfs_tls::Role;
+
+    use super::{Denied, FETCH_INTERVAL, Provider, ProviderOptions, find_claim};
 
     /// A provider on this host, with keys that can change.
     struct TestProvider {
@@ -313,6 +417,7 @@ mod tests {
                 issuer: self.issuer.clone(),
                 audience: "coordinator".to_owned(),
                 role_claim: "roles".to_owned(),
+                ca_file: None,
             })
             .unwrap()
         }
@@ -332,19 +437,16 @@ mod tests {
         let key = Key::new("a");
         let provider = TestProvider::start(&key).await;
         let check = provider.check();
-        let holder = check
-            .holder_of(&key.sign(&provider.claims()))
-            .await
-            .unwrap()
-            .unwrap();
-        assert_eq!((&*holder.name, &*holder.role), ("a@b.example", "operator"));
+        let holder = check.holder_of(&key.sign(&provider.claims())).await.unwrap();
+        assert_eq!(holder.name, "a@b.example");
+        assert_eq!(holder.grants, [Role::Viewer.into(), Role::Operator.into()]);
 
         let now = get_current_timestamp();
         for (claim, value) in [
             ("aud", json!("another")),
             ("aud", Value::Null),
             ("iss", json!("https://other.example")),
-            ("exp", json!(now - 600)),
+            ("exp", json!(now - 10)),
             ("exp", Value::Null),
             ("nbf", json!(now + 600)),
             ("sub", Value::Null),
@@ -355,13 +457,16 @@ mod tests {
                 Value::Null => drop(fields.remove(claim)),
                 value => drop(fields.insert(claim.to_owned(), value.clone())),
             }
-            let found = check.holder_of(&key.sign(&claims)).await.unwrap();
-            assert_eq!(found, None, "{claim} {value}");
+            let found = check.holder_of(&key.sign(&claims)).await;
+            let Err(Denied::InvalidToken(reason)) = found else {
+                panic!("{claim} {value}: {found:?}")
+            };
+            assert_eq!(reason.contains("auth.oidc_audience"), claim == "aud", "{reason}");
         }
         let mut claims = provider.claims();
         claims["roles"] = json!("unknown");
-        let holder = check.holder_of(&key.sign(&claims)).await.unwrap().unwrap();
-        assert_eq!(holder.role, "", "no permissions");
+        let holder = check.holder_of(&key.sign(&claims)).await.unwrap();
+        assert_eq!(holder.grants, [], "no permissions");
     }
 
     #[tokio::test]
@@ -370,7 +475,7 @@ mod tests {
         let provider = TestProvider::start(&key).await;
         let check = provider.check();
         let forged = Key::new("a").sign(&provider.claims());
-        assert_eq!(check.holder_of(&forged).await.unwrap(), None);
+        assert_eq!(check.holder_of(&forged).await, Err(Denied::invalid_token()));
         // The public key as the secret of a symmetric signature.
         let secret = EncodingKey::from_secret(key.public().to_string().as_bytes());
         let header = Header {
@@ -378,9 +483,13 @@ mod tests {
             ..Header::new(Algorithm::HS256)
         };
         let forged = encode(&header, &provider.claims(), &secret).unwrap();
-        assert_eq!(check.holder_of(&forged).await.unwrap(), None);
+        assert_eq!(check.holder_of(&forged).await, Err(Denied::invalid_token()));
         for text in ["", "a.b.c", "..", "zfs_1_2"] {
-            assert_eq!(check.holder_of(text).await.unwrap(), None, "{text}");
+            assert_eq!(
+                check.holder_of(text).await,
+                Err(Denied::invalid_token()),
+                "{text}"
+            );
         }
     }
 
@@ -389,18 +498,67 @@ mod tests {
         let (old, new) = (Key::new("old"), Key::new("new"));
         let provider = TestProvider::start(&old).await;
         let check = provider.check();
-        assert!(
-            check
-                .holder_of(&old.sign(&provider.claims()))
-                .await
-                .unwrap()
-                .is_some()
-        );
-        provider.keys.lock().unwrap().push(new.public());
+        let withdrawn = old.sign(&provider.claims());
+        check.holder_of(&withdrawn).await.unwrap();
+        *provider.keys.lock().unwrap() = vec![new.public()];
         let token = new.sign(&provider.claims());
-        assert_eq!(check.holder_of(&token).await.unwrap(), None);
-        let long_ago = std::time::Instant::now().checked_sub(FETCH_INTERVAL);
-        check.keys.lock().await.fetched_at = long_ago;
-        assert!(check.holder_of(&token).await.unwrap().is_some());
+        assert_eq!(check.holder_of(&token).await, Err(Denied::invalid_token()));
+        check.last_fetch.lock().await.at = std::time::Instant::now().checked_sub(FETCH_INTERVAL);
+        check.holder_of(&token).await.unwrap();
+        assert_eq!(check.holder_of(&withdrawn).await, Err(Denied::invalid_token()));
+    }
+
+    #[tokio::test]
+    async fn withdrawn_key_is_noticed_without_a_token_that_has_another() {
+        let key = Key::new("a");
+        let provider = TestProvider::start(&key).await;
+        let (check, token) = (provider.check(), key.sign(&provider.claims()));
+        check.holder_of(&token).await.unwrap();
+        provider.keys.lock().unwrap().clear();
+        check.last_fetch.lock().await.at = None;
+        let refused = async {
+            while check.holder_of(&token).await.is_ok() {
+                tokio::task::yield_now().await;
+            }
+        };
+        tokio::select! {
+            () = check.refresh_keys() => unreachable!(),
+            refused = tokio::time::timeout(FETCH_INTERVAL, refused) => refused.unwrap(),
+        }
+    }
+
+    #[tokio::test]
+    async fn header_may_contain_lists() {
+        use base64::Engine as _;
+        let key = Key::new("a");
+        let provider = TestProvider::start(&key).await;
+        let parts = [
+            json!({"alg": "ES256", "kid": "a", "gty": ["x"]}),
+            provider.claims(),
+        ];
+        let signed = parts
+            .map(|part| super::URL_SAFE_NO_PAD.encode(part.to_string()))
+            .join(".");
+        let signature = jsonwebtoken::crypto::sign(signed.as_bytes(), &key.0, Algorithm::ES256).unwrap();
+        provider
+            .check()
+            .holder_of(&format!("{signed}.{signature}"))
+            .await
+            .unwrap();
+    }
+
+    #[test]
+    fn role_claim_may_be_nested() {
+        let claims = json!({"realm_access": {"roles": 1}, "kubernetes.io": {"serviceaccount": {"name": 2}}, "https://a.b/c": 3});
+        let paths = [
+            "realm_access.roles",
+            "kubernetes.io.serviceaccount.name",
+            "https://a.b/c",
+            "realm_access.x",
+        ];
+        assert_eq!(
+            paths.map(|path| find_claim(&claims, path).and_then(Value::as_u64)),
+            [Some(1), Some(2), Some(3), None]
+        );
     }
 }

@@ -9,9 +9,10 @@ use axum::http::HeaderMap;
 use axum::http::header::AUTHORIZATION;
 use parking_lot::{Mutex, MutexGuard};
 use zephyrfs_runtime::clock;
-use zephyrfs_service::{Service, TokenHolder, is_own_token};
-use zephyrfs_tls::Failures;
+use zephyrfs_service::{Identity, Service, is_own_token};
+use zephyrfs_tls::{Failures, Role};
 
+use super::gate::Denied;
 use super::provider::Provider;
 
 /// Time for which a result is used. A revoked token is accepted for this long.
@@ -38,21 +39,18 @@ pub(super) struct Tokens {
 
 /// Result of a check, and its time.
 struct Checked {
-    at: Instant,
+    /// `None` if the result is outdated.
+    at: Option<Instant>,
     result: TokenResult,
 }
 
-/// Result of a check.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum TokenResult {
-    /// The token is valid.
-    Holder(Arc<TokenHolder>),
-    /// There is no such token, or it has expired.
-    Invalid,
-    /// The address has sent too many invalid tokens to be answered now.
-    TooManyFailures,
-    /// The state cannot be read.
-    Unavailable,
+/// The holder of a token, or the reason why it is not accepted.
+pub(super) type TokenResult = Result<Arc<Identity>, Denied>;
+
+impl Checked {
+    fn is_recent(&self) -> bool {
+        self.at.is_some_and(|at| clock::since(at) < MAX_AGE)
+    }
 }
 
 impl Tokens {
@@ -71,16 +69,26 @@ impl Tokens {
         let _is_first = self.service.set(service);
     }
 
-    /// Forgets all results, so that a change takes effect at once.
+    /// Makes a change take effect at once. Clients stay known, so that a guesser at their address does not lock them out.
     pub(super) fn forget(&self) {
-        self.results().clear();
+        for checked in self.results().values_mut() {
+            checked.at = None;
+        }
+    }
+
+    /// Keeps the keys of the provider current. Never completes.
+    pub(super) async fn refresh_keys(&self) {
+        match &self.provider {
+            Some(provider) => provider.refresh_keys().await,
+            None => std::future::pending().await,
+        }
     }
 
     /// Returns the result of a recent check of the token.
     pub(super) fn known(&self, token: &str) -> Option<TokenResult> {
         let results = self.results();
         let checked = results.get(&digest(token));
-        let recent = checked.filter(|checked| clock::since(checked.at) < MAX_AGE)?;
+        let recent = checked.filter(|checked| checked.is_recent())?;
         Some(recent.result.clone())
     }
 
@@ -90,16 +98,14 @@ impl Tokens {
         let was_valid = {
             let results = self.results();
             let last = results.get(&digest).map(|checked| &checked.result);
-            matches!(last, Some(TokenResult::Holder(_)))
+            matches!(last, Some(Ok(_)))
         };
         // Clients that share the address with a guesser keep their access.
         let address = address.filter(|_| !was_valid);
         let result = self.look_up(token, address).await;
-        // The first registration of a storage node changes what its token may do, so that is always looked up.
-        let is_final =
-            !matches!(&result, TokenResult::Holder(holder) if holder.node.is_none() && holder.role == "node");
-        if is_final {
-            self.remember(digest, result.clone());
+        match &result {
+            Err(Denied::InvalidToken(_)) | Ok(_) => self.remember(digest, result.clone()),
+            Err(_) => {}
         }
         result
     }
@@ -107,39 +113,41 @@ impl Tokens {
     fn remember(&self, digest: Digest, result: TokenResult) {
         let mut results = self.results();
         if results.len() >= MAX_RESULTS {
-            results.retain(|_, checked| clock::since(checked.at) < MAX_AGE);
+            results.retain(|_, checked| checked.result.is_ok());
+            if results.len() >= MAX_RESULTS / 2 {
+                results.retain(|_, checked| checked.is_recent());
+            }
             if results.len() >= MAX_RESULTS {
                 results.clear();
             }
         }
-        let at = clock::now();
+        // The first registration of a storage node changes what its token may do, so that is always looked up.
+        let is_final = !result
+            .as_ref()
+            .is_ok_and(|holder| holder.node.is_none() && holder.grants == [Role::Node.into()]);
+        let at = is_final.then(clock::now);
         results.insert(digest, Checked { at, result });
     }
 
     async fn look_up(&self, token: &str, address: Option<IpAddr>) -> TokenResult {
         if address.is_some_and(|address| self.failures.are_too_many(address)) {
-            return TokenResult::TooManyFailures;
+            return Err(Denied::TooManyFailures);
         }
         let holder = match (&self.provider, self.service.get()) {
-            (Some(provider), _) if !is_own_token(token) => {
-                // The provider has logged the reason.
-                provider.holder_of(token).await.map_err(|_| ())
-            }
-            (_, Some(service)) => service.holder_of(token).await.map_err(|error| {
-                tracing::debug!(%error, "Cannot check a token");
-            }),
-            (_, None) => Err(()),
-        };
-        match holder {
-            Ok(Some(holder)) => TokenResult::Holder(Arc::new(holder)),
-            Ok(None) => {
-                if let Some(address) = address {
-                    self.failures.note(address);
+            (Some(provider), _) if !is_own_token(token) => provider.holder_of(token).await,
+            (_, Some(service)) => match service.holder_of(token).await {
+                Ok(holder) => holder.ok_or_else(Denied::invalid_token),
+                Err(error) => {
+                    tracing::debug!(%error, "Cannot check a token");
+                    Err(Denied::Unavailable)
                 }
-                TokenResult::Invalid
-            }
-            Err(()) => TokenResult::Unavailable,
+            },
+            (_, None) => Err(Denied::Unavailable),
+        };
+        if let (Err(Denied::InvalidToken(_)), Some(address)) = (&holder, address) {
+            self.failures.note(address);
         }
+        holder.map(Arc::new)
     }
 
     fn results(&self) -> MutexGuard<'_, HashMap<Digest, Checked>> {

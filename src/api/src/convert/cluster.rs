@@ -9,10 +9,9 @@ use zephyrfs_proto::rest::{
     BackupResponse, CleanupResponse, ClusterStatus, CreatedToken, DatabaseStatsResponse, TokenRecord,
 };
 use zephyrfs_service::backups::WrittenBackup;
-use zephyrfs_service::{self as service, DatabaseStats, HousekeepingResult, TokenDetails, TokenHolder};
+use zephyrfs_service::{self as service, DatabaseStats, HousekeepingResult, TokenDetails};
 
 use super::rfc3339;
-use crate::auth::Role;
 use crate::convert::Convert;
 use crate::records::{cluster_member, foreign_replica};
 use crate::response_message::ResponseMessage;
@@ -70,7 +69,11 @@ impl ResponseMessage<String> for wire::ClusterChangeResponse {
     }
 }
 
-pub(crate) fn cluster_status(status: EngineStatus, open_addresses: Vec<String>) -> ClusterStatus {
+pub(crate) fn cluster_status(
+    status: EngineStatus,
+    open_addresses: Vec<String>,
+    legacy_node_access: bool,
+) -> ClusterStatus {
     let EngineStatus {
         engine,
         cluster_id,
@@ -107,6 +110,7 @@ pub(crate) fn cluster_status(status: EngineStatus, open_addresses: Vec<String>) 
         verification: comparison.map(|comparison| comparison.summary),
         settings,
         open_addresses,
+        legacy_node_access,
         members: members.into_iter().map(cluster_member).collect(),
         foreign_replicas: foreign.into_iter().map(foreign_replica).collect(),
     }
@@ -204,23 +208,7 @@ impl Convert<TokenDetails> for TokenRecord {
             node_id: row.node.map(|node| node.to_string()),
             created_at: rfc3339(row.created_at),
             expires_at: row.expires_at.map(rfc3339),
-        }
-    }
-}
-
-impl ResponseMessage<Option<TokenHolder>> for wire::CheckTicketResponse {
-    fn success(holder: Option<TokenHolder>) -> Self {
-        let Some(holder) = holder else {
-            return Self {
-                message: "the ticket is invalid or has expired; create another one".to_owned(),
-                ..Self::default()
-            };
-        };
-        Self {
-            success: true,
-            message: "ticket accepted".to_owned(),
-            may_write: Role::named(&holder.role).is_some_and(Role::may_store_chunks),
-            name: holder.name,
+            prefixes: row.prefixes,
         }
     }
 }

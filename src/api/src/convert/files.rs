@@ -147,6 +147,7 @@ impl Convert<FileDetails> for wire::FileRecord {
             last_accessed,
         } = details;
         let FileRow {
+            provenance: _,
             name,
             size,
             hash,
@@ -193,6 +194,7 @@ impl Convert<FileChunkDetails> for wire::ChunkRecord {
 impl Convert<FileSummary> for wire::FileSummary {
     fn convert(FileSummary { id, file }: FileSummary) -> Self {
         let FileRow {
+            provenance,
             name,
             size,
             hash,
@@ -208,6 +210,8 @@ impl Convert<FileSummary> for wire::FileSummary {
             file_size: size.to_wire(),
             file_hash: hash.into(),
             chunk_count: to_i64(chunks.len()),
+            created_at_millis: i64::try_from(created_at.as_millis()).unwrap_or(i64::MAX),
+            is_restored: provenance.is_restored,
             owner_node_id: owner.map_or_else(String::new, String::from),
             created_at: created_at.as_unix_seconds(),
             attributes: attributes.map(|attributes| (*attributes).converted()),
@@ -226,28 +230,14 @@ impl Convert<FileSummary> for FileItem {
 
 impl Convert<FileDetails> for FileItem {
     fn convert(file: FileDetails) -> Self {
-        let wire::FileRecord {
-            file_id,
-            file_name,
-            file_size,
-            file_hash,
-            chunks,
-            owner_node_id,
-            created_at,
-            last_accessed: _,
-            attributes,
-        } = file.converted();
+        let summary = FileSummary {
+            id: file.id.clone(),
+            file: file.file.clone(),
+        }
+        .converted();
+        let wire::FileRecord { chunks, .. } = file.converted();
         Self {
-            summary: wire::FileSummary {
-                file_id,
-                file_name,
-                file_size,
-                file_hash,
-                chunk_count: to_i64(chunks.len()),
-                owner_node_id,
-                created_at,
-                attributes,
-            },
+            summary,
             chunks: Some(chunks),
         }
     }
@@ -320,6 +310,7 @@ mod tests {
 
     fn file() -> FileRow {
         FileRow {
+            provenance: zephyrfs_core::row::Provenance::default(),
             name: "name".to_owned(),
             size: ByteSize::new(30),
             hash: ContentHash::from("h"),

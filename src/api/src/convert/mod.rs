@@ -29,6 +29,7 @@ mod nodes;
 mod policies;
 mod repair;
 mod tasks;
+mod tickets;
 mod uploads;
 mod watch;
 mod why;

@@ -16,7 +16,7 @@ use crate::response_message::ResponseMessage;
 use crate::saturate::to_i64;
 
 copy_fields!(FileAttributes => FileAttributes { kind, mode, modified_at, modified_nanos, link_target });
-copy_fields!(UploadCommit => UploadCommit { file_id, upload_id, copies, replaces });
+copy_fields!(UploadCommit => UploadCommit { file_id, upload_id, copies, replaces, receipts });
 copy_fields!(RestoreFileRequest => FileRestoration { file_id, version, replaces });
 
 impl Convert<wire::NewUpload> for NewUpload {
@@ -90,11 +90,15 @@ fn refusal(error: &ServiceError) -> Option<wire::Refusal> {
 impl ResponseMessage<FileResults<BegunUpload>> for wire::BeginUploadsResponse {
     fn success(FileResults { results }: FileResults<BegunUpload>) -> Self {
         let mut nodes = BTreeMap::new();
-        let targets = |UploadTargets {
-                           stored,
-                           assigned,
-                           is_waiting,
-                       }| wire::ChunkTargets {
+        let targets = |(
+            UploadTargets {
+                stored,
+                assigned,
+                is_waiting,
+            },
+            needs_receipt,
+        )| wire::ChunkTargets {
+            needs_receipt,
             stored: stored.into_iter().map(String::from).collect(),
             assigned: assigned.into_iter().map(String::from).collect(),
             is_waiting,
@@ -106,7 +110,12 @@ impl ResponseMessage<FileResults<BegunUpload>> for wire::BeginUploadsResponse {
                     refusal: None,
                     upload_id: value.upload_id,
                     copies: value.copies,
-                    chunks: value.chunks.into_iter().map(targets).collect(),
+                    chunks: value
+                        .chunks
+                        .into_iter()
+                        .zip(value.needs_receipt)
+                        .map(targets)
+                        .collect(),
                 }
             }
             Err(error) => wire::BegunUpload {

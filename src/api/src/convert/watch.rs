@@ -3,14 +3,12 @@
 use zephyrfs_core::units::{ByteSize, Timestamp};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::rest::{WatchError, WatchEvent};
-use zephyrfs_service::{ChangeDetails, ChangedReplica, ServiceError, WatchItem, WatchQuery};
+use zephyrfs_service::{ChangeDetails, ChangedReplica, ServiceError, WatchItem};
 
 use super::rfc3339;
 use crate::convert::Convert;
 use crate::error::error_status;
 use crate::saturate::{to_i32, to_i64};
-
-copy_fields!(WatchRequest => WatchQuery { after, kinds, ids });
 
 impl Convert<WatchItem> for wire::WatchEvent {
     fn convert(item: WatchItem) -> Self {

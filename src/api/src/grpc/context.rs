@@ -10,7 +10,6 @@ use zephyrfs_service::{InvalidField, NodeProcess, RequestContext, Scope, Service
 
 use super::middleware::{ClientDeadline, Deadline};
 use super::status::status;
-use crate::auth::AuditDetail;
 use crate::freshness::{Parameter, parse_freshness};
 
 /// Splits a request into its context and its message.
@@ -19,17 +18,16 @@ pub(super) fn accept<M: Debug>(request: Request<M>) -> Result<(RequestContext, M
     let mut context = context(&metadata).map_err(|field| status(ServiceError::Invalid(field)))?;
     context.deadline = extensions.get::<Deadline>().map(|deadline| deadline.0);
     context.scope = extensions.get::<Scope>().cloned().unwrap_or_default();
-    if let Some(detail) = extensions.get::<AuditDetail>() {
-        detail.set(&message);
-    }
+    context.scope.describe(format_args!("{message:?}"));
     Ok((context, message))
 }
 
-/// Splits a request for a response stream into the client's deadline, if any, and the message.
-pub(super) fn accept_stream<M>(request: Request<M>) -> (Option<Instant>, M) {
+/// Splits a request for a response stream into the client's deadline, if any, its scope and the message.
+pub(super) fn accept_stream<M>(request: Request<M>) -> (Option<Instant>, Scope, M) {
     let (_, extensions, message) = request.into_parts();
     let deadline = extensions.get::<ClientDeadline>();
-    (deadline.and_then(|deadline| deadline.0), message)
+    let scope = extensions.get::<Scope>().cloned().unwrap_or_default();
+    (deadline.and_then(|deadline| deadline.0), scope, message)
 }
 
 fn context(metadata: &MetadataMap) -> Result<RequestContext, InvalidField> {

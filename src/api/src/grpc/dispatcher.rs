@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use axum::http::{HeaderName, Request, Response};
+use axum::http::{HeaderMap, HeaderName, Request, Response};
 use futures::FutureExt as _;
-use futures::future::{Either, ready};
+use futures::future::{Either, OptionFuture, ready};
 use tonic::Status;
 use tonic::body::Body;
 use tonic::server::NamedService;
@@ -29,7 +29,7 @@ use super::middleware::{
     correct_decoding_errors, inflate,
 };
 use super::status::status;
-use crate::auth::{CheckedToken, Denied, Gate, Operation, RESOURCES, RequestToken};
+use crate::auth::{CheckedToken, Denied, Gate, Lapse, Operation, RESOURCES, RequestToken, UntilLapse};
 use crate::leader::add_leader;
 use crate::request_trace::start_trace;
 
@@ -130,11 +130,19 @@ fn operation(path: &str) -> Operation {
 
 fn denial(denied: &Denied) -> Status {
     match denied {
-        Denied::Unknown | Denied::InvalidToken => Status::unauthenticated(denied.to_string()),
+        Denied::Unknown | Denied::InvalidToken(_) => Status::unauthenticated(denied.to_string()),
         Denied::Forbidden { .. } => Status::permission_denied(denied.to_string()),
         Denied::TooManyFailures => Status::resource_exhausted(denied.to_string()),
-        Denied::Unavailable => Status::unavailable(denied.to_string()),
+        Denied::Unavailable | Denied::NoKeys(_) => Status::unavailable(denied.to_string()),
     }
+}
+
+/// Ends the body of a stream when its token lapses.
+fn until(lapse: Option<Lapse>, body: Body) -> Body {
+    let Some(lapse) = lapse else { return body };
+    let mut trailers = HeaderMap::new();
+    let status = denial(&Denied::invalid_token()).add_header(&mut trailers);
+    Body::new(UntilLapse::new(body, lapse, status.ok().map(|()| trailers)))
 }
 
 /// Returns the status of a response in words. Errors of unary calls have it in the headers.
@@ -204,12 +212,10 @@ impl Dispatcher {
             Ok(admitted) => admitted,
             Err(denied) => return self.reject(denial(&denied)),
         };
-        request.extensions_mut().insert(admitted.scope.clone());
+        request.extensions_mut().insert(admitted.scope());
+        let lapse = admitted.lapse(request.headers());
         if self.schemas.is_stream(request.uri().path()) {
-            return self.open_stream(request, slot);
-        }
-        if let Some(detail) = &admitted.detail {
-            request.extensions_mut().insert(detail.clone());
+            return self.open_stream(request, slot, lapse);
         }
         let stopwatch = Stopwatch::start(&request);
         let deadlines = match RequestDeadlines::from_headers(request.headers(), self.default_deadline) {
@@ -241,14 +247,19 @@ impl Dispatcher {
             admitted.finish(&result_of(&response));
             // Looked up last: the request may have waited for a new leader.
             let response = add_leader(response, LEADER, &service);
-            Ok(response.map(|body| slot.hold_until_sent(body)))
+            Ok(response.map(|body| slot.hold_until_sent(until(lapse, body))))
         }
         .boxed()
     }
 
     /// Opens a client stream. Only the client's deadline applies to it. It reserves memory only for messages that are
     /// being processed, and it is never reported as slow. Its handler ends it.
-    fn open_stream(&mut self, mut request: Request<Body>, slot: RequestSlot) -> ResponseFuture {
+    fn open_stream(
+        &mut self,
+        mut request: Request<Body>,
+        slot: RequestSlot,
+        mut lapse: Option<Lapse>,
+    ) -> ResponseFuture {
         match Deadline::of_stream(request.headers()) {
             Ok(Some(deadline)) => {
                 request.extensions_mut().insert(deadline);
@@ -270,9 +281,13 @@ impl Dispatcher {
         let check = |body| schemas.check(uri, request_memory.track_body(body), timeout, Some(messages));
         let future = self.dispatch(request.map(check));
         async move {
-            let Ok(response) = future.await;
+            let Ok(response) = tokio::select! {
+                biased;
+                response = future => response,
+                Some(()) = OptionFuture::from(lapse.as_mut()) => return Ok(denial(&Denied::invalid_token()).into_http()),
+            };
             let response = add_leader(response, LEADER, &service);
-            Ok(response.map(|body| slot.hold_until_sent(body)))
+            Ok(response.map(|body| slot.hold_until_sent(until(lapse, body))))
         }
         .boxed()
     }

@@ -14,7 +14,7 @@ use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::coordinator::coordinator_service_server::CoordinatorService;
 use zephyrfs_service::{
     ChangeReport, ChunkDescription, FileRegistration, FileResults, NodeStateRequest, PolicyChange,
-    RepairChange, Service, ServiceError, Watch,
+    RepairChange, Service, ServiceError, Watch, WatchQuery,
 };
 
 use super::context::{accept, accept_stream, with_state_time};
@@ -246,8 +246,19 @@ impl CoordinatorService for Handlers {
     type WatchStream = WatchStream;
 
     async fn watch(&self, request: Request<wire::WatchRequest>) -> RpcResult<WatchStream> {
-        let (deadline, message) = accept_stream(request);
-        let watch = self.service.watch(message.converted(), deadline).await;
+        let (deadline, scope, wire::WatchRequest { after, kinds, ids }) = accept_stream(request);
+        let watch = self
+            .service
+            .watch(
+                WatchQuery {
+                    scope,
+                    after,
+                    kinds,
+                    ids,
+                },
+                deadline,
+            )
+            .await;
         let watch = watch.map_err(status)?;
         let after = watch.after;
         let events = watch_events(watch, end_of_stream(self.max_connection_age));
@@ -434,9 +445,21 @@ impl CoordinatorService for Handlers {
         &self,
         request: Request<wire::CheckTicketRequest>,
     ) -> RpcResult<wire::CheckTicketResponse> {
-        let (_, wire::CheckTicketRequest { ticket }) = accept(request)?;
-        let holder = self.service.holder_of_ticket(&ticket).await.map_err(status)?;
-        Ok(Response::new(wire::CheckTicketResponse::success(holder)))
+        let (context, message) = accept(request)?;
+        let verdict = self
+            .service
+            .check_ticket(message.converted(), context)
+            .await
+            .map_err(status)?;
+        Ok(Response::new(wire::CheckTicketResponse::success(verdict)))
+    }
+
+    async fn issue_tickets(
+        &self,
+        request: Request<wire::IssueTicketsRequest>,
+    ) -> RpcResult<wire::IssueTicketsResponse> {
+        let (context, message) = accept(request)?;
+        respond(self.service.issue_tickets(message.converted(), context).await)
     }
 
     async fn register_files(

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use axum::body::Body;
 use axum::extract::{MatchedPath, Request, State};
 use axum::http::{Method, StatusCode};
 use axum::middleware::Next;
@@ -10,7 +11,7 @@ use axum::response::{IntoResponse, Response};
 use utoipa::openapi::OpenApi;
 
 use super::api_error::ApiError;
-use crate::auth::{Denied, Gate, Operation, rpc_name};
+use crate::auth::{Denied, Gate, Operation, UntilLapse, rpc_name};
 
 /// Permissions of all routes.
 #[derive(Clone)]
@@ -67,21 +68,23 @@ pub(super) async fn check_access(
         Ok(admitted) => admitted,
         Err(denied) => return denial(&denied).into_response(),
     };
-    if let Some(detail) = &admitted.detail {
-        detail.set(request.uri());
-    }
-    request.extensions_mut().insert(admitted.scope.clone());
+    let (scope, lapse) = (admitted.scope(), admitted.lapse(request.headers()));
+    scope.describe(format_args!("{}", request.uri()));
+    request.extensions_mut().insert(scope);
     let response = next.run(request).await;
     admitted.finish(response.status().as_str());
-    response
+    match lapse.filter(|_| response.status().is_success()) {
+        Some(lapse) => response.map(|body| Body::new(UntilLapse::new(body, lapse, None))),
+        None => response,
+    }
 }
 
 fn denial(denied: &Denied) -> ApiError {
     let (status, error) = match denied {
-        Denied::Unknown | Denied::InvalidToken => (StatusCode::UNAUTHORIZED, "unauthenticated"),
+        Denied::Unknown | Denied::InvalidToken(_) => (StatusCode::UNAUTHORIZED, "unauthenticated"),
         Denied::Forbidden { .. } => (StatusCode::FORBIDDEN, "forbidden"),
         Denied::TooManyFailures => (StatusCode::TOO_MANY_REQUESTS, "too many failures"),
-        Denied::Unavailable => (StatusCode::SERVICE_UNAVAILABLE, "unavailable"),
+        Denied::Unavailable | Denied::NoKeys(_) => (StatusCode::SERVICE_UNAVAILABLE, "unavailable"),
     };
     ApiError::new(status, error, denied.to_string())
 }

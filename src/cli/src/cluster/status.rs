@@ -62,6 +62,11 @@ pub(crate) fn render(status: &ClusterStatus) -> String {
             ),
         ));
     }
+    if status.legacy_node_access {
+        let text =
+            "storage nodes accept certificates and tickets for all chunks; turn off auth.legacy_node_access";
+        fields.push(("Legacy access", text.to_owned()));
+    }
     for replica in &status.foreign_replicas {
         fields.push((
             "Other cluster",

@@ -13,7 +13,7 @@ use tower::util::BoxCloneSyncService;
 use tower::{BoxError, ServiceExt as _, service_fn};
 use zephyrfs_proto::coordinator::coordinator_service_client::CoordinatorServiceClient;
 use zephyrfs_runtime::Throttle;
-use zephyrfs_tls::{Connector, Credentials, TlsError};
+use zephyrfs_tls::{Connector, Credentials, TlsError, Token};
 
 use crate::Transport;
 
@@ -38,8 +38,7 @@ pub type GrpcClient =
 #[derive(Debug)]
 pub struct Coordinators {
     clients: Vec<GrpcClient>,
-    /// Value of the metadata `authorization`.
-    token: Option<AsciiMetadataValue>,
+    token: Option<Token>,
     /// Position of the one that answered last.
     preferred: AtomicUsize,
 }
@@ -66,14 +65,9 @@ impl Coordinators {
                 channel.map_err(|error| Status::from_error(BoxError::from(error))),
             ))
         });
-        let token = credentials.token.as_ref();
-        let token = token.and_then(|token| AsciiMetadataValue::try_from(token.header().as_bytes()).ok());
         Ok(Self {
             clients: clients.collect(),
-            token: token.map(|mut token| {
-                token.set_sensitive(true);
-                token
-            }),
+            token: credentials.token.clone(),
             preferred: AtomicUsize::new(0),
         })
     }
@@ -146,8 +140,12 @@ impl Coordinators {
     /// Adds the credentials to a message.
     pub(super) fn request<M>(&self, message: M) -> Request<M> {
         let mut request = Request::new(message);
-        if let Some(token) = &self.token {
-            request.metadata_mut().insert("authorization", token.clone());
+        let token = self.token.as_ref();
+        if let Some(mut token) =
+            token.and_then(|token| AsciiMetadataValue::try_from(token.header().as_bytes()).ok())
+        {
+            token.set_sensitive(true);
+            request.metadata_mut().insert("authorization", token);
         }
         request
     }

@@ -3,11 +3,14 @@
 use std::sync::Arc;
 
 use parking_lot::RwLock;
+use tonic::Code;
 use tonic::transport::Uri;
-use zephyrfs_tls::{Credentials, TlsError};
+use zephyrfs_proto::coordinator::{ChunkOnNode, IssueTicketsRequest};
+use zephyrfs_proto::task::Source;
+use zephyrfs_tls::{ChunkOperation, Credentials, TlsError};
 
 use super::Coordinators;
-use crate::{ClientError, NodeClient, Transport};
+use crate::{ClientError, NodeClient, NodeError, Transport};
 
 /// Connections with one set of certificates.
 #[derive(Debug)]
@@ -63,6 +66,43 @@ impl Links {
             coordinators: Coordinators::over(coordinators, &transport),
             nodes: NodeClient::over(transport)?,
         })
+    }
+
+    /// Returns the client with which this node reads the chunk of one of its tasks from another node.
+    ///
+    /// # Errors
+    /// If the node has no such task, or no coordinator answers.
+    pub async fn reader(&self, chunk_id: &str, source: &Source) -> Result<NodeClient, NodeError> {
+        if !NodeClient::is_encrypted(&source.address) {
+            return Ok(self.nodes.clone());
+        }
+        let message = IssueTicketsRequest {
+            operation: ChunkOperation::Read.as_str().to_owned(),
+            chunks: vec![ChunkOnNode {
+                chunk_id: chunk_id.to_owned(),
+                node_id: source.node_id.clone(),
+            }],
+            ..IssueTicketsRequest::default()
+        };
+        let issued = self.coordinators.call(message, |mut client, request| async move {
+            client.issue_tickets(request).await
+        });
+        match issued.await {
+            Ok(issued) => Ok(self
+                .nodes
+                .with_ticket(issued.tickets.first().map_or("", String::as_str))),
+            // An older coordinator takes an unknown RPC for one of operators.
+            Err(error)
+                if error.code() == Code::Unimplemented
+                    || error.message().contains("must not call Unknown") =>
+            {
+                Ok(self.nodes.clone())
+            }
+            Err(error) => Err(NodeError::Unreachable {
+                address: source.address.clone(),
+                reason: format!("no ticket: {}", error.message()),
+            }),
+        }
     }
 }
 

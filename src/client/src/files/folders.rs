@@ -179,7 +179,8 @@ impl Files {
         let root = if is_single { id.to_owned() } else { prefix_of(id) };
         let mut created = BTreeMap::new();
         let note = |file: FileSummary| {
-            created.insert(file.file_id, file.created_at);
+            let current = (created_at(&file), file.is_restored);
+            created.insert(file.file_id, current);
             !is_single
         };
         transfer.visit(all_below(&root), note).await?;
@@ -189,13 +190,13 @@ impl Files {
         let (mut report, mut results, mut due) = (Report::default(), Vec::new(), Vec::new());
         for version in versions {
             match created.get(&version.entry.id) {
-                Some(_) if !is_single && !options.overwrite => {
-                    results.push((version.entry, Ok(Outcome::Skipped)))
-                }
-                Some(created)
-                    if version.is_undone_by(*created) && (!is_single || options.since.is_some()) =>
+                Some(current)
+                    if version.is_undone_by(*current, options) && (!is_single || options.since.is_some()) =>
                 {
                     results.push((version.entry, Ok(Outcome::Unchanged)));
+                }
+                Some(_) if !is_single && !options.overwrite => {
+                    results.push((version.entry, Ok(Outcome::Skipped)))
                 }
                 Some(_) => due.push((version, Outcome::Replaced)),
                 None => match taken.in_way_of(&version.entry.id) {
@@ -234,7 +235,9 @@ impl Files {
 /// A deleted version of an entry.
 struct Version {
     token: String,
+    /// In Unix milliseconds.
     created_at: i64,
+    /// In Unix seconds, like `since`.
     deleted_at: i64,
     entry: Entry,
 }
@@ -245,15 +248,22 @@ impl Version {
     fn is_better_than(&self, earlier: Option<&Self>, since: Option<i64>) -> bool {
         since.is_none_or(|since| {
             self.deleted_at >= since
-                && earlier
-                    .is_none_or(|earlier| earlier.created_at >= since && self.created_at < earlier.created_at)
+                && earlier.is_none_or(|earlier| {
+                    earlier.created_at / 1_000 >= since && self.created_at < earlier.created_at
+                })
         })
     }
 
-    /// Returns true if a current file with this time of creation is older, which only a restore can cause.
-    const fn is_undone_by(&self, created_at: i64) -> bool {
-        created_at <= self.created_at && created_at < self.deleted_at
+    /// Returns true if the current file is the result of an earlier restore, and this version is no better. Only a restore makes a
+    /// file older than its versions. A time may reach further back than that restore did.
+    const fn is_undone_by(&self, (created_at, is_restored): (i64, bool), options: &RestoreOptions) -> bool {
+        created_at < self.created_at || is_restored && options.since.is_none()
     }
+}
+
+/// Returns the time of creation in Unix milliseconds. Older coordinators tell only seconds.
+fn created_at(file: &FileSummary) -> i64 {
+    file.created_at_millis.max(file.created_at.saturating_mul(1_000))
 }
 
 impl Transfer {
@@ -284,7 +294,7 @@ impl Transfer {
             let file = deleted.file.unwrap_or_default();
             let version = Version {
                 token: deleted.version,
-                created_at: file.created_at,
+                created_at: created_at(&file),
                 deleted_at: deleted.deleted_at,
                 entry: Entry::of(file),
             };

@@ -10,6 +10,7 @@ mod names;
 mod put;
 mod report;
 mod suspects;
+mod tickets;
 mod transfer;
 mod window;
 

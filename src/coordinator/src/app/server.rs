@@ -146,6 +146,23 @@ pub(super) async fn run(config: &Config, mut signals: StopSignals) -> Result<(),
         .with_backup_origin(config.backup_origin()),
     );
     gate.read_tokens_from(Arc::clone(&service));
+    tls.update_revocations(&service).await;
+    let (checked, following, state, stop) = (
+        gate.clone(),
+        tls.clone(),
+        Arc::clone(&service),
+        tasks.stop.clone(),
+    );
+    tasks.spawn(async move {
+        let follow = || async {
+            tokio::join!(
+                checked.clone().refresh_keys(),
+                following.follow_revocations(&state)
+            );
+        };
+        stop.run_until_cancelled(panics::supervise("credentials", follow))
+            .await;
+    });
     metrics.observe_watchers(service.watchers())?;
     metrics.observe_repair(&service)?;
     let beats = Arc::clone(&service);

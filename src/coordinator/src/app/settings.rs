@@ -154,6 +154,7 @@ pub(super) fn limits(config: &Config) -> Limits {
 pub(super) fn policy(config: &Config) -> Policy {
     let coordinator = &config.coordinator;
     Policy {
+        legacy_node_access: config.auth.legacy_node_access,
         replication_factor: coordinator.replication_factor,
         max_nodes_per_chunk: coordinator.max_nodes_per_chunk,
         geographic_spread: coordinator.geographic_spread,
@@ -199,6 +200,7 @@ pub(super) fn gate(config: &Config, metrics: AccessMetrics) -> Result<Gate, AppE
             issuer: issuer.clone(),
             audience: audience.clone(),
             role_claim: auth.oidc_role_claim.clone(),
+            ca_file: auth.oidc_ca_file.clone(),
         })?),
         (None, _) | (_, None) => None,
     };

@@ -6,13 +6,19 @@ use std::time::{Duration, SystemTime};
 use tokio_util::sync::CancellationToken;
 use zephyrfs_api::metrics::CertificateMetrics;
 use zephyrfs_runtime::panics;
-use zephyrfs_tls::{Acceptor, Certificates, Connector, Expiry, Failures, NewFiles, Port, TlsFiles, Validity};
+use zephyrfs_service::Service;
+use zephyrfs_tls::{
+    Acceptor, Certificates, Connector, Expiry, Failures, NewFiles, Port, TlsFiles, Usage, Validity,
+};
 
 use super::error::AppError;
 use crate::config::{Config, TlsMode};
 
 /// Interval between checks for new files. Programs that renew certificates leave days for it.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Interval at which revoked certificates are looked up.
+const REVOCATION_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Number of failed handshakes after which an address is refused for a moment. A client that cannot connect retries once or
 /// twice a second, and must not lock out others that share its address.
@@ -41,6 +47,12 @@ impl Tls {
                     certificate: certificate.clone(),
                     key: key.clone(),
                     ca: tls.ca_file.clone(),
+                    peer: tls.peer_cert_file.clone().zip(tls.peer_key_file.clone()),
+                    usage: if config.has_peers() {
+                        Usage::Replica
+                    } else {
+                        Usage::Server
+                    },
                 })?)
             }
             _ => None,
@@ -79,6 +91,25 @@ impl Tls {
     pub(super) fn connector(&self) -> Option<Connector> {
         let certificates = self.certificates.clone()?;
         Some(Connector::new(certificates, self.accepts_plain))
+    }
+
+    /// Refuses the certificates that the state lists as revoked. While it cannot be read, the last list applies.
+    pub(super) async fn update_revocations(&self, service: &Service) {
+        let Some(certificates) = &self.certificates else {
+            return;
+        };
+        match service.revoked_certificates().await {
+            Ok(serials) => certificates.revoke(serials),
+            Err(error) => tracing::debug!(%error, "Cannot read the revoked certificates"),
+        }
+    }
+
+    /// Repeats that for ever.
+    pub(super) async fn follow_revocations(&self, service: &Service) {
+        loop {
+            tokio::time::sleep(REVOCATION_INTERVAL).await;
+            self.update_revocations(service).await;
+        }
     }
 
     /// Uses new files when they appear, until `stop`.

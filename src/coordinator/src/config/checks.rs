@@ -96,6 +96,18 @@ pub(crate) fn check(config: &Config, effective: &EffectiveSettings) -> Result<()
             "with several replicas needs",
             "tls.ca_file",
         ),
+        (
+            tls.peer_cert_file.is_none() || tls.peer_key_file.is_some(),
+            "tls.peer_cert_file",
+            "needs",
+            "tls.peer_key_file",
+        ),
+        (
+            tls.peer_key_file.is_none() || tls.peer_cert_file.is_some(),
+            "tls.peer_key_file",
+            "needs",
+            "tls.peer_cert_file",
+        ),
         (!health.tls || !is_plain, "health.tls", "needs", "tls.mode"),
         (
             auth.mode != AuthMode::Enforce || tls.mode == TlsMode::Required,

@@ -303,6 +303,10 @@ pub(crate) struct Tls {
     pub(crate) cert_file: Option<PathBuf>,
     /// Private key; always set if TLS is used.
     pub(crate) key_file: Option<PathBuf>,
+    /// Certificate for other replicas, if it differs.
+    pub(crate) peer_cert_file: Option<PathBuf>,
+    /// Its private key; always set together with it.
+    pub(crate) peer_key_file: Option<PathBuf>,
     /// Trusted authorities; always set if TLS is used between replicas.
     pub(crate) ca_file: Option<PathBuf>,
 }
@@ -331,6 +335,10 @@ pub(crate) struct Auth {
     pub(crate) oidc_audience: Option<String>,
     /// Claim with the role.
     pub(crate) oidc_role_claim: String,
+    /// Authorities of the provider.
+    pub(crate) oidc_ca_file: Option<PathBuf>,
+    /// Storage nodes accept certificates, and tickets for all chunks.
+    pub(crate) legacy_node_access: bool,
 }
 
 /// Effect of missing permissions.

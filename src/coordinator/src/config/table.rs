@@ -149,17 +149,25 @@ pub(crate) static SETTINGS: &[Setting] = &[
         .meaning("certificate of this replica in PEM format, followed by intermediate ones; it is read again when it changes, like the other files"),
     Setting::optional("tls.key_file", Kind::Path).env("TLS_KEY_FILE")
         .meaning("private key of the certificate"),
+    Setting::optional("tls.peer_cert_file", Kind::Path).env("TLS_PEER_CERT_FILE")
+        .meaning("certificate for other replicas, if `tls.cert_file` is only for clients, such as one of a public authority"),
+    Setting::optional("tls.peer_key_file", Kind::Path).env("TLS_PEER_KEY_FILE")
+        .meaning("private key of the certificate for other replicas"),
     Setting::optional("tls.ca_file", Kind::Path).env("TLS_CA_FILE")
         .meaning("certificates of the authorities that other replicas, storage nodes and clients have theirs from"),
 
     Setting::new("auth.mode", "off", AUTH_MODES).env("AUTH_MODE")
         .meaning("permissions of clients: `off`, `log` (everybody may do everything, missing permissions are logged) or `enforce`"),
+    Setting::new("auth.legacy_node_access", "true", Kind::Boolean).env("AUTH_LEGACY_NODE_ACCESS")
+        .meaning("storage nodes accept certificates and tickets for all chunks, which clients and nodes before 0.13 need"),
     Setting::optional("auth.oidc_issuer", Kind::Issuer)
         .meaning("URL of an OpenID Connect provider whose tokens are accepted too, exactly as in its tokens"),
     Setting::optional("auth.oidc_audience", Kind::Word)
         .meaning("audience that its tokens must have: the client id of the coordinator at the provider"),
     Setting::new("auth.oidc_role_claim", "zephyrfs_role", Kind::Word)
-        .meaning("claim of its tokens that contains the role, or a list of roles"),
+        .meaning("claim of its tokens that contains the role, or a list of roles; dots lead into nested claims"),
+    Setting::optional("auth.oidc_ca_file", Kind::Path)
+        .meaning("authorities that the provider has its certificate from, instead of those of this system"),
 
     Setting::new("log.level", "info", LEVELS).env("LOG_LEVEL").flag("log-level")
         .meaning("minimum level of log messages: `debug`, `info`, `warn` or `error`"),

@@ -80,6 +80,13 @@ pub(crate) fn run(
         results: &mut io::stdout(),
         messages: &mut io::stderr(),
     };
+    // Data and backups are private. Files that a client reads back get the usual permissions.
+    if !matches!(
+        cli.command,
+        Some(Command::Client(_) | Command::Tool(Tool::HelpFiles(_)))
+    ) {
+        zephyrfs_runtime::files::keep_private();
+    }
     match cli.command {
         None => serve(cli.config),
         Some(Command::Serve(config)) => serve(config),

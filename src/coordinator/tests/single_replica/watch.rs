@@ -15,6 +15,7 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 fn query(after: u64, kinds: &[&str], ids: &[&str]) -> WatchQuery {
     let texts = |texts: &[&str]| texts.iter().map(|text| (*text).to_owned()).collect();
     WatchQuery {
+        scope: zephyrfs_service::Scope::default(),
         after: Some(after),
         kinds: texts(kinds),
         ids: texts(ids),

@@ -7,7 +7,7 @@ use crate::effects::{Effects, Mutation};
 use crate::id::NodeId;
 use crate::rejection::Rejection;
 use crate::response::Response;
-use crate::row::{Fingerprint, TokenRow};
+use crate::row::{Fingerprint, TokenKind, TokenRow};
 use crate::units::Millis;
 use crate::view::{ReadSet, View};
 
@@ -35,6 +35,12 @@ pub enum TokenChange {
         valid_for: Option<Millis>,
         /// Storage node that the token belongs to.
         node: Option<NodeId>,
+        /// As in [`TokenRow`].
+        #[serde(default, rename = "prefixes@11")]
+        prefixes: Vec<String>,
+        /// As in [`TokenRow`].
+        #[serde(default, rename = "kind@11")]
+        kind: TokenKind,
     },
     /// Deletes the token.
     Revoke,
@@ -70,6 +76,8 @@ impl ChangeToken {
                 digest,
                 valid_for,
                 node,
+                prefixes,
+                kind,
             } => Mutation::PutToken(
                 self.token.clone(),
                 TokenRow {
@@ -79,6 +87,8 @@ impl ChangeToken {
                     created_at: context.now,
                     expires_at: valid_for.map(|valid_for| context.now.plus(valid_for)),
                     node: node.clone(),
+                    prefixes: prefixes.clone(),
+                    kind: *kind,
                 },
             ),
             TokenChange::Revoke => {
@@ -117,7 +127,7 @@ mod tests {
     use crate::command::Command;
     use crate::rejection::Rejection;
     use crate::response::Response;
-    use crate::row::{Fingerprint, Row, TokenRow};
+    use crate::row::{Fingerprint, Row, TokenKind, TokenRow};
     use crate::testing::World;
     use crate::units::Millis;
 
@@ -141,6 +151,8 @@ mod tests {
             digest: Fingerprint::from_bytes([7; 32]),
             valid_for: Some(Millis::new(100)),
             node: node.map(Into::into),
+            prefixes: Vec::new(),
+            kind: TokenKind::Token,
         }
     }
 

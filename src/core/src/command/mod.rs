@@ -6,6 +6,7 @@
 mod abandon_tasks;
 mod assign_replicas;
 mod assign_verifications;
+mod author;
 mod change_token;
 mod copies;
 mod delete_copies;
@@ -41,6 +42,7 @@ use serde::{Deserialize, Serialize};
 pub use abandon_tasks::{AbandonTasks, UNREGISTERED_TASK_LIFETIME};
 pub use assign_replicas::{AssignReplicas, CopyPlan};
 pub use assign_verifications::{AssignVerifications, VerificationPlan};
+pub use author::Author;
 pub use change_token::{ChangeToken, TokenChange};
 pub use delete_copies::DeleteCopies;
 pub use delete_file::{DeleteFile, DeleteFileIf};
@@ -162,7 +164,7 @@ pub enum Command {
     ApplyPolicies(ApplyPolicies),
     /// Deletes a remembered request.
     #[cfg(any(test, feature = "next-version"))]
-    #[serde(rename = "ForgetRequest@11")]
+    #[serde(rename = "ForgetRequest@12")]
     ForgetRequest(ForgetRequest),
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+use super::Author;
 use super::copies::is_confirmed_on;
 use super::draft::{Draft, is_kept};
 use super::register_file::check_replaced;
@@ -27,6 +28,9 @@ pub struct PromoteFile {
     pub replaces: Option<ContentHash>,
     /// As [`super::DeleteFile::keep_for`].
     pub keep_for: Millis,
+    /// The caller.
+    #[serde(default, rename = "author@11")]
+    pub author: Author,
 }
 
 impl PromoteFile {
@@ -54,6 +58,8 @@ impl PromoteFile {
         let source = view.files.get(&self.source).filter(|_| !self.source.is_current());
         let source = source.ok_or_else(|| Rejection::missing(&self.source))?;
         let known = view.files.get(&file);
+        self.author.check(&file, Some(source))?;
+        self.author.check(&file, known)?;
         check_replaced(&file, self.replaces.as_ref(), known, context)?;
         self.check_copies(source, view)?;
         let same = known.filter(|known| known.has_same_content(source) && known.kind() == source.kind());
@@ -68,10 +74,14 @@ impl PromoteFile {
         } else {
             same.map_or(context.now, |same| same.created_at)
         };
-        let row = FileRow {
+        let mut row = FileRow {
             created_at,
             ..source.clone()
         };
+        // A trusted author vouches for the content, even if another caller began the upload.
+        row.provenance.is_unproven &= is_restore || self.author != Author::Trusted;
+        row.provenance.is_restored = is_restore && context.records_provenance()
+            || same.is_some_and(|same| same.provenance.is_restored);
         draft.put_file(&file, row);
         draft.delete_file(&self.source, context.now);
         if let Some(old) = known {

@@ -9,7 +9,7 @@ use proptest::sample::select;
 
 use super::sample_ids::{self, CHUNK_COUNT, chunk, file, key, node, some_chunk, some_chunks};
 use crate::command::{
-    AssignReplicas, BeginUpload, ChangePolicy, ChangeToken, ChunkPlan, Command, CopyPlan, DeleteFile,
+    AssignReplicas, Author, BeginUpload, ChangePolicy, ChangeToken, ChunkPlan, Command, CopyPlan, DeleteFile,
     DeleteFileIf, FinishDrains, Heartbeat, HeldChunk, LocationChange, NodeStateChange, RecordHeartbeats,
     RecordInventory, RegisterFile, RegisterNode, Repeat, ReportOrder, ReviewDisks, SetNodeState, TokenChange,
     UnregisterNode, UpdateChunkLocations, UpdateCluster, WriteOffNodes,
@@ -18,7 +18,7 @@ use crate::envelope::Idempotency;
 use crate::id::{FileId, NodeId, Stage};
 use crate::row::{
     AfterDrain, Attributes, CHUNKS_HTTP, DISK_FAULT, DataSettings, FileKind, Fingerprint, INCARNATION,
-    NodeStats, READ_ONLY, TaskReason, VERIFIES,
+    NodeStats, READ_ONLY, TaskReason, TokenKind, VERIFIES,
 };
 use crate::units::{ByteSize, Millis, Timestamp};
 
@@ -340,6 +340,8 @@ fn change_token() -> impl Strategy<Value = Action> {
         name: "name".to_owned(),
         role: "node".to_owned(),
         digest: Fingerprint::from_bytes([5; 32]),
+        prefixes: valid_for.iter().map(|_| "photos/".to_owned()).collect(),
+        kind: TokenKind::Token,
         valid_for,
         node,
     });
@@ -519,6 +521,12 @@ impl FileFields {
 
     fn file(self, chunks: Vec<ChunkPlan>, repeats: Vec<Repeat>) -> RegisterFile {
         RegisterFile {
+            // The version that has an owner, sometimes with that node's credentials.
+            author: if self.version == 1 && self.wanted == 1 {
+                Author::Node("owner".into())
+            } else {
+                Author::Trusted
+            },
             keep_for: Millis::new(u64::from(self.wanted - 1) * 10_000),
             file: self.file,
             name: format!("version {}", self.version),

@@ -151,6 +151,7 @@ fn command(action: Action, now: Timestamp, model: &Model) -> Command {
         }),
         Action::ConfirmAll { node } => confirm_all(node, model),
         Action::PromoteFile { pick, keep_for } => Command::PromoteFile(PromoteFile {
+            author: crate::command::Author::Trusted,
             source: staged_files(model)
                 .take(pick + 1)
                 .last()

@@ -51,6 +51,7 @@ fn sequences_produce_every_response_and_rejection() {
         "FileDeleted",
         "FileNotFound",
         "FileRegistered",
+        "ForeignFile",
         "Forgotten",
         "Found",
         "HeartbeatsRecorded",

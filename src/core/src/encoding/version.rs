@@ -13,10 +13,10 @@ impl Version {
     /// The first version, from before versions were counted.
     pub const FIRST: Self = Self(1);
     /// The newest version that this program supports.
-    pub const NEWEST: Self = Self(10);
+    pub const NEWEST: Self = Self(11);
     /// The next version, which only tests support.
     #[cfg(any(test, feature = "next-version"))]
-    pub const NEXT_IN_TESTS: Self = Self(11);
+    pub const NEXT_IN_TESTS: Self = Self(12);
 
     /// The newest version that the code can represent. Programs write and accept it only if they are started with it.
     #[cfg(any(test, feature = "next-version"))]

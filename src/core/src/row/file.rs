@@ -1,11 +1,11 @@
 //! Files and their lists of chunks.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::AppliedPolicies;
+use super::{AppliedPolicies, ChunkRow};
 use crate::id::{ChunkId, ContentHash, NodeId};
 use crate::units::{ByteSize, Timestamp};
 
@@ -30,6 +30,20 @@ pub struct FileRow {
     /// Effect of the policies.
     #[serde(default, rename = "policies@10")]
     pub policies: AppliedPolicies,
+    /// How it got its content.
+    #[serde(default, rename = "provenance@11")]
+    pub provenance: Provenance,
+}
+
+/// How a file got its content. Other authors share the chunks, and any of them may lie.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Provenance {
+    /// The author may not read every chunk, and has not shown that it had the content. The file gives no right to read it.
+    pub is_unproven: bool,
+    /// Sizes that differ from those in the rows of the chunks, which the first author chose.
+    pub sizes: BTreeMap<ChunkId, ByteSize>,
+    /// It was deleted or replaced, and then restored.
+    pub is_restored: bool,
 }
 
 /// What a file system knows about a file besides its content.
@@ -71,6 +85,11 @@ impl FileRow {
         self.attributes
             .as_ref()
             .map_or(&REGULAR, |attributes| &attributes.kind)
+    }
+
+    /// Returns the size of a chunk in this file.
+    pub fn size_of(&self, id: &ChunkId, chunk: &ChunkRow) -> ByteSize {
+        self.provenance.sizes.get(id).copied().unwrap_or(chunk.size)
     }
 
     /// Returns true if hash, size and chunks are equal.

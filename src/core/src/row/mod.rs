@@ -28,7 +28,7 @@ pub use cluster::{ClusterRow, DataSettings, RepairControl};
 pub use contact::Contact;
 pub use disk::{DiskEvidence, DiskState};
 pub use drain::{AfterDrain, Drain};
-pub use file::{Attributes, FileChunk, FileKind, FileRow};
+pub use file::{Attributes, FileChunk, FileKind, FileRow, Provenance};
 pub use node::{
     CHUNKS_HTTP, DISK_FAULT, DesiredState, INCARNATION, NodeRow, ObservedState, READ_ONLY, VERIFIES,
 };
@@ -37,7 +37,7 @@ pub use reach::Reach;
 pub use release::ReleaseRow;
 pub use request::{Fingerprint, RequestRow};
 pub use task::{TaskKind, TaskReason, TaskRow};
-pub use token::TokenRow;
+pub use token::{TokenKind, TokenRow};
 pub use usage::{Usage, users};
 
 use crate::id::{ChunkId, FileId, NodeId, RequestId};

@@ -1,4 +1,4 @@
-//! Tokens that identify clients.
+//! Tokens that identify clients, and what else replicas must agree on to check credentials.
 
 use serde::{Deserialize, Serialize};
 
@@ -22,6 +22,24 @@ pub struct TokenRow {
     pub expires_at: Option<Timestamp>,
     /// Storage node that the token belongs to.
     pub node: Option<NodeId>,
+    /// The role only applies to files whose ids start with one of these; empty for all files.
+    #[serde(default, rename = "prefixes@11")]
+    pub prefixes: Vec<String>,
+    /// What the row stands for.
+    #[serde(default, rename = "kind@11")]
+    pub kind: TokenKind,
+}
+
+/// What a [`TokenRow`] stands for. All kinds are looked up by id, and are removed when they expire.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TokenKind {
+    /// A token of a client.
+    #[default]
+    Token,
+    /// A key with which a replica signs tickets. `digest` is its public part.
+    TicketKey,
+    /// A certificate that is no longer accepted.
+    RevokedCertificate,
 }
 
 impl TokenRow {

@@ -1,16 +1,16 @@
 //! Encodings of log entries and responses.
 
 use zephyrfs_core::command::{
-    AbandonTasks, ApplyPolicies, AssignReplicas, AssignVerifications, BeginUpload, ChangePolicy, ChangeToken,
-    ChunkPlan, CopyPlan, DeleteCopies, DeleteFile, DeleteFileIf, DiscardFiles, ExpireNodes, FinishDrains,
-    ForgetExpired, ForgetReplicas, Heartbeat, HeldChunk, Lifetimes, LocationChange, NodeStateChange,
-    PromoteFile, RecordHeartbeats, RecordInventory, RecordVerifications, RegisterFile, RegisterNode,
-    ReleaseChunks, RenewTasks, ReportOrder, ReviewDisks, RevokeDeletions, SetNodeState, StartDeletions,
-    TaskRef, TokenChange, TrimCopies, TrimPlan, UnregisterNode, UpdateChunkLocations, UpdateCluster,
-    Verification, VerificationPlan, WriteOffNodes,
+    AbandonTasks, ApplyPolicies, AssignReplicas, AssignVerifications, Author, BeginUpload, ChangePolicy,
+    ChangeToken, ChunkPlan, CopyPlan, DeleteCopies, DeleteFile, DeleteFileIf, DiscardFiles, ExpireNodes,
+    FinishDrains, ForgetExpired, ForgetReplicas, Heartbeat, HeldChunk, Lifetimes, LocationChange,
+    NodeStateChange, PromoteFile, RecordHeartbeats, RecordInventory, RecordVerifications, RegisterFile,
+    RegisterNode, ReleaseChunks, RenewTasks, ReportOrder, ReviewDisks, RevokeDeletions, SetNodeState,
+    StartDeletions, TaskRef, TokenChange, TrimCopies, TrimPlan, UnregisterNode, UpdateChunkLocations,
+    UpdateCluster, Verification, VerificationPlan, WriteOffNodes,
 };
 use zephyrfs_core::row::{
-    AfterDrain, Attributes, DataSettings, FileKind, Fingerprint, NodeStatus, TaskKind, TaskReason,
+    AfterDrain, Attributes, DataSettings, FileKind, Fingerprint, NodeStatus, TaskKind, TaskReason, TokenKind,
 };
 use zephyrfs_core::units::{ByteSize, Millis};
 use zephyrfs_core::{
@@ -155,6 +155,8 @@ golden!(commands, "command", Command {
             digest: Fingerprint::from_bytes([9; 32]),
             valid_for: Some(Millis::new(86_400_000)),
             node: Some(node("node-1")),
+            prefixes: Vec::new(),
+            kind: TokenKind::Token,
         },
     }),
     Command::DeleteFileIf(_) => Command::DeleteFileIf(DeleteFileIf {
@@ -190,6 +192,7 @@ golden!(commands, "command", Command {
         avoid: vec![node("node-3")],
     }),
     Command::PromoteFile(_) => Command::PromoteFile(PromoteFile {
+        author: Author::Trusted,
         source: file_id().staged(Stage::Upload, "token"),
         copies: 2,
         replaces: Some("h".into()),
@@ -214,6 +217,7 @@ golden!(commands, "command", Command {
 
 fn registration() -> RegisterFile {
     RegisterFile {
+        author: Author::Trusted,
         file: file_id(),
         name: "holiday.mp4".to_owned(),
         size: ByteSize::new(1_048_577),
@@ -273,6 +277,7 @@ golden!(responses, "response", Response {
     Response::FileRegistered { .. } => Response::FileRegistered {
         placements: vec![Placement { chunk: chunk_id(), nodes: vec![node("node-1"), node("node-2")] }],
         wanted: 3,
+        is_replaced: false,
     },
     Response::FileDeleted => Response::FileDeleted,
     Response::ChunkLocationsUpdated => Response::ChunkLocationsUpdated,
@@ -353,6 +358,7 @@ golden!(rejections, "rejection", Rejection {
     Rejection::QuotaPending { .. } => Rejection::QuotaPending { prefix: "p".to_owned() },
     Rejection::PolicyNotFound { .. } => Rejection::PolicyNotFound { prefix: "p".to_owned() },
     Rejection::TooManyPolicies => Rejection::TooManyPolicies,
+    Rejection::ForeignFile { .. } => Rejection::ForeignFile { file: file_id() },
 });
 
 #[test]
@@ -394,6 +400,40 @@ fn commands_with_content_of_version_7() {
     ];
     crate::fixture::compare(
         include_str!("command_7.hex"),
+        &commands.map(|command| (command.name().to_owned(), command)),
+    );
+}
+
+#[test]
+fn commands_with_content_of_version_11() {
+    let by = |author| {
+        Command::RegisterFile(RegisterFile {
+            author,
+            ..registration()
+        })
+    };
+    let token = |kind| {
+        Command::ChangeToken(ChangeToken {
+            token: "t".to_owned(),
+            change: TokenChange::Create {
+                name: "n".to_owned(),
+                role: "client".to_owned(),
+                digest: Fingerprint::from_bytes([9; 32]),
+                valid_for: None,
+                node: None,
+                prefixes: vec!["photos/".to_owned()],
+                kind,
+            },
+        })
+    };
+    let commands = [
+        by(Author::Limited),
+        by(Author::Node(node("node-1"))),
+        token(TokenKind::TicketKey),
+        token(TokenKind::RevokedCertificate),
+    ];
+    crate::fixture::compare(
+        include_str!("command_11.hex"),
         &commands.map(|command| (command.name().to_owned(), command)),
     );
 }

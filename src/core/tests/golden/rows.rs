@@ -3,8 +3,9 @@
 use zephyrfs_core::id::Stage;
 use zephyrfs_core::row::{
     AfterDrain, AppliedPolicies, Attributes, ChunkRow, ClusterRow, DesiredState, DiskState, FileKind,
-    FileRow, Fingerprint, HeartbeatRow, NodeStatus, ObservedState, PolicyRow, PolicySettings, Reach,
-    ReleaseRow, RepairControl, Replica, ReplicaState, RequestRow, Row, TaskKind, TaskReason, TokenRow,
+    FileRow, Fingerprint, HeartbeatRow, NodeStatus, ObservedState, PolicyRow, PolicySettings, Provenance,
+    Reach, ReleaseRow, RepairControl, Replica, ReplicaState, RequestRow, Row, TaskKind, TaskReason,
+    TokenKind, TokenRow,
 };
 use zephyrfs_core::units::{ByteSize, Millis};
 use zephyrfs_core::{Response, Totals, Usage};
@@ -22,6 +23,7 @@ golden!(rows, "row", Row {
         created_at: time(2),
         chunks: file_chunks(),
         attributes: None,
+        provenance: Provenance::default(),
         policies: AppliedPolicies::default(),
     }),
     Row::Chunk(..) => Row::Chunk(chunk_id(), ChunkRow {
@@ -55,6 +57,8 @@ golden!(rows, "row", Row {
         created_at: time(4),
         expires_at: Some(time(5)),
         node: None,
+        prefixes: Vec::new(),
+        kind: TokenKind::Token,
     }),
     Row::Policy(..) => Row::Policy("photos/".to_owned(), PolicyRow {
         settings: PolicySettings { copies: Some(4), keep_deleted: Some(Millis::new(300)), quota: Some(ByteSize::new(1 << 40)) },
@@ -183,6 +187,7 @@ fn rows_with_content_of_version_10() {
         owner: None,
         created_at: time(2),
         chunks: file_chunks(),
+        provenance: Provenance::default(),
         attributes: Some(Box::new(Attributes {
             kind: FileKind::Regular,
             mode: 0o644,

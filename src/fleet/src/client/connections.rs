@@ -23,7 +23,7 @@ pub struct Connections {
     groups: Vec<Group>,
     turns: AtomicUsize,
     /// Value of the metadata key `authorization`.
-    token: Option<AsciiMetadataValue>,
+    token: Option<Token>,
 }
 
 #[derive(Debug)]
@@ -81,14 +81,14 @@ impl Connections {
         Ok(Connections {
             groups,
             turns: AtomicUsize::new(0),
-            token: token.as_ref().and_then(metadata),
+            token,
         })
     }
 
     /// Adds the credentials to a request.
     pub(super) fn authorize<M>(&self, request: &mut Request<M>) {
-        if let Some(token) = &self.token {
-            request.metadata_mut().insert("authorization", token.clone());
+        if let Some(token) = self.token.as_ref().and_then(metadata) {
+            request.metadata_mut().insert("authorization", token);
         }
     }
 

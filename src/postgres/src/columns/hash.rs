@@ -1,4 +1,4 @@
-//! The column `hash` of files and chunks. Fields of data version 10 follow the hash, unless they have their defaults.
+//! The column `hash` of files and chunks. Fields since data version 10 follow the hash, unless they have their defaults.
 //!
 //! Adding a column would lock the table, and a second table would cost a lookup for every row that is read.
 

@@ -3,10 +3,11 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
 use sqlx::Row;
 use sqlx::postgres::PgRow;
 use zephyrfs_core::id::{ChunkId, FileId, NodeId};
-use zephyrfs_core::row::{FileChunk, FileRow};
+use zephyrfs_core::row::{AppliedPolicies, Attributes, FileChunk, FileRow, Provenance};
 
 use super::nodes::size;
 use crate::columns::{Time, hash_with, split_hash, u32_from_bigint};
@@ -31,8 +32,24 @@ const FILES: Table = Table {
     ],
 };
 
+/// The fields that follow the hash.
+#[derive(Default, PartialEq, Serialize, Deserialize)]
+struct LaterFields {
+    attributes: Option<Box<Attributes>>,
+    policies: AppliedPolicies,
+    #[serde(default, rename = "provenance@11")]
+    provenance: Provenance,
+}
+
 pub(crate) fn read(row: &PgRow) -> Result<(FileId, FileRow), StoreError> {
-    let (hash, (attributes, policies)) = split_hash(row.try_get("hash")?)?;
+    let (
+        hash,
+        LaterFields {
+            attributes,
+            policies,
+            provenance,
+        },
+    ) = split_hash(row.try_get("hash")?)?;
     let file = FileRow {
         name: row.try_get("name")?,
         size: size(row.try_get("size_bytes")?)?,
@@ -42,6 +59,7 @@ pub(crate) fn read(row: &PgRow) -> Result<(FileId, FileRow), StoreError> {
         chunks: read_chunks(row)?,
         attributes,
         policies,
+        provenance,
     };
     Ok((FileId::new(row.try_get::<&str, _>("file_id")?), file))
 }
@@ -102,7 +120,12 @@ pub(crate) fn put(
 }
 
 fn hash_column(row: &FileRow) -> Result<Cow<'_, str>, StoreError> {
-    hash_with(&row.hash, &(row.attributes.as_deref(), row.policies.clone()))
+    let fields = LaterFields {
+        attributes: row.attributes.clone(),
+        policies: row.policies.clone(),
+        provenance: row.provenance.clone(),
+    };
+    hash_with(&row.hash, &fields)
 }
 
 /// Adds an update of a file whose content stays the same, without the chunk list.

@@ -260,6 +260,8 @@ mod tests {
     /// Rows with and without text fields.
     fn rows() -> [Row; 3] {
         let file = FileRow {
+            provenance: zephyrfs_core::row::Provenance::default(),
+
             name: "a name of some length".to_owned(),
             size: ByteSize::new(1),
             hash: ContentHash::from("hash"),

@@ -91,6 +91,7 @@ impl Service {
         let value = policies
             .0
             .keys()
+            .filter(|prefix| context.scope.shows(prefix))
             .filter_map(|prefix| details(&policies, prefix))
             .collect();
         Ok(At { index, value })

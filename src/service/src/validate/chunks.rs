@@ -2,6 +2,7 @@
 
 use zephyrfs_core::command::{HeldChunk, LocationChange, PAGE, Verification};
 use zephyrfs_core::id::{ChunkId, ContentHash, NodeId};
+use zephyrfs_tls::ChunkOperation;
 
 use super::nodes::node_ids;
 use super::number::byte_size;
@@ -54,6 +55,11 @@ pub(crate) fn location_update(
         change,
         hash,
     })
+}
+
+/// Validates the operation of a ticket.
+pub(crate) fn chunk_operation(name: &str) -> Result<ChunkOperation, ServiceError> {
+    ChunkOperation::named(name).map_or_else(|| invalid("operation", "must be read, write or delete"), Ok)
 }
 
 /// Validates chunks that a node has just stored.

@@ -20,7 +20,8 @@ use std::fmt;
 use crate::error::{InvalidField, ServiceError};
 
 pub(crate) use chunks::{
-    ValidLocationUpdate, held_chunks, location_update, removed_chunks, stored_chunks, verifications,
+    ValidLocationUpdate, chunk_operation, held_chunks, location_update, removed_chunks, stored_chunks,
+    verifications,
 };
 pub(crate) use cluster::replicas;
 pub(crate) use files::{ValidFile, batch_key, file, file_count};
@@ -30,7 +31,7 @@ pub(crate) use page::page_size;
 pub(crate) use stats::stats;
 pub(crate) use tasks::{TaskState, task_state};
 pub(crate) use text::{free_text, id, optional_id, plain_text, quoted};
-pub(crate) use uploads::{copies, policy_change, upload};
+pub(crate) use uploads::{copies, is_hash, policy_change, upload};
 
 /// Returns an error for a malformed value.
 pub(super) fn invalid<T>(field: impl fmt::Display, problem: impl Into<String>) -> Result<T, ServiceError> {
@@ -41,7 +42,7 @@ pub(super) fn invalid<T>(field: impl fmt::Display, problem: impl Into<String>) -
 }
 
 /// Returns an error if a count exceeds its limit.
-pub(super) fn at_most(
+pub(crate) fn at_most(
     field: impl fmt::Display,
     what: &str,
     count: usize,

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use zephyrfs_core::command::NodeStateChange;
 use zephyrfs_core::id::NodeId;
-use zephyrfs_core::row::{AfterDrain, NodeStatus};
+use zephyrfs_core::row::{AfterDrain, CHUNKS_HTTP, NodeStatus};
 use zephyrfs_core::units::{ByteSize, Millis};
 use zephyrfs_runtime::duration;
+use zephyrfs_runtime::text::ends_in_folder;
 
 use super::number::byte_size;
 use super::text::{free_text, id, optional_id, plain_text};
@@ -43,7 +44,19 @@ pub(crate) fn registration(
         storage_capacity,
         capabilities,
     } = registration;
+    // No URL can name such a node.
+    if matches!(node_id.as_str(), "." | "..") {
+        return invalid("node_id", "must not be . or ..");
+    }
     let node = optional_id(limits, "node_id", node_id)?;
+    // Older clients append the path of a chunk to the address without looking at it.
+    let steers = addresses.iter().position(|address| !ends_in_folder(address));
+    if let Some(at) = steers.filter(|_| capabilities.contains_key(CHUNKS_HTTP)) {
+        return invalid(
+            format_args!("addresses[{at}]"),
+            "must not contain ?, #, @, a backslash, or . or .. as a part of its path",
+        );
+    }
     at_most(
         "addresses",
         "addresses",

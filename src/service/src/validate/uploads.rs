@@ -30,18 +30,20 @@ pub(crate) fn copies(max: u32, copies: u32) -> Result<u32, ServiceError> {
     Ok(copies)
 }
 
+/// Returns true if a text has the form of the ids that `store` derives from the content.
+pub(crate) fn is_hash(text: &str) -> bool {
+    text.len() == 64
+        && text
+            .bytes()
+            .all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'))
+}
+
 /// Validates an upload.
 pub(crate) fn upload(
     limits: &Limits,
     upload: NewUpload,
 ) -> Result<(ValidFile, Option<Attributes>), ServiceError> {
     let id = id(&limits.for_files(), "file_id", upload.file_id)?;
-    let is_hash = |hash: &str| {
-        hash.len() == 64
-            && hash
-                .bytes()
-                .all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'))
-    };
     if let Some(position) = upload.chunks.iter().position(|(hash, _)| !is_hash(hash)) {
         return invalid(
             format_args!("chunks[{position}].hash"),

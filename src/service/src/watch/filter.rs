@@ -6,7 +6,9 @@ use zephyrfs_core::event::{Change, ChangeKind, ChunkChanged, TaskChanged};
 use zephyrfs_core::id::TaskId;
 
 use crate::error::{InvalidField, ServiceError};
+use crate::identity::Reach;
 use crate::limits::Limits;
+use crate::scope::Scope;
 use crate::validate;
 
 /// Selects the changes that a watcher receives.
@@ -18,6 +20,8 @@ pub(super) struct Filter {
     ids: BTreeSet<String>,
     /// Those of the ids that are valid task ids.
     tasks: BTreeSet<TaskId>,
+    /// Set if the watcher may only see some files, and nothing about chunks.
+    reach: Option<Reach>,
 }
 
 impl Filter {
@@ -43,7 +47,21 @@ impl Filter {
             .map(|(position, id)| validate::id(limits, format!("ids[{position}]"), id))
             .collect::<Result<_, _>>()?;
         let tasks = ids.iter().filter_map(|id| id.parse().ok()).collect();
-        Ok(Self { kinds, ids, tasks })
+        Ok(Self {
+            kinds,
+            ids,
+            tasks,
+            reach: None,
+        })
+    }
+
+    /// Leaves out what the watcher may not see.
+    pub(super) fn within(self, scope: &Scope) -> Self {
+        let is_limited = scope.prefixes().is_some() && scope.is_enforced();
+        Self {
+            reach: is_limited.then(|| scope.reach().clone()),
+            ..self
+        }
     }
 
     /// Returns true if the change matches.
@@ -54,7 +72,12 @@ impl Filter {
         }
         let is_kind = self.kinds.is_empty() || self.kinds.contains(&change.kind());
         let is_internal = matches!(change, Change::Chunk(_, ChunkChanged::Reassess));
-        is_kind && !is_internal && (self.ids.is_empty() || self.names(change))
+        let is_visible = self.reach.as_ref().is_none_or(|reach| match change {
+            Change::File(id, _) => reach.includes(id.parts().0),
+            Change::Cluster(_) | Change::Node(..) => true,
+            Change::Chunk(..) | Change::Task(..) => false,
+        });
+        is_kind && is_visible && !is_internal && (self.ids.is_empty() || self.names(change))
     }
 
     fn names(&self, change: &Change) -> bool {

@@ -60,8 +60,13 @@ impl Service {
     /// # Errors
     /// [`ServiceError`]; `TooOld` if changes after the requested index are no longer available.
     pub async fn watch(&self, query: WatchQuery, deadline: Option<Instant>) -> Result<Watch, ServiceError> {
-        let WatchQuery { after, kinds, ids } = query;
-        let filter = Filter::new(&self.limits, &kinds, ids)?;
+        let WatchQuery {
+            scope,
+            after,
+            kinds,
+            ids,
+        } = query;
+        let filter = Filter::new(&self.limits, &kinds, ids)?.within(&scope);
         if has_passed(deadline) {
             return Err(ServiceError::DeadlineExceeded {
                 reason: "the deadline passed before the watch started".to_owned(),

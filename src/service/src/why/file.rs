@@ -23,6 +23,7 @@ impl Service {
         context: &RequestContext,
     ) -> Result<At<Why>, ServiceError> {
         let id: FileId = validate::id(&self.limits.for_files(), "id", id)?;
+        context.scope.check_file(&id)?;
         let reads = ReadSet {
             file_chunks: vec![(id.clone(), usize::MAX)],
             cluster: true,
@@ -39,7 +40,14 @@ impl Service {
             self.affected_chunks(file, &view, &node_map, self.is_restoring(view.cluster.as_ref()))?;
         let (mut worst, mut obstacles) = (None, Vec::new());
         for (condition, chunk, row) in affected.iter().take(MAX_CHUNKS) {
-            let (facts, mut reasons) = self.chunk_facts(chunk, row, &node_map, context.deadline).await?;
+            let (mut facts, mut reasons) = self.chunk_facts(chunk, row, &node_map, context.deadline).await?;
+            if facts
+                .home
+                .as_ref()
+                .is_some_and(|home| !context.scope.shows(home.parts().0))
+            {
+                facts.home = Some(id.clone());
+            }
             reasons.insert(0, format!("chunk {chunk} is {}", condition.as_str()));
             obstacles.push(reasons.join(": "));
             worst.get_or_insert(facts);

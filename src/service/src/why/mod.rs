@@ -60,6 +60,10 @@ impl Service {
         id: String,
         context: RequestContext,
     ) -> Result<At<Why>, ServiceError> {
+        let is_about_others = matches!(kind, "chunk" | "node" | "task");
+        context
+            .scope
+            .require(!is_about_others, format_args!("why {kind}"))?;
         match kind {
             "file" => self.why_file(id, &context).await,
             "chunk" => self.why_chunk(id, &context).await,

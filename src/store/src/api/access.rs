@@ -1,6 +1,7 @@
 //! Decides who may use the chunks.
 //!
-//! Clients have a certificate, or a ticket that a coordinator checks. Their tokens never reach storage nodes.
+//! Clients show a ticket, or with legacy access their certificate. A coordinator checks either, because only it knows what was
+//! revoked. The tokens of clients never reach storage nodes.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -12,49 +13,50 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use zephyrfs_client::agent::Storage as _;
 use zephyrfs_proto::coordinator as wire;
-use zephyrfs_tls::{ClientInfo, Failures, REPLICA};
+use zephyrfs_tls::{
+    ChunkOperation, ChunkTicket, ClientInfo, Failures, Grant, Permission, Subject, TOKEN_PREFIX,
+};
 
 use crate::args::Access;
 use crate::node::Node;
 
-/// Time for which a checked ticket is accepted. Afterwards, the coordinator may have revoked its token.
-const MAX_AGE: Duration = Duration::from_secs(10);
+/// Time for which an answer is used. Afterwards, the coordinator may have revoked the credentials.
+const MAX_AGE: Duration = Duration::from_secs(5);
 
-/// Maximum number of remembered tickets.
-const MAX_TICKETS: usize = 10_000;
+/// Maximum number of remembered answers.
+const MAX_ANSWERS: usize = 10_000;
 
 /// Number of invalid tickets after which an address gets no answer for a moment.
 const MAX_FAILURES: u32 = 20;
 
-/// What a request needs.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Permission {
-    Read,
-    Store,
-    Delete,
-}
-
 /// Reason for a denial.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Denied {
-    #[error("use a certificate of this network, or a token of its coordinator")]
+    #[error("use a ticket of this network's coordinator")]
     Unknown,
-    #[error("the ticket is invalid or has expired")]
+    #[error(
+        "metrics need a certificate of this network; never send a token to a storage node, which could abuse it"
+    )]
+    NoCertificate,
+    #[error("the ticket is invalid or has expired, or the credentials were revoked")]
     Invalid,
-    #[error("this client has no permission for it")]
-    Forbidden,
+    #[error("{0}")]
+    Forbidden(String),
     #[error("too many invalid tickets from this address; try again in ten seconds")]
     TooManyFailures,
     #[error("no coordinator could check the ticket; try again")]
     Unavailable,
 }
 
+/// Time of an answer, and for tickets the key that must have signed each.
+type Permit = (Instant, Vec<u8>);
+
 /// Checks requests.
 pub(crate) struct Gate {
     access: Access,
     node: Arc<Node>,
-    /// Permission to store, by digest of the ticket.
-    tickets: Mutex<HashMap<[u8; 32], (Instant, bool)>>,
+    /// Recent permissions by a digest of what they apply to.
+    permitted: Mutex<HashMap<[u8; 32], Permit>>,
     failures: Failures,
 }
 
@@ -63,97 +65,159 @@ impl Gate {
         Self {
             access,
             node,
-            tickets: Mutex::default(),
+            permitted: Mutex::default(),
             failures: Failures::at_most(MAX_FAILURES),
         }
     }
 
-    /// Checks the client of a request.
+    /// Checks a client that reads the metrics. They must be readable while no coordinator is.
+    pub(super) fn check_metrics(&self, client: Option<&ClientInfo>) -> Result<(), Denied> {
+        if self.access == Access::Everybody {
+            return Ok(());
+        }
+        let subject = client.and_then(ClientInfo::certificate);
+        require(subject.ok_or(Denied::NoCertificate)?, Permission::ReadAll)
+    }
+
+    /// Checks a client that uses a chunk. `None` is a look at it, which readers and writers may take.
     pub(super) async fn check(
         &self,
         client: Option<&ClientInfo>,
         headers: &HeaderMap,
-        needed: Permission,
+        operation: Option<ChunkOperation>,
+        chunk: &str,
     ) -> Result<(), Denied> {
         if self.access == Access::Everybody {
             return Ok(());
         }
-        let highest = match headers.get(AUTHORIZATION) {
-            Some(header) => {
-                let ticket = header.to_str().ok().and_then(|text| text.strip_prefix("Bearer "));
-                self.check_ticket(ticket.unwrap_or_default(), client).await?
-            }
-            None => of_certificate(client)?,
+        let text = ticket_in(headers);
+        let subject = client
+            .and_then(ClientInfo::certificate)
+            .filter(|_| text.is_none());
+        let ticket = text.and_then(ChunkTicket::parse);
+        let operation = operation
+            .or(ticket.map(|ticket| ticket.head.operation))
+            .unwrap_or(ChunkOperation::Read);
+        let shown = match (&ticket, text, subject) {
+            (Some(ticket), ..) => format!("ticket {}", ticket.shared),
+            (_, Some(text), _) if text.starts_with(TOKEN_PREFIX) => return Err(Denied::Unknown),
+            (_, Some(text), _) => format!("legacy {text}"),
+            (_, _, Some(subject)) => format!("{subject:?}"),
+            (None, None, None) => return Err(Denied::Unknown),
         };
-        let is_enough = match needed {
-            Permission::Read => true,
-            Permission::Store => highest != Permission::Read,
-            Permission::Delete => highest == Permission::Delete,
-        };
-        if is_enough { Ok(()) } else { Err(Denied::Forbidden) }
-    }
-
-    async fn check_ticket(&self, ticket: &str, client: Option<&ClientInfo>) -> Result<Permission, Denied> {
-        let digest = *blake3::hash(ticket.as_bytes()).as_bytes();
-        let permission = |may_write| {
-            if may_write {
-                Permission::Store
-            } else {
-                Permission::Read
-            }
-        };
-        if let Some((checked, may_write)) = self.tickets().get(&digest)
-            && checked.elapsed() < MAX_AGE
-        {
-            return Ok(permission(*may_write));
+        let digest = *blake3::hash(format!("{} {shown}", operation.as_str()).as_bytes()).as_bytes();
+        let known = self
+            .permitted
+            .lock()
+            .get(&digest)
+            .filter(|(at, _)| at.elapsed() < MAX_AGE)
+            .cloned();
+        if let Some((_, key)) = known {
+            let is_valid = ticket.is_none_or(|ticket| ticket.is_for(&key, &self.node.id(), chunk));
+            return if is_valid { Ok(()) } else { Err(Denied::Invalid) };
         }
+        // Clients that were known before are not affected by a guesser at their address.
+        let is_new = !self.permitted.lock().contains_key(&digest);
         let address = client
             .and_then(|client| client.address)
-            .map(|address| address.ip());
+            .map(|address| address.ip())
+            .filter(|_| is_new);
         if address.is_some_and(|address| self.failures.are_too_many(address)) {
             return Err(Denied::TooManyFailures);
         }
+        let answer = self.ask((text, subject), operation, chunk, false).await;
+        if let (Err(Denied::Invalid), Some(address)) = (&answer, address) {
+            self.failures.note(address);
+        }
+        let answer = answer?;
+        if answer.is_for_all_chunks || ticket.is_some() || !answer.checks_chunks {
+            let mut permitted = self.permitted.lock();
+            if permitted.len() >= MAX_ANSWERS {
+                permitted.clear();
+            }
+            permitted.insert(digest, (Instant::now(), answer.public_key));
+        }
+        Ok(())
+    }
+
+    /// Returns a receipt for a client that has sent the whole content of a chunk.
+    pub(super) async fn receipt(&self, headers: &HeaderMap, chunk: &str) -> Result<String, Denied> {
+        let ticket = ticket_in(headers).ok_or(Denied::Unknown)?;
+        Ok(self
+            .ask((Some(ticket), None), ChunkOperation::Write, chunk, true)
+            .await?
+            .receipt)
+    }
+
+    /// Returns the answer of a coordinator, if that permits the request.
+    async fn ask(
+        &self,
+        (ticket, subject): (Option<&str>, Option<&Subject>),
+        operation: ChunkOperation,
+        chunk: &str,
+        wants_receipt: bool,
+    ) -> Result<wire::CheckTicketResponse, Denied> {
         let question = wire::CheckTicketRequest {
-            ticket: ticket.to_owned(),
+            ticket: ticket.unwrap_or_default().to_owned(),
+            node_id: self.node.id(),
+            chunk_id: chunk.to_owned(),
+            operation: operation.as_str().to_owned(),
+            certificate: subject.cloned().map(
+                |Subject {
+                     name, roles, serial, ..
+                 }| wire::ClientCertificate { name, roles, serial },
+            ),
+            wants_receipt,
         };
         let links = self.node.links();
         let checked = links.coordinators.call(question, async |mut client, request| {
             client.check_ticket(request).await
         });
-        let response = checked.await.map_err(|error| {
+        let answer = checked.await.map_err(|error| {
             tracing::warn!(error = error.message(), "Cannot check a ticket");
             Denied::Unavailable
         })?;
-        if !response.success {
-            if let Some(address) = address {
-                self.failures.note(address);
-            }
-            return Err(Denied::Invalid);
+        // An older coordinator knows neither certificates nor operations.
+        let is_enough = answer.checks_chunks
+            || operation == ChunkOperation::Read
+            || operation == ChunkOperation::Write && answer.may_write;
+        match subject.filter(|_| !answer.checks_chunks) {
+            Some(subject) => require(subject, permission_for(operation)).map(|()| answer),
+            None if answer.is_forbidden => Err(Denied::Forbidden(answer.message)),
+            None if !answer.success => Err(Denied::Invalid),
+            None if is_enough => Ok(answer),
+            None => Err(forbidden()),
         }
-        let mut tickets = self.tickets();
-        if tickets.len() >= MAX_TICKETS {
-            tickets.clear();
-        }
-        tickets.insert(digest, (Instant::now(), response.may_write));
-        Ok(permission(response.may_write))
-    }
-
-    fn tickets(&self) -> parking_lot::MutexGuard<'_, HashMap<[u8; 32], (Instant, bool)>> {
-        self.tickets.lock()
     }
 }
 
-/// Returns the highest permission of a client with a certificate of this network.
-fn of_certificate(client: Option<&ClientInfo>) -> Result<Permission, Denied> {
-    let subject = client.and_then(ClientInfo::certificate).ok_or(Denied::Unknown)?;
-    let has = |role: &&str| subject.has_role(role);
-    if ["operator", REPLICA].iter().any(has) {
-        Ok(Permission::Delete)
-    } else if ["client", "node"].iter().any(has) {
-        Ok(Permission::Store)
-    } else if subject.has_role("viewer") {
-        Ok(Permission::Read)
-    } else {
-        Err(Denied::Forbidden)
+/// Returns the ticket of a request; an empty text if the header has another form.
+fn ticket_in(headers: &HeaderMap) -> Option<&str> {
+    let text = headers.get(AUTHORIZATION)?.to_str().ok();
+    Some(
+        text.and_then(|text| text.strip_prefix("Bearer "))
+            .unwrap_or_default(),
+    )
+}
+
+const fn permission_for(operation: ChunkOperation) -> Permission {
+    match operation {
+        ChunkOperation::Read => Permission::ReadAll,
+        ChunkOperation::Write => Permission::RegisterFiles,
+        ChunkOperation::Delete => Permission::Operate,
     }
+}
+
+/// Checks that a certificate has a permission without prefixes.
+fn require(subject: &Subject, permission: Permission) -> Result<(), Denied> {
+    let mut grants = subject
+        .roles
+        .iter()
+        .filter_map(|role| Grant::in_certificate(role));
+    let is_permitted = grants.any(|grant| grant.prefixes.is_empty() && grant.extent(permission).is_some());
+    if is_permitted { Ok(()) } else { Err(forbidden()) }
+}
+
+fn forbidden() -> Denied {
+    Denied::Forbidden("this client has no permission for it".to_owned())
 }

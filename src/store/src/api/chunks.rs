@@ -12,7 +12,7 @@ use bytes::Bytes;
 use futures::TryStreamExt as _;
 use futures::stream::try_unfold;
 use http_range_header::{EndPosition, StartPosition, parse_range_header};
-use zephyrfs_client::RECEIVED_BYTES;
+use zephyrfs_client::{RECEIPT, RECEIVED_BYTES};
 use zephyrfs_runtime::panics;
 
 use super::error::ApiError;
@@ -34,7 +34,12 @@ pub(super) async fn put(
     let (lane, upload) = (state.lane(size), state.begin_upload(id));
     let content = body.into_data_stream().inspect_ok(|part| upload.add(part.len()));
     state.node.store(id, size, lane.part, content).await?;
-    Ok((StatusCode::CREATED, "chunk stored\n").into_response())
+    let receipt = if headers.contains_key(RECEIPT) {
+        Some([(RECEIPT, state.gate.receipt(&headers, &id.to_string()).await?)])
+    } else {
+        None
+    };
+    Ok((StatusCode::CREATED, receipt, "chunk stored\n").into_response())
 }
 
 /// Stores a chunk that the node has already. Clients ask this before they send a large one.

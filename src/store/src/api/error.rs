@@ -42,9 +42,9 @@ impl From<InvalidId> for ApiError {
 
 impl From<Denied> for ApiError {
     fn from(denied: Denied) -> Self {
-        let status = match denied {
-            Denied::Unknown | Denied::Invalid => StatusCode::UNAUTHORIZED,
-            Denied::Forbidden => StatusCode::FORBIDDEN,
+        let status = match &denied {
+            Denied::Unknown | Denied::NoCertificate | Denied::Invalid => StatusCode::UNAUTHORIZED,
+            Denied::Forbidden(_) => StatusCode::FORBIDDEN,
             Denied::TooManyFailures => StatusCode::TOO_MANY_REQUESTS,
             Denied::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
         };

@@ -7,8 +7,8 @@ mod state;
 
 use std::sync::Arc;
 
-use axum::extract::{Request, State};
-use axum::http::{Method, StatusCode, header};
+use axum::extract::{Path, Request, State};
+use axum::http::{Extensions, Method, StatusCode, header};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
@@ -16,10 +16,10 @@ use axum::{Json, Router};
 use percent_encoding::percent_decode_str;
 use serde_json::json;
 use zephyrfs_runtime::panics;
-use zephyrfs_tls::ClientInfo;
+use zephyrfs_tls::{ChunkOperation, ClientInfo};
 
+use crate::chunk_id::ChunkId;
 use crate::node::{Node, NodeError};
-use access::Permission;
 use error::ApiError;
 use state::ApiState;
 
@@ -35,9 +35,8 @@ pub(crate) fn router(node: Arc<Node>, gate: Gate) -> Router {
     let state = ApiState::new(node, gate);
     Router::new()
         .route("/chunks/{id}", chunk)
-        .route("/metrics", get(metrics))
-        // The routes below need no permission.
         .route_layer(from_fn_with_state(state.clone(), authorize))
+        .route("/metrics", get(metrics))
         .route("/health", get(health))
         .route("/live", get(async || "ok\n"))
         .route("/ready", get(health))
@@ -47,17 +46,17 @@ pub(crate) fn router(node: Arc<Node>, gate: Gate) -> Router {
 /// Rejects requests without the permission that their method needs, and those for another node.
 async fn authorize(
     State(state): State<ApiState>,
+    Path(id): Path<String>,
     request: Request,
     next: Next,
 ) -> Result<Response, ApiError> {
-    let needed = match *request.method() {
-        Method::GET | Method::HEAD => Permission::Read,
-        Method::PUT | Method::POST => Permission::Store,
-        _ => Permission::Delete,
+    let operation = match *request.method() {
+        Method::HEAD => None,
+        Method::GET => Some(ChunkOperation::Read),
+        Method::PUT | Method::POST => Some(ChunkOperation::Write),
+        _ => Some(ChunkOperation::Delete),
     };
     let (parts, body) = request.into_parts();
-    let client = parts.extensions.get::<ClientInfo>();
-    state.gate.check(client, &parts.headers, needed).await?;
     let named = parts
         .uri
         .query()
@@ -69,6 +68,10 @@ async fn authorize(
             &format!("this is node {own}; another node advertises its address"),
         ));
     }
+    let client = parts.extensions.get::<ClientInfo>();
+    // Only valid ids are worth a question to the coordinator.
+    id.parse::<ChunkId>()?;
+    state.gate.check(client, &parts.headers, operation, &id).await?;
     Ok(next.run(Request::from_parts(parts, body)).await)
 }
 
@@ -85,7 +88,8 @@ async fn health(State(state): State<ApiState>) -> Response {
     (status, Json(body)).into_response()
 }
 
-async fn metrics(State(state): State<ApiState>) -> Result<Response, ApiError> {
+async fn metrics(State(state): State<ApiState>, extensions: Extensions) -> Result<Response, ApiError> {
+    state.gate.check_metrics(extensions.get())?;
     let render = move || state.node.metrics().render(state.node.disks());
     let text = panics::blocking(render).await.map_err(NodeError::from)?;
     let text = text.map_err(|error| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, &error))?;

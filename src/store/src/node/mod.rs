@@ -231,7 +231,14 @@ impl Node {
         let links = self.links();
         let ask = async |other: &Source| {
             let chunk = NodeClient::on_node(&id.to_string(), &other.node_id);
-            timeout(ANSWER_TIME, links.nodes.has(&other.address, &chunk)).await
+            let asking = async {
+                links
+                    .reader(&id.to_string(), other)
+                    .await?
+                    .has(&other.address, &chunk)
+                    .await
+            };
+            timeout(ANSWER_TIME, asking).await
         };
         let mut answers: FuturesUnordered<_> = others.iter().map(ask).collect();
         let mut is_denied = false;

@@ -8,9 +8,9 @@ use futures::future::join_all;
 use futures::stream::try_unfold;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
-use zephyrfs_client::NodeClient;
 use zephyrfs_client::NodeError as TransferError;
 use zephyrfs_client::agent::Storage as _;
+use zephyrfs_client::{Download, NodeClient};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::task::{DELETE, REPLICATE, Source, Task, VERIFY};
 use zephyrfs_runtime::panics;
@@ -142,16 +142,16 @@ impl Tasks {
         }
     }
 
+    async fn open(&self, source: &Source, id: ChunkId) -> Result<Download, TransferError> {
+        let (links, id) = (self.node.links(), id.to_string());
+        let nodes = links.reader(&id, source).await?;
+        nodes
+            .get(&source.address, &NodeClient::on_node(&id, &source.node_id))
+            .await
+    }
+
     async fn has_content(&self, source: &Source, id: ChunkId) -> Result<bool, TransferError> {
-        let mut download = self
-            .node
-            .links()
-            .nodes
-            .get(
-                &source.address,
-                &NodeClient::on_node(&id.to_string(), &source.node_id),
-            )
-            .await?;
+        let mut download = self.open(source, id).await?;
         let mut hasher = blake3::Hasher::new();
         while let Some(part) = download.next().await? {
             hasher.update(&part);
@@ -162,29 +162,26 @@ impl Tasks {
     async fn copy(&self, task: &Task) -> Result<(), TaskError> {
         let id: ChunkId = task.chunk_id.parse()?;
         let _turn = self.copies.acquire().await;
-        let links = self.node.links();
         let mut failures = Vec::new();
         let others = task
             .sources
             .iter()
             .filter(|source| source.node_id != self.node.id());
-        for Source { address, .. } in others {
-            let download = match links.nodes.get(address, &task.chunk_id).await {
+        for source in others {
+            let download = match self.open(source, id).await {
                 Ok(download) => download,
                 Err(error) => {
                     failures.push(error.to_string());
                     continue;
                 }
             };
+            // The size in the task is only what the first user of the id said.
+            let size = download.size().unwrap_or(task.size);
             let content = try_unfold(download, async |mut download| {
                 let part = download.next().await?;
                 Ok::<_, TransferError>(part.map(|part| (part, download)))
             });
-            match self
-                .node
-                .store(id, Some(task.size), PART, Box::pin(content))
-                .await
-            {
+            match self.node.store(id, Some(size), PART, Box::pin(content)).await {
                 Ok(()) => return Ok(()),
                 Err(error @ (NodeError::Incomplete(_) | NodeError::Disk(DiskError::WrongContent { .. }))) => {
                     failures.push(error.to_string())

@@ -6,6 +6,7 @@
 use utoipa::openapi::schema::AdditionalProperties;
 use utoipa::openapi::{Components, ObjectBuilder, OneOfBuilder, Ref, RefOr, Schema, Type};
 use utoipa::{Number, ToSchema};
+use zephyrfs_core::command::PAGE;
 use zephyrfs_core::event::ChangeKind;
 use zephyrfs_core::row::NodeStatus;
 use zephyrfs_service::{Limits, MAX_NAMED_CHUNKS};
@@ -142,6 +143,22 @@ fn bound_shared_requests(components: &mut Components, limits: &Limits) {
     for (message, field, mut schema, is_required) in [
         ("BeginUploadsRequest", "uploads", files("NewUpload"), true),
         ("BeginUploadsRequest", "avoid_nodes", RefOr::T(nodes), false),
+        (
+            "IssueTicketsRequest",
+            "operation",
+            RefOr::T(one_of(&["read", "write", "delete"])),
+            true,
+        ),
+        ("IssueTicketsRequest", "file_id", reference("FilePrefix"), false),
+        ("IssueTicketsRequest", "upload_id", reference("OptionalId"), false),
+        (
+            "IssueTicketsRequest",
+            "chunks",
+            RefOr::T(array(reference("ChunkOnNode"), 0, PAGE)),
+            false,
+        ),
+        ("ChunkOnNode", "chunk_id", reference("Id"), true),
+        ("ChunkOnNode", "node_id", reference("Id"), true),
         ("CommitUploadsRequest", "uploads", files("UploadCommit"), true),
         ("AbortUploadRequest", "file_id", reference("FileId"), true),
         ("AbortUploadRequest", "upload_id", reference("Id"), true),
@@ -162,6 +179,7 @@ fn bound_shared_requests(components: &mut Components, limits: &Limits) {
         match &mut schema {
             RefOr::Ref(new) => new.description = description.unwrap_or_default(),
             RefOr::T(Schema::Array(new)) => new.description = description,
+            RefOr::T(Schema::Object(new)) => new.description = description,
             RefOr::T(Schema::OneOf(new)) => new.description = description,
             RefOr::T(_) => {}
         }

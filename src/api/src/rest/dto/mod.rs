@@ -114,11 +114,15 @@ pub(super) fn new_token(request: CreateTokenRequest) -> Result<NewToken, ApiErro
         role,
         node_id,
         valid_for,
+        prefixes,
     } = request;
-    if Role::named(&role).is_none() {
-        return Err(ApiError::invalid(
-            "role: must be viewer, client, node or operator",
-        ));
+    let known = Role::named(&role)
+        .ok_or_else(|| ApiError::invalid("role: must be viewer, client, node or operator"))?;
+    if !prefixes.is_empty() && !known.takes_prefixes() {
+        let details = format!(
+            "prefixes: the role {role} cannot be limited; omit them, or use the role viewer or client"
+        );
+        return Err(ApiError::new(StatusCode::CONFLICT, "conflict", details));
     }
     if node_id.is_some() && role != Role::Node.as_str() {
         return Err(ApiError::new(
@@ -138,6 +142,7 @@ pub(super) fn new_token(request: CreateTokenRequest) -> Result<NewToken, ApiErro
         role,
         node_id,
         valid_for: valid_for.map(span).transpose()?,
+        prefixes,
     })
 }
 

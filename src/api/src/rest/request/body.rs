@@ -11,6 +11,7 @@ use http_body_util::BodyExt as _;
 use serde::de::DeserializeOwned;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, timeout_at};
+use zephyrfs_service::Scope;
 use zephyrfs_trace::{Stage, StageTimer};
 
 use super::deadline::Deadline;
@@ -53,6 +54,9 @@ impl<T: DeserializeOwned + Default> FromRequest<RestState> for OptionalJsonBody<
     }
 }
 
+/// Part of a body that the audit log may show, in bytes.
+const MAX_DESCRIBED: usize = 500;
+
 /// Reads and parses a body. `None` if it is empty.
 async fn read<T: DeserializeOwned>(request: Request, state: &RestState) -> Result<Option<T>, ApiError> {
     let (parts, body) = request.into_parts();
@@ -69,6 +73,12 @@ async fn read<T: DeserializeOwned>(request: Request, state: &RestState) -> Resul
         return Ok(None);
     }
     require_json(&parts.headers)?;
+    if let Some(scope) = parts.extensions.get::<Scope>() {
+        scope.describe(format_args!(
+            "{}",
+            String::from_utf8_lossy(&bytes[..bytes.len().min(MAX_DESCRIBED)])
+        ));
+    }
     let value = json::read(&bytes);
     drop(permit);
     value.map(Some)

@@ -27,7 +27,8 @@ pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
 pub(in crate::rest) async fn status(State(state): State<RestState>) -> ApiResult<ClusterStatus> {
     let status = Ok::<_, ApiError>(state.service.cluster_status().await);
     respond(status, |status| {
-        dto::cluster_status(status, state.open_addresses.to_vec())
+        let is_legacy = state.gate.is_enforced() && state.service.allows_legacy_access();
+        dto::cluster_status(status, state.open_addresses.to_vec(), is_legacy)
     })
 }
 

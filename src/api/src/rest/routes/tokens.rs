@@ -1,15 +1,20 @@
-//! Routes for tokens that identify clients.
+//! Routes for tokens, certificates and tickets.
 
 use axum::extract::State;
 use axum::http::StatusCode;
 use utoipa_axum::{router::OpenApiRouter, routes};
+use zephyrfs_proto::coordinator::{IssueTicketsRequest, IssueTicketsResponse};
 use zephyrfs_service::PageQuery;
 
 use super::lists::PageParams;
-use crate::convert::Convert;
-use crate::rest::dto::{self, CreateTokenRequest, CreatedToken, ErrorBody, Id, List, Success, TokenRecord};
+use crate::convert::{Convert, Converted as _};
+use crate::response_message::ResponseMessage as _;
+use crate::rest::dto::{
+    self, CreateTokenRequest, CreatedToken, ErrorBody, Id, List, RevokeCertificateRequest, Success,
+    TokenRecord,
+};
 use crate::rest::request::{
-    Deadline, FreshnessParams, IdempotencyParams, JsonBody, PathId, Query, ReadContext, WriteContext,
+    FreshnessParams, IdempotencyParams, JsonBody, PathId, Query, ReadContext, WriteContext,
 };
 use crate::rest::response::{ApiResult, respond};
 use crate::rest::state::RestState;
@@ -18,6 +23,8 @@ pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
     OpenApiRouter::default()
         .routes(routes!(list, create))
         .routes(routes!(revoke))
+        .routes(routes!(revoke_certificate))
+        .routes(routes!(issue_tickets))
 }
 
 /// Create a token
@@ -28,21 +35,23 @@ pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
     request_body = CreateTokenRequest,
     responses(
         (status = 201, description = "The token", body = CreatedToken),
-        (status = 409, description = "A token of this role belongs to no storage node.", body = ErrorBody),
+        (status = 409, description = "A token of this role has no storage node or no prefixes, or the data version has no prefixes yet.", body = ErrorBody),
     ),
 )]
 pub(in crate::rest) async fn create(
     State(state): State<RestState>,
-    deadline: Deadline,
+    WriteContext(context): WriteContext,
     JsonBody(body): JsonBody<CreateTokenRequest>,
 ) -> ApiResult<CreatedToken> {
     let new = dto::new_token(body)?;
-    let created = state.service.create_token(new, deadline.into()).await;
+    let created = state.service.create_token(new, context).await;
     let response = respond(created, CreatedToken::convert);
     response.map(|response| response.with_status(StatusCode::CREATED))
 }
 
 /// List tokens
+///
+/// Revoked certificates follow them, with the id `revoked-SERIAL`.
 #[utoipa::path(
     get, path = "/api/v1/tokens", operation_id = "list_tokens", tag = "access", params(PageParams, FreshnessParams),
     responses((status = 200, description = "A page of tokens, without their secret parts", body = List<TokenRecord>)),
@@ -74,4 +83,45 @@ pub(in crate::rest) async fn revoke(
     let revoked = state.service.revoke_token(id, context).await;
     state.gate.forget_tokens();
     respond(revoked, |()| Success::new("Token revoked"))
+}
+
+/// Revoke a certificate
+///
+/// Within seconds, all replicas close its connections, and storage nodes refuse it. This cannot be undone.
+#[utoipa::path(
+    post, path = "/api/v1/certificates/revoke", operation_id = "revoke_certificate", tag = "access",
+    request_body = RevokeCertificateRequest,
+    responses(
+        (status = 200, description = "The certificate is invalid.", body = Success),
+        (status = 409, description = "The data version of the cluster has no revoked certificates yet.", body = ErrorBody),
+    ),
+)]
+async fn revoke_certificate(
+    State(state): State<RestState>,
+    WriteContext(context): WriteContext,
+    JsonBody(RevokeCertificateRequest { serial, name }): JsonBody<RevokeCertificateRequest>,
+) -> ApiResult<Success> {
+    let revoked = state.service.revoke_certificate(&serial, name, context).await;
+    respond(revoked, |()| Success::new("Certificate revoked"))
+}
+
+/// Issue tickets for storage nodes
+///
+/// Each permits one operation on one chunk at one node, for about ten minutes.
+#[utoipa::path(
+    post, path = "/api/v1/tickets", operation_id = "issue_tickets", tag = "access", request_body = IssueTicketsRequest,
+    responses(
+        (status = 200, description = "The tickets", body = IssueTicketsResponse),
+        (status = 409, description = "The data version of the cluster has no tickets yet.", body = ErrorBody),
+    ),
+)]
+async fn issue_tickets(
+    State(state): State<RestState>,
+    WriteContext(context): WriteContext,
+    JsonBody(body): JsonBody<IssueTicketsRequest>,
+) -> ApiResult<IssueTicketsResponse> {
+    respond(
+        state.service.issue_tickets(body.converted(), context).await,
+        IssueTicketsResponse::success,
+    )
 }

@@ -12,7 +12,7 @@ use futures::StreamExt as _;
 use futures::stream::{self, unfold};
 use utoipa::IntoParams;
 use utoipa_axum::{router::OpenApiRouter, routes};
-use zephyrfs_service::{ServiceError, Watch, WatchItem, WatchQuery};
+use zephyrfs_service::{Scope, ServiceError, Watch, WatchItem, WatchQuery};
 
 use crate::convert::Convert;
 use crate::error::error_status;
@@ -97,6 +97,7 @@ impl FromRequestParts<RestState> for WatchRequest {
         Ok(Self {
             is_resumed: last.is_some(),
             query: WatchQuery {
+                scope: parts.extensions.get::<Scope>().cloned().unwrap_or_default(),
                 after: last.transpose()?.or(after),
                 kinds: kinds.collect(),
                 ids: pairs.all("id")?,

@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::os::unix::fs::FileExt as _;
+use std::sync::Arc;
 
 use blake3::{Hash, Hasher};
 use ring::digest::{Context, SHA256};
@@ -19,6 +20,7 @@ const PART: u64 = 256 << 10;
 /// A chunk at its place in the file.
 #[derive(Debug)]
 pub(super) struct Chunk {
+    pub(super) file_id: Arc<str>,
     pub(super) info: ChunkRecord,
     pub(super) size: u64,
     pub(super) hash: Hash,
@@ -45,7 +47,7 @@ impl Content {
     pub(super) fn of(mut file: FileRecord, is_id_opaque: bool) -> Result<Self, TransferError> {
         let unsupported = |reason: &str| TransferError::Unsupported(reason.to_owned());
         file.chunks.sort_by_key(|chunk| chunk.index);
-        let (mut size, mut chunks) = (0, Vec::new());
+        let (file_id, mut size, mut chunks) = (Arc::from(file.file_id.as_str()), 0, Vec::new());
         for info in file.chunks {
             let hash = Hash::from_hex(&info.hash).map_err(|_| {
                 unsupported("the file was not stored with `file put`, so its content cannot be checked")
@@ -59,6 +61,7 @@ impl Content {
             let offset = size;
             size += length;
             chunks.push(Chunk {
+                file_id: Arc::clone(&file_id),
                 info,
                 size: length,
                 hash,

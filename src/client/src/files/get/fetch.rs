@@ -10,13 +10,15 @@ use rand::seq::SliceRandom as _;
 use tokio::time::{Instant, sleep};
 use zephyrfs_proto::coordinator::ChunkDetails;
 use zephyrfs_runtime::panics::blocking;
+use zephyrfs_tls::ChunkOperation;
 
 use super::Downloads;
 use super::content::Chunk;
 use super::place::Place;
+use crate::files::tickets::Tickets;
 use crate::files::transfer::{Node, Nodes};
 use crate::files::window::IN_MEMORY;
-use crate::{Download, NodeError, Request, TransferError};
+use crate::{ClientError, Download, NodeError, Request, StatusCode, TransferError};
 
 /// Attempts with a new list of nodes, while a chunk is moved or a node returns.
 const ATTEMPTS: u32 = 3;
@@ -44,11 +46,31 @@ impl Downloads {
                 nodes = self.transfer.current_nodes().await?;
                 // The chunk is unknown if its file was just deleted or replaced. Nodes still have it.
                 let request = Request::get(["chunks", &chunk.info.chunk_id]);
-                let current = self.transfer.look_up::<ChunkDetails>(&request).await?;
+                let current = match self.transfer.look_up::<ChunkDetails>(&request).await {
+                    // It is shown under a file of someone else.
+                    Err(ClientError::Rejected {
+                        status: StatusCode::FORBIDDEN,
+                        ..
+                    }) => None,
+                    current => current?,
+                };
                 holders = current.map_or(holders, |current| current.stored_at_nodes);
             }
             let mut sources = self.sources(&nodes, &holders, attempt == ATTEMPTS);
-            while let Some((node, download)) = self.open_any(&mut sources, chunk, &mut failures).await {
+            let places = sources.iter().map(|node| (&node.id, &node.address)).collect();
+            let tickets = self
+                .transfer
+                .tickets(
+                    ChunkOperation::Read,
+                    (&chunk.file_id, ""),
+                    &chunk.info.chunk_id,
+                    places,
+                )
+                .await?;
+            while let Some((node, download)) = self
+                .open_any(&mut sources, (chunk, &tickets), &mut failures)
+                .await
+            {
                 match self.receive(node, download, chunk, &mut place).await? {
                     Ok(bytes) => return Ok(bytes),
                     Err(reason) => drop(failures.insert(node.id.clone(), reason)),
@@ -81,10 +103,10 @@ impl Downloads {
     async fn open_any<'n>(
         &self,
         sources: &mut VecDeque<&'n Node>,
-        chunk: &Chunk,
+        (chunk, tickets): (&Chunk, &Tickets<'_>),
         failures: &mut Failures,
     ) -> Option<(&'n Node, Download)> {
-        let (suspects, nodes) = (&self.transfer.suspects, &self.transfer.files.nodes);
+        let suspects = &self.transfer.suspects;
         let (mut opening, mut asked) = (FuturesUnordered::new(), Vec::new());
         loop {
             if let Some(node) = sources.pop_front() {
@@ -93,7 +115,15 @@ impl Downloads {
                     continue;
                 }
                 asked.push((node, Instant::now()));
-                opening.push(async move { (node, nodes.get(&node.address, &chunk.info.chunk_id).await) });
+                opening.push(async move {
+                    (
+                        node,
+                        tickets
+                            .client(&node.id)
+                            .get(&node.address, &chunk.info.chunk_id)
+                            .await,
+                    )
+                });
             }
             let (node, opened) = tokio::select! {
                 biased;

@@ -1,5 +1,6 @@
 //! The content of a local file: hashed once, and read again when it is sent.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Seek as _};
 use std::os::unix::fs::FileExt as _;
@@ -8,6 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _, stream};
+use parking_lot::Mutex;
 use zephyrfs_proto::coordinator::{FileAttributes, UploadLimits};
 use zephyrfs_runtime::panics::blocking;
 
@@ -38,6 +40,8 @@ pub(super) struct HashedFile {
     pub(super) hash: String,
     pub(super) attributes: Option<FileAttributes>,
     pub(super) chunks: Arc<[Chunk]>,
+    /// Receipts of nodes, by the position of the chunk.
+    pub(super) receipts: Arc<Mutex<BTreeMap<usize, String>>>,
 }
 
 /// Returns the size of the chunks of a file. `chosen` is that of the user.
@@ -122,6 +126,7 @@ impl HashedFile {
             None => name.to_string_lossy().into_owned(),
         });
         Ok(Self {
+            receipts: Arc::default(),
             id: id.unwrap_or_else(|| hash.clone()),
             name: name.unwrap_or_default(),
             size: content.size,

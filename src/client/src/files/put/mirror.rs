@@ -45,6 +45,13 @@ pub(super) async fn compare(
             )));
         }
     }
+    // A folder with a spared file keeps its mode.
+    extra.retain(|entry| {
+        let mut later = staying
+            .0
+            .range::<str, _>((Bound::Excluded(entry.id.as_str()), Bound::Unbounded));
+        !entry.id.ends_with('/') || later.next().is_none_or(|next| !next.starts_with(&entry.id))
+    });
     let mut conflicts = BTreeMap::new();
     local.files.retain(|file| {
         let Some(other) = file.id.as_deref().and_then(|id| staying.in_way_of(id)) else {

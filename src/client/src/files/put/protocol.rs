@@ -61,6 +61,14 @@ pub(super) async fn limits(
     }
 }
 
+fn receipts_of(file: &HashedFile) -> Vec<String> {
+    let receipts = file.receipts.lock();
+    let count = receipts.last_key_value().map_or(0, |(last, _)| last + 1);
+    (0..count)
+        .map(|at| receipts.get(&at).cloned().unwrap_or_default())
+        .collect()
+}
+
 /// Result of a commit. The upload can be continued after `Lacking`.
 pub(super) enum Commit {
     Done(Outcome),
@@ -160,6 +168,7 @@ impl Uploads {
             let uploads = positions.iter().map(|at| UploadCommit {
                 file_id: files[*at].0.id.clone(),
                 upload_id: files[*at].1.to_owned(),
+                receipts: receipts_of(files[*at].0),
                 copies: self.copies,
                 replaces: None,
             });
@@ -175,7 +184,12 @@ impl Uploads {
             let results = response.read::<CommitUploadsResponse>()?.results.into_iter();
             let commits = results.map(|result| match result.refusal {
                 None => Ok(Commit::Done(Outcome::named(&result.outcome))),
-                Some(refusal) if matches!(refusal.error.as_str(), "too few copies" | "upload not found") => {
+                Some(refusal)
+                    if matches!(
+                        refusal.error.as_str(),
+                        "too few copies" | "upload not found" | "receipt missing"
+                    ) =>
+                {
                     Ok(Commit::Lacking(refusal.details))
                 }
                 Some(refusal) => Err(refusal),

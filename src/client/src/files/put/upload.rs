@@ -11,10 +11,13 @@ use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 use tokio::time::{Instant, sleep, timeout_at};
+use zephyrfs_proto::coordinator::ChunkTargets;
+use zephyrfs_tls::ChunkOperation;
 
 use super::Uploads;
 use super::content::HashedFile;
 use super::protocol::{Plan, RETRY_DELAY};
+use crate::files::tickets::Tickets;
 use crate::files::window::{IN_MEMORY, Share};
 use crate::{NodeClient, NodeError, StatusCode, TransferError};
 
@@ -179,16 +182,25 @@ impl Uploads {
         let mut waiting: BTreeMap<&String, &String> = nodes
             .filter_map(|id| round.plan.addresses.get_key_value(id))
             .collect();
+        let (ids, chunk_id) = (
+            (round.file.id.as_str(), round.plan.upload_id.as_str()),
+            round.file.chunks[at].hash.to_hex(),
+        );
+        let places = waiting.iter().map(|(id, address)| (*id, *address)).collect();
+        let tickets = &self
+            .transfer
+            .tickets(ChunkOperation::Write, ids, &chunk_id, places)
+            .await?;
         let (content, began, mut holders) = (Content::new(), Instant::now(), BTreeSet::new());
         let mut sending: FuturesUnordered<_> = waiting
             .iter()
             .map(|(&id, &address)| {
-                let (may_have, content) = (targets.stored.contains(id), &content);
+                let content = &content;
                 async move {
                     (
                         id,
                         address,
-                        self.send((round.file, at), (id, address), may_have, content)
+                        self.send((round.file, at), (id, address), (targets, tickets), content)
                             .await,
                     )
                 }
@@ -263,17 +275,17 @@ impl Uploads {
         Ok(error.to_string())
     }
 
-    /// Makes sure that a node has a chunk. One that `may_have` it reads its copy first, since that could be damaged.
+    /// Makes sure that a node has a chunk. One that has confirmed it reads its copy first, since that could be damaged.
     async fn send<'w>(
         &'w self,
         (file, at): (&HashedFile, usize),
         (node, address): (&str, &str),
-        may_have: bool,
+        (targets, tickets): (&ChunkTargets, &Tickets<'_>),
         content: &Content<'w>,
     ) -> Result<Result<(), NodeError>, TransferError> {
-        let (nodes, size) = (&self.transfer.files.nodes, file.chunks[at].size);
+        let (nodes, size) = (tickets.client(node), file.chunks[at].size);
         let name = NodeClient::on_node(&file.chunks[at].hash.to_hex(), node);
-        if may_have {
+        if targets.stored.iter().any(|id| id == node) && !targets.needs_receipt {
             match nodes.confirm_sized(address, &name, size).await {
                 Ok(true) => return Ok(Ok(())),
                 Err(error @ NodeError::Unreachable { .. }) => return Ok(Err(error)),
@@ -294,10 +306,12 @@ impl Uploads {
             Some(bytes) => bytes.clone().into(),
             None => reqwest::Body::wrap_stream(file.stream(at)),
         };
-        let sent = nodes.put_body(address, &name, size, body).await;
+        let sent = nodes
+            .put_body(address, &name, size, body, targets.needs_receipt)
+            .await;
         if sent.is_ok() {
             self.sent.fetch_add(size, Ordering::Relaxed);
         }
-        Ok(sent)
+        Ok(sent.map(|receipt| file.receipts.lock().extend(receipt.map(|receipt| (at, receipt)))))
     }
 }

@@ -185,6 +185,8 @@ impl Converter {
             return Err("two chunks have the same index".to_owned());
         }
         let row = FileRow {
+            provenance: zephyrfs_core::row::Provenance::default(),
+
             name: file.file_name,
             size: size(file.file_size)?,
             hash: ContentHash::from(file.file_hash.as_str()),

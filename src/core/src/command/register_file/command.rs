@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::command::Author;
 use crate::id::{ChunkId, ContentHash, FileId, NodeId};
 use crate::units::{ByteSize, Millis};
 
@@ -46,6 +47,9 @@ pub struct RegisterFile {
     /// As [`DeleteFile::keep_for`](crate::command::DeleteFile::keep_for), for the version that is replaced.
     #[serde(default, rename = "keep_for@10")]
     pub keep_for: Millis,
+    /// The caller.
+    #[serde(default, rename = "author@11")]
+    pub author: Author,
 }
 
 /// A further place of a chunk in the same file.

@@ -14,13 +14,15 @@ pub use upload::BeginUpload;
 
 use super::copies::{COUNTED_STATES, NewTask, count, delete_copies};
 use super::draft::{self, Draft};
-use super::release;
+use super::{Author, release};
 use crate::context::Context;
 use crate::effects::{Effects, Mutation};
 use crate::id::{ChunkId, ContentHash, FileId, NodeId, RequestId};
 use crate::rejection::Rejection;
 use crate::response::Response;
-use crate::row::{AppliedPolicies, ChunkRow, FileChunk, FileRow, NodeRow, ReplicaState, TaskReason};
+use crate::row::{
+    AppliedPolicies, ChunkRow, FileChunk, FileRow, NodeRow, Provenance, ReplicaState, TaskReason,
+};
 use crate::view::{ReadSet, View};
 
 /// A chunk with more replicas than this cannot change its content: copies of the old content stay in its row until they
@@ -75,10 +77,13 @@ impl RegisterFile {
         let same = known.filter(|known| self.is_same_content(known, &listed, view, context));
         match same {
             None => {
+                self.author.check(&self.file, known)?;
                 check_replaced(&self.file, self.replaces.as_ref(), known, context)?;
                 self.register(id, known, None, listed, view, context)
             }
-            Some(same) if self.can_be_uploaded(view, context) => Ok(self.register_again(same, view)),
+            Some(same) if self.can_be_uploaded(view, context) || !self.author.may_change(same) => {
+                Ok(self.register_again(same, view))
+            }
             // All nodes are gone and no client has uploaded the file anywhere: choose other nodes, if there are any.
             Some(same) => {
                 let placed = self.register(id, known, Some(same), listed, view, context);
@@ -147,6 +152,10 @@ impl RegisterFile {
             chunks: listed.into(),
             attributes: same.and_then(|known| known.attributes.clone()),
             policies: AppliedPolicies::default(),
+            provenance: same.map_or_else(
+                || self.provenance(view, context),
+                |known| known.provenance.clone(),
+            ),
         };
         if context.requires_proof() {
             release::begin_after_upload(
@@ -175,8 +184,24 @@ impl RegisterFile {
             response: Response::FileRegistered {
                 placements,
                 wanted: self.wanted,
+                is_replaced: context.records_provenance() && known.is_some() && same.is_none(),
             },
         })
+    }
+
+    /// Returns what the author says about the chunks. Only under an id that is a hash must authors agree on the content.
+    fn provenance(&self, view: &View, context: &Context) -> Provenance {
+        let differs = |plan: &&ChunkPlan| {
+            context.records_provenance()
+                && plan.id.as_str() == plan.hash.as_str()
+                && view.chunks.get(&plan.id).is_some_and(|row| row.size != plan.size)
+        };
+        let sizes = self.chunks.iter().filter(differs);
+        Provenance {
+            is_unproven: self.author != Author::Trusted && !self.chunks.is_empty(),
+            sizes: sizes.map(|plan| (plan.id.clone(), plan.size)).collect(),
+            is_restored: false,
+        }
     }
 
     /// Returns the chunks of the file in their order.
@@ -252,7 +277,7 @@ impl RegisterFile {
             owner: self.owner.clone(),
             ..known.clone()
         };
-        let mutations = if renamed == *known {
+        let mutations = if renamed == *known || !self.author.may_change(known) {
             Vec::new()
         } else {
             vec![Mutation::PutFile(self.file.clone(), renamed)]
@@ -262,6 +287,7 @@ impl RegisterFile {
             response: Response::FileRegistered {
                 placements,
                 wanted: self.wanted,
+                is_replaced: false,
             },
         }
     }

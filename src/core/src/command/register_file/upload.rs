@@ -47,6 +47,7 @@ impl BeginUpload {
         let listed = command.listed_chunks()?;
         // The commit checks both again. Here they save the transfer.
         let current = view.files.get(&file);
+        command.author.check(&file, current)?;
         check_replaced(&file, command.replaces.as_ref(), current, context)?;
         let current_size = current.map_or(ByteSize::ZERO, |current| current.size);
         view.policies
@@ -62,7 +63,10 @@ impl BeginUpload {
             let known = view.chunks.get(&plan.id);
             let mut row = match known {
                 None => command.new_chunk(plan, context),
-                Some(known) if context.has_content(known, &plan.hash, plan.size) => {
+                Some(known)
+                    if context.has_content(known, &plan.hash, plan.size)
+                        || is_misreported(plan, known, context) =>
+                {
                     command.add_reference(plan, known, view, context, &mut mutations)?
                 }
                 Some(known) => return Err(conflict(plan, known)),
@@ -77,11 +81,12 @@ impl BeginUpload {
             name: command.name.clone(),
             size: command.size,
             hash: command.hash.clone(),
-            owner: None,
+            owner: command.owner.clone(),
             created_at: context.now,
             chunks: listed.into(),
             attributes: self.attributes.clone().map(Box::new),
             policies: AppliedPolicies::default(),
+            provenance: command.provenance(view, context),
         };
         mutations.push(Mutation::PutFile(upload.clone(), row));
         let mut draft = Draft::new(view, context);
@@ -151,4 +156,9 @@ impl BeginUpload {
         }
         (unusable, targets)
     }
+}
+
+/// Returns true if only a node has said that the id of a chunk is not its hash.
+fn is_misreported(plan: &ChunkPlan, known: &ChunkRow, context: &Context) -> bool {
+    context.records_provenance() && known.is_unknown() && plan.id.as_str() == plan.hash.as_str()
 }

@@ -88,6 +88,13 @@ function ofReplicas() {
       advice: `Everybody who reaches ${names(cluster.open_addresses)} can change data. Turn on TLS and permissions.`,
     });
   }
+  if (cluster.legacy_node_access) {
+    found.push({
+      level: "notice",
+      title: "Legacy access to storage nodes",
+      advice: "A node can use the tickets of older clients at other nodes. Upgrade all, then turn off auth.legacy_node_access.",
+    });
+  }
   if (cluster.upgrade) {
     const title = `Data version ${cluster.data_version} is not the newest`;
     found.push({ level: "notice", title, advice: escaped(cluster.upgrade) });

@@ -1,0 +1,166 @@
+//! Checks of callers that may only change some files: storage nodes, and credentials with prefixes.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
+
+use zephyrfs_core::ReadSet;
+use zephyrfs_core::View;
+use zephyrfs_core::command::Author;
+use zephyrfs_core::engine::{At, Freshness};
+use zephyrfs_core::id::{ChunkId, FileId};
+use zephyrfs_core::row::FileRow;
+use zephyrfs_runtime::panics;
+use zephyrfs_tls::Receipt;
+
+use crate::error::ServiceError;
+use crate::request::RequestContext;
+use crate::state::Service;
+use crate::tickets::{holder_of, key_row, public_key};
+
+/// Maximum number of keys in the receipts of one upload. Each replica has one.
+const MAX_KEYS: usize = 100;
+
+impl Service {
+    /// Returns true if the data version has authors, prefixes and tickets.
+    pub(crate) fn has_authors(&self) -> bool {
+        // The version never falls, and the status is too costly for each write.
+        if !self.has_authors.load(Ordering::Relaxed) && self.rules_context().records_provenance() {
+            self.has_authors.store(true, Ordering::Relaxed);
+        }
+        self.has_authors.load(Ordering::Relaxed)
+    }
+
+    /// Returns the author for a command that changes `files`. The rules check it together with the change. While they cannot, or
+    /// must not refuse, it is checked here, except for files that `keeps` says the command leaves as they are.
+    pub(crate) async fn author_for(
+        &self,
+        files: &[&FileId],
+        keeps: impl Fn(&FileRow) -> bool,
+        context: &RequestContext,
+    ) -> Result<Author, ServiceError> {
+        for file in files {
+            context.scope.check_file(file)?;
+        }
+        let author = context.scope.author();
+        if author == Author::Trusted || context.scope.is_enforced() && self.has_authors() {
+            return Ok(author);
+        }
+        self.check_owner(files, keeps, context).await?;
+        Ok(Author::Trusted)
+    }
+
+    /// Checks that a storage node owns those of the files that exist.
+    pub(crate) async fn check_owner(
+        &self,
+        files: &[&FileId],
+        keeps: impl Fn(&FileRow) -> bool,
+        context: &RequestContext,
+    ) -> Result<(), ServiceError> {
+        let author @ Author::Node(_) = context.scope.author() else {
+            return Ok(());
+        };
+        let At { index, value: view } = self.view_of_files(files, context).await?;
+        let mut changed = view.files.iter().filter(|(_, row)| !keeps(row));
+        match changed.find_map(|(id, row)| author.check(id, Some(row)).err()) {
+            Some(rejection) => context.scope.refuse(ServiceError::Rejected { rejection, index }),
+            None => Ok(()),
+        }
+    }
+
+    pub(crate) async fn view_of_files(
+        &self,
+        files: &[&FileId],
+        context: &RequestContext,
+    ) -> Result<At<View>, ServiceError> {
+        let reads = ReadSet {
+            files: files.iter().copied().cloned().collect(),
+            ..ReadSet::default()
+        };
+        self.read(
+            "the file",
+            context.deadline,
+            self.engine.view(reads, Freshness::default()),
+        )
+        .await
+    }
+
+    /// Returns the chunks for which a caller with prefixes needs no receipt when it uploads a file; `None` if it needs none at all.
+    pub(crate) async fn proven_chunks(
+        &self,
+        file: &FileId,
+        context: &RequestContext,
+    ) -> Result<Option<BTreeSet<ChunkId>>, ServiceError> {
+        if context.scope.prefixes().is_none() {
+            return Ok(None);
+        }
+        let view = self.view_of_files(&[file], context).await?.value;
+        Ok(Some(readable_chunks(view.files.get(file))))
+    }
+
+    /// Returns true if a caller with prefixes has shown that it had the content of an upload. Otherwise it could read any chunk
+    /// whose id it knows, by naming it in a file of its own.
+    pub(crate) async fn check_receipts(
+        &self,
+        upload: &FileId,
+        receipts: Vec<String>,
+        context: &RequestContext,
+    ) -> Result<bool, ServiceError> {
+        let file = upload.public();
+        let keys: BTreeSet<&str> = receipts
+            .iter()
+            .filter_map(|receipt| Some(Receipt::parse(receipt)?.key))
+            .collect();
+        let reads = ReadSet {
+            files: vec![upload.clone(), file.clone()],
+            tokens: keys.into_iter().filter_map(key_row).take(MAX_KEYS).collect(),
+            ..ReadSet::default()
+        };
+        let view = self
+            .read(
+                "the upload",
+                context.deadline,
+                self.engine.view(reads, Freshness::default()),
+            )
+            .await?
+            .value;
+        // The commit reports that, or repeats its earlier result.
+        let Some(row) = view.files.get(upload).cloned() else {
+            return Ok(false);
+        };
+        let holder = holder_of(context.scope.identity());
+        let find_unproven = move || {
+            let mut proven = readable_chunks(view.files.get(&file));
+            for (chunk, receipt) in row.chunks.iter().zip(&receipts) {
+                let is_valid = |receipt: Receipt<'_>| {
+                    public_key(&view, receipt.key)
+                        .is_some_and(|key| receipt.is_for(key, &holder, chunk.id.as_str()))
+                };
+                if !proven.contains(&chunk.id) && Receipt::parse(receipt).is_some_and(is_valid) {
+                    proven.insert(chunk.id.clone());
+                }
+            }
+            row.chunks
+                .iter()
+                .map(|chunk| &chunk.id)
+                .find(|id| !proven.contains(*id))
+                .cloned()
+        };
+        if let Some(chunk) = panics::blocking(find_unproven)
+            .await
+            .map_err(|_| ServiceError::Internal)?
+        {
+            context.scope.refuse(ServiceError::NoReceipt { chunk })?;
+        }
+        Ok(true)
+    }
+}
+
+/// Returns the chunks that the readers of a file may read.
+pub(crate) fn readable_chunks(file: Option<&FileRow>) -> BTreeSet<ChunkId> {
+    let proven = file.filter(|file| !file.provenance.is_unproven);
+    proven
+        .iter()
+        .flat_map(|file| file.chunks.iter())
+        .map(|chunk| chunk.id.clone())
+        .collect()
+}
