@@ -1,8 +1,13 @@
 //! Encryption and permissions.
 
+mod certificates;
 mod changing_tls;
+mod dishonest;
+mod network;
 mod provider;
 mod roles;
+mod storage_nodes;
+mod targets;
 mod tokens;
 
 pub(crate) use roles::start as start_protected;

@@ -94,6 +94,22 @@ async fn users_of_a_provider_have_the_role_in_their_token() {
         assert_eq!(code, expected);
     }
 
+    let limited = provider.token("dave", "zephyrfs:client:dave/", "coordinator");
+    for (id, expected) in [("dave/a", 201), ("alice/a", 403)] {
+        let status = request(
+            &limited,
+            "POST",
+            "/files/register",
+            json!({"file_id": id, "file_name": id, "file_size": 0, "file_hash": "h", "chunks": []}),
+        )
+        .await;
+        assert_eq!(status, expected, "{id}");
+    }
+    assert_eq!(
+        request(&bob, "POST", "/tickets", json!({"operation": "read"})).await,
+        200
+    );
+
     // Known keys are enough while the provider is unreachable.
     provider.server.abort();
     let carol = provider.token("carol", "operator", "coordinator");

@@ -12,8 +12,15 @@ use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::coordinator::coordinator_service_client::CoordinatorServiceClient;
 use zephyrfs_tests::{TestAuthority, TestNode, until};
 
-/// Names of the identities. Each has the role of its name, except the storage node `n1`.
-const IDENTITIES: [Option<&str>; 5] = [None, Some("viewer"), Some("client"), Some("n1"), Some("operator")];
+/// Names of the identities. Each has the role of its name, except the storage node `n1`, and the client `limited` to `n1`.
+const IDENTITIES: [Option<&str>; 6] = [
+    None,
+    Some("viewer"),
+    Some("client"),
+    Some("limited"),
+    Some("n1"),
+    Some("operator"),
+];
 
 /// Longer than any response takes. Streams have no end.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -28,6 +35,7 @@ pub(super) async fn start_with(authority: &TestAuthority, settings: &[&str]) -> 
         authority.issue(role, role);
     }
     authority.issue("n1", "node");
+    authority.issue("limited", "client:n1");
     let mut arguments = vec!["--set".to_owned(), "tls.mode=required".to_owned()];
     for setting in authority.settings("server") {
         arguments.extend(["--set".to_owned(), setting]);
@@ -50,12 +58,13 @@ fn permitted(operation: &str) -> &'static [&'static str] {
         "Watch",
         "CheckFiles",
         "CheckStop",
+        "IssueTickets",
     ];
     match operation {
         "RegisterFile" | "RegisterFiles" | "BeginUploads" | "CommitUploads" | "AbortUpload" => {
-            &["client", "n1", "operator"]
+            &["client", "limited", "n1", "operator"]
         }
-        "DeleteFile" | "RestoreFile" => &["client", "operator"],
+        "DeleteFile" | "RestoreFile" => &["client", "limited", "operator"],
         "RegisterNode"
         | "UnregisterNode"
         | "NodeHeartbeat"
@@ -65,7 +74,12 @@ fn permitted(operation: &str) -> &'static [&'static str] {
         | "CheckTicket"
         | "UpdateChunkLocations" => &["n1", "operator"],
         "ListTokens" => &["operator"],
-        _ if reads.iter().any(|read| operation.starts_with(read)) => &["viewer", "client", "n1", "operator"],
+        "GetNetworkStatus" | "GetNetworkStats" | "GetDrainStatus" | "GetRepairStatus" | "GetDeletions"
+        | "GetDatabaseStats" | "ListTasks" | "ExplainChunk" | "WhyChunk" | "WhyNode" | "WhyTask"
+        | "CheckStop" => &["viewer", "client", "n1", "operator"],
+        _ if reads.iter().any(|read| operation.starts_with(read)) => {
+            &["viewer", "client", "limited", "n1", "operator"]
+        }
         _ => &["operator"],
     }
 }
@@ -106,6 +120,8 @@ async fn every_route_is_open_only_for_its_roles() {
                 let expected = match identity {
                     None => Some(401),
                     Some(name) if !permitted(&rpc_name(id)).contains(&name) => Some(403),
+                    // The chunk in the path belongs to none of its files.
+                    Some("limited") if path.starts_with("/api/v1/chunks/") => Some(403),
                     Some(_) => None,
                 };
                 match expected {

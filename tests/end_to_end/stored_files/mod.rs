@@ -1,6 +1,5 @@
 //! Real files on real storage nodes, while things go wrong.
 
-mod access;
 mod chaos;
 mod daily_use;
 mod disks;

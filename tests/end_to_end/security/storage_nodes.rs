@@ -1,0 +1,233 @@
+//! Access to the chunks on storage nodes.
+
+use std::fs;
+
+use serde_json::json;
+use zephyrfs_tests::{run_to_end, until};
+use zephyrfs_tls::Token;
+
+use super::network::{Network, file, hash, is_private};
+
+fn legacy_ticket(token: &str) -> String {
+    let ticket = token.parse::<Token>().unwrap().ticket().unwrap().header();
+    ticket.to_str().unwrap().trim_start_matches("Bearer ").to_owned()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ticket_is_for_one_operation_on_one_chunk_at_one_node() {
+    let mut network = Network::start(
+        2,
+        &[
+            "auth.legacy_node_access=false",
+            "coordinator.heartbeat_interval=300ms",
+        ],
+    )
+    .await;
+    let token = network.token("user", "client", &[]).await;
+    network.put("client", "a", "one").await;
+    network.put(&token, "b", "other").await;
+    assert_eq!(network.read("viewer", "a").await.unwrap(), "one");
+    let (one, other) = (hash("one"), hash("other"));
+    let ticket = network.ticket(&token, "read", "", (&one, "s0")).await.unwrap();
+    let for_deletion = network
+        .ticket("operator", "delete", "", (&one, "s0"))
+        .await
+        .unwrap();
+    // The second round finds the answers of the coordinator in the cache of the node.
+    for _ in 0..2 {
+        for (user, method, store, chunk, expected) in [
+            (&*ticket, "GET", 0, &one, 200),
+            (&ticket, "GET", 1, &one, 401),
+            (&ticket, "GET", 0, &other, 401),
+            (&ticket, "PUT", 0, &one, 403),
+            (&ticket, "DELETE", 0, &one, 403),
+            (&for_deletion, "DELETE", 0, &one, 409),
+            ("", "GET", 0, &one, 401),
+            (&token, "GET", 0, &one, 401),
+            (&legacy_ticket(&token), "GET", 0, &one, 403),
+            ("operator", "GET", 0, &one, 403),
+        ] {
+            assert_eq!(
+                network.at_node(user, method, store, chunk).await,
+                expected,
+                "{user} {method} {store} {chunk}"
+            );
+        }
+    }
+    for (user, operation) in [
+        ("viewer", "write"),
+        ("client", "delete"),
+        ("s1", "read"),
+        ("s1", "write"),
+    ] {
+        assert_eq!(
+            network.ticket(user, operation, "a", (&one, "s0")).await,
+            Err(403),
+            "{user} {operation}"
+        );
+    }
+    assert_eq!(
+        network.get("operator", "/cluster").await.1["legacy_node_access"],
+        false
+    );
+
+    // A node reads the chunks of its tasks.
+    network.add_store().await;
+    until("the new node has both chunks", async || {
+        (network.stores[2].chunks().len() == 2).then_some(())
+    })
+    .await;
+
+    let backup = network.run("operator", &["backup", "create"]).await;
+    assert_eq!(backup.code, Some(0), "{backup:?}");
+    let data = network.coordinator.data();
+    let files = [data.to_owned(), data.join("backups")].map(|folder| fs::read_dir(folder).unwrap());
+    let files = files.into_iter().flatten().map(|entry| entry.unwrap().path());
+    for path in files.chain(network.stores[0].chunks().into_values()) {
+        assert!(is_private(&path), "{}", path.display());
+    }
+    network.run("operator", &["token", "revoke", &token]).await;
+    until("the ticket is refused", async || {
+        (network.at_node(&ticket, "GET", 0, &one).await == 401).then_some(())
+    })
+    .await;
+    let secret = token.rsplit_once('_').unwrap().1;
+    assert!(
+        network
+            .stores
+            .iter()
+            .all(|store| !store.log().join("\n").contains(secret))
+    );
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn legacy_access_is_not_for_prefixes_or_for_nodes_without_a_task() {
+    let network = Network::start(2, &[]).await;
+    network.put("client", "n1/a", "one").await;
+    let chunk = hash("one");
+    let ticket = async |role, prefixes| legacy_ticket(&network.token("user", role, prefixes).await);
+    for (user, method, expected) in [
+        ("viewer", "GET", 200),
+        ("viewer", "PUT", 403),
+        ("client", "POST", 200),
+        ("client", "DELETE", 403),
+        ("operator", "DELETE", 409),
+        (&ticket("client", &[]).await, "GET", 200),
+        (&ticket("client", &["n1"]).await, "GET", 403),
+        (&ticket("node", &[]).await, "GET", 403),
+        ("limited", "GET", 403),
+        ("n1", "GET", 403),
+    ] {
+        assert_eq!(
+            network.at_node(user, method, 0, &chunk).await,
+            expected,
+            "{user} {method}"
+        );
+    }
+    assert_eq!(network.read("limited", "n1/a").await.unwrap(), "one");
+    let status = network.run("operator", &["status", "-o", "table"]).await;
+    assert!(status.stdout.contains("auth.legacy_node_access"), "{status:?}");
+    let metrics = format!("{}/metrics", network.stores[0].address());
+    for (user, expected) in [("viewer", 200), ("limited", 403), ("", 401)] {
+        assert_eq!(
+            network
+                .request(user, "GET", &metrics)
+                .send()
+                .await
+                .unwrap()
+                .status(),
+            expected,
+            "{user}"
+        );
+    }
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_is_neither_open_to_strangers_nor_chooses_the_path_of_clients() {
+    let network = Network::start(0, &[]).await;
+    let token = network.token("volunteer", "node", &[]).await;
+    let arguments = [
+        "--coordinator",
+        &network.grpc_url(),
+        "--data",
+        &network.local("disk"),
+        "--listen",
+        "127.0.0.1:0",
+    ];
+    let started = run_to_end("store", &arguments, &[("COORDINATOR_TOKEN", &token)]).await;
+    assert!(
+        started.code == Some(1) && format!("{started:?}").contains("must serve HTTPS"),
+        "{started:?}"
+    );
+    let drain = format!("{}/api/v1/nodes/a/drain#", network.rest("").base());
+    for (id, address, expected) in [
+        ("v", &*drain, 400),
+        ("..", "https://v.invalid", 400),
+        ("v", "https://v.invalid/store", 200),
+    ] {
+        let registration =
+            json!({"node_id": id, "addresses": [address], "capabilities": {"chunks-http": "1"}});
+        assert_eq!(
+            network
+                .send(&token, "POST", "/nodes/register", &registration)
+                .await
+                .0,
+            expected,
+            "{id} {address}"
+        );
+    }
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn wrong_size_or_hash_spoils_no_chunk_for_others() {
+    let mut network = Network::start(2, &["coordinator.heartbeat_interval=300ms"]).await;
+    let chunk = hash("content");
+    assert_eq!(
+        network
+            .send("n1", "POST", "/files/register", &file("size", &chunk, 1))
+            .await
+            .0,
+        201
+    );
+    let mut wrong = file("hash", &hash("other"), 5);
+    wrong["chunks"][0]["hash"] = json!("0");
+    assert_eq!(network.send("n1", "POST", "/files/register", &wrong).await.0, 403);
+    for content in ["content", "other"] {
+        network.put("client", content, content).await;
+        assert_eq!(network.read("client", content).await.unwrap(), content);
+    }
+    network.add_store().await;
+    until("the chunk is repaired", async || {
+        network.stores[2].chunks().remove(&chunk)
+    })
+    .await;
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test upgrade"]
+async fn released_client_works_until_legacy_access_is_turned_off() {
+    let program =
+        std::path::PathBuf::from(std::env::var_os("RELEASED_DIR").unwrap()).join("d8539b9/coordinator");
+    for is_allowed in [true, false] {
+        let network = Network::start(2, &[&format!("auth.legacy_node_access={is_allowed}")]).await;
+        let source = network.local("old");
+        for user in ["client", &network.token("user", "client", &[]).await] {
+            fs::write(&source, user).unwrap();
+            let mut command = tokio::process::Command::new(&program);
+            command
+                .args(["file", "put", &source, "--id", "f"])
+                .envs(network.environment(user));
+            let ended = command.output().await.unwrap();
+            assert_eq!(ended.status.success(), is_allowed, "{ended:?}");
+            assert_eq!(
+                network.read("client", "f").await.ok().as_deref(),
+                is_allowed.then_some(user)
+            );
+        }
+        network.end().await;
+    }
+}

@@ -1,0 +1,346 @@
+//! A credential can harm only what belongs to it: every operation on files, with an own and a foreign target.
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use super::network::{Network, file, hash};
+
+fn ids(list: &Value, field: &str) -> Vec<String> {
+    let items = list["items"].as_array().unwrap().iter();
+    items
+        .map(|item| item.pointer(field).unwrap().as_str().unwrap().to_owned())
+        .collect()
+}
+
+/// Returns the status of a request, or 403 if its only file was refused for a permission.
+fn status_of((status, body): (u16, Value)) -> u16 {
+    if body["results"][0]["refusal"]["code"] == 7 || body["results"][0]["error"] == "forbidden" {
+        403
+    } else {
+        status
+    }
+}
+
+fn empty(id: &str, hash: &str) -> Value {
+    json!({"file_id": id, "file_name": id, "file_size": 0, "file_hash": hash, "chunks": []})
+}
+
+/// Tries each operation on the file with this id, of which `owner` has a version, an upload and a deleted version. Returns the names
+/// of those that were refused.
+async fn refused(network: &Network, owner: &str, user: &str, id: &str) -> Vec<&'static str> {
+    for version in ["1", "2"] {
+        let registration = empty(id, version);
+        assert_eq!(
+            network
+                .send(owner, "POST", "/files/register", &registration)
+                .await
+                .0,
+            201
+        );
+    }
+    let begin = async |hash| {
+        let begun = network
+            .send(owner, "POST", "/uploads", &json!({"uploads": [empty(id, hash)]}))
+            .await
+            .1;
+        json!({"file_id": id, "upload_id": begun["results"][0]["upload_id"]})
+    };
+    let (first, second) = (begin("a").await, begin("b").await);
+    let (path, none) = (id.replace('/', "%2F"), json!({}));
+    let version = json!({"file_id": id, "version": "0"});
+    let requests = [
+        ("get", "GET", format!("/files/{path}"), &none),
+        ("list", "GET", format!("/files?prefix={path}"), &none),
+        ("fsck", "GET", format!("/fsck?prefix={path}"), &none),
+        ("why", "GET", format!("/why/file/{path}"), &none),
+        ("limits", "GET", format!("/uploads/limits?id={path}"), &none),
+        ("uploads", "GET", format!("/uploads?prefix={path}"), &none),
+        ("versions", "GET", format!("/deleted-files?prefix={path}"), &none),
+        ("abort", "POST", "/uploads/abort".to_owned(), &first),
+        (
+            "begin",
+            "POST",
+            "/uploads".to_owned(),
+            &json!({"uploads": [empty(id, "c")]}),
+        ),
+        (
+            "commit",
+            "POST",
+            "/uploads/commit".to_owned(),
+            &json!({"uploads": [second]}),
+        ),
+        ("replace", "POST", "/files/register".to_owned(), &empty(id, "d")),
+        ("restore", "POST", "/deleted-files/restore".to_owned(), &version),
+        ("delete", "DELETE", format!("/files/{path}"), &none),
+    ];
+    let mut refused = Vec::new();
+    for (name, method, path, body) in requests {
+        let status = status_of(network.send(user, method, &path, body).await);
+        assert!(
+            matches!(status, 200 | 201 | 403) || name == "restore" && status == 404,
+            "{name}: {status}"
+        );
+        refused.extend((status == 403).then_some(name));
+    }
+    refused
+}
+
+const ALL: [&str; 13] = [
+    "get", "list", "fsck", "why", "limits", "uploads", "versions", "abort", "begin", "commit", "replace",
+    "restore", "delete",
+];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_identity_reaches_only_its_own_files() {
+    let network = Network::start(0, &[]).await;
+    network.authority.issue("by-certificate", "client:other/,own/");
+    let by_token = network.token("by-token", "client", &["own/"]).await;
+    let viewer = network.token("viewer", "viewer", &["own/"]).await;
+    let new_node = network.token("new node", "node", &[]).await;
+    for (number, (user, is_owner, own, foreign)) in [
+        ("client", true, &[][..], &[][..]),
+        ("by-certificate", true, &[], &ALL),
+        (&by_token, true, &[], &ALL),
+        (&viewer, false, &ALL[7..], &ALL),
+        ("n1", true, &ALL[11..], &ALL[7..]),
+        (&new_node, true, &ALL[11..], &ALL[7..]),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        let owner = if is_owner { user } else { "client" };
+        assert_eq!(
+            refused(&network, owner, user, &format!("own/{number}")).await,
+            own,
+            "{number}"
+        );
+        assert_eq!(
+            refused(&network, "client", user, &format!("foreign/{number}")).await,
+            foreign,
+            "{number}"
+        );
+    }
+    network
+        .until_audited(&[("caller", "n1"), ("result", "denied"), ("detail", "foreign/4")])
+        .await;
+    network
+        .until_audited(&[("caller", "by-token"), ("result", "deleted"), ("detail", "own/2")])
+        .await;
+    network
+        .until_audited(&[
+            ("caller", "n1"),
+            ("operation", "RegisterFile"),
+            ("result", "replaced"),
+            ("detail", "own/4"),
+        ])
+        .await;
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn log_mode_reports_exactly_what_would_be_refused() {
+    let network = Network::start(0, &["auth.mode=log"]).await;
+    let limited = network.token("limited", "client", &["own/"]).await;
+    for (user, owner, id) in [
+        (&*limited, &*limited, "own/a"),
+        (&limited, "client", "foreign/a"),
+        ("n1", "client", "foreign/b"),
+    ] {
+        assert_eq!(refused(&network, owner, user, id).await, [""; 0]);
+    }
+    let registration = super::roles::registration("another");
+    assert_eq!(
+        network
+            .send("n1", "POST", "/nodes/register", &registration)
+            .await
+            .0,
+        200
+    );
+    network
+        .until_audited(&[
+            ("caller", "n1"),
+            ("operation", "RegisterNode"),
+            ("result", "would be denied"),
+        ])
+        .await;
+    let lines = network.coordinator.events("Audit");
+    let operations = |caller: &str| {
+        let lines = lines
+            .iter()
+            .filter(|line| line["caller"] == caller && line["result"] == "would be denied");
+        let mut operations: Vec<_> = lines.map(|line| line["operation"].as_str().unwrap()).collect();
+        operations.dedup();
+        operations
+    };
+    assert_eq!(operations("limited").len(), ALL.len(), "{lines:?}");
+    assert_eq!(
+        operations("n1"),
+        [
+            "AbortUpload",
+            "BeginUploads",
+            "CommitUploads",
+            "RegisterFile",
+            "RestoreFile",
+            "DeleteFile",
+            "RegisterNode"
+        ]
+    );
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lists_and_watches_show_only_the_files_below_the_prefixes() {
+    let network = Network::start(0, &[]).await;
+    let user = network.token("user", "client", &["d/", "b/", "b/x"]).await;
+    let mut watch = network.request(&user, "GET", "/watch").send().await.unwrap();
+    for id in ["a/1", "b/1", "b/2", "c/1", "d/1", "e/1", "d/2"] {
+        network
+            .send("client", "POST", "/files/register", &empty(id, "h"))
+            .await;
+    }
+    for limit in [1, 2, 3, 100] {
+        let (mut listed, mut token) = (Vec::new(), String::new());
+        loop {
+            let page = network
+                .get(&user, &format!("/files?limit={limit}&page_token={token}"))
+                .await
+                .1;
+            listed.extend(ids(&page, "/file_id"));
+            token = page["next_page_token"].as_str().unwrap_or_default().to_owned();
+            if token.is_empty() {
+                break;
+            }
+        }
+        assert_eq!(listed, ["b/1", "b/2", "d/1", "d/2"], "{limit}");
+    }
+    let mut events = String::new();
+    while !events.contains("d/2") {
+        events += std::str::from_utf8(&watch.chunk().await.unwrap().unwrap()).unwrap();
+    }
+    assert!(
+        events.contains("b/1") && !["a/1", "c/1", "e/1"].iter().any(|id| events.contains(id)),
+        "{events}"
+    );
+
+    let revoked = network.run("operator", &["token", "revoke", &user]).await;
+    assert_eq!(revoked.code, Some(0), "{revoked:?}");
+    while watch.chunk().await.unwrap().is_some() {}
+    network
+        .send("operator", "DELETE", &format!("/tokens/{user}"), &json!({}))
+        .await;
+    network
+        .until_audited(&[("operation", "RevokeToken"), ("result", "404")])
+        .await;
+    network
+        .until_audited(&[
+            ("operation", "CreateToken"),
+            ("detail", user.split('_').nth(1).unwrap()),
+        ])
+        .await;
+    assert!(!network.coordinator.log().join("\n").contains(&user));
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn idempotency_keys_belong_to_their_caller() {
+    let network = Network::start(0, &[]).await;
+    for (user, id, expected) in [
+        ("client", "a", 201),
+        ("n1", "b", 201),
+        ("client", "a", 201),
+        ("client", "c", 422),
+    ] {
+        let request = network
+            .request(user, "POST", "/files/register")
+            .header("idempotency-key", "nightly");
+        let response = request.json(&empty(id, "h")).send().await.unwrap();
+        let (status, body) = (response.status().as_u16(), response.text().await.unwrap());
+        assert_eq!(status, expected, "{user} {id}: {body}");
+        assert_eq!(body.contains(r#"key \"nightly\""#), id == "c", "{body}");
+    }
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn naming_a_chunk_gives_no_access_but_having_its_content_does() {
+    let network = Network::start(2, &["auth.legacy_node_access=false"]).await;
+    let (owner, user) = (
+        network.token("owner", "client", &["a/"]).await,
+        network.token("user", "client", &["b/"]).await,
+    );
+    network.put(&owner, "a/secret", "secret").await;
+    let chunk = hash("secret");
+    assert_eq!(
+        network
+            .send(&user, "POST", "/files/register", &file("b/named", &chunk, 6))
+            .await
+            .0,
+        201
+    );
+    assert!(
+        network
+            .read(&user, "b/named")
+            .await
+            .unwrap_err()
+            .contains("only named the chunks")
+    );
+    let upload =
+        json!({"uploads": [{"file_id": "b/begun", "file_size": 6, "chunks": [{"hash": chunk, "size": 6}]}]});
+    let begun = &network.send(&user, "POST", "/uploads", &upload).await.1["results"][0];
+    let request = json!({"operation": "write", "file_id": "b/begun", "upload_id": begun["upload_id"], "chunks": [{"chunk_id": chunk, "node_id": "s0"}]});
+    let ticket = network.send(&user, "POST", "/tickets", &request).await.1["tickets"][0]
+        .as_str()
+        .unwrap()
+        .to_owned();
+    let url = format!("{}/chunks/{chunk}", network.stores[0].address());
+    for method in ["GET", "POST", "PUT"] {
+        let response = network
+            .request(&ticket, method, &url)
+            .header("receipt", "wanted")
+            .body("guess!")
+            .send()
+            .await
+            .unwrap();
+        assert!(
+            !response.headers().contains_key("receipt") && response.text().await.unwrap() != "secret",
+            "{method}"
+        );
+    }
+    let commit =
+        json!({"uploads": [{"file_id": "b/begun", "upload_id": begun["upload_id"], "receipts": [ticket]}]});
+    let committed = network.send(&user, "POST", "/uploads/commit", &commit).await.1;
+    assert_eq!(
+        committed["results"][0]["refusal"]["error"], "receipt missing",
+        "{committed}"
+    );
+    for file in ["", "a/secret", "b/named", "b/begun"] {
+        assert_eq!(
+            network.ticket(&user, "read", file, (&chunk, "s0")).await,
+            Err(403),
+            "{file}"
+        );
+    }
+    assert_eq!(network.get(&user, &format!("/chunks/{chunk}")).await.0, 403);
+
+    network.put(&user, "b/named", "secret").await;
+    assert_eq!(network.read(&user, "b/named").await.unwrap(), "secret");
+    assert_eq!(network.put(&user, "b/named", "secret").await["sent_bytes"], 0);
+
+    // The folder of a prefix works like any other.
+    let [folder, copy] = ["b", "copy"].map(|name| network.local(name));
+    fs::create_dir(&folder).unwrap();
+    fs::write(format!("{folder}/new"), "new").unwrap();
+    for arguments in [
+        &["file", "put", &folder, "--delete"][..],
+        &["file", "get", "b", "--to", &copy],
+        &["file", "list"],
+        &["file", "delete", "-r", "b"],
+        &["file", "restore", "b"],
+    ] {
+        let ran = network.run(&user, arguments).await;
+        assert_eq!(ran.code, Some(0), "{arguments:?}: {ran:?}");
+    }
+    assert_eq!(fs::read_to_string(format!("{copy}/new")).unwrap(), "new");
+    network.end().await;
+}
