@@ -56,7 +56,7 @@ impl Service {
         keeps: impl Fn(&FileRow) -> bool,
         context: &RequestContext,
     ) -> Result<(), ServiceError> {
-        let author @ Author::Node(_) = context.scope.author() else {
+        let author @ Author::Node(..) = context.scope.author() else {
             return Ok(());
         };
         let At { index, value: view } = self.view_of_files(files, context).await?;

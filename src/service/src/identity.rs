@@ -1,7 +1,9 @@
 //! Who a client is, and how far its permissions reach.
 
+use zephyrfs_core::command::Author;
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::row::TokenRow;
+use zephyrfs_core::units::Timestamp;
 use zephyrfs_tls::{ChunkOperation, Extent, Grant, Permission, Role};
 
 /// A client with valid credentials.
@@ -15,6 +17,8 @@ pub struct Identity {
     pub grants: Vec<Grant>,
     /// Storage node that it is; `None` for a token that belongs to none yet.
     pub node: Option<NodeId>,
+    /// It owns no file that is older.
+    pub owns_since: Timestamp,
     /// End of the validity of its credential in Unix seconds.
     pub expires_at: Option<u64>,
 }
@@ -53,6 +57,7 @@ impl Identity {
             credential: Credential::Token(id.to_owned()),
             grants: Role::named(&row.role).map(grant).into_iter().collect(),
             node: row.node.clone(),
+            owns_since: row.assigned_at.unwrap_or_default(),
             expires_at: row.expires_at.map(|end| end.as_millis() / 1_000),
         }
     }
@@ -67,6 +72,7 @@ impl Identity {
                 .filter_map(|role| Grant::in_certificate(role))
                 .collect(),
             node: Some(name.into()),
+            owns_since: Timestamp::default(),
             expires_at,
         }
     }
@@ -102,6 +108,11 @@ impl Identity {
     /// Returns the id under which the client owns files as a storage node.
     pub(crate) fn owner(&self) -> NodeId {
         self.node.clone().unwrap_or_else(|| self.key().into())
+    }
+
+    /// Returns the client as a storage node that changes files.
+    pub(crate) fn as_node(&self) -> Author {
+        Author::Node(self.owner(), self.owns_since)
     }
 }
 

@@ -140,7 +140,7 @@ impl Service {
             .filter(|owner| placed.node_map.is_active(owner))
         {
             let may_get =
-                |chunk: &ChunkId| !matches!(author, Author::Node(_)) || !placed.stored.contains(chunk);
+                |chunk: &ChunkId| !matches!(author, Author::Node(..)) || !placed.stored.contains(chunk);
             self.add_owner(owner, may_get, &mut registered, context.deadline)
                 .await;
         }
@@ -240,7 +240,7 @@ impl Service {
             wanted as usize + known.max_deleting,
         );
         let mut chunks = chunk_plans(file, plan.targets);
-        if let Author::Node(own) = author {
+        if let Author::Node(own, _) = author {
             // Otherwise it would get a task to fetch any chunk that it names.
             for chunk in chunks.iter_mut().filter(|chunk| known.stored.contains(&chunk.id)) {
                 chunk

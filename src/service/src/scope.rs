@@ -160,8 +160,8 @@ impl Scope {
 
     /// Returns the limits that apply when the request registers or uploads a file.
     pub(crate) fn author(&self) -> Author {
-        match (self.owner(), self.prefixes()) {
-            (Some(node), _) => Author::Node(node),
+        match (self.node(), self.prefixes()) {
+            (Some(node), _) => node.as_node(),
             (None, Some(_)) => Author::Limited,
             (None, None) => Author::Trusted,
         }

@@ -223,7 +223,7 @@ impl Service {
         let row = view
             .files
             .get(file)
-            .filter(|row| reach != Reach::OwnNode || row.owner == Some(identity.owner()));
+            .filter(|row| reach != Reach::OwnNode || identity.as_node().may_change(row));
         let permitted = match (operation, row) {
             (ChunkOperation::Write, Some(row)) => row.chunks.iter().map(|chunk| chunk.id.clone()).collect(),
             (_, Some(row)) if row.provenance.is_unproven => {

@@ -139,6 +139,41 @@ async fn each_identity_reaches_only_its_own_files() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn new_node_does_not_inherit_the_files_of_the_id_that_it_chooses() {
+    let network = Network::start(0, &[]).await;
+    let mut old = empty("old", "1");
+    old["owner_node_id"] = json!("gone");
+    assert_eq!(
+        network.send("operator", "POST", "/files/register", &old).await.0,
+        201
+    );
+    let token = network.token("volunteer", "node", &[]).await;
+    assert_eq!(
+        network
+            .send(
+                &token,
+                "POST",
+                "/nodes/register",
+                &super::roles::registration("gone")
+            )
+            .await
+            .0,
+        200
+    );
+    for (id, hash, expected) in [("old", "2", 403), ("new", "1", 201), ("new", "2", 201)] {
+        assert_eq!(
+            network
+                .send(&token, "POST", "/files/register", &empty(id, hash))
+                .await
+                .0,
+            expected,
+            "{id}"
+        );
+    }
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn log_mode_reports_exactly_what_would_be_refused() {
     let network = Network::start(0, &["auth.mode=log"]).await;
     let limited = network.token("limited", "client", &["own/"]).await;

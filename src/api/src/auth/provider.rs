@@ -17,6 +17,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::sync::Mutex;
+use zephyrfs_core::units::Timestamp;
 use zephyrfs_runtime::clock;
 use zephyrfs_service::{Credential, Identity};
 use zephyrfs_tls::{ClientFiles, Grant, TlsError};
@@ -295,6 +296,7 @@ impl Provider {
                 .filter_map(Grant::parse)
                 .collect(),
             node: Some(subject.into()),
+            owns_since: Timestamp::default(),
             expires_at: Some(end as u64),
         })
     }

@@ -220,7 +220,10 @@ impl Dispatcher {
         let stopwatch = Stopwatch::start(&request);
         let deadlines = match RequestDeadlines::from_headers(request.headers(), self.default_deadline) {
             Ok(deadlines) => deadlines,
-            Err(field) => return self.reject(status(ServiceError::Invalid(field))),
+            Err(field) => {
+                admitted.finish("InvalidArgument");
+                return self.reject(status(ServiceError::Invalid(field)));
+            }
         };
         request.extensions_mut().insert(deadlines.service);
         request.extensions_mut().insert(deadlines.client);

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::id::{FileId, NodeId};
 use crate::rejection::Rejection;
 use crate::row::FileRow;
+use crate::units::Timestamp;
 
 /// The caller that registers or uploads a file.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -14,8 +15,8 @@ pub enum Author {
     Trusted,
     /// It may replace the file, but may not read every chunk.
     Limited,
-    /// A storage node. It may only replace files whose owner it is, and may not read every chunk.
-    Node(NodeId),
+    /// A storage node. It may only replace files that it has owned since this time, and may not read every chunk.
+    Node(NodeId, Timestamp),
 }
 
 impl Author {
@@ -23,7 +24,7 @@ impl Author {
     pub fn may_change(&self, row: &FileRow) -> bool {
         match self {
             Self::Trusted | Self::Limited => true,
-            Self::Node(node) => row.owner.as_ref() == Some(node),
+            Self::Node(node, since) => row.owner.as_ref() == Some(node) && row.created_at >= *since,
         }
     }
 
@@ -45,14 +46,14 @@ mod tests {
     use crate::command::{Command, RegisterFile};
     use crate::rejection::Rejection;
     use crate::testing::{NewFile, World};
-    use crate::units::ByteSize;
+    use crate::units::{ByteSize, Timestamp};
 
     fn file(id: &str, chunk: &str, author: Author) -> RegisterFile {
         let Command::RegisterFile(file) = NewFile::new(id, [chunk]).on(["n1"]).into() else {
             unreachable!()
         };
         let owner = match &author {
-            Author::Node(node) => Some(node.clone()),
+            Author::Node(node, _) => Some(node.clone()),
             Author::Trusted | Author::Limited => None,
         };
         RegisterFile {
@@ -65,7 +66,7 @@ mod tests {
     #[test]
     fn node_replaces_only_its_own_files() {
         let mut world = World::with_nodes(["n1"]);
-        let node = || Author::Node("n1".into());
+        let node = || Author::Node("n1".into(), Timestamp::default());
         world
             .apply(Command::RegisterFile(file("f", "a", Author::Trusted)))
             .unwrap();

@@ -89,6 +89,7 @@ impl ChangeToken {
                     node: node.clone(),
                     prefixes: prefixes.clone(),
                     kind: *kind,
+                    assigned_at: None,
                 },
             ),
             TokenChange::Revoke => {
@@ -109,6 +110,7 @@ impl ChangeToken {
                 }
                 let assigned = TokenRow {
                     node: Some(node.clone()),
+                    assigned_at: context.records_provenance().then_some(context.now),
                     ..known.clone()
                 };
                 Mutation::PutToken(self.token.clone(), assigned)

@@ -523,7 +523,7 @@ impl FileFields {
         RegisterFile {
             // The version that has an owner, sometimes with that node's credentials.
             author: if self.version == 1 && self.wanted == 1 {
-                Author::Node("owner".into())
+                Author::Node("owner".into(), crate::units::Timestamp::default())
             } else {
                 Author::Trusted
             },

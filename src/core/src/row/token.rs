@@ -28,6 +28,9 @@ pub struct TokenRow {
     /// What the row stands for.
     #[serde(default, rename = "kind@11")]
     pub kind: TokenKind,
+    /// Time at which the holder chose the id of its node. Older files with that owner belong to an earlier node.
+    #[serde(default, rename = "assigned_at@11")]
+    pub assigned_at: Option<Timestamp>,
 }
 
 /// What a [`TokenRow`] stands for. All kinds are looked up by id, and are removed when they expire.

@@ -428,7 +428,7 @@ fn commands_with_content_of_version_11() {
     };
     let commands = [
         by(Author::Limited),
-        by(Author::Node(node("node-1"))),
+        by(Author::Node(node("node-1"), time(1))),
         token(TokenKind::TicketKey),
         token(TokenKind::RevokedCertificate),
     ];

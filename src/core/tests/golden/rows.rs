@@ -59,6 +59,7 @@ golden!(rows, "row", Row {
         node: None,
         prefixes: Vec::new(),
         kind: TokenKind::Token,
+        assigned_at: None,
     }),
     Row::Policy(..) => Row::Policy("photos/".to_owned(), PolicyRow {
         settings: PolicySettings { copies: Some(4), keep_deleted: Some(Millis::new(300)), quota: Some(ByteSize::new(1 << 40)) },
