@@ -9,6 +9,7 @@ use sqlx::postgres::{PgConnectOptions, PgConnection, PgSslMode};
 use sqlx::{AssertSqlSafe, ConnectOptions as _, Executor as _, Row as _, raw_sql};
 
 use crate::error::StoreError;
+use crate::options::PasswordFile;
 use crate::session::Session;
 use crate::url::{Servers, address};
 
@@ -87,11 +88,26 @@ impl Connector {
         Err(joined(failures))
     }
 
+    /// Uses the password that is in its file now, because secrets are replaced while the process runs.
+    async fn with_current_password(&self, server: PgConnectOptions) -> PgConnectOptions {
+        let Some(PasswordFile(read)) = self.0.servers.password_file.clone() else {
+            return server;
+        };
+        match tokio::task::spawn_blocking(move || read()).await {
+            Ok(Some(password)) => server.password(&password),
+            // The reader has logged the reason.
+            Ok(None) | Err(_) => server,
+        }
+    }
+
     /// Opens a session. It keeps state on the server only with proof that it has a server process of its own.
     async fn open_one(&self, server: &PgConnectOptions) -> Result<Session, StoreError> {
         let name = server.get_application_name().unwrap_or_default();
         let nonce = format!("zephyrfs-coordinator connecting {:016x}", rand::random::<u64>());
-        let server = &server.clone().application_name(&nonce);
+        let server = &self
+            .with_current_password(server.clone())
+            .await
+            .application_name(&nonce);
         let mut connected = server.connect().await;
         // sqlx does not encrypt with `allow`. As with `psql`, a server that insists on TLS gets it.
         if matches!(server.get_ssl_mode(), PgSslMode::Allow)

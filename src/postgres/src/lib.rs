@@ -21,7 +21,7 @@ mod write;
 
 pub use engine::{PostgresEngine, StartError};
 pub use exchange::{Access, ExchangeError, Export, Import, PreviousValue};
-pub use options::{NoopObserver, Observer, Options};
+pub use options::{NoopObserver, Observer, Options, PasswordFile};
 pub use url::{UrlError, place};
 
 #[cfg(test)]

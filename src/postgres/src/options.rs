@@ -11,6 +11,8 @@ pub struct Options {
     pub url: String,
     /// Takes precedence over the password in the URL.
     pub password: Option<String>,
+    /// Reads the password again for each connection.
+    pub password_file: Option<PasswordFile>,
     /// Name of this instance. Must be unique among the running instances.
     pub name: String,
     /// Address of this instance's gRPC API for clients; empty if it is not advertised.
@@ -38,6 +40,16 @@ impl fmt::Debug for Options {
         f.debug_struct("Options")
             .field("name", &self.name)
             .finish_non_exhaustive()
+    }
+}
+
+/// Reads a password that may change while the process runs; `None` if there is none now. It may block.
+#[derive(Clone)]
+pub struct PasswordFile(pub Arc<dyn Fn() -> Option<String> + Send + Sync>);
+
+impl fmt::Debug for PasswordFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("PasswordFile")
     }
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use sqlx::postgres::{PgConnectOptions, PgSslMode};
 
-use crate::options::Options;
+use crate::options::{Options, PasswordFile};
 
 /// Invalid database URL. The message never contains the URL, because that holds a password.
 #[derive(Debug, thiserror::Error)]
@@ -91,6 +91,8 @@ pub(crate) struct Servers {
     pub(crate) connect_timeout: Option<Duration>,
     /// The URL says that there is a pooler.
     pub(crate) has_pooler: bool,
+    /// File with the current password.
+    pub(crate) password_file: Option<PasswordFile>,
 }
 
 /// Returns true if the URL has an `@` after the host name. No valid URL has one there, so an unescaped character in the
@@ -300,7 +302,11 @@ fn effective_ssl_mode(url: &str, mode: PgSslMode) -> PgSslMode {
 
 /// Reads the URL of `options`.
 pub(crate) fn servers(options: &Options) -> Result<Servers, UrlError> {
-    from_url(&options.url, options.password.as_deref(), &options.name)
+    let servers = from_url(&options.url, options.password.as_deref(), &options.name)?;
+    Ok(Servers {
+        password_file: options.password_file.clone(),
+        ..servers
+    })
 }
 
 /// Reads the URL. `name` becomes part of the application name that the server shows, unless the URL contains one.
@@ -339,6 +345,7 @@ pub(crate) fn from_url(url: &str, password: Option<&str>, name: &str) -> Result<
         servers: urls.into_iter().map(options_of).collect::<Result<_, _>>()?,
         connect_timeout,
         has_pooler: parameter(url, &["pgbouncer"]) == Some("true"),
+        password_file: None,
     })
 }
 

@@ -8,6 +8,7 @@ use zephyrfs_api::metrics::{AccessMetrics, Metrics};
 use zephyrfs_api::{grpc, rest};
 use zephyrfs_core::encoding::Version;
 use zephyrfs_core::repair::CopyRates;
+use zephyrfs_postgres::PasswordFile;
 use zephyrfs_raft::{
     Clock, Files, Formation, Grpc, NoTransport, Options, Peer, StartError, Threads, Timing, Transport,
 };
@@ -117,6 +118,7 @@ pub(super) fn postgres_options(
     Ok(zephyrfs_postgres::Options {
         url: database.url.as_ref().map_or("", |url| url.expose()).to_owned(),
         password: database.read_password()?,
+        password_file: password_file(database),
         name: config.cluster.name.clone(),
         client_address: client_address(address.as_deref().unwrap_or_default(), ports.grpc),
         max_connections: database.max_connections,
@@ -280,4 +282,16 @@ fn server_options(
         drain_timeout: DRAIN_TIMEOUT,
         ..ServerOptions::named(name)
     }
+}
+
+/// Returns what reads the current password of the database, if that is in a file. A pipe can be read only once.
+fn password_file(database: &config::Database) -> Option<PasswordFile> {
+    database.password_file.as_ref().filter(|path| path.is_file())?;
+    let database = database.clone();
+    Some(PasswordFile(Arc::new(move || {
+        database.read_password().unwrap_or_else(|error| {
+            tracing::warn!(%error, "The password from the start stays in use");
+            None
+        })
+    })))
 }

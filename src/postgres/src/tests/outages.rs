@@ -257,7 +257,10 @@ async fn wrong_password_fails_the_start_and_is_not_shown() {
     assert!(!error.contains("hunter2"), "{error}");
     engine.stop().await;
     let mut config = options(&url.replace(":hunter2", ""), "one");
-    config.password = Some("right".to_owned());
+    config.password = Some("outdated".to_owned());
+    config.password_file = Some(crate::PasswordFile(std::sync::Arc::new(|| {
+        Some("right".to_owned())
+    })));
     let engine = PostgresEngine::start(config).unwrap();
     let refused = tokio::time::timeout(MAX_WAIT, engine.recovered())
         .await

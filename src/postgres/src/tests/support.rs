@@ -62,6 +62,7 @@ pub(super) fn options(url: &str, name: &str) -> Options {
     Options {
         url: url.to_owned(),
         password: None,
+        password_file: None,
         name: name.to_owned(),
         client_address: format!("{name}:8080"),
         max_connections: 8,

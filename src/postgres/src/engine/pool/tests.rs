@@ -22,6 +22,7 @@ fn pool_for(url: &str, max_connections: u32, acquire_timeout: Duration) -> Arc<C
     let options = Options {
         url: url.to_owned(),
         password: None,
+        password_file: None,
         name: "test".to_owned(),
         client_address: String::new(),
         max_connections,
