@@ -146,14 +146,14 @@ backup:
 tls:
   # off, required, or optional while a running cluster changes from one to the other (TLS_MODE).
   mode: off
-  # Certificate and key of this replica, and the authorities that everybody else has certificates from, in PEM format
-  # (TLS_CERT_FILE, TLS_KEY_FILE, TLS_CA_FILE). Changed files are used without a restart.
+  # Certificate and key of this replica, in PEM format (TLS_CERT_FILE, TLS_KEY_FILE). Changed files are used without a restart.
   # cert_file: /etc/zephyrfs/tls.crt
   # key_file: /etc/zephyrfs/tls.key
-  # ca_file: /etc/zephyrfs/ca.crt
   # Certificate and key for other replicas, if those above are only for clients (TLS_PEER_CERT_FILE, TLS_PEER_KEY_FILE).
   # peer_cert_file: /etc/zephyrfs/peer.crt
   # peer_key_file: /etc/zephyrfs/peer.key
+  # Authorities that everybody else has certificates from (TLS_CA_FILE).
+  # ca_file: /etc/zephyrfs/ca.crt
 
 # Permissions of clients, see docs/security.md.
 auth:

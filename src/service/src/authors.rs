@@ -7,11 +7,12 @@ use zephyrfs_core::ReadSet;
 use zephyrfs_core::View;
 use zephyrfs_core::command::Author;
 use zephyrfs_core::engine::{At, Freshness};
-use zephyrfs_core::id::{ChunkId, FileId};
+use zephyrfs_core::id::{ChunkId, FileId, Stage};
 use zephyrfs_core::row::FileRow;
 use zephyrfs_runtime::panics;
 use zephyrfs_tls::Receipt;
 
+use crate::engine::local;
 use crate::error::ServiceError;
 use crate::request::RequestContext;
 use crate::state::Service;
@@ -19,6 +20,9 @@ use crate::tickets::{holder_of, key_row, public_key};
 
 /// Maximum number of keys in the receipts of one upload. Each replica has one.
 const MAX_KEYS: usize = 100;
+
+/// Number of outer folders of a file whose owners are checked.
+const MAX_DEPTH: usize = 16;
 
 impl Service {
     /// Returns true if the data version has authors, prefixes and tickets.
@@ -47,6 +51,45 @@ impl Service {
         }
         self.check_owner(files, keeps, context).await?;
         Ok(Author::Trusted)
+    }
+
+    /// Checks that a storage node creates no file in a folder of someone else, or with the name of one. Its owner would read the file
+    /// back with the folder, or could no longer store it.
+    pub(crate) async fn check_place(
+        &self,
+        file: &FileId,
+        context: &RequestContext,
+    ) -> Result<(), ServiceError> {
+        let author @ Author::Node(..) = context.scope.author() else {
+            return Ok(());
+        };
+        let id = file.as_str();
+        let slashes = id.match_indices('/').take(MAX_DEPTH);
+        let above = slashes.flat_map(|(slash, _)| [&id[..slash], &id[..=slash]]);
+        let reads = ReadSet {
+            files: above.chain([id]).map(FileId::from).collect(),
+            ..ReadSet::default()
+        };
+        let view = self
+            .read("the folders", context.deadline, self.engine.view(reads, local()))
+            .await?
+            .value;
+        if view.files.contains_key(file) {
+            return Ok(());
+        }
+        let folder = format!("{}/", id.trim_end_matches('/'));
+        let below = self
+            .files_below((Stage::Current, &folder), None, 1, local(), context.deadline)
+            .await?
+            .value;
+        let mut others = view.files.into_iter().chain(below.items);
+        others
+            .find(|(_, row)| !author.may_change(row))
+            .map_or(Ok(()), |(other, _)| {
+                context.scope.forbid(format!(
+                    "file {id}: {other} belongs to someone else; a storage node must use folders of its own"
+                ))
+            })
     }
 
     /// Checks that a storage node owns those of the files that exist.

@@ -112,6 +112,12 @@ impl Service {
         let node = node
             .or(own.filter(|_| context.scope.is_enforced()))
             .unwrap_or_else(|| self.ids.node());
+        // Most clients cannot put these in a URL, so an operator could not drain the node.
+        if caller.is_some() && matches!(node.as_str(), "." | "..") {
+            context
+                .scope
+                .forbid(format!("a storage node must not choose the id {node}"))?;
+        }
         match caller.map(|caller| (&caller.node, &caller.credential)) {
             Some((None, Credential::Token(token))) => self.assign_token(token, &node, &context).await?,
             // With enforcement it would have got its own id.

@@ -98,6 +98,7 @@ impl Service {
                 && known.chunks.iter().map(|chunk| &chunk.id).eq(ids)
         };
         let author = self.author_for(&[&file.id], is_same, &context).await?;
+        self.check_place(&file.id, &context).await?;
         let idempotency = self.idempotency(&context, || fingerprint_of(&file))?;
         let placing = Placing {
             file: &file,

@@ -116,6 +116,7 @@ impl Service {
         let copies = validate::copies(self.policy().max_nodes_per_chunk, upload.copies)?;
         let (mut file, attributes) = validate::upload(&self.limits, upload)?;
         let author = self.author_for(&[&file.id], |_| false, &context).await?;
+        self.check_place(&file.id, &context).await?;
         let proven = self.proven_chunks(&file.id, &context).await?;
         let upload_id = upload_id(&file, attributes.as_ref(), context.scope.owner().as_ref());
         file.id = file.id.staged(Stage::Upload, &upload_id);

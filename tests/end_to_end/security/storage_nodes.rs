@@ -164,11 +164,10 @@ async fn node_is_neither_open_to_strangers_nor_chooses_the_path_of_clients() {
     let drain = format!("{}/api/v1/nodes/a/drain#", network.rest("").base());
     for (id, address, expected) in [
         ("v", &*drain, 400),
-        ("..", "https://v.invalid", 400),
+        ("..", "https://v.invalid", 403),
         ("v", "https://v.invalid/store", 200),
     ] {
-        let registration =
-            json!({"node_id": id, "addresses": [address], "capabilities": {"chunks-http": "1"}});
+        let registration = json!({"node_id": id, "addresses": [address], "storage_capacity": 1, "capabilities": {"chunks-http": "1"}});
         assert_eq!(
             network
                 .send(&token, "POST", "/nodes/register", &registration)

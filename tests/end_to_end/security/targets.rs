@@ -139,7 +139,7 @@ async fn each_identity_reaches_only_its_own_files() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn new_node_does_not_inherit_the_files_of_the_id_that_it_chooses() {
+async fn new_node_gets_neither_the_files_of_its_id_nor_the_folders_of_others() {
     let network = Network::start(0, &[]).await;
     let mut old = empty("old", "1");
     old["owner_node_id"] = json!("gone");
@@ -160,7 +160,24 @@ async fn new_node_does_not_inherit_the_files_of_the_id_that_it_chooses() {
             .0,
         200
     );
-    for (id, hash, expected) in [("old", "2", 403), ("new", "1", 201), ("new", "2", 201)] {
+    let folder = json!({"uploads": [{"file_id": "docs/", "attributes": {"kind": "folder"}}]});
+    let upload_id = &network.send("client", "POST", "/uploads", &folder).await.1["results"][0]["upload_id"];
+    network
+        .send(
+            "client",
+            "POST",
+            "/uploads/commit",
+            &json!({"uploads": [{"file_id": "docs/", "upload_id": upload_id}]}),
+        )
+        .await;
+    for (id, hash, expected) in [
+        ("old", "2", 403),
+        ("old/below", "1", 403),
+        ("docs", "1", 403),
+        ("docs/a/b", "1", 403),
+        ("new", "1", 201),
+        ("new", "2", 201),
+    ] {
         assert_eq!(
             network
                 .send(&token, "POST", "/files/register", &empty(id, hash))
@@ -360,7 +377,7 @@ async fn naming_a_chunk_gives_no_access_but_having_its_content_does() {
 
     network.put(&user, "b/named", "secret").await;
     assert_eq!(network.read(&user, "b/named").await.unwrap(), "secret");
-    assert_eq!(network.put(&user, "b/named", "secret").await["sent_bytes"], 0);
+    assert_eq!(network.put(&user, "b/named", "secret").await["sent"], 0);
 
     // The folder of a prefix works like any other.
     let [folder, copy] = ["b", "copy"].map(|name| network.local(name));

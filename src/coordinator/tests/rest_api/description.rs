@@ -137,6 +137,8 @@ async fn request_body_examples_are_valid_requests() {
         ("/api/v1/cluster/resize", "post", "", 409),
         ("/api/v1/cluster/transfer-leader", "post", "", 409),
         ("/api/v1/tokens", "post", "", 201),
+        ("/api/v1/tickets", "post", "", 200),
+        ("/api/v1/certificates/revoke", "post", "", 200),
         // Repair does not run here.
         ("/api/v1/repair/throttle", "post", "", 503),
     ];

@@ -51,6 +51,8 @@ async fn pages_cover_the_list_without_overlap() {
         "chunk_count",
         "owner_node_id",
         "created_at",
+        "created_at_millis",
+        "is_restored",
         "attributes",
     ];
     assert_eq!(keys, expected.map(str::to_owned).into());

@@ -44,10 +44,6 @@ pub(crate) fn registration(
         storage_capacity,
         capabilities,
     } = registration;
-    // No URL can name such a node.
-    if matches!(node_id.as_str(), "." | "..") {
-        return invalid("node_id", "must not be . or ..");
-    }
     let node = optional_id(limits, "node_id", node_id)?;
     // Older clients append the path of a chunk to the address without looking at it.
     let steers = addresses.iter().position(|address| !ends_in_folder(address));
