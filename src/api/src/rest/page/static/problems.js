@@ -92,7 +92,8 @@ function ofReplicas() {
     found.push({
       level: "notice",
       title: "Legacy access to storage nodes",
-      advice: "A node can use the tickets of older clients at other nodes. Upgrade all, then turn off auth.legacy_node_access.",
+      advice:
+        "A node can use the tickets of older clients at other nodes. Upgrade all, then turn off auth.legacy_node_access.",
     });
   }
   if (cluster.upgrade) {
