@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use openraft::storage::RaftLogStorage;
 use openraft::{EntryPayload, RaftLogReader};
-use zephyrfs_core::encoding;
+use zephyrfs_core::encoding::{self, Version};
 use zephyrfs_core::engine::{Consistency, Engine};
 use zephyrfs_core::id::{FileId, RequestId};
 use zephyrfs_core::model::Model;
@@ -31,6 +31,8 @@ pub(super) struct CommittedLog {
     pub(super) index: AppliedIndex,
     /// Term and command, if any, by index.
     pub(super) log: BTreeMap<u64, (u64, Option<Envelope>)>,
+    /// Data versions by the index at which they began.
+    versions: BTreeMap<u64, Version>,
     /// Encoded rows.
     pub(super) rows: BTreeSet<Vec<u8>>,
     reported: ReportedChanges,
@@ -48,6 +50,11 @@ impl CommittedLog {
         let mut log = replica.log.clone();
         let mut reader = log.get_log_reader().await;
         let entries = reader.try_get_log_entries(0..=index.get()).await.unwrap();
+        let raised = entries.iter().filter_map(|entry| match &entry.payload {
+            EntryPayload::Normal(LogData::RaiseVersion(version)) => Some((entry.log_id.index, *version)),
+            _ => None,
+        });
+        let versions = raised.collect();
         let log = entries.into_iter().map(|entry| {
             let command = match &entry.payload {
                 EntryPayload::Normal(LogData::Command(command)) => Some(command.envelope().clone()),
@@ -60,6 +67,7 @@ impl CommittedLog {
         Self {
             index,
             log: log.collect(),
+            versions,
             rows,
             reported: ReportedChanges::of(replica).await,
         }
@@ -96,6 +104,7 @@ impl CommittedLog {
                 let known = merged.log.entry(index).or_insert_with(|| entry.clone());
                 assert_eq!(*known, entry, "replicas have different entries at {index}");
             }
+            merged.versions.extend(other.versions);
             merged.reported = merged.reported.merged(other.reported);
         }
         let known = merged.log.keys().copied();
@@ -270,6 +279,12 @@ impl<'a> Replay<'a> {
             return;
         }
         for (index, (term, command)) in self.committed.log.range(self.at + 1..=to) {
+            let versions = self
+                .committed
+                .versions
+                .range(..index)
+                .map(|(_, version)| *version);
+            self.model.set_version(versions.max().unwrap_or(Version::FIRST));
             self.last = command.as_ref().map(|envelope| {
                 let result = self.model.apply(envelope, AppliedIndex::new(*index));
                 (envelope.proposal.id, result)

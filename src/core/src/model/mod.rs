@@ -31,6 +31,8 @@ use crate::view::{ReadSet, View};
 /// All rows, the totals and the time.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Model {
+    /// Data version of the rules; `None` for the newest one.
+    version: Option<Version>,
     nodes: BTreeMap<NodeId, Arc<NodeRow>>,
     beats: BTreeMap<NodeId, HeartbeatRow>,
     files: BTreeMap<FileId, FileRow>,
@@ -71,7 +73,13 @@ impl Model {
     }
 
     fn context(&self, envelope: &Envelope, index: AppliedIndex) -> Context {
-        Context::following(self.now, index, envelope.proposed_at, Version::NEWEST_DEFINED)
+        let version = self.version.unwrap_or(Version::NEWEST_DEFINED);
+        Context::following(self.now, index, envelope.proposed_at, version)
+    }
+
+    /// Decides further commands as a cluster with this data version does.
+    pub const fn set_version(&mut self, version: Version) {
+        self.version = Some(version);
     }
 
     /// Returns the incrementally updated totals.
