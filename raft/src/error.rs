@@ -358,6 +358,7 @@ impl From<zephyrfs_journal::Error> for StoreError {
                 path,
                 reason: format!("{reason} (at offset {offset})"),
             },
+            Error::Replaced { path } => Self::Deleted { path },
             error => Self::Journal(error),
         }
     }

@@ -40,6 +40,12 @@ pub enum Error {
         /// Missing file.
         path: String,
     },
+    /// A file was deleted, replaced or overwritten while the journal was open.
+    #[error("{path} was deleted or replaced while the journal was open; put the original back")]
+    Replaced {
+        /// The file.
+        path: String,
+    },
     /// Acknowledged records are damaged or lost.
     #[error(
         "{path} is damaged at offset {offset}: {reason}; restore the data from a backup or another replica"

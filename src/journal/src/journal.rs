@@ -8,6 +8,7 @@ use crate::disk::{Disk, DiskFile};
 use crate::error::Error;
 use crate::index::Place;
 use crate::names;
+use crate::presence::{confirm_batches, confirm_state};
 use crate::reader::Reader;
 use crate::record::Record;
 use crate::sector::SECTOR_BYTES;
@@ -94,8 +95,7 @@ impl Journal {
         self.attempt(|journal| {
             let released = journal.state.first_segment..first;
             journal.state.first_segment = first;
-            journal.write_state()?;
-            journal.state_file.sync()?;
+            journal.save_state()?;
             {
                 let mut contents = journal.shared.contents_mut();
                 contents.segments.retain(|segment| segment.number >= first);
@@ -148,7 +148,10 @@ impl Journal {
 
     fn write_batch(&mut self) -> Result<(), Error> {
         let start = self.active.end * SECTOR_BYTES as u32;
+        let previous = (self.active.end, self.active.checksum);
         self.active.write(&mut self.batch, self.shared.epoch)?;
+        let ends = [previous, (self.active.end, self.active.checksum)];
+        confirm_batches(&self.disk, self.active.number(), &self.active.file, ends)?;
         let mut contents = self.shared.contents_mut();
         for &(key, distance) in self.batch.keys() {
             let place = Place {
@@ -183,8 +186,7 @@ impl Journal {
         let id = self.shared.id(self.active.number() + 1);
         self.active = Active::create(&self.disk, &self.spares, id, self.shared.epoch, new)?;
         // From now on, a loss of the segment is recognized.
-        self.write_state()?;
-        self.state_file.sync()?;
+        self.save_state()?;
         let segment = self.active.segment();
         self.shared.contents_mut().segments.push_back(segment);
         Ok(())
@@ -192,6 +194,12 @@ impl Journal {
 
     fn is_marked(&self) -> bool {
         self.state.last_segment == self.active.number() && self.state.durable_sectors == self.active.end
+    }
+
+    fn save_state(&mut self) -> Result<(), Error> {
+        self.write_state()?;
+        self.state_file.sync()?;
+        confirm_state(&self.disk, &self.state_file, self.state)
     }
 
     fn write_state(&mut self) -> Result<(), Error> {

@@ -1,10 +1,10 @@
-//! Finds files that were deleted, emptied or truncated under an open journal, which would go on writing to them.
+//! Finds files that were deleted, truncated or replaced under an open journal. Writes to them succeed, but the next open would miss them.
 
-use crate::disk::Disk;
+use crate::disk::{Disk, DiskFile};
 use crate::error::Error;
 use crate::load::read_start;
 use crate::names;
-use crate::sector::offset;
+use crate::sector::{Content, SECTOR_BYTES, Sector, SegmentId, offset, stored_checksum};
 use crate::state::State;
 use crate::storage::{Access, Storage};
 
@@ -31,7 +31,13 @@ pub fn missing_file(storage: impl Storage + 'static) -> Result<Option<String>, E
         let is_whole = match disk.open(&name, Access::Read)? {
             Some(file) if file.size()? >= offset(sectors) => match read_start(&file, &state, number) {
                 Err(Error::Damaged { .. }) => false,
-                read => read.map(|_| true)?,
+                Err(error) => return Err(error),
+                Ok(_) => {
+                    // An older copy lacks the end. Other damage is for the reader to report.
+                    let last = sectors.saturating_sub(1);
+                    SegmentId::new(state.journal, number).check(last, &read_sector(&file, last)?)
+                        != Content::Previous
+                }
             },
             Some(_) | None => false,
         };
@@ -41,4 +47,54 @@ pub fn missing_file(storage: impl Storage + 'static) -> Result<Option<String>, E
         }
     }
     Ok(None)
+}
+
+/// Checks that the next open would find the batches that end at these sectors, with these checksums.
+pub(crate) fn confirm_batches(
+    disk: &Disk,
+    number: u32,
+    own: &DiskFile,
+    ends: [(u32, u32); 2],
+) -> Result<(), Error> {
+    confirm(disk, &names::segment(number), own, |file| {
+        for (end, checksum) in ends {
+            if file.size()? < offset(end)
+                || stored_checksum(&read_sector(file, end.saturating_sub(1))?) != checksum
+            {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    })
+}
+
+/// Checks that the next open would find this state.
+pub(crate) fn confirm_state(disk: &Disk, own: &DiskFile, state: State) -> Result<(), Error> {
+    confirm(disk, names::STATE, own, |file| {
+        Ok(State::read(file)? == Some(state))
+    })
+}
+
+fn confirm(
+    disk: &Disk,
+    name: &str,
+    own: &DiskFile,
+    is_current: impl Fn(&DiskFile) -> Result<bool, Error>,
+) -> Result<(), Error> {
+    // A process that has run out of file descriptors must still be able to write.
+    let file = disk
+        .open(name, Access::Read)
+        .unwrap_or_else(|_| Some(own.clone()));
+    match file {
+        Some(file) if is_current(&file)? => Ok(()),
+        Some(_) | None => Err(Error::Replaced {
+            path: disk.path(name),
+        }),
+    }
+}
+
+fn read_sector(file: &DiskFile, position: u32) -> Result<Sector, Error> {
+    let mut sector = [0; SECTOR_BYTES];
+    file.read(offset(position), &mut sector)?;
+    Ok(sector)
 }

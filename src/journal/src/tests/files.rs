@@ -8,7 +8,7 @@ use std::time::SystemTime;
 
 use tempfile::TempDir;
 
-use crate::{Directory, Error, Journal, Reader, Record};
+use crate::{Directory, Error, Journal, Reader, Record, missing_file, names};
 
 const SEGMENT_BYTES: u32 = 64 << 10;
 
@@ -128,4 +128,49 @@ fn read_only_open_changes_nothing() {
     assert!(reader.read(0).map(Result::unwrap).eq((0..50).flat_map(records)));
     drop(reader);
     assert_eq!(listing(directory.path()), before);
+}
+
+fn open_with_a_record(directory: &Path) -> Journal {
+    let mut journal = Journal::create(Directory::new(directory), [1; 16], SEGMENT_BYTES).unwrap();
+    journal.append(records(0), Vec::new).unwrap();
+    journal
+}
+
+#[test]
+fn file_that_is_replaced_by_an_equal_copy_loses_no_acknowledged_record() {
+    for name in [names::segment(1), names::STATE.to_owned()] {
+        let directory = TempDir::new().unwrap();
+        let mut journal = open_with_a_record(directory.path());
+        let [file, copy] = [&name, "copy"].map(|name| directory.path().join(name));
+        fs::copy(&file, &copy).unwrap();
+        fs::rename(copy, file).unwrap();
+        let failure = |key| Some((key, journal.append(records(key), Vec::new).err()?));
+        let (refused, error) = (1..100).find_map(failure).unwrap();
+        assert!(
+            matches!(&error, Error::Replaced { path } if path.ends_with(&name)),
+            "{error}"
+        );
+        drop(journal);
+
+        let journal = Journal::open(Directory::new(directory.path()), SEGMENT_BYTES).unwrap();
+        let found = journal.reader().read(0).map(Result::unwrap);
+        assert!(found.eq((0..refused).flat_map(records)), "{name}");
+    }
+}
+
+#[test]
+fn segment_that_is_overwritten_with_an_older_copy_is_noticed_with_and_without_a_write() {
+    let directory = TempDir::new().unwrap();
+    let mut journal = open_with_a_record(directory.path());
+    let segment = directory.path().join(names::segment(1));
+    let older = fs::read(&segment).unwrap();
+    journal.append(records(1), Vec::new).unwrap();
+    journal.mark_durable().unwrap();
+    let missing = || missing_file(Directory::new(directory.path())).unwrap();
+    assert_eq!(missing(), None);
+
+    fs::write(&segment, older).unwrap();
+    assert_eq!(missing().as_deref(), segment.to_str());
+    let refused = journal.append(records(2), Vec::new);
+    assert!(matches!(refused, Err(Error::Replaced { .. })), "{refused:?}");
 }
