@@ -1,6 +1,10 @@
 //! Registration, heartbeats, lookup and removal of nodes.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use serde_json::{Value, json};
+use zephyrfs_coordinator::jobs::{Expiry, Job as _};
 
 use crate::server::{Server, send};
 
@@ -296,6 +300,29 @@ async fn ids_can_be_words_of_the_api() {
             (nothing.status.as_u16(), &nothing.body["items"]),
             (200, &json!([])),
             "{path}"
+        );
+    }
+    server.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_whose_heartbeat_waits_to_be_recorded_does_not_expire() {
+    // This server has no job that records heartbeats.
+    let server = Server::start().await;
+    server.register_node("alive").await;
+    server.register_node("dead").await;
+    let timeout = Duration::from_millis(10);
+    let engine = Arc::clone(&server.engine);
+    let mut expiry = Expiry::new(engine, Arc::clone(&server.service), timeout);
+    tokio::time::sleep(timeout).await;
+    expiry.run(Duration::ZERO).await.unwrap();
+    tokio::time::sleep(timeout).await;
+    server.post("/api/v1/nodes/alive/heartbeat", json!({})).await;
+    expiry.run(timeout).await.unwrap();
+    for (node, status) in [("alive", "active"), ("dead", "inactive")] {
+        assert_eq!(
+            server.get(&format!("/api/v1/nodes/{node}")).await.body["status"],
+            status
         );
     }
     server.end().await;

@@ -77,6 +77,16 @@ impl Service {
         Ok(())
     }
 
+    /// Records the pending heartbeats of these nodes now. The flusher may be stuck in a slow write.
+    pub(crate) async fn record_pending_of(&self, nodes: &[NodeId]) -> Result<(), ServiceError> {
+        let pending = |node: &NodeId| Some((node.clone(), self.pending_beats.of(node)?));
+        let batch: Vec<_> = nodes.iter().filter_map(pending).collect();
+        if !batch.is_empty() {
+            self.record_heartbeats(&batch, RECORD_TIMEOUT).await?;
+        }
+        Ok(())
+    }
+
     /// Records heartbeats. Returns the later ones of nodes that sent contradicting ones.
     async fn record_batch(
         &self,

@@ -49,6 +49,8 @@ impl Job for Expiry {
         let silent_since = self.silence.check(now, led_for.into());
         let due = self.engine.due_nodes(silent_since, now).await?;
         for page in due.chunks(PAGE) {
+            // A node is not silent just because its heartbeat waits here.
+            self.service.record_pending_of(page).await?;
             let command = Command::ExpireNodes(ExpireNodes {
                 nodes: page.to_vec(),
                 silent_since,
