@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use rand::RngExt as _;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use zephyrfs_api::auth::{AuthMode, Gate, TrustedProxies};
 use zephyrfs_api::grpc;
 use zephyrfs_api::health::{HealthChecks, Lifecycle, Watchdog};
 use zephyrfs_api::metrics::Metrics;
@@ -25,6 +26,7 @@ use super::network::{Network, Process};
 pub(super) struct Cluster {
     name: &'static str,
     pub(super) policy: Policy,
+    pub(super) auth: AuthMode,
     pub(super) shared: Arc<Mutex<Shared>>,
     pub(super) replicas: Vec<Process>,
     network: Arc<Network>,
@@ -40,6 +42,7 @@ impl Cluster {
         Self {
             name,
             policy,
+            auth: AuthMode::Off,
             shared: Arc::new(Mutex::new(shared)),
             replicas: Vec::new(),
             network: Arc::clone(network),
@@ -84,8 +87,21 @@ impl Cluster {
             metrics.commands(),
         ));
         let checks = HealthChecks::new(Lifecycle::starting(&[]), Watchdog::begin());
-        let rest = Rest::new(Arc::clone(&service), checks, metrics, RestOptions::default()).unwrap();
-        let grpc = grpc::in_process(&service, &grpc::Options::default()).unwrap();
+        let gate = Gate::new(self.auth, TrustedProxies::default(), None, None);
+        gate.read_tokens_from(Arc::clone(&service));
+        let options = RestOptions {
+            gate: gate.clone(),
+            ..RestOptions::default()
+        };
+        let rest = Rest::new(Arc::clone(&service), checks, metrics, options).unwrap();
+        let grpc = grpc::in_process(
+            &service,
+            &grpc::Options {
+                gate,
+                ..grpc::Options::default()
+            },
+        )
+        .unwrap();
         let routes = Router::new()
             .route_service(
                 "/zephyrfs.coordinator.CoordinatorService/{method}",

@@ -7,6 +7,7 @@ use std::time::Duration;
 use axum::Router;
 use futures::future::BoxFuture;
 use futures::{StreamExt as _, stream};
+use http::header::AUTHORIZATION;
 use http::{Request, Response};
 use http_body_util::{BodyExt as _, BodyStream, Full, StreamBody};
 use parking_lot::Mutex;
@@ -27,6 +28,8 @@ pub(super) struct Network {
     hosts: Mutex<BTreeMap<String, (Router, CancellationToken)>>,
     /// Faults in progress with their hosts. The host is empty for those of all messages.
     faults: Mutex<BTreeSet<(Kind, String)>>,
+    /// The tokens that hosts send to coordinators.
+    pub(super) tokens: Mutex<BTreeMap<String, String>>,
 }
 
 /// A running program. Dropping it kills the program.
@@ -48,6 +51,7 @@ impl Network {
             random,
             hosts: Mutex::default(),
             faults: Mutex::default(),
+            tokens: Mutex::default(),
         })
     }
 
@@ -208,7 +212,13 @@ impl Transport for Link {
             while link.network.has(Kind::Pause, &link.from) {
                 link.network.sleep_up_to(4_000).await;
             }
-            let ((head, body), gone) = (request.into_parts(), CancellationToken::new());
+            let ((mut head, body), gone) = (request.into_parts(), CancellationToken::new());
+            if let Some(token) = link.network.tokens.lock().get(&link.from)
+                && !head.uri.path().starts_with("/chunks/")
+            {
+                head.headers
+                    .insert(AUTHORIZATION, format!("Bearer {token}").parse().unwrap());
+            }
             let _waiting = gone.clone().drop_guard();
             let body = if head.uri.path().ends_with("/ReportInventory") {
                 link.clone().stream(body, gone)

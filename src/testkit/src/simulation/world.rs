@@ -5,10 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use http_body_util::BodyExt as _;
 use rand::RngExt as _;
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::time::sleep;
 use tracing::Instrument as _;
+use zephyrfs_api::auth::AuthMode;
 use zephyrfs_client::{Client, Files, NodeClient, PutOptions};
 use zephyrfs_core::Envelope;
 use zephyrfs_runtime::Random;
@@ -96,6 +98,48 @@ impl Simulation {
     /// Lets the replicas report that they have different rows, or ends that.
     pub fn set_disputed(&self, is_disputed: bool) {
         self.cluster.shared.lock().is_disputed = is_disputed;
+    }
+
+    /// Sends one request to the REST API, with the token of a host. Returns the status and the body.
+    pub async fn send(&self, from: &str, method: &str, path: &str, body: &Value) -> (u16, Value) {
+        let request = http::Request::builder()
+            .method(method)
+            .uri(format!("{}/api/v1{path}", self.cluster.urls()[0]))
+            .header(http::header::CONTENT_TYPE, "application/json")
+            .body(tonic::body::Body::new(body.to_string()));
+        let (head, body) = self
+            .network
+            .link(from)
+            .send(request.unwrap())
+            .await
+            .unwrap()
+            .into_parts();
+        let body = body.collect().await.unwrap().to_bytes();
+        (head.status.as_u16(), serde_json::from_slice(&body).unwrap())
+    }
+
+    /// Gives a token to each node, to the client and the operator, and to one more client with a prefix. Then enforces permissions.
+    pub async fn protect(&mut self, limited: &str, prefix: &str) {
+        let users = [
+            json!({"name": OPERATOR, "role": "operator"}),
+            json!({"name": "client", "role": "client"}),
+            json!({"name": limited, "role": "client", "prefixes": [prefix]}),
+        ];
+        let nodes = self
+            .nodes
+            .iter()
+            .map(|node| json!({"name": node.id, "role": "node", "node_id": node.id}));
+        for user in nodes.chain(users) {
+            let (_, created) = self.send(OPERATOR, "POST", "/tokens", &user).await;
+            let [host, token] =
+                [&user["name"], &created["token"]].map(|text| text.as_str().unwrap().to_owned());
+            self.network.tokens.lock().insert(host, token);
+        }
+        self.with_stopped_cluster(|world| {
+            world.cluster.auth = AuthMode::Enforce;
+            world.cluster.policy.legacy_node_access = false;
+        })
+        .await;
     }
 
     fn add_empty(&mut self, origin: Kind) -> usize {

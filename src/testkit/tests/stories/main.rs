@@ -2,6 +2,7 @@
 
 #![cfg(test)]
 
+mod dishonest;
 mod random;
 mod scene;
 mod scripted;
