@@ -1,11 +1,11 @@
 //! TLS of programs that call a coordinator.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{ResolvesClientCert, WantsClientCert};
+use rustls::client::{ResolvesClientCert, WantsClientCert, WebPkiServerVerifier};
 use rustls::crypto::{CryptoProvider, ring, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::sign::CertifiedKey;
@@ -32,19 +32,22 @@ impl ClientFiles {
     /// # Errors
     /// [`TlsError`].
     pub fn config(&self, protocol: &str) -> Result<ClientConfig, TlsError> {
-        let mut roots = RootCertStore::empty();
-        if let Some(path) = &self.ca {
-            for certificate in certificates(path, &read(path)?)? {
-                roots.add(certificate).map_err(|error| TlsError::Certificate {
-                    path: path.clone(),
-                    reason: error.to_string(),
-                })?;
-            }
+        let builder = if let Some(path) = &self.ca {
+            let last = Mutex::new(Authorities::of(path, read(path)?)?);
+            let current = CurrentAuthorities {
+                path: path.clone(),
+                last,
+            };
+            builder()?
+                .dangerous()
+                .with_custom_certificate_verifier(Arc::new(ServerVerifier::new(Some(current))))
         } else {
+            let mut roots = RootCertStore::empty();
             // Some systems have certificates that cannot be used. The others suffice.
             roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        }
-        let mut config = self.identify(builder()?.with_root_certificates(roots))?;
+            builder()?.with_root_certificates(roots)
+        };
+        let mut config = self.identify(builder)?;
         config.alpn_protocols = vec![protocol.as_bytes().to_owned()];
         Ok(config)
     }
@@ -109,25 +112,92 @@ fn builder() -> Result<ConfigBuilder<ClientConfig, WantsVerifier>, TlsError> {
 /// # Errors
 /// [`TlsError::Setup`].
 pub fn unverified() -> Result<ClientConfig, TlsError> {
-    let verifier = Arc::new(AnyServer(ring::default_provider()));
+    let verifier = Arc::new(ServerVerifier::new(None));
     let builder = builder()?.dangerous().with_custom_certificate_verifier(verifier);
     Ok(builder.with_no_client_auth())
 }
 
-/// Trusts every server.
+/// The authorities that are in a file at the time of a handshake.
 #[derive(Debug)]
-struct AnyServer(CryptoProvider);
+struct CurrentAuthorities {
+    path: PathBuf,
+    last: Mutex<Authorities>,
+}
 
-impl ServerCertVerifier for AnyServer {
+#[derive(Debug)]
+struct Authorities {
+    content: Vec<u8>,
+    verifier: Arc<WebPkiServerVerifier>,
+}
+
+impl Authorities {
+    fn of(path: &Path, content: Vec<u8>) -> Result<Self, TlsError> {
+        let invalid = |reason: String| TlsError::Certificate {
+            path: path.to_owned(),
+            reason,
+        };
+        let mut roots = RootCertStore::empty();
+        for certificate in certificates(path, &content)? {
+            roots
+                .add(certificate)
+                .map_err(|error| invalid(error.to_string()))?;
+        }
+        let verifier =
+            WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::new(ring::default_provider()));
+        let verifier = verifier.build().map_err(|error| invalid(error.to_string()))?;
+        Ok(Self { content, verifier })
+    }
+}
+
+impl CurrentAuthorities {
+    fn verifier(&self) -> Arc<WebPkiServerVerifier> {
+        let mut last = self.last.lock();
+        let reloaded = read(&self.path).and_then(|content| {
+            if content != last.content {
+                *last = Authorities::of(&self.path, content)?;
+            }
+            Ok(())
+        });
+        if let Err(error) = reloaded {
+            tracing::debug!(%error, "The previous authorities stay in use");
+        }
+        Arc::clone(&last.verifier)
+    }
+}
+
+#[derive(Debug)]
+struct ServerVerifier {
+    /// `None` trusts every server.
+    authorities: Option<CurrentAuthorities>,
+    provider: CryptoProvider,
+}
+
+impl ServerVerifier {
+    fn new(authorities: Option<CurrentAuthorities>) -> Self {
+        Self {
+            authorities,
+            provider: ring::default_provider(),
+        }
+    }
+}
+
+impl ServerCertVerifier for ServerVerifier {
     fn verify_server_cert(
         &self,
-        _: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        _: UnixTime,
+        certificate: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        ocsp: &[u8],
+        now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        Ok(ServerCertVerified::assertion())
+        match &self.authorities {
+            Some(authorities) => {
+                authorities
+                    .verifier()
+                    .verify_server_cert(certificate, others, name, ocsp, now)
+            }
+            None => Ok(ServerCertVerified::assertion()),
+        }
     }
 
     fn verify_tls12_signature(
@@ -136,7 +206,7 @@ impl ServerCertVerifier for AnyServer {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        let algorithms = &self.0.signature_verification_algorithms;
+        let algorithms = &self.provider.signature_verification_algorithms;
         verify_tls12_signature(message, certificate, signed, algorithms)
     }
 
@@ -146,11 +216,13 @@ impl ServerCertVerifier for AnyServer {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        let algorithms = &self.0.signature_verification_algorithms;
+        let algorithms = &self.provider.signature_verification_algorithms;
         verify_tls13_signature(message, certificate, signed, algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.signature_verification_algorithms.supported_schemes()
+        self.provider
+            .signature_verification_algorithms
+            .supported_schemes()
     }
 }

@@ -11,8 +11,8 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::{
-    Acceptor, Authority, Certificates, Connector, Failures, Issued, NewFiles, PeerStream, Port, Request,
-    TlsError, TlsFiles, Token, Usage,
+    Acceptor, Authority, Certificates, ClientFiles, Connector, Failures, Issued, NewFiles, PeerStream, Port,
+    Request, TlsError, TlsFiles, Token, Usage,
 };
 
 const DAY: Duration = Duration::from_hours(24);
@@ -145,6 +145,36 @@ async fn replicas_identify_each_other() {
     let (received, reply) = exchange(&server, &client, "other").await;
     assert!(received.is_err());
     assert!(reply.unwrap_err().to_string().contains("not valid for name"));
+}
+
+#[tokio::test]
+async fn client_trusts_the_authorities_that_are_in_its_file_now() {
+    let (files, other) = (Files::new("replica"), Files::new("replica"));
+    let own = files.colleague("replica");
+    let TlsFiles {
+        certificate, key, ca, ..
+    } = own.names();
+    let config = ClientFiles {
+        ca,
+        identity: Some((certificate, key)),
+    }
+    .config("h2")
+    .unwrap();
+    let client = Connector::for_client(config);
+    // A file that is half written changes nothing.
+    for (authorities, is_trusted) in [
+        (&*other.ca.certificate, false),
+        (&files.ca.certificate, true),
+        ("-----BEGIN", true),
+    ] {
+        own.write("ca.crt", authorities);
+        let server = Acceptor::encrypted(Port::Peers, files.load(), false);
+        assert_eq!(
+            exchange(&server, &client, "localhost").await.1.is_ok(),
+            is_trusted,
+            "{authorities}"
+        );
+    }
 }
 
 #[tokio::test]
