@@ -17,6 +17,8 @@ const REQUEST_TIMEOUT: HeaderName = HeaderName::from_static("request-timeout");
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 /// Error of the HTTP library if the response is HTTP/2, which the gRPC port speaks.
 const NOT_HTTP_1: &str = "invalid HTTP version";
+/// Error of the TLS library if the server refuses a revoked certificate.
+pub(crate) const REVOKED: &str = "alert: CertificateRevoked";
 const GRPC_PORT: &str = "this is the gRPC port; the REST API has port 8090 by default";
 /// Protects against endless responses. The description of a file with a million chunks fits.
 const MAX_BODY_BYTES: usize = 512 << 20;

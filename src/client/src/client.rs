@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep};
 use zephyrfs_tls::{ClientFiles, unverified};
 
 use crate::access::Access;
-use crate::attempt::{AttemptResult, http_client, send_once};
+use crate::attempt::{AttemptResult, REVOKED, http_client, send_once};
 use crate::endpoint::{Endpoint, Endpoints};
 use crate::error::ClientError;
 use crate::request::{Request, RetrySafety};
@@ -254,6 +254,15 @@ impl Exchange<'_> {
                 }
                 None => return Ok(ApiResponse::new(endpoint.to_string(), status, &body)),
             },
+            AttemptResult::NotSent(reason) | AttemptResult::NoResponse(reason)
+                if reason.contains(REVOKED) =>
+            {
+                return Ok(Err(ClientError::Rejected {
+                    status: StatusCode::UNAUTHORIZED,
+                    reason: "the client certificate was revoked; ask an operator for a new one".to_owned(),
+                    url: endpoint.to_string(),
+                }));
+            }
             AttemptResult::NotSent(reason) => (reason, false),
             AttemptResult::OtherService(reason) => {
                 let attempts = format!("{endpoint} ({reason})");

@@ -99,7 +99,7 @@ pub use state::Service;
 pub use stored_chunks::{ChangeReport, RejectedCopies, VerificationReport};
 pub use tasks::TaskDetails;
 pub use tickets::{Permit, Tickets, Verdict};
-pub use tokens::{CreatedToken, TokenDetails, TokenText, is_own_token};
+pub use tokens::{CreatedToken, TokenDetails, TokenText, id_in_token, is_own_token};
 pub use uploads::{BegunUpload, UploadLimits};
 pub use watch::{ChangeDetails, ChangedReplica, CutOff, Watch, WatchItem, Watchers};
 pub use why::{ChunkFacts, NodeFacts, TaskCount, Why, WhyReplica};

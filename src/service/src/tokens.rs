@@ -344,6 +344,11 @@ pub fn is_own_token(token: &str) -> bool {
     token.starts_with(TOKEN_PREFIX)
 }
 
+/// Returns the id of a token that looks like one of the coordinator. It is not secret.
+pub fn id_in_token(token: &str) -> Option<&str> {
+    parse(token).map(|(id, _)| id)
+}
+
 /// Returns the id and the secret of a token.
 fn parse(token: &str) -> Option<(&str, &str)> {
     let (id, secret) = token.strip_prefix(TOKEN_PREFIX)?.split_once('_')?;

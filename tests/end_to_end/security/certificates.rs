@@ -48,6 +48,8 @@ async fn revoked_certificate_loses_its_connections_and_its_tickets() {
         .await
         .unwrap_err();
     assert!(format!("{refused:?}").contains("Revoked"), "{refused:?}");
+    let listed = network.run("client", &["file", "list"]).await;
+    assert!(listed.stderr.contains("certificate was revoked"), "{listed:?}");
     network.authority.issue("client", "client");
     assert_eq!(
         network.get("client", "/nodes").await.0,

@@ -194,6 +194,12 @@ async fn command_line_creates_uses_and_revokes_tokens() {
     );
     assert_eq!(run(&["token", "revoke", id], &operator).await.code, Some(0));
     assert_eq!(run(&["file", "list"], &user).await.code, Some(2));
+    zephyrfs_tests::until("the audit log names the revoked token", async || {
+        let names_it =
+            |line: &serde_json::Value| line["result"] == "denied" && line["detail"].to_string().contains(id);
+        node.events("Audit").iter().any(names_it).then_some(())
+    })
+    .await;
     assert_eq!(node.stop().await, Some(0));
 }
 

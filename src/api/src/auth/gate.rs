@@ -325,4 +325,9 @@ impl Denied {
     pub(crate) fn invalid_token() -> Self {
         Self::InvalidToken("is invalid, expired or revoked".to_owned())
     }
+
+    /// Returns the same with the id of the token, so that the audit log shows which one is still in use.
+    pub(super) fn invalid_token_with(id: &str) -> Self {
+        Self::InvalidToken(format!("is invalid, expired or revoked (id {id})"))
+    }
 }

@@ -9,7 +9,7 @@ use axum::http::HeaderMap;
 use axum::http::header::AUTHORIZATION;
 use parking_lot::{Mutex, MutexGuard};
 use zephyrfs_runtime::clock;
-use zephyrfs_service::{Identity, Service, is_own_token};
+use zephyrfs_service::{Identity, Service, id_in_token, is_own_token};
 use zephyrfs_tls::{Failures, Role};
 
 use super::gate::Denied;
@@ -136,7 +136,9 @@ impl Tokens {
         let holder = match (&self.provider, self.service.get()) {
             (Some(provider), _) if !is_own_token(token) => provider.holder_of(token).await,
             (_, Some(service)) => match service.holder_of(token).await {
-                Ok(holder) => holder.ok_or_else(Denied::invalid_token),
+                Ok(holder) => holder.ok_or_else(|| {
+                    id_in_token(token).map_or_else(Denied::invalid_token, Denied::invalid_token_with)
+                }),
                 Err(error) => {
                     tracing::debug!(%error, "Cannot check a token");
                     Err(Denied::Unavailable)
