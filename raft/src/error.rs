@@ -177,7 +177,8 @@ pub enum StoreError {
     /// The log and the state in the data directory belong to different replicas.
     #[error(
         "{state} and the Raft log beside it belong to different replicas, or one of them is missing or empty; restore the missing one, \
-         or move the whole data directory away so that this replica rejoins; if an import was interrupted, run it again"
+         or move the whole data directory away so that this replica rejoins; if an import was interrupted, run it again; \
+         if only the state is left, `coordinator export --without-log` saves it"
     )]
     Mismatched {
         /// Path of the log.

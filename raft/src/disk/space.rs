@@ -54,6 +54,14 @@ impl DiskSpace {
         })
     }
 
+    /// Describes what is left, for messages.
+    pub(crate) fn left(&self) -> String {
+        match self.available {
+            0 => "no blocks or no inodes".to_owned(),
+            bytes => format!("{} MiB", bytes >> 20),
+        }
+    }
+
     /// Returns true if files can be registered.
     pub const fn has_room(&self) -> bool {
         self.available >= self.reserve

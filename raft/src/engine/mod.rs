@@ -147,9 +147,9 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         } else {
             return self.snapshot_failure();
         };
+        let left = space.left();
         Some(format!(
-            "the disk of this replica has no space for {needed} ({} MiB left); free or add space",
-            space.available >> 20
+            "the disk of this replica has no space for {needed} ({left} left); free or add space"
         ))
     }
 

@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::{Mutex, MutexGuard};
 use rand::rngs::SmallRng;
@@ -29,6 +29,7 @@ pub(super) struct SimulatedDisk {
     /// Versions of the directory since its last sync; the last one is current.
     names: Arc<Mutex<Vec<Names>>>,
     supply: Arc<PowerSupply>,
+    refuses_snapshots: Arc<AtomicBool>,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -176,6 +177,11 @@ impl SimulatedDisk {
         self.supply.available.store(bytes, Ordering::Relaxed);
     }
 
+    /// Lets the creation of the file for a snapshot fail, or ends that.
+    pub(super) fn refuse_snapshots(&self, refuses: bool) {
+        self.refuses_snapshots.store(refuses, Ordering::Relaxed);
+    }
+
     fn log_directory(&self) -> SimulatedDirectory {
         self.journal(JournalKind::Log).unwrap().unwrap()
     }
@@ -186,6 +192,13 @@ impl Disk for SimulatedDisk {
     type Directory = SimulatedDirectory;
 
     fn open(&self, kind: DatabaseKind) -> Result<SimulatedBackend, StoreError> {
+        if kind == DatabaseKind::Incoming && self.refuses_snapshots.load(Ordering::Relaxed) {
+            return Err(StoreError::File {
+                doing: "create",
+                path: "the snapshot".to_owned(),
+                source: io::ErrorKind::PermissionDenied.into(),
+            });
+        }
         let known = self
             .names()
             .last()

@@ -187,6 +187,11 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
                         "{name} does not answer; start it first, or choose another replica"
                     )));
                 }
+                if !next.can_commit() {
+                    return Err(refused(format!(
+                        "{name} cannot store new entries; free space there, or choose another replica (coordinator cluster status)"
+                    )));
+                }
                 next.clone()
             }
             None => self.most_up_to_date(members).ok_or_else(|| {

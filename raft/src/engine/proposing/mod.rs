@@ -240,8 +240,8 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         }
         Err(EngineError::Overloaded {
             reason: format!(
-                "the disk of the leader is nearly full ({} MiB left), so nothing was changed; free or add space",
-                space.available >> 20
+                "the disk of the leader is nearly full ({} left), so nothing was changed; free or add space",
+                space.left()
             ),
         })
     }

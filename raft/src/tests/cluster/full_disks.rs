@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use zephyrfs_core::engine::ClusterChange;
 use zephyrfs_core::{Command, Engine as _, Proposal};
 use zephyrfs_proto::peer::Compaction;
 
 use super::each_seed;
-use super::membership::{assert_equal_rows, follower, write_everywhere};
+use super::membership::{assert_equal_rows, change, follower, write_everywhere};
 use super::simulation::Simulation;
 use super::workload::register_nodes;
 use crate::disk::{DatabaseKind, Disk as _};
@@ -42,12 +43,46 @@ fn follower_without_space_is_not_ready_and_does_not_count() {
         for name in sim.names() {
             assert_eq!(sim.status(&name).failure_tolerance, 0, "{name}");
         }
+        let transfer = ClusterChange::TransferLeader {
+            to: Some(full.clone()),
+        };
+        let refused = change(&sim, &leader, transfer).await.unwrap_err();
+        assert!(
+            refused.to_string().contains("cannot store new entries"),
+            "{refused}"
+        );
         sim.engine(&full).disk.set_available(1 << 30);
         sim.wait_ready(LONG).await;
         sim.wait_until("it counts again", LONG, |sim| {
             sim.status(&leader).failure_tolerance == 1
         })
         .await;
+        assert_equal_rows(&sim).await;
+    });
+}
+
+#[test]
+fn follower_that_cannot_write_its_snapshot_says_so_and_does_not_count() {
+    each_seed(0..1, |seed| async move {
+        let mut sim = Simulation::new(seed, 3);
+        (sim.timing.snapshot_every, sim.timing.keep_entries) = (5, 1);
+        sim.start_all().await;
+        let leader = sim.wait_ready(LONG).await;
+        register_nodes(&sim).await;
+        let broken = follower(&sim, &leader);
+        sim.stop(&broken).await;
+        for round in 0..10 {
+            write_everywhere(&sim, round).await;
+            sim.advance(Duration::from_millis(300)).await;
+        }
+        sim.disk(&broken).refuse_snapshots(true);
+        sim.start(&broken).await;
+        sim.advance(Duration::from_secs(5)).await;
+        let reason = sim.status(&broken).not_ready.unwrap();
+        assert!(reason.contains("cannot write the snapshot"), "{reason}");
+        assert_eq!(sim.status(&leader).failure_tolerance, 0);
+        sim.engine(&broken).disk.refuse_snapshots(false);
+        sim.wait_ready(LONG).await;
         assert_equal_rows(&sim).await;
     });
 }

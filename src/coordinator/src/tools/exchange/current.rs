@@ -67,7 +67,7 @@ impl CurrentData {
         let (part, lost) = if with_log {
             ("log", "")
         } else {
-            ("state", "; later writes are missing")
+            ("state", "; after a crash, later writes are missing")
         };
         let others = match replica.others() {
             [] => String::new(),
