@@ -18,7 +18,7 @@ const STEPS: usize = 480;
 
 #[test]
 fn random_stories_with_dishonest_senders_harm_no_file_of_others() {
-    let count = std::env::var("SEEDS").map_or(2, |count| count.parse().unwrap());
+    let count = std::env::var("SIMULATION_SEEDS").map_or(2, |count| count.parse().unwrap());
     for seed in 0..count {
         in_virtual_time(play(seed));
     }
