@@ -93,3 +93,42 @@ async fn watch_ends_at_shutdown_and_resumes_after_restart() {
     }
     assert_eq!(node.stop().await, Some(0));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn old_changes_are_found_behind_many_large_ones() {
+    const FILES: usize = 20;
+    const CHUNKS: usize = 1_000;
+    let mut node = TestNode::start().await;
+    node.register_nodes(3).await;
+    let mut client = node.grpc().await;
+    for file in 0..FILES {
+        let chunks = (0..CHUNKS).map(|index| wire::ChunkMetadata {
+            chunk_id: format!("{file:0>32}{index:0>32}"),
+            hash: "hash".to_owned(),
+            size: 1,
+            index: index.try_into().unwrap(),
+        });
+        let request = wire::RegisterFileRequest {
+            file_id: format!("f{file}"),
+            file_name: "name".to_owned(),
+            file_size: CHUNKS.try_into().unwrap(),
+            file_hash: "hash".to_owned(),
+            chunks: chunks.collect(),
+            ..wire::RegisterFileRequest::default()
+        };
+        assert!(client.register_file(request).await.unwrap().into_inner().success);
+    }
+    let why = node.rest().get("/api/v1/why/node/n1").await.body;
+    assert_eq!(why["events"][0]["node_id"], "n1", "{why}");
+
+    let mut stream = client.watch(after(0)).await.unwrap().into_inner();
+    let mut files = Vec::new();
+    while files.len() < FILES {
+        let event = tokio::time::timeout(EVENT_TIMEOUT, stream.next()).await.unwrap();
+        let event = event.unwrap().unwrap();
+        files.extend((event.kind == "file").then_some(event.file_id));
+    }
+    assert!(files.into_iter().eq((0..FILES).map(|file| format!("f{file}"))));
+    drop((stream, client));
+    assert_eq!(node.stop().await, Some(0));
+}

@@ -19,6 +19,12 @@ use crate::tables::events;
 /// Maximum number of events in a query.
 const QUERY_LIMIT: i64 = 1_000;
 
+/// Maximum size of the events in a query for the cache, without the last one.
+const QUERY_BYTES: usize = 1 << 20;
+
+/// Typical size of a stored change.
+const CHANGE_BYTES: usize = 64;
+
 /// Result of a query.
 struct FetchedEvents {
     groups: Vec<Arc<EventGroup>>,
@@ -91,7 +97,7 @@ impl PostgresEngine {
         }
         while cache.through < last_sequence {
             let from = cache.through;
-            let read = self.select(from, last_sequence).await?;
+            let read = self.select(from, last_sequence, QUERY_BYTES).await?;
             if from < read.deleted_through {
                 cache.restart(read.deleted_through.max(after.get()));
                 continue;
@@ -116,7 +122,9 @@ impl PostgresEngine {
         limit: usize,
         last_sequence: u64,
     ) -> Result<Events, EventsError> {
-        let read = self.select(after.get(), last_sequence).await?;
+        // What exceeds the limit would be decoded again by the next read.
+        let bytes = limit.saturating_mul(CHANGE_BYTES).clamp(1, QUERY_BYTES);
+        let read = self.select(after.get(), last_sequence, bytes).await?;
         if after.get() < read.deleted_through {
             return Err(EventsError::TooOld {
                 oldest: AppliedIndex::new(read.deleted_through),
@@ -125,26 +133,37 @@ impl PostgresEngine {
         Ok(take_groups(read.groups.iter(), limit, read.through))
     }
 
-    async fn select(&self, after: u64, last_sequence: u64) -> Result<FetchedEvents, EngineError> {
+    async fn select(
+        &self,
+        after: u64,
+        last_sequence: u64,
+        bytes: usize,
+    ) -> Result<FetchedEvents, EngineError> {
         let began = Instant::now();
-        let read = self.select_events(after, last_sequence).await;
+        let read = self.select_events(after, last_sequence, bytes).await;
         self.report("events", began, &read);
         read.map_err(not_applied)
     }
 
     /// Reads only up to `last_sequence`: watchers must not see events that the poller has not seen.
-    async fn select_events(&self, after: u64, last_sequence: u64) -> Result<FetchedEvents, StoreError> {
+    async fn select_events(
+        &self,
+        after: u64,
+        last_sequence: u64,
+        bytes: usize,
+    ) -> Result<FetchedEvents, StoreError> {
         let sql = format!(
-            "SELECT least(last_place, $3) AS through, forgotten_place, {} FROM coordinator LEFT JOIN LATERAL \
-             (SELECT * FROM events WHERE place > $1 AND place <= least(last_place, $3) ORDER BY place LIMIT $2) AS events \
-             ON true ORDER BY place",
+            "SELECT least(last_place, $3) AS through, forgotten_place, found, {0} FROM coordinator LEFT JOIN LATERAL ( \
+                 SELECT *, count(*) OVER () AS found, sum(octet_length(changes)) OVER (ORDER BY place) - octet_length(changes) AS earlier_bytes \
+                 FROM (SELECT {0} FROM events WHERE place > $1 AND place <= least(last_place, $3) ORDER BY place LIMIT $2) AS next \
+             ) AS events ON earlier_bytes < $4 ORDER BY place",
             events::COLUMNS
         );
         let mut connection = self.acquire().await?;
         // All watchers wait for this query.
         let selecting = async {
             let rows = query(AssertSqlSafe(sql)).bind(to_bigint(after)).bind(QUERY_LIMIT);
-            let rows = rows.bind(to_bigint(last_sequence));
+            let rows = rows.bind(to_bigint(last_sequence)).bind(to_bigint(bytes as u64));
             Ok(rows.fetch_all(connection.server()?).await?)
         };
         let rows = self.with_timeout(selecting).await;
@@ -155,16 +174,17 @@ impl PostgresEngine {
             through: after,
             deleted_through: 0,
         };
-        let mut last = 0;
+        let (mut last, mut found) = (0, 0);
         for row in &rows {
             read.deleted_through = from_bigint(row.try_get("forgotten_place")?)?;
             last = from_bigint(row.try_get("through")?)?;
             if let Some(sequence) = row.try_get::<Option<i64>, _>("place")? {
+                found = row.try_get("found")?;
                 read.through = from_bigint(sequence)?;
                 read.groups.extend(events::read(row)?.map(Arc::new));
             }
         }
-        if rows.len() < usize::try_from(QUERY_LIMIT).unwrap_or(usize::MAX) {
+        if found < QUERY_LIMIT && found <= to_bigint(rows.len() as u64) {
             read.through = read.through.max(last);
         }
         Ok(read)

@@ -15,6 +15,12 @@ use crate::state::Service;
 /// Maximum number of indexes to search.
 const MAX_INDEXES: u64 = 100_000;
 
+/// Maximum number of changes to search. One index can have thousands.
+const MAX_SEARCHED: usize = 100_000;
+
+/// Indexes in the first step of the search. Each later step has twice as many.
+const FIRST_STEP: u64 = 16;
+
 /// Changes per read.
 const BATCH: usize = 1_000;
 
@@ -41,37 +47,64 @@ impl Service {
     ) -> Result<RecentChanges, ServiceError> {
         let kinds: Vec<String> = kinds.iter().map(|kind| (*kind).to_owned()).collect();
         let filter = Filter::new(&self.limits, &kinds, vec![id.to_owned()])?;
-        let end = self.engine.totals().index;
-        let mut from = AppliedIndex::new(end.get().saturating_sub(MAX_INDEXES));
-        let mut after = from;
-        let mut last = VecDeque::new();
-        while after < end {
-            let Events { groups, through } = match self.engine.events(after, BATCH, Duration::ZERO).await {
-                Ok(events) => events,
-                Err(EventsError::TooOld { oldest }) => {
-                    // Changes were dropped during the search. Discard the findings, so that the result has no gap.
-                    last.clear();
-                    (from, after) = (oldest, oldest);
-                    continue;
+        let end = self.engine.totals().index.get();
+        let mut first = end.saturating_sub(MAX_INDEXES);
+        let (mut after, mut step, mut searched) = (end, FIRST_STEP, 0);
+        let mut changes = VecDeque::new();
+        // Backwards, because it is not known how many indexes the limit allows.
+        while after > first {
+            let from = after.saturating_sub(step).max(first);
+            match self.search(&filter, (from, after), &mut searched).await {
+                Ok(Some(mut earlier)) => {
+                    earlier.append(&mut changes);
+                    keep_last(&mut earlier);
+                    (changes, after, step) = (earlier, from, step * 2);
                 }
-                Err(error @ EventsError::Engine(_)) => return Err(refused(after, error)),
-            };
-            for group in &groups {
-                let wanted = group.changes.iter().filter(|change| filter.passes(change));
-                last.extend(wanted.filter_map(|change| WatchItem::change(group, change, true).details));
-                while last.len() > MAX_CHANGES {
-                    last.pop_front();
-                }
+                Ok(None) => break,
+                Err(EventsError::TooOld { oldest }) => first = oldest.get().max(from + 1),
+                Err(error @ EventsError::Engine(_)) => return Err(refused(AppliedIndex::new(from), error)),
             }
-            if through == after {
-                break;
-            }
-            after = through;
-            tokio::task::yield_now().await;
         }
         Ok(RecentChanges {
-            changes: last.into_iter().map(|details| *details).collect(),
-            after: from,
+            changes: changes.into(),
+            after: AppliedIndex::new(after),
         })
     }
+
+    /// Returns the last wanted changes after one index and up to another; `None` if there are too many to search.
+    async fn search(
+        &self,
+        filter: &Filter,
+        (mut after, end): (u64, u64),
+        searched: &mut usize,
+    ) -> Result<Option<VecDeque<ChangeDetails>>, EventsError> {
+        let mut found = VecDeque::new();
+        while after < end {
+            if *searched > MAX_SEARCHED {
+                return Ok(None);
+            }
+            let Events { groups, through } = self
+                .engine
+                .events(AppliedIndex::new(after), BATCH, Duration::ZERO)
+                .await?;
+            for group in groups.iter().take_while(|group| group.index.get() <= end) {
+                *searched += group.changes.len();
+                let wanted = group.changes.iter().filter(|change| filter.passes(change));
+                found.extend(
+                    wanted.filter_map(|change| Some(*WatchItem::change(group, change, true).details?)),
+                );
+                keep_last(&mut found);
+            }
+            if through.get() == after {
+                break;
+            }
+            after = through.get();
+            tokio::task::yield_now().await;
+        }
+        Ok(Some(found))
+    }
+}
+
+fn keep_last(changes: &mut VecDeque<ChangeDetails>) {
+    changes.drain(..changes.len().saturating_sub(MAX_CHANGES));
 }
