@@ -269,6 +269,14 @@ impl Base {
         self.delayed.bytes() as u64
     }
 
+    /// Like [`Self::rows`], but ignores the delayed changes of a table that would take long to count.
+    pub(crate) fn estimate_rows(&self, table: Table) -> Result<u64, StoreError> {
+        match self.written_rows(table)? {
+            ..50_000 => self.rows(table),
+            written => Ok(written),
+        }
+    }
+
     /// Number of rows in a table. Counts them one by one if some changes are delayed.
     pub(crate) fn rows(&self, table: Table) -> Result<u64, StoreError> {
         if self.delayed.count(table) == 0 {

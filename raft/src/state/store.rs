@@ -179,12 +179,12 @@ impl State {
         dump::rows(&self.tables, &self.registry)
     }
 
-    /// Number of rows per table in the last durable state.
+    /// Number of rows per table in the last durable state; an estimate for large tables.
     pub(crate) fn rows(&self) -> Result<Vec<(&'static str, u64)>, StoreError> {
         let base = self.tables.base();
         Table::ALL
             .into_iter()
-            .map(|table| Ok((table.name(), base.rows(table)?)))
+            .map(|table| Ok((table.name(), base.estimate_rows(table)?)))
             .collect()
     }
 }
