@@ -128,7 +128,7 @@ health:
   # After SIGTERM, /ready fails, but requests and new connections are accepted for this time, so that load balancers notice
   # first (SHUTDOWN_DELAY).
   shutdown_delay: 3s
-  # Memory limit for the warning at 80 % usage. 0 uses the limit of the container.
+  # Memory limit: each API uses an eighth for requests and responses, and a warning is logged at 80 %. 0 uses the limit of the container.
   memory_limit: 0
   # Require TLS on this port too. Probes then need `scheme: HTTPS`.
   tls: false

@@ -9,6 +9,7 @@ pub mod freshness;
 pub mod grpc;
 pub mod health;
 pub mod leader;
+pub mod memory;
 pub mod metrics;
 pub mod records;
 mod request_trace;

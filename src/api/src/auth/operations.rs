@@ -124,8 +124,13 @@ impl Operation {
     }
 
     /// Returns true if a call can last much longer than a token.
-    pub(super) fn is_stream(self) -> bool {
+    pub(crate) fn is_stream(self) -> bool {
         matches!(self.name, "Watch" | "HeartbeatStream" | "ReportInventory")
+    }
+
+    /// Returns true if a call changes nothing.
+    pub(crate) const fn is_read(self) -> bool {
+        matches!(self.permission, Read | ReadAll)
     }
 
     /// Returns all operations.

@@ -25,12 +25,13 @@ use zephyrfs_trace::Trace;
 use super::followed::{Followed, ResponseFuture};
 use super::handlers::Handlers;
 use super::middleware::{
-    BodyMemory, CheckedBody, Deadline, RequestDeadlines, RequestSlot, RequestSlots, RpcSchemas, Stopwatch,
+    CheckedBody, Deadline, RequestDeadlines, RequestMemory, RequestSlot, RequestSlots, RpcSchemas, Stopwatch,
     correct_decoding_errors, inflate,
 };
 use super::status::status;
 use crate::auth::{CheckedToken, Denied, Gate, Lapse, Operation, RESOURCES, RequestToken, UntilLapse};
 use crate::leader::add_leader;
+use crate::memory::BodyMemory;
 use crate::request_trace::start_trace;
 
 /// Metadata key of the leader's address. Errors of unary calls carry it too, because their status is sent in the headers.
@@ -60,7 +61,7 @@ pub(super) struct RequestLimits {
     pub(super) schemas: RpcSchemas,
     /// Maximum number of concurrent requests.
     pub(super) max_requests: usize,
-    /// Maximum total memory of all request bodies, in bytes.
+    /// Memory for all bodies together, in bytes.
     pub(super) max_body_memory: usize,
     /// Maximum size of a message in bytes, without compression.
     pub(super) max_message_size: usize,
@@ -205,9 +206,8 @@ impl Dispatcher {
         trace: Trace,
     ) -> ResponseFuture {
         let client = request.extensions().get::<ClientInfo>();
-        let admitted = self
-            .gate
-            .admit(operation(request.uri().path()), client, request.headers(), token);
+        let operation = operation(request.uri().path());
+        let admitted = self.gate.admit(operation, client, request.headers(), token);
         let admitted = match admitted {
             Ok(admitted) => admitted,
             Err(denied) => return self.reject(denial(&denied)),
@@ -227,7 +227,7 @@ impl Dispatcher {
         };
         request.extensions_mut().insert(deadlines.service);
         request.extensions_mut().insert(deadlines.client);
-        let request_memory = self.body_memory.track_request();
+        let request_memory = RequestMemory::new(&self.body_memory);
         let request = inflate(
             request,
             &request_memory,
@@ -240,6 +240,8 @@ impl Dispatcher {
             request.uri().clone(),
         );
         let (service, timeout) = (Arc::clone(&self.service), self.message_timeout);
+        let is_unary = is_coordinator_path(uri.path()) && !operation.is_stream();
+        let body_memory = is_unary.then(|| self.body_memory.clone());
         let future =
             self.dispatch(request.map(|body| schemas.check(uri, memory.track_body(body), timeout, None)));
         async move {
@@ -248,9 +250,14 @@ impl Dispatcher {
             drop(request_memory);
             stopwatch.stop(&trace, &response);
             admitted.finish(&result_of(&response));
+            let (head, body) = response.into_parts();
+            let body = match body_memory {
+                Some(memory) => slot.hold_message(body, &memory, operation.is_read()),
+                None => Ok(slot.hold_until_sent(until(lapse, body))),
+            };
+            let response = body.map_or_else(Status::into_http, |body| Response::from_parts(head, body));
             // Looked up last: the request may have waited for a new leader.
-            let response = add_leader(response, LEADER, &service);
-            Ok(response.map(|body| slot.hold_until_sent(until(lapse, body))))
+            Ok(add_leader(response, LEADER, &service))
         }
         .boxed()
     }
@@ -270,7 +277,7 @@ impl Dispatcher {
             Ok(None) => {}
             Err(field) => return self.reject(status(ServiceError::Invalid(field))),
         }
-        let request_memory = self.body_memory.track_request();
+        let request_memory = RequestMemory::new(&self.body_memory);
         let messages = request_memory.track_messages();
         let mut request = inflate(
             request,

@@ -60,7 +60,7 @@ pub struct Options {
     /// Maximum time from the first to the last byte of a message, and for a client to read an acknowledgement of a
     /// heartbeat stream. Until then, both use memory that all requests share.
     pub message_timeout: Duration,
-    /// Maximum total memory of all request bodies, in bytes.
+    /// Memory for all requests and responses together, in bytes.
     pub max_body_memory: usize,
     /// Idle time of a connection after which the server sends a ping.
     pub keepalive_interval: Duration,
@@ -85,7 +85,7 @@ impl Default for Options {
             max_requests: 8_192,
             max_heartbeat_streams: 4_096,
             message_timeout: Duration::from_secs(30),
-            max_body_memory: 64 << 20,
+            max_body_memory: crate::memory::DEFAULT_BODY_MEMORY,
             keepalive_interval: Duration::from_secs(30),
             keepalive_timeout: Duration::from_secs(20),
             drain: Duration::from_secs(10),

@@ -14,6 +14,7 @@ mod cors;
 mod dto;
 mod fallback;
 mod foreign_pages;
+mod memory;
 mod openapi;
 mod page;
 mod request;

@@ -19,6 +19,7 @@ use super::access::{RouteAccess, check_access};
 use super::cors::{self, OriginError};
 use super::fallback::{reject_long_targets, unknown_method, unknown_route};
 use super::foreign_pages::{Writers, refuse_foreign_pages};
+use super::memory::count_memory;
 use super::request::{refuse_unsupported_conditions, set_deadline};
 use super::response::add_leader_header;
 use super::routes::{
@@ -26,10 +27,11 @@ use super::routes::{
     tokens, uploads, watch, welcome, why,
 };
 use super::slow::follow_request;
-use super::state::{BodyLimits, RestState};
+use super::state::RestState;
 use super::{openapi, page};
 use crate::auth::Gate;
 use crate::health::HealthChecks;
+use crate::memory::{BodyMemory, DEFAULT_BODY_MEMORY};
 use crate::metrics::{Metrics, count_rest_request};
 
 /// Errors while setting up the REST API.
@@ -65,6 +67,7 @@ impl Rest {
             gate,
             open_addresses,
             max_body_size,
+            max_body_memory,
             request_timeout,
             cors_origins,
         } = options;
@@ -75,7 +78,7 @@ impl Rest {
         let state = RestState {
             service,
             health,
-            bodies: BodyLimits::new(max_body_size),
+            max_body_size,
             request_timeout,
             open_addresses: open_addresses.into(),
             gate: gate.clone(),
@@ -84,6 +87,7 @@ impl Rest {
         let router = router
             .with_state(state.clone())
             .route_layer(map_request(refuse_unsupported_conditions))
+            .layer(from_fn_with_state(BodyMemory::new(max_body_memory), count_memory))
             .layer(from_fn_with_state(access, check_access))
             .merge(openapi::routes(&description)?)
             .merge(page::routes())
@@ -169,6 +173,8 @@ pub struct RestOptions {
     pub open_addresses: Vec<String>,
     /// Maximum size of a request body in bytes.
     pub max_body_size: usize,
+    /// Memory for all large requests and responses together, in bytes.
+    pub max_body_memory: usize,
     /// Maximum time from the head of a request to its response.
     pub request_timeout: Duration,
     /// Origins whose pages may call the API. `["*"]` allows all origins, an empty list none.
@@ -182,6 +188,7 @@ impl Default for RestOptions {
             gate: Gate::open(),
             open_addresses: Vec::new(),
             max_body_size: 4 << 20,
+            max_body_memory: DEFAULT_BODY_MEMORY,
             request_timeout: Duration::from_secs(30),
             cors_origins: vec!["*".to_owned()],
         }

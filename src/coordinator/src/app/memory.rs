@@ -1,8 +1,12 @@
-//! Logs a warning before the memory limit is reached. Operators search for its text, so it must not change.
+//! The memory limit of the process: the share of the APIs, and a warning before it is reached.
 
 use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
+use zephyrfs_api::memory::DEFAULT_BODY_MEMORY;
+
+/// More would only let requests wait longer.
+const MAX_BODY_MEMORY: usize = 1 << 30;
 
 /// Percentage of the limit above which a warning is logged.
 const WARN_PERCENT: u64 = 80;
@@ -13,16 +17,27 @@ const LIMIT_FILES: [&str; 2] = [
     "/sys/fs/cgroup/memory/memory.limit_in_bytes",
 ];
 
-/// Checks the memory usage every `interval` until `stop` is cancelled. The limit is `configured` in bytes, or the limit
-/// of the control group, if any, if `configured` is 0.
-pub(super) async fn watch(configured: u64, interval: Duration, stop: CancellationToken) {
-    let Some(limit) = (if configured > 0 {
+/// Returns `configured`, or the limit of the control group if that is 0, in bytes.
+fn limit(configured: u64) -> Option<u64> {
+    if configured > 0 {
         Some(configured)
     } else {
         group_limit()
-    }) else {
-        return;
-    };
+    }
+}
+
+/// Returns the memory for the bodies of one API, whose largest request has `max_body` bytes.
+pub(super) fn for_bodies(configured: u64, max_body: usize) -> usize {
+    let share = limit(configured).map(|limit| usize::try_from(limit / 8).unwrap_or(usize::MAX));
+    share
+        .unwrap_or(DEFAULT_BODY_MEMORY)
+        .min(MAX_BODY_MEMORY)
+        .max(max_body.saturating_mul(4))
+}
+
+/// Checks the memory usage every `interval` until `stop` is cancelled. Operators search for the text of the warning, so it must not change.
+pub(super) async fn watch(configured: u64, interval: Duration, stop: CancellationToken) {
+    let Some(limit) = limit(configured) else { return };
     let mut ticks = tokio::time::interval(interval);
     let mut warned = false;
     while stop.run_until_cancelled(ticks.tick()).await.is_some() {
@@ -36,10 +51,11 @@ pub(super) async fn watch(configured: u64, interval: Duration, stop: Cancellatio
 }
 
 fn group_limit() -> Option<u64> {
-    // Without a limit, cgroup v1 reports a number that is larger than any memory and never causes a warning.
     LIMIT_FILES
         .iter()
         .find_map(|file| std::fs::read_to_string(file).ok()?.trim().parse().ok())
+        // Without a limit, cgroup v1 reports a number that is larger than any memory.
+        .filter(|limit| *limit < 1 << 60)
 }
 
 #[cfg(not(target_os = "linux"))]

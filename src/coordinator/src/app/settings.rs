@@ -18,6 +18,7 @@ use zephyrfs_tls::{Acceptor, Port};
 
 use super::error::AppError;
 use super::listeners::Listeners;
+use super::memory;
 use super::opened::Observed;
 use super::tls::Tls;
 use crate::config::{self, Config, TlsMode};
@@ -233,6 +234,7 @@ pub(super) fn grpc_options(config: &Config, max_connections: usize, tls: &Tls, g
         gate,
         tls: tls.acceptor(Port::Grpc),
         max_message_size: config.grpc.max_message_size,
+        max_body_memory: memory::for_bodies(config.health.memory_limit, config.grpc.max_message_size),
         reflection: config.grpc.enable_reflection,
         default_deadline: config.limits.request_timeout,
         max_connection_age: config.grpc.max_connection_age,
@@ -255,6 +257,7 @@ pub(super) fn rest_options(
         open_addresses,
         server: server_options(config, "rest", max_connections, tls.acceptor(Port::Http)),
         max_body_size: config.limits.max_body_size,
+        max_body_memory: memory::for_bodies(config.health.memory_limit, config.limits.max_body_size),
         request_timeout: config.limits.request_timeout,
         cors_origins: config.http.cors_origins.clone(),
     }

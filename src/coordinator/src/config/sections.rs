@@ -275,7 +275,7 @@ pub(crate) struct Health {
     pub(crate) listen_address: Option<IpAddr>,
     /// Time for which connections are accepted after SIGTERM.
     pub(crate) shutdown_delay: Duration,
-    /// Memory limit in bytes; a warning is logged above 80 %. 0 uses the limit of the container.
+    /// Memory limit in bytes. 0 uses the limit of the container.
     pub(crate) memory_limit: u64,
     /// Require TLS on this port too.
     pub(crate) tls: bool,

@@ -131,7 +131,7 @@ pub(crate) static SETTINGS: &[Setting] = &[
     Setting::new("health.shutdown_delay", "3s", duration(ms(0), HOUR)).env("SHUTDOWN_DELAY")
         .meaning("after SIGTERM, requests and new connections are accepted for this long while `/ready` fails, so that load balancers notice"),
     Setting::new("health.memory_limit", "0", bytes(0, EIB))
-        .meaning("memory limit in bytes; a warning is logged above 80 %; 0 uses the limit of the container"),
+        .meaning("memory limit in bytes; each API uses an eighth for requests and responses, and a warning is logged above 80 %; 0 uses the limit of the container"),
 
     Setting::new("health.tls", "false", Kind::Boolean)
         .meaning("require TLS for health checks and metrics too; probes then need `scheme: HTTPS`"),

@@ -139,7 +139,7 @@ async fn client_that_reads_no_response_is_disconnected() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stalled_large_bodies_do_not_block_small_requests() {
-    let server = Server::start_with(|settings| settings.rest.max_body_size = 64 << 10).await;
+    let server = Server::start_with(|settings| settings.rest.max_body_memory = 1 << 20).await;
     let mut hanging = Vec::new();
     let body = vec![b' '; (64 << 10) - 1];
     for _ in 0..40 {
@@ -163,6 +163,48 @@ async fn stalled_large_bodies_do_not_block_small_requests() {
     assert_eq!(refused.as_deref(), Some("HTTP/1.1 503"));
     let registered = server.register_node("small").await;
     assert_eq!(registered.status, 200);
+    server.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slow_reader_of_a_large_response_delays_only_other_large_reads() {
+    let server = Server::start_with(|settings| settings.rest.max_body_memory = 4 << 20).await;
+    // With these ids, the response is larger than the buffers of the kernel.
+    for number in 0..3 {
+        server.register_node(&format!("{number:0>250}")).await;
+    }
+    let chunks: Vec<String> = (0..12_000).map(|number| number.to_string()).collect();
+    let chunks: Vec<&str> = chunks.iter().map(String::as_str).collect();
+    assert_eq!(server.register_file("large", &chunks).await.body["success"], true);
+    let mut slow = server.connect().await;
+    slow.write_all(b"GET /api/v1/files/large HTTP/1.1\r\nhost: a\r\n\r\n")
+        .await
+        .unwrap();
+    let mut status = [0; 12];
+    slow.read_exact(&mut status).await.unwrap();
+    assert_eq!(&status, b"HTTP/1.1 200");
+
+    server
+        .get("/api/v1/files/large")
+        .await
+        .assert_error(503, "too many large");
+    assert_eq!(server.get("/api/v1/chunks/1/locations").await.status, 200);
+    assert_eq!(server.register_file("small", &["c"]).await.body["success"], true);
+    drop(slow);
+    let retry = async { while server.get("/api/v1/files/large").await.status != 200 {} };
+    tokio::time::timeout(TIMEOUT, retry).await.unwrap();
+    server.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn oversized_body_is_refused_before_it_is_sent() {
+    let server = Server::start().await;
+    let mut stream = server.connect().await;
+    let head = b"POST /api/v1/files/register HTTP/1.1\r\nhost: a\r\ncontent-length: 1000000000\r\n\r\n";
+    stream.write_all(head).await.unwrap();
+    let response = read_response(&mut stream).await;
+    assert!(response.starts_with("HTTP/1.1 413"), "{response}");
+    drop(stream);
     server.end().await;
 }
 

@@ -1,9 +1,8 @@
-//! Limits the total memory of all request bodies, while they arrive and while they are processed.
+//! Counts the memory of request bodies, while they arrive and while they are processed.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 
 use axum::body::Bytes;
@@ -14,21 +13,11 @@ use tonic::Status;
 use tonic::body::Body;
 use zephyrfs_trace::{Stage, StageTimer};
 
-/// Memory that is available for request bodies.
-#[derive(Clone)]
-pub(in crate::grpc) struct BodyMemory(Arc<AtomicUsize>);
+use crate::memory::{BodyMemory, Exhausted, Reservation};
 
-impl BodyMemory {
-    pub(in crate::grpc) fn new(bytes: usize) -> Self {
-        Self(Arc::new(AtomicUsize::new(bytes)))
-    }
-
-    /// Starts to track the memory of one request.
-    pub(in crate::grpc) fn track_request(&self) -> RequestMemory {
-        RequestMemory(Arc::new(Reservation {
-            available: self.clone(),
-            bytes: AtomicUsize::new(0),
-        }))
+impl From<Exhausted> for Status {
+    fn from(exhausted: Exhausted) -> Self {
+        Self::unavailable(exhausted.to_string())
     }
 }
 
@@ -38,6 +27,10 @@ impl BodyMemory {
 pub(in crate::grpc) struct RequestMemory(Arc<Reservation>);
 
 impl RequestMemory {
+    pub(in crate::grpc) fn new(memory: &BodyMemory) -> Self {
+        Self(Arc::new(memory.reservation()))
+    }
+
     /// Reserves memory for a body as it arrives. The body ends with an error if no memory is available.
     pub(in crate::grpc) const fn track_body(self, body: Body) -> TrackedBody {
         TrackedBody {
@@ -56,27 +49,11 @@ impl RequestMemory {
     }
 
     pub(super) fn reserve(&self, bytes: usize) -> Result<(), Status> {
-        let Reservation {
-            available,
-            bytes: reserved,
-        } = &*self.0;
-        available
-            .0
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |available| {
-                available.checked_sub(bytes)
-            })
-            .map_err(|_| Status::unavailable("too many large requests are in progress; retry later"))?;
-        reserved.fetch_add(bytes, Ordering::Relaxed);
-        Ok(())
+        Ok(self.0.grow(bytes)?)
     }
 
     pub(super) fn release(&self, bytes: usize) {
-        let Reservation {
-            available,
-            bytes: reserved,
-        } = &*self.0;
-        reserved.fetch_sub(bytes, Ordering::Relaxed);
-        available.0.fetch_add(bytes, Ordering::Relaxed);
+        self.0.shrink(bytes);
     }
 }
 
@@ -116,20 +93,6 @@ pub(in crate::grpc) struct MessageMemory {
 impl Drop for MessageMemory {
     fn drop(&mut self) {
         self.request.release(self.bytes);
-    }
-}
-
-/// Memory reserved by one request. Released on drop.
-struct Reservation {
-    available: BodyMemory,
-    bytes: AtomicUsize,
-}
-
-impl Drop for Reservation {
-    fn drop(&mut self) {
-        self.available
-            .0
-            .fetch_add(*self.bytes.get_mut(), Ordering::Relaxed);
     }
 }
 
@@ -178,14 +141,12 @@ impl http_body::Body for TrackedBody {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::Ordering;
-
-    use super::BodyMemory;
+    use super::{BodyMemory, RequestMemory};
 
     #[test]
     fn stream_releases_memory_after_each_message() {
         let memory = BodyMemory::new(10);
-        let stream = memory.track_request();
+        let stream = RequestMemory::new(&memory);
         let messages = stream.track_messages();
         for length in [3, 4] {
             stream.reserve(length).unwrap();
@@ -195,25 +156,26 @@ mod tests {
         stream.reserve(1).unwrap();
         let (first, second) = (messages.next_message(), messages.next_message());
         drop(second);
-        assert_eq!(memory.0.load(Ordering::Relaxed), 6);
+        assert_eq!(memory.used(), 4);
         drop(first);
-        assert_eq!(memory.0.load(Ordering::Relaxed), 9);
+        assert_eq!(memory.used(), 1);
         drop((stream, messages));
-        assert_eq!(memory.0.load(Ordering::Relaxed), 10);
+        assert_eq!(memory.used(), 0);
     }
 
     #[test]
     fn request_releases_its_memory() {
-        let memory = BodyMemory::new(10);
-        let first = memory.track_request();
+        let memory = BodyMemory::new(8);
+        let first = RequestMemory::new(&memory);
         first.reserve(4).unwrap();
         first.reserve(4).unwrap();
-        let second = memory.track_request();
+        let second = RequestMemory::new(&memory);
+        // Small requests may use a quarter more.
         assert_eq!(second.reserve(3).unwrap_err().code(), tonic::Code::Unavailable);
         second.reserve(2).unwrap();
         drop(first);
-        assert_eq!(memory.0.load(Ordering::Relaxed), 8);
+        assert_eq!(memory.used(), 2);
         drop(second);
-        assert_eq!(memory.0.load(Ordering::Relaxed), 10);
+        assert_eq!(memory.used(), 0);
     }
 }

@@ -13,6 +13,6 @@ pub(super) use deadline::{ClientDeadline, Deadline, RequestDeadlines, wait_until
 pub(super) use fields::{CheckedBody, RpcSchemas};
 pub(super) use inflate::inflate;
 pub(super) use malformed::{correct_decoding_errors, decoding_error};
-pub(super) use memory::{BodyMemory, MessageMemory, StreamMemory};
+pub(super) use memory::{MessageMemory, RequestMemory, StreamMemory};
 pub(super) use slots::{RequestSlot, RequestSlots};
 pub(super) use slow::Stopwatch;

@@ -9,20 +9,16 @@ use axum::http::{HeaderMap, StatusCode, header};
 use http_body::Body as _;
 use http_body_util::BodyExt as _;
 use serde::de::DeserializeOwned;
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, timeout_at};
-use zephyrfs_service::Scope;
+use zephyrfs_service::{Scope, ServiceError};
 use zephyrfs_trace::{Stage, StageTimer};
 
 use super::deadline::Deadline;
 use super::json;
+use crate::memory::{Reservation, SMALL_BODY};
 use crate::rest::api_error::ApiError;
 use crate::rest::dto::Object;
-use crate::rest::state::{BodyLimits, RestState};
-
-/// Number of bytes of each body that do not count towards the shared memory limit. So small requests such as heartbeats
-/// succeed regardless of other requests.
-const UNCOUNTED_BYTES: usize = 16 << 10;
+use crate::rest::state::RestState;
 
 /// A JSON object as request body.
 #[derive(Debug)]
@@ -62,12 +58,15 @@ async fn read<T: DeserializeOwned>(request: Request, state: &RestState) -> Resul
     let (parts, body) = request.into_parts();
     let Deadline(deadline) = Deadline::of(&parts, state);
     let announced = body.size_hint().exact().unwrap_or(0);
-    if parts.headers.contains_key(header::EXPECT) && announced > state.bodies.max_size as u64 {
-        // The client waits for `100 Continue`, so it does not have to send a body that is rejected.
-        return Err(too_large(state.bodies.max_size));
+    if announced > state.max_body_size as u64 {
+        return Err(too_large(state.max_body_size));
     }
+    let reservation = parts
+        .extensions
+        .get::<Arc<Reservation>>()
+        .ok_or(ServiceError::Internal)?;
     let receiving = StageTimer::start(Stage::RequestBody);
-    let (bytes, permit) = read_all(body, &state.bodies, deadline.into()).await?;
+    let bytes = read_all(body, state.max_body_size, reservation, deadline.into()).await?;
     drop(receiving);
     if bytes.is_empty() {
         return Ok(None);
@@ -79,44 +78,35 @@ async fn read<T: DeserializeOwned>(request: Request, state: &RestState) -> Resul
             String::from_utf8_lossy(&bytes[..bytes.len().min(MAX_DESCRIBED)])
         ));
     }
-    let value = json::read(&bytes);
-    drop(permit);
-    value.map(Some)
+    json::read(&bytes).map(Some)
 }
 
-/// Reads a whole body. The permit holds its part of the shared memory.
 async fn read_all(
     body: Body,
-    limits: &BodyLimits,
+    max_size: usize,
+    reservation: &Reservation,
     deadline: Instant,
-) -> Result<(Bytes, Option<OwnedSemaphorePermit>), ApiError> {
+) -> Result<Bytes, ApiError> {
     let mut body = pin!(body);
     let mut bytes = Vec::new();
-    let mut permit: Option<OwnedSemaphorePermit> = None;
+    let mut reserved = 0;
     loop {
         let frame = match timeout_at(deadline, body.frame()).await {
             Err(_) => return Err(too_slow()),
-            Ok(None) => return Ok((bytes.into(), permit)),
+            Ok(None) => return Ok(bytes.into()),
             Ok(Some(Err(error))) => return Err(ApiError::invalid(format!("body: ends early: {error}"))),
             Ok(Some(Ok(frame))) => frame,
         };
         // Ignore trailers.
         let Ok(data) = frame.into_data() else { continue };
         let length = bytes.len() + data.len();
-        if length > limits.max_size {
-            return Err(too_large(limits.max_size));
+        if length > max_size {
+            return Err(too_large(max_size));
         }
-        let held = permit.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
-        let missing = length.saturating_sub(UNCOUNTED_BYTES).saturating_sub(held);
-        if missing > 0 {
-            let more = u32::try_from(missing)
-                .ok()
-                .and_then(|missing| Arc::clone(&limits.budget).try_acquire_many_owned(missing).ok())
-                .ok_or_else(overloaded)?;
-            match &mut permit {
-                Some(permit) => permit.merge(more),
-                None => permit = Some(more),
-            }
+        // Small requests, such as heartbeats, succeed regardless of others.
+        if length > SMALL_BODY {
+            reservation.grow(length - reserved)?;
+            reserved = length;
         }
         bytes.extend_from_slice(&data);
     }
@@ -164,9 +154,4 @@ fn too_large(max: usize) -> ApiError {
 fn too_slow() -> ApiError {
     let details = "the body did not arrive in time (limits.request_timeout)";
     ApiError::new(StatusCode::REQUEST_TIMEOUT, "request timeout", details)
-}
-
-fn overloaded() -> ApiError {
-    let details = "too many large requests are in progress; nothing was changed, retry later";
-    ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "overloaded", details)
 }

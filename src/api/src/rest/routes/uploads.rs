@@ -54,7 +54,7 @@ async fn limits(
     respond(
         state.service.upload_limits(id.unwrap_or_default(), context).await,
         |mut limits| {
-            limits.max_chunks = limits.max_chunks.min(state.bodies.max_size / CHUNK_BYTES);
+            limits.max_chunks = limits.max_chunks.min(state.max_body_size / CHUNK_BYTES);
             UploadLimits::success(limits)
         },
     )

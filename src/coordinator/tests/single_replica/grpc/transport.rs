@@ -8,6 +8,7 @@ use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpStream;
 use tonic::codec::CompressionEncoding;
 use tonic::codegen::http::uri::PathAndQuery;
+use tonic::transport::Endpoint;
 use tonic::{Code, Request, Status};
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
@@ -92,6 +93,52 @@ async fn request_bodies_respect_the_memory_limit() {
         };
         assert!(replica.client().get_file_info(info).await.is_ok());
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slow_reader_of_a_large_response_delays_only_other_large_reads() {
+    let replica = GrpcReplica::start_with(|options| options.max_body_memory = 1 << 20).await;
+    let mut client = replica.client();
+    for number in 0..3 {
+        client
+            .register_node(registration(&format!("{number:0>250}")))
+            .await
+            .unwrap();
+    }
+    let chunks = (0..1_000).map(|index| chunk(&index.to_string(), index)).collect();
+    client.register_file(file("large", chunks)).await.unwrap();
+    let info = |id: &str| wire::GetFileInfoRequest {
+        file_id: id.to_owned(),
+    };
+
+    // As a stream, the response is not read until the caller asks for it.
+    let narrow = Endpoint::from_shared(format!("http://{}", replica.address))
+        .unwrap()
+        .initial_stream_window_size(1_000);
+    let mut slow = tonic::client::Grpc::new(narrow.connect().await.unwrap());
+    slow.ready().await.unwrap();
+    let (path, codec) = (
+        PathAndQuery::from_static(GET_FILE_INFO),
+        ProstCodec::<_, wire::GetFileInfoResponse>::default(),
+    );
+    let mut unread = slow
+        .server_streaming(Request::new(info("large")), path, codec)
+        .await
+        .unwrap()
+        .into_inner();
+
+    let refused = client.get_file_info(info("large")).await.unwrap_err();
+    assert_eq!(refused.code(), Code::Unavailable, "{refused}");
+    client
+        .register_file(file("small", vec![chunk("c", 0)]))
+        .await
+        .unwrap();
+    client.get_file_info(info("small")).await.unwrap();
+    assert!(unread.message().await.unwrap().unwrap().success);
+    let retry = async { while client.get_file_info(info("large")).await.is_err() {} };
+    tokio::time::timeout(Duration::from_secs(60), retry)
+        .await
+        .unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

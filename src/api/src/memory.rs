@@ -1,0 +1,145 @@
+//! The memory for the bodies of requests and responses of one API.
+//!
+//! As it fills, large reads are refused first, then large requests, and small ones last. So slow readers stop neither writes nor heartbeats.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use axum::body::Bytes;
+
+/// Memory of an API unless the process has a limit: an eighth of the limit in our manifests.
+pub const DEFAULT_BODY_MEMORY: usize = 64 << 20;
+
+/// Bodies up to this size are small, like heartbeats and lookups.
+pub(crate) const SMALL_BODY: usize = 16 << 10;
+
+/// There is no memory for a body now.
+#[derive(Debug, thiserror::Error)]
+#[error("too many large requests or responses are in progress; nothing was changed, retry later")]
+pub(crate) struct Exhausted;
+
+/// Clones share the memory.
+#[derive(Debug, Clone)]
+pub(crate) struct BodyMemory {
+    limit: usize,
+    used: Arc<AtomicUsize>,
+}
+
+impl BodyMemory {
+    pub(crate) fn new(limit: usize) -> Self {
+        Self {
+            limit,
+            used: Arc::default(),
+        }
+    }
+
+    #[cfg(test)]
+    pub(crate) fn used(&self) -> usize {
+        self.used.load(Ordering::Relaxed)
+    }
+
+    /// Returns an empty reservation.
+    pub(crate) fn reservation(&self) -> Reservation {
+        Reservation {
+            memory: self.clone(),
+            bytes: AtomicUsize::new(0),
+        }
+    }
+
+    /// Counts a response until its last byte has left the process. A body is dropped earlier, when the connection has taken it.
+    ///
+    /// Only a read can be refused, because a write has taken effect. One read of any size fits into an idle API.
+    pub(crate) fn hold(&self, bytes: Bytes, is_read: bool) -> Result<Bytes, Exhausted> {
+        let reservation = self.reservation();
+        let may_refuse = is_read && bytes.len() > SMALL_BODY;
+        reservation.add_if(bytes.len(), |used| !may_refuse || used < self.limit / 2)?;
+        Ok(Bytes::from_owner(HeldBytes {
+            bytes,
+            _reservation: reservation,
+        }))
+    }
+}
+
+/// Memory in use. Released on drop.
+#[derive(Debug)]
+pub(crate) struct Reservation {
+    memory: BodyMemory,
+    bytes: AtomicUsize,
+}
+
+impl Reservation {
+    /// Reserves more for a request.
+    pub(crate) fn grow(&self, bytes: usize) -> Result<(), Exhausted> {
+        let limit = self.memory.limit;
+        let is_small = self.bytes.load(Ordering::Relaxed).saturating_add(bytes) <= SMALL_BODY;
+        let limit = if is_small {
+            limit.saturating_add(limit / 4)
+        } else {
+            limit
+        };
+        self.add_if(bytes, |used| used.saturating_add(bytes) <= limit)
+    }
+
+    pub(crate) fn shrink(&self, bytes: usize) {
+        self.bytes.fetch_sub(bytes, Ordering::Relaxed);
+        self.memory.used.fetch_sub(bytes, Ordering::Relaxed);
+    }
+
+    fn add_if(&self, bytes: usize, has_room: impl Fn(usize) -> bool) -> Result<(), Exhausted> {
+        let add = |used| has_room(used).then(|| used + bytes);
+        let added = self
+            .memory
+            .used
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, add);
+        added.map_err(|_| Exhausted)?;
+        self.bytes.fetch_add(bytes, Ordering::Relaxed);
+        Ok(())
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        self.memory
+            .used
+            .fetch_sub(*self.bytes.get_mut(), Ordering::Relaxed);
+    }
+}
+
+struct HeldBytes {
+    bytes: Bytes,
+    _reservation: Reservation,
+}
+
+impl AsRef<[u8]> for HeldBytes {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::body::Bytes;
+
+    use super::{BodyMemory, SMALL_BODY};
+
+    #[test]
+    fn large_reads_are_refused_first_and_small_requests_last() {
+        const UNIT: usize = 2 * SMALL_BODY;
+        let memory = BodyMemory::new(4 * UNIT);
+        let respond = |bytes, is_read| memory.hold(Bytes::from(vec![0; bytes]), is_read);
+        let accepts = || [UNIT, 100].map(|bytes| memory.reservation().grow(bytes).is_ok());
+
+        // The connection keeps the part that it has not sent yet.
+        let read = respond(2 * UNIT, true).unwrap().slice(1..);
+        assert!(respond(UNIT, true).is_err() && respond(100, true).is_ok());
+        assert_eq!(accepts(), [true, true]);
+        let first_write = respond(2 * UNIT, false).unwrap();
+        assert_eq!(accepts(), [false, true]);
+        let second_write = respond(2 * UNIT, false).unwrap();
+        assert_eq!(accepts(), [false, false]);
+
+        drop((read, first_write, second_write));
+        assert!(respond(10 * UNIT, true).is_ok());
+        assert_eq!(accepts(), [true, true]);
+    }
+}
