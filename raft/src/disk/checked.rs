@@ -30,6 +30,9 @@ struct Pages {
     checksums: Checksums,
     /// Pages that this process has read or written. Others may be free pages, which a crashed process was writing.
     used: Vec<bool>,
+    /// The page that was written last before the last sync, and since then.
+    last_synced: Option<u64>,
+    last_written: Option<u64>,
 }
 
 /// Result of a step of a scrub.
@@ -75,6 +78,8 @@ impl CheckedFile {
             pages: Mutex::new(Pages {
                 checksums,
                 used: Vec::new(),
+                last_synced: None,
+                last_written: None,
             }),
             changing: Mutex::default(),
             is_learning: AtomicBool::new(is_learning),
@@ -118,6 +123,27 @@ impl CheckedFile {
         }
         scrubbed.next = Some(first.saturating_add(count));
         Ok(scrubbed)
+    }
+
+    /// Compares the last durable page with its checksum. An older copy that was written over the file differs there, wherever the scrub is.
+    pub(crate) fn check_last_write(&self) -> io::Result<()> {
+        let changing = self.changing.lock();
+        let expected = {
+            let pages = self.pages.lock();
+            pages
+                .last_synced
+                .and_then(|page| Some((page, pages.checksums.of_page(page)?)))
+        };
+        let Some((page, expected)) = expected.filter(|_| !self.is_closed.load(Ordering::Acquire)) else {
+            return Ok(());
+        };
+        let mut content = [0; PAGE];
+        let read = self.file.read(page * PAGE as u64, &mut content);
+        drop(changing);
+        if read.is_ok() && Checksum::of(&content) == expected {
+            return Ok(());
+        }
+        Err(self.report(page, read.err()))
     }
 
     /// Forgets the checksums of suspects, after all tables were read without them.
@@ -240,6 +266,10 @@ impl StorageBackend for CheckedBackend {
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         let checked = &self.0;
+        // An older copy stays usable with the log, unless newer pages are mixed in.
+        if checked.pages.lock().last_written.is_none() {
+            checked.check_last_write()?;
+        }
         let _changing = checked.changing.lock();
         if offset == 0 {
             checked.pages.lock().checksums.header_written(Checksum::of(data));
@@ -252,6 +282,7 @@ impl StorageBackend for CheckedBackend {
             pages
                 .checksums
                 .set_page(page, written.is_ok().then_some(checksum));
+            pages.last_written = Some(page);
             pages.mark_used(page);
         }
         written
@@ -273,7 +304,9 @@ impl StorageBackend for CheckedBackend {
         // First, so that the checksums of a commit are durable when the commit is.
         checked.cache.sync_data()?;
         checked.file.sync_data()?;
-        checked.pages.lock().checksums.header_synced();
+        let mut pages = checked.pages.lock();
+        pages.checksums.header_synced();
+        pages.last_synced = pages.last_written.take().or(pages.last_synced);
         Ok(())
     }
 

@@ -104,7 +104,13 @@ impl<R: AsyncRuntime, D: Disk> Scrub<R, D> {
         let missing = match (has_state, has_log) {
             (true, true) => match journal.map(zephyrfs_journal::missing_file).transpose()?.flatten() {
                 Some(path) => path,
-                None => return Ok(()),
+                None => {
+                    return self
+                        .store
+                        .file()
+                        .check_last_write()
+                        .map_err(|source| self.state_error(source));
+                }
             },
             (true, false) => format!("the Raft log beside {}", self.store.path()),
             (false, _) => self.store.path().to_owned(),
@@ -114,15 +120,19 @@ impl<R: AsyncRuntime, D: Disk> Scrub<R, D> {
         Err(error)
     }
 
+    fn state_error(&self, source: std::io::Error) -> StoreError {
+        StoreError::File {
+            doing: "scrub",
+            path: self.store.path().to_owned(),
+            source,
+        }
+    }
+
     fn scrub_state(&self, page: u64, mut suspects: Vec<u64>) -> Result<Stage, StoreError> {
         let file = self.store.file();
         let scrubbed = file
             .scrub(page, PAGES_PER_STEP)
-            .map_err(|source| StoreError::File {
-                doing: "scrub",
-                path: self.store.path().to_owned(),
-                source,
-            })?;
+            .map_err(|source| self.state_error(source))?;
         suspects.extend(scrubbed.suspects);
         if let Some(page) = scrubbed.next {
             return Ok(Stage::State { page, suspects });

@@ -219,6 +219,30 @@ async fn replica_stops_if_its_directory_is_deleted_or_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn older_copy_over_the_state_takes_no_commit_and_is_completed_from_the_log() {
+    let directory = super::support::new_directory(true);
+    let state = directory.path().join(STATE);
+    let engine = start(disk(directory.path())).await;
+    engine.execute(node("old"), TIMEOUT).await.unwrap();
+    engine.store.flush().await.unwrap();
+    let older = std::fs::read(&state).unwrap();
+    engine.execute(node("new"), TIMEOUT).await.unwrap();
+    engine.store.flush().await.unwrap();
+    std::fs::write(&state, older).unwrap();
+    // The scrub may be first.
+    let nodes = 2 + u64::from(engine.execute(node("last"), TIMEOUT).await.is_ok());
+    let failure = failure_of(&engine).await;
+    assert!(failure.contains("is not what was written"), "{failure}");
+
+    let crashed = TempDir::new().unwrap();
+    write_files(crashed.path(), &content(directory.path()));
+    let engine = start(disk(crashed.path())).await;
+    engine.execute(node("later"), TIMEOUT).await.unwrap();
+    assert!(engine.totals().value.nodes() > nodes);
+    engine.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn replica_stops_if_its_log_is_truncated_and_its_state_can_be_saved() {
     let directory = super::support::new_directory(true);
     let engine = start(disk(directory.path())).await;

@@ -8,7 +8,7 @@ use crate::disk::{Disk, DiskFile};
 use crate::error::Error;
 use crate::index::Place;
 use crate::names;
-use crate::presence::{confirm_batches, confirm_state};
+use crate::presence::{confirm_batch, confirm_state};
 use crate::reader::Reader;
 use crate::record::Record;
 use crate::sector::SECTOR_BYTES;
@@ -126,8 +126,7 @@ impl Journal {
     /// [`Error::Io`] or [`Error::Failed`]. The acknowledged records are durable in any case.
     pub fn close(mut self) -> Result<(), Error> {
         self.check()?;
-        self.write_state()?;
-        self.state_file.sync()
+        self.save_state()
     }
 
     fn check(&self) -> Result<(), Error> {
@@ -148,10 +147,10 @@ impl Journal {
 
     fn write_batch(&mut self) -> Result<(), Error> {
         let start = self.active.end * SECTOR_BYTES as u32;
-        let previous = (self.active.end, self.active.checksum);
+        // An older copy that was written over the file must not get a later batch.
+        confirm_batch(&self.disk, &self.active)?;
         self.active.write(&mut self.batch, self.shared.epoch)?;
-        let ends = [previous, (self.active.end, self.active.checksum)];
-        confirm_batches(&self.disk, self.active.number(), &self.active.file, ends)?;
+        confirm_batch(&self.disk, &self.active)?;
         let mut contents = self.shared.contents_mut();
         for &(key, distance) in self.batch.keys() {
             let place = Place {
@@ -198,13 +197,13 @@ impl Journal {
 
     fn save_state(&mut self) -> Result<(), Error> {
         self.write_state()?;
-        self.state_file.sync()?;
-        confirm_state(&self.disk, &self.state_file, self.state)
+        self.state_file.sync()
     }
 
     fn write_state(&mut self) -> Result<(), Error> {
         self.state.last_segment = self.active.number();
         self.state.durable_sectors = self.active.end;
-        self.state.write(&self.state_file)
+        self.state.write(&self.state_file)?;
+        confirm_state(&self.disk, &self.state_file, self.state)
     }
 }

@@ -1,5 +1,6 @@
 //! Finds files that were deleted, truncated or replaced under an open journal. Writes to them succeed, but the next open would miss them.
 
+use crate::active::Active;
 use crate::disk::{Disk, DiskFile};
 use crate::error::Error;
 use crate::load::read_start;
@@ -49,22 +50,11 @@ pub fn missing_file(storage: impl Storage + 'static) -> Result<Option<String>, E
     Ok(None)
 }
 
-/// Checks that the next open would find the batches that end at these sectors, with these checksums.
-pub(crate) fn confirm_batches(
-    disk: &Disk,
-    number: u32,
-    own: &DiskFile,
-    ends: [(u32, u32); 2],
-) -> Result<(), Error> {
-    confirm(disk, &names::segment(number), own, |file| {
-        for (end, checksum) in ends {
-            if file.size()? < offset(end)
-                || stored_checksum(&read_sector(file, end.saturating_sub(1))?) != checksum
-            {
-                return Ok(false);
-            }
-        }
-        Ok(true)
+/// Checks that the next open would find the last batch.
+pub(crate) fn confirm_batch(disk: &Disk, active: &Active) -> Result<(), Error> {
+    confirm(disk, &names::segment(active.number()), &active.file, |file| {
+        let is_whole = file.size()? >= offset(active.end);
+        Ok(is_whole && stored_checksum(&read_sector(file, active.end.saturating_sub(1))?) == active.checksum)
     })
 }
 

@@ -169,8 +169,9 @@ fn segment_that_is_overwritten_with_an_older_copy_is_noticed_with_and_without_a_
     let missing = || missing_file(Directory::new(directory.path())).unwrap();
     assert_eq!(missing(), None);
 
-    fs::write(&segment, older).unwrap();
+    fs::write(&segment, &older).unwrap();
     assert_eq!(missing().as_deref(), segment.to_str());
     let refused = journal.append(records(2), Vec::new);
     assert!(matches!(refused, Err(Error::Replaced { .. })), "{refused:?}");
+    assert!(fs::read(&segment).unwrap() == older, "the copy was changed");
 }
