@@ -46,7 +46,11 @@ fn context(metadata: &MetadataMap) -> Result<RequestContext, InvalidField> {
 }
 
 fn text<'a>(metadata: &'a MetadataMap, name: &str) -> Result<Option<&'a str>, InvalidField> {
-    let mut values = metadata.get_all(name).iter();
+    // Requests have few headers, so comparing all is faster than parsing and hashing the name.
+    let mut values = metadata
+        .as_ref()
+        .iter()
+        .filter_map(|(key, value)| (key.as_str() == name).then_some(value));
     let value = values.next();
     if values.next().is_some() {
         return Err(InvalidField::new(name, "must be given once"));

@@ -121,8 +121,8 @@ impl Dispatcher {
 
 /// Returns the operation of a path.
 fn operation(path: &str) -> Operation {
-    match path.rsplit_once('/') {
-        Some((_, name)) if is_coordinator_path(path) => Operation::of_rpc(name),
+    match coordinator_rpc(path) {
+        Some(name) => Operation::of_rpc(name),
         // Load balancers have no credentials.
         _ if path.starts_with(HEALTH) => Operation::of_rpc("Health"),
         _ => RESOURCES,
@@ -152,10 +152,15 @@ fn result_of(response: &Response<Body>) -> String {
     status.map_or_else(|| "ok".to_owned(), |status| format!("{:?}", status.code()))
 }
 
+/// Returns the name of the RPC if a path belongs to `CoordinatorService`.
+fn coordinator_rpc(path: &str) -> Option<&str> {
+    path.strip_prefix('/')?
+        .strip_prefix(CoordinatorServiceServer::<Handlers>::NAME)?
+        .strip_prefix('/')
+}
+
 fn is_coordinator_path(path: &str) -> bool {
-    path.strip_prefix('/')
-        .and_then(|path| path.strip_prefix(CoordinatorServiceServer::<Handlers>::NAME))
-        .is_some_and(|rest| rest.starts_with('/'))
+    coordinator_rpc(path).is_some()
 }
 
 impl Service<Request<Body>> for Dispatcher {

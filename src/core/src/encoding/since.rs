@@ -5,13 +5,18 @@ use super::Version;
 /// Returns the version in which a field, variant or type was introduced: the number after `@` in its name.
 #[inline]
 pub(super) fn since(name: &str) -> Version {
-    // Called for every encoded field, and hardly any name ends with a digit.
-    if !name.as_bytes().last().is_some_and(u8::is_ascii_digit) {
-        return Version::FIRST;
+    // Called for every encoded field, so this avoids the searching and parsing of `str`.
+    match *name.as_bytes() {
+        [.., b'@', ones @ b'0'..=b'9'] => Version((ones - b'0').into()),
+        [.., b'@', tens @ b'0'..=b'9', ones @ b'0'..=b'9'] => {
+            Version(((tens - b'0') * 10 + (ones - b'0')).into())
+        }
+        _ => Version::FIRST,
     }
-    let number = name.rsplit_once('@').and_then(|(_, number)| number.parse().ok());
-    number.map_or(Version::FIRST, Version)
 }
+
+// Names have at most two digits.
+const _: () = assert!(Version::NEWEST.0 < 99);
 
 /// Returns the number of fields that values of a version contain. New fields go last.
 pub(super) fn fields_in(version: Version, fields: &[&str]) -> usize {
