@@ -128,7 +128,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         {
             if same.in_contact {
                 return Outcome::NotYet(format!(
-                    "another replica called {} is running; give this one another name (REPLICA_NAME)",
+                    "another replica called {} is running, or was until just now; if this lasts, give this one another name (REPLICA_NAME)",
                     replica.name
                 ));
             }

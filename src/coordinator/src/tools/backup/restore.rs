@@ -128,8 +128,12 @@ fn find<'b>(backups: &'b [StoredBackup], name: &str) -> Result<&'b StoredBackup,
         name => backup.name == name,
     };
     let backup = backups.iter().find(is_meant).ok_or_else(|| {
-        let name = display::escaped(name);
-        CliError::NotFound(format!("no backup {name}; see `coordinator backup list`"))
+        let problem = if name == LATEST && !backups.is_empty() {
+            "no backup has a readable description, so name the one that you want".to_owned()
+        } else {
+            format!("no backup {}", display::escaped(name))
+        };
+        CliError::NotFound(format!("{problem}; see `coordinator backup list`"))
     })?;
     match doubt_about_newest(backups).filter(|_| name == LATEST) {
         Some((other, reason)) => Err(CliError::Rejected(format!(
