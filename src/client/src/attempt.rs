@@ -45,11 +45,11 @@ pub(crate) enum OpenResult {
     Response { status: StatusCode, body: Vec<u8> },
 }
 
-/// Creates an HTTP client without proxies, redirects (coordinators never redirect) and connection reuse: a reused
-/// connection may already be closed by the server.
+/// Creates an HTTP client without proxies and redirects (coordinators never redirect). It keeps idle connections for `reuse_for`.
 pub(crate) fn http_client(
     user_agent: &str,
     connect_timeout: Duration,
+    reuse_for: Duration,
     access: &Access,
 ) -> reqwest::Result<Client> {
     let mut headers = HeaderMap::new();
@@ -62,7 +62,8 @@ pub(crate) fn http_client(
         .no_proxy()
         .redirect(Policy::none())
         .connect_timeout(connect_timeout)
-        .pool_max_idle_per_host(0)
+        .pool_max_idle_per_host(if reuse_for.is_zero() { 0 } else { usize::MAX })
+        .pool_idle_timeout(reuse_for)
         .user_agent(user_agent)
         .build()
 }

@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use reqwest::{StatusCode, Url};
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
@@ -30,6 +31,8 @@ const INITIAL_BACKOFF: Duration = Duration::from_millis(100);
 const MAX_BACKOFF: Duration = Duration::from_millis(500);
 /// Delay before the caller is told why there is no response yet.
 const NOTICE_AFTER: Duration = Duration::from_secs(1);
+/// Time for which reads share connections. It is short, because these keep the token and the certificate of their start.
+const REUSE_TIME: Duration = Duration::from_millis(500);
 
 /// REST client of a coordinator with one or more endpoints. Tasks can share it.
 #[derive(Debug)]
@@ -41,6 +44,15 @@ pub struct Client {
     /// Position of the endpoint that is tried first: the one that responded last.
     preferred: AtomicUsize,
     transport: Option<Arc<dyn Transport>>,
+    for_reads: Mutex<Option<SharedConnections>>,
+}
+
+/// Only reads share connections. If the server has just closed one, the outcome of a write would be unknown.
+#[derive(Debug)]
+struct SharedConnections {
+    client: reqwest::Client,
+    connect_timeout: Duration,
+    since: Instant,
 }
 
 /// One request with its deadline and its failed attempts.
@@ -67,6 +79,7 @@ impl Client {
             access: OnceLock::new(),
             preferred: AtomicUsize::new(0),
             transport: None,
+            for_reads: Mutex::default(),
         }
     }
 
@@ -113,7 +126,8 @@ impl Client {
                 url: "this client".to_owned(),
             });
         }
-        let (http, connect_timeout) = self.http_client(timeout)?;
+        let (http, connect_timeout) =
+            self.http_client(timeout, request.retry_safety == RetrySafety::ReadOnly)?;
         let mut exchange = Exchange {
             request,
             http,
@@ -213,15 +227,41 @@ impl Client {
         Ok(self.access.get_or_init(|| access))
     }
 
-    /// Creates the HTTP client for a request with this timeout, and returns it with its timeout for connections.
-    pub(crate) fn http_client(&self, timeout: Duration) -> Result<(Http, Duration), ClientError> {
+    /// Returns the HTTP client for a request with this timeout, and its timeout for connections.
+    pub(crate) fn http_client(
+        &self,
+        timeout: Duration,
+        is_shared: bool,
+    ) -> Result<(Http, Duration), ClientError> {
         let connect_timeout = (timeout / self.endpoints.count() / 4).min(MAX_CONNECT_TIMEOUT);
-        let http = http_client(self.user_agent, connect_timeout, self.access()?);
-        let http = Http {
-            client: http.map_err(ClientError::HttpClient)?,
-            transport: self.transport.clone(),
+        let access = self.access()?;
+        let create = |reuse_for| {
+            http_client(self.user_agent, connect_timeout, reuse_for, access).map_err(ClientError::HttpClient)
         };
-        Ok((http, connect_timeout))
+        let client = if is_shared {
+            let mut shared = self.for_reads.lock();
+            let current = shared.take().filter(|shared| {
+                shared.connect_timeout == connect_timeout && shared.since.elapsed() < REUSE_TIME
+            });
+            let current = match current {
+                Some(current) => current,
+                None => SharedConnections {
+                    client: create(REUSE_TIME)?,
+                    connect_timeout,
+                    since: Instant::now(),
+                },
+            };
+            shared.insert(current).client.clone()
+        } else {
+            create(Duration::ZERO)?
+        };
+        Ok((
+            Http {
+                client,
+                transport: self.transport.clone(),
+            },
+            connect_timeout,
+        ))
     }
 }
 
@@ -309,8 +349,13 @@ pub async fn get_once(
 ) -> Result<(StatusCode, Vec<u8>), String> {
     let tls = unverified().map_err(|error| error.to_string())?;
     let access = Access { tls, token: None };
-    let http = http_client(user_agent, timeout.min(MAX_CONNECT_TIMEOUT), &access)
-        .map_err(|error| error.to_string())?;
+    let http = http_client(
+        user_agent,
+        timeout.min(MAX_CONNECT_TIMEOUT),
+        Duration::ZERO,
+        &access,
+    )
+    .map_err(|error| error.to_string())?;
     let http = Http {
         client: http,
         transport: None,

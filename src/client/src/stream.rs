@@ -41,7 +41,7 @@ impl Client {
     /// # Errors
     /// `Rejected` and `InvalidResponse` depending on the response; `Unavailable` if no endpoint responded.
     pub async fn open(&self, request: &Request<'_>, timeout: Duration) -> Result<Stream, ClientError> {
-        let (http, _) = self.http_client(timeout)?;
+        let (http, _) = self.http_client(timeout, false)?;
         let mut reasons = Vec::new();
         let mut too_old = None;
         for (position, endpoint) in self.ordered_endpoints() {

@@ -115,7 +115,7 @@ fn serve(
         match &reactions[position.min(reactions.len() - 1)] {
             Reaction::Reply(status, body) => {
                 let head = format!(
-                    "HTTP/1.1 {status} Some Reason\r\ncontent-length: {}\r\n\r\n",
+                    "HTTP/1.1 {status} Some Reason\r\nconnection: close\r\ncontent-length: {}\r\n\r\n",
                     body.len()
                 );
                 stream.write_all((head + body).as_bytes()).unwrap();

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+
 use crate::testing::{FakeServer, Reaction};
 use crate::{ApiResponse, Client, ClientError, IdempotencyKey, Request, RetrySafety};
 
@@ -259,4 +261,41 @@ async fn slow_request_notifies_once_with_the_reason() {
     assert!(is_unavailable(&error), "{error:?}");
     assert_eq!(notices.len(), 1);
     assert!(notices[0].contains("no leader"), "{notices:?}");
+}
+
+#[tokio::test]
+async fn reads_share_connections_and_writes_do_not() {
+    const REQUESTS: usize = 20;
+    for (request, is_shared) in [
+        (read(), true),
+        (Request::delete(["files", "f"], RetrySafety::Unsafe), false),
+    ] {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let client = client(&[format!("http://{}", listener.local_addr().unwrap())]);
+        let mut connections = 0;
+        let serve = async {
+            loop {
+                let mut stream = BufReader::new(listener.accept().await.unwrap().0);
+                connections += 1;
+                let mut line = String::new();
+                while stream.read_line(&mut line).await.unwrap() > 0 {
+                    if std::mem::take(&mut line) == "\r\n" {
+                        let response =
+                            format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{DONE}", DONE.len());
+                        stream.write_all(response.as_bytes()).await.unwrap();
+                    }
+                }
+            }
+        };
+        let send = async {
+            for _ in 0..REQUESTS {
+                client.send(&request, Duration::from_secs(60)).await.unwrap();
+            }
+        };
+        tokio::select! {
+            () = serve => {}
+            () = send => {}
+        }
+        assert_eq!(connections < REQUESTS, is_shared, "{connections}");
+    }
 }

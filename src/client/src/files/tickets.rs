@@ -49,7 +49,7 @@ impl Transfer {
         let issued: Option<IssueTicketsResponse> = if body.chunks.is_empty() {
             None
         } else {
-            self.look_up(&post(&["tickets"], &body, RetrySafety::Idempotent)?)
+            self.look_up(&post(&["tickets"], &body, RetrySafety::ReadOnly)?)
                 .await?
         };
         let ids = body.chunks.into_iter().map(|place| place.node_id);
