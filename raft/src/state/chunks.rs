@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry as MapEntry;
 use std::sync::Arc;
 
+use zephyrfs_core::encoding::Version;
 use zephyrfs_core::id::ChunkId;
 use zephyrfs_core::row::ChunkRow;
 
@@ -132,12 +133,20 @@ pub(super) fn read_segment(
 }
 
 /// Changed segments. Each one is decoded and encoded once per batch.
-#[derive(Default)]
 pub(super) struct SegmentChanges {
     segments: BTreeMap<SegmentKey, Segment>,
+    /// A chunk can get another home while its first file still lists it. Uploads and deleted versions allow that.
+    homes_move: bool,
 }
 
 impl SegmentChanges {
+    pub(super) fn new(version: Version) -> Self {
+        Self {
+            segments: BTreeMap::new(),
+            homes_move: version >= Version(10),
+        }
+    }
+
     /// Returns a segment with the changes so far.
     pub(super) fn segment(
         &mut self,
@@ -178,7 +187,9 @@ impl SegmentChanges {
         let old = segment.record(id).ok_or_else(missing)?;
         let before = segment.to_row(old, registry)?;
         let mut record = segment.to_record(id, row, registry)?;
-        record.keep_place_of(old, &before);
+        if self.homes_move {
+            record.list_at(old.listed_index());
+        }
         counts.usages.remove(old);
         counts.usages.add(&record);
         for entry in &mut segment.entries {

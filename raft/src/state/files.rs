@@ -252,7 +252,8 @@ fn write_chunks(
                     index_entry.add(tables, segment_key);
                     chunks::update_orphans(tables, id, None, chunk);
                     counts.recorder.chunk_written(id, None, chunk);
-                    let record = segment.to_record(id, chunk, registry)?;
+                    let mut record = segment.to_record(id, chunk, registry)?;
+                    record.list_at(*index);
                     counts.usages.add(&record);
                     SegmentEntry::Stored(record)
                 }

@@ -122,19 +122,16 @@ enum Home {
 }
 
 impl Record {
-    const fn listed_index(&self) -> u32 {
+    pub(super) const fn listed_index(&self) -> u32 {
         match self.listed_at {
             Some(index) => index,
             None => self.index,
         }
     }
 
-    /// Keeps the place of the record that this one replaces, whose row was `before`. A current file stays the home of a chunk
-    /// for as long as it lists it, but an upload or a deleted version need not.
-    pub(super) fn keep_place_of(&mut self, old: &Self, before: &ChunkRow) {
-        if old.listed_at.is_some() || before.stage() > Some(Stage::Current) {
-            self.listed_at = Some(old.listed_index()).filter(|index| *index != self.index);
-        }
+    /// Sets the index at which the segment's file lists the chunk.
+    pub(super) fn list_at(&mut self, index: u32) {
+        self.listed_at = (index != self.index).then_some(index);
     }
 
     pub(super) const fn size(&self) -> ByteSize {

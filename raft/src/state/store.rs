@@ -218,6 +218,7 @@ impl RowStore for State {
             ..
         } = self;
         let has_index = header.version() >= node_index::FIRST_VERSION;
+        let mut changes = SegmentChanges::new(header.version());
         let Header {
             totals,
             next_handle,
@@ -230,7 +231,6 @@ impl RowStore for State {
             recorder: Recorder::new(totals),
             usages,
         };
-        let mut changes = SegmentChanges::default();
         let mut pending: PendingChunks<'_> = mutations
             .iter()
             .filter_map(|mutation| match mutation {

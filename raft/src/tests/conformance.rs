@@ -2,15 +2,17 @@
 
 use std::sync::Arc;
 
-use zephyrfs_core::conformance::{StoreUnderTest, check, run};
+use zephyrfs_core::command::{BeginUpload, RegisterFile};
+use zephyrfs_core::conformance::{Sequence, StoreUnderTest, check, run};
 use zephyrfs_core::encoding::Version;
 use zephyrfs_core::event::Change;
-use zephyrfs_core::id::{ChunkId, NodeId};
+use zephyrfs_core::id::{ChunkId, FileId, NodeId, Stage};
 use zephyrfs_core::row::{ChunkRow, Row};
 use zephyrfs_core::store::RowStore;
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
-use zephyrfs_core::{Context, Envelope, ReadSet, Rejection, Response, Totals, View, decide};
+use zephyrfs_core::{Command, Context, Envelope, ReadSet, Rejection, Response, Totals, View, decide};
 
+use super::support::{deletion, file, node, proposal};
 use crate::disk::{DatabaseKind, Memory, open_database};
 use crate::kv::Base;
 use crate::state::State;
@@ -145,4 +147,43 @@ fn redb_state_follows_histories_with_accidents() {
     for sequence in zephyrfs_testkit::simulation::histories(4) {
         check(&mut StateInRedb::new(), &sequence).unwrap();
     }
+}
+
+#[test]
+fn upload_keeps_the_index_of_a_chunk_whose_home_moves_twice() {
+    let Command::RegisterFile(first) = file("first", 1).command else {
+        unreachable!()
+    };
+    let listing = |file: FileId, index| {
+        let mut registration = RegisterFile {
+            file,
+            ..first.clone()
+        };
+        registration.chunks[0].index = index;
+        registration
+    };
+    let upload = BeginUpload {
+        registration: listing(FileId::from("upload").staged(Stage::Upload, "1"), 0),
+        attributes: None,
+        avoid: Vec::new(),
+    };
+    let proposals = [
+        node("n1"),
+        node("n2"),
+        node("n3"),
+        proposal(Command::BeginUpload(upload)),
+        proposal(Command::RegisterFile(listing("first".into(), 0))),
+        proposal(Command::RegisterFile(listing("second".into(), 1))),
+        deletion("first"),
+    ];
+    let envelopes = proposals.map(|proposal| Envelope {
+        proposed_at: Timestamp::EPOCH,
+        proposal,
+    });
+
+    let mut state = StateInRedb::new();
+    check(&mut state, &Sequence::new(envelopes.into())).unwrap();
+
+    let moved = |row: &Row| matches!(row, Row::Chunk(_, chunk) if (chunk.index, chunk.sharers) == (1, 1));
+    assert!(state.rows().iter().any(moved));
 }
