@@ -12,7 +12,8 @@ const JSON_MARKER: &str = "JSON";
 const REQUEST_MARKER: &str = "JSON request";
 
 /// Examples of request bodies, for the OpenAPI description.
-const EXAMPLES: [(&str, &str); 6] = [
+const EXAMPLES: [(&str, &str); 7] = [
+    ("FindChunksRequest", r#"{"chunk_ids": ["report-0", "report-1"]}"#),
     (
         "IssueTicketsRequest",
         r#"{"operation": "read", "file_id": "docs/note.txt",

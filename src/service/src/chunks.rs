@@ -1,6 +1,8 @@
 //! Chunks: locations, updates by nodes, and explanations of the placement.
 
-use zephyrfs_core::command::{LocationChange, UpdateChunkLocations};
+use std::collections::BTreeMap;
+
+use zephyrfs_core::command::{LocationChange, PAGE, UpdateChunkLocations};
 use zephyrfs_core::engine::At;
 use zephyrfs_core::id::{ChunkId, NodeId, Stage};
 use zephyrfs_core::placement::{Purpose, explain};
@@ -23,6 +25,15 @@ pub struct ChunkLocation {
     pub node: NodeId,
     /// First address of the node; empty if it registered without one.
     pub address: String,
+}
+
+/// The nodes from which several chunks can be fetched.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct FoundChunks {
+    /// For each chunk in the order of the request; `None` if it is unknown.
+    pub holders: Vec<Option<Vec<NodeId>>>,
+    /// First address of each of these nodes.
+    pub addresses: BTreeMap<NodeId, String>,
 }
 
 /// A chunk with its id.
@@ -129,7 +140,7 @@ impl Service {
         } = query;
         let id: ChunkId = validate::id(&self.limits, "chunk_id", chunk_id)?;
         let limit = validate::count_or_all("preferred_count", preferred_count)?;
-        let At { index, value: view } = self.view_of_chunk(&id, &context).await?;
+        let At { index, value: view } = self.view_of_chunks(std::slice::from_ref(&id), &context).await?;
         let chunk = require_chunk(&view, &id, index)?;
         let value = view
             .readable_nodes(chunk)
@@ -142,6 +153,38 @@ impl Service {
         Ok(At { index, value })
     }
 
+    /// Like [`Self::find_chunk_locations`], for several chunks in one read.
+    ///
+    /// # Errors
+    /// [`ServiceError`]; `Forbidden` if one of them is outside of the caller's prefixes.
+    pub async fn find_chunks(
+        &self,
+        chunk_ids: Vec<String>,
+        context: RequestContext,
+    ) -> Result<At<FoundChunks>, ServiceError> {
+        validate::at_most("chunk_ids", "ids", chunk_ids.len(), PAGE)?;
+        let valid = |(position, id)| validate::id(&self.limits, format_args!("chunk_ids[{position}]"), id);
+        let ids: Vec<ChunkId> = chunk_ids
+            .into_iter()
+            .enumerate()
+            .map(valid)
+            .collect::<Result<_, _>>()?;
+        let At { index, value: view } = self.view_of_chunks(&ids, &context).await?;
+        let mut found = FoundChunks::default();
+        for id in &ids {
+            let holders = require_chunk(&view, id, index).ok().map(|chunk| {
+                let nodes = view.readable_nodes(chunk).map(|(node, row)| {
+                    let address = found.addresses.entry(node.clone());
+                    address.or_insert_with(|| row.first_address().to_owned());
+                    node.clone()
+                });
+                nodes.collect()
+            });
+            found.holders.push(holders);
+        }
+        Ok(At { index, value: found })
+    }
+
     /// Returns one chunk.
     ///
     /// # Errors
@@ -152,7 +195,7 @@ impl Service {
         context: RequestContext,
     ) -> Result<At<ChunkDetails>, ServiceError> {
         let id: ChunkId = validate::id(&self.limits, "chunk_id", chunk_id)?;
-        let At { index, value: view } = self.view_of_chunk(&id, &context).await?;
+        let At { index, value: view } = self.view_of_chunks(std::slice::from_ref(&id), &context).await?;
         let chunk = require_chunk(&view, &id, index)?.clone();
         let value = ChunkDetails { id, chunk };
         Ok(At { index, value })
@@ -168,7 +211,7 @@ impl Service {
         context: RequestContext,
     ) -> Result<At<ChunkExplanation>, ServiceError> {
         let id: ChunkId = validate::id(&self.limits, "chunk_id", chunk_id)?;
-        let At { index, value: view } = self.view_of_chunk(&id, &context).await?;
+        let At { index, value: view } = self.view_of_chunks(std::slice::from_ref(&id), &context).await?;
         let chunk = require_chunk(&view, &id, index)?;
         // The chunk was read with the requested freshness; the nodes only need to be as recent.
         let nodes = self.fresh_node_map(local_at(index), context.deadline).await?;
@@ -203,18 +246,24 @@ impl Service {
         Ok(At { index, value })
     }
 
-    async fn view_of_chunk(&self, id: &ChunkId, context: &RequestContext) -> Result<At<View>, ServiceError> {
+    async fn view_of_chunks(
+        &self,
+        ids: &[ChunkId],
+        context: &RequestContext,
+    ) -> Result<At<View>, ServiceError> {
         let reads = ReadSet {
-            chunks: vec![id.clone()],
+            chunks: ids.to_vec(),
             replica_nodes: true,
             ..ReadSet::default()
         };
         let view = self.engine.view(reads, context.freshness);
         let view = self.read("the chunk", context.deadline, view).await?;
         // The answer for an unknown chunk is the same, so it does not show what others have stored.
-        let home = view.value.chunks.get(id).and_then(|chunk| chunk.home.as_ref());
-        let is_within = home.is_some_and(|home| context.scope.reach().includes(home.parts().0));
-        context.scope.require(is_within, format_args!("chunk {id}"))?;
+        for id in ids {
+            let home = view.value.chunks.get(id).and_then(|chunk| chunk.home.as_ref());
+            let is_within = home.is_some_and(|home| context.scope.reach().includes(home.parts().0));
+            context.scope.require(is_within, format_args!("chunk {id}"))?;
+        }
         Ok(view)
     }
 }

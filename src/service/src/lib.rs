@@ -66,7 +66,9 @@ mod windows;
 
 pub use admin::DatabaseStats;
 pub use brake::{BrakeRelease, RepairChange, RepairStatus};
-pub use chunks::{ChunkDetails, ChunkExplanation, ChunkLocation, ExplainedCandidate, ExplainedReplica};
+pub use chunks::{
+    ChunkDetails, ChunkExplanation, ChunkLocation, ExplainedCandidate, ExplainedReplica, FoundChunks,
+};
 pub use deadline::DEFAULT_TIMEOUT;
 pub use deletions::{DeletionDecision, DeletionStatus};
 pub use drains::{DrainStatus, LeftChunk, MAX_NAMED_CHUNKS, NodeStateSet, TooFewNodes};
@@ -91,7 +93,7 @@ pub use request::{
     ActiveNodesQuery, ChunkDescription, FileAttributes, FileListQuery, FileRegistration, FileRestoration,
     HeartbeatReport, LocationUpdate, LocationsQuery, NewToken, NewUpload, NodeListQuery, NodeRegistration,
     NodeRemoval, NodeStateRequest, PageQuery, PolicyChange, ReportedStats, RequestContext, TaskListQuery,
-    TicketCheck, TicketRequest, UploadCommit, WatchQuery,
+    TicketCheck, TicketPlace, TicketRequest, UploadCommit, WatchQuery,
 };
 pub use scope::{Caller, Scope};
 pub use stages::StagedFile;

@@ -213,8 +213,21 @@ pub struct TicketRequest {
     pub file_id: String,
     /// Upload of that file; may be empty.
     pub upload_id: String,
-    /// Ids of a chunk and of a node, for each ticket.
-    pub chunks: Vec<(String, String)>,
+    /// One for each ticket.
+    pub chunks: Vec<TicketPlace>,
+}
+
+/// A chunk on a node.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct TicketPlace {
+    /// Chunk id.
+    pub chunk_id: String,
+    /// Node id.
+    pub node_id: String,
+    /// If empty, the file and the upload of the request apply.
+    pub file_id: String,
+    /// Upload of that file; may be empty.
+    pub upload_id: String,
 }
 
 /// A request that a storage node has received. Older nodes send only the ticket.

@@ -1,7 +1,10 @@
 //! Access to chunks on storage nodes: issues tickets, and checks what clients have shown to a node.
 
+use std::collections::BTreeMap;
+use std::fmt;
 use std::time::Duration;
 
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use zephyrfs_core::command::{PAGE, TokenChange};
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::{ChunkId, FileId, NodeId, Stage};
@@ -23,6 +26,9 @@ const VALIDITY: u64 = 600;
 
 /// Time for which the public key of a replica is stored. It is renewed after half of it, which is left for receipts.
 const KEY_VALIDITY: Duration = Duration::from_hours(30 * 24);
+
+/// Files of one request that are read at the same time. Each can be large.
+const FILES_AT_ONCE: usize = 4;
 
 /// Tickets in the order of the request.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -76,31 +82,32 @@ impl Service {
     ) -> Result<At<Tickets>, ServiceError> {
         let operation = validate::chunk_operation(&request.operation)?;
         validate::at_most("chunks", "chunks", request.chunks.len(), PAGE)?;
-        let place = |(position, (chunk, node)): (usize, (String, String))| {
-            let chunk: ChunkId =
-                validate::id(&self.limits, format_args!("chunks[{position}].chunk_id"), chunk)?;
-            let node: NodeId = validate::id(&self.limits, format_args!("chunks[{position}].node_id"), node)?;
-            Ok::<_, ServiceError>((chunk, node))
-        };
-        let places: Vec<_> = request
-            .chunks
-            .into_iter()
-            .enumerate()
-            .map(place)
-            .collect::<Result<_, _>>()?;
-        let file: Option<FileId> =
-            validate::optional_id(&self.limits.for_files(), "file_id", request.file_id)?;
-        let upload: Option<String> = validate::optional_id(&self.limits, "upload_id", request.upload_id)?;
-        let file = file
-            .map(|file| upload.map_or_else(|| file.clone(), |upload| file.staged(Stage::Upload, &upload)));
+        let file = self.file_of_ticket(format_args!(""), request.file_id, request.upload_id)?;
+        let (mut places, mut by_file) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+        for (position, place) in request.chunks.into_iter().enumerate() {
+            let at = format_args!("chunks[{position}].");
+            let chunk: ChunkId = validate::id(&self.limits, format_args!("{at}chunk_id"), place.chunk_id)?;
+            let node: NodeId = validate::id(&self.limits, format_args!("{at}node_id"), place.node_id)?;
+            let own = self.file_of_ticket(at, place.file_id, place.upload_id)?;
+            by_file
+                .entry(own.or_else(|| file.clone()))
+                .or_default()
+                .push(chunk.clone());
+            places.push((chunk, node));
+        }
         let identity = context.scope.identity();
         if let Some(identity) = identity {
-            let chunks: Vec<_> = places.iter().map(|(chunk, _)| chunk).collect();
-            if let Some(reason) = self
-                .obstacle(identity, operation, file.as_ref(), &chunks, &context)
-                .await?
-            {
-                context.scope.forbid(reason)?;
+            if by_file.is_empty() {
+                by_file.insert(file, Vec::new());
+            }
+            let context = &context;
+            let check = |(file, chunks): (Option<FileId>, Vec<ChunkId>)| async move {
+                self.obstacle(identity, operation, file.as_ref(), &chunks, context)
+                    .await
+            };
+            let mut obstacles = stream::iter(by_file).map(check).buffered(FILES_AT_ONCE).boxed();
+            while let Some(obstacle) = obstacles.try_next().await? {
+                obstacle.map_or(Ok(()), |reason| context.scope.forbid(reason))?;
             }
         }
         let key = self.ticket_key.as_ref().ok_or(ServiceError::Internal)?;
@@ -146,6 +153,24 @@ impl Service {
         })
     }
 
+    /// Returns the file or upload that the fields with this prefix name.
+    fn file_of_ticket(
+        &self,
+        at: fmt::Arguments<'_>,
+        file: String,
+        upload: String,
+    ) -> Result<Option<FileId>, ServiceError> {
+        let file: Option<FileId> =
+            validate::optional_id(&self.limits.for_files(), format_args!("{at}file_id"), file)?;
+        let upload: Option<String> =
+            validate::optional_id(&self.limits, format_args!("{at}upload_id"), upload)?;
+        Ok(
+            file.map(|file| {
+                upload.map_or_else(|| file.clone(), |upload| file.staged(Stage::Upload, &upload))
+            }),
+        )
+    }
+
     /// Stores the public key of this replica, unless that was done recently.
     async fn publish(
         &self,
@@ -180,7 +205,7 @@ impl Service {
         identity: &Identity,
         operation: ChunkOperation,
         file: Option<&FileId>,
-        chunks: &[&ChunkId],
+        chunks: &[ChunkId],
         context: &RequestContext,
     ) -> Result<Option<String>, ServiceError> {
         let (name, verb) = (&identity.name, operation.as_str());
@@ -194,7 +219,7 @@ impl Service {
             let keys =
                 |chunk: &ChunkId| [chunk.clone(), chunk.previous()].map(|chunk| (identity.owner(), chunk));
             let reads = ReadSet {
-                tasks: chunks.iter().flat_map(|chunk| keys(chunk)).collect(),
+                tasks: chunks.iter().flat_map(keys).collect(),
                 ..ReadSet::default()
             };
             let view = self
@@ -234,7 +259,7 @@ impl Service {
             }
             (_, row) => readable_chunks(row),
         };
-        let foreign = chunks.iter().find(|chunk| !permitted.contains(**chunk));
+        let foreign = chunks.iter().find(|chunk| !permitted.contains(*chunk));
         Ok(foreign.map(|chunk| {
             format!(
                 "{name} may not {verb} chunk {chunk}: it is not part of {}",
@@ -369,7 +394,7 @@ impl Service {
                 true,
             ),
             (_, Some(chunk)) if is_for_tasks => (
-                self.obstacle(&identity, operation, None, &[chunk], context)
+                self.obstacle(&identity, operation, None, std::slice::from_ref(chunk), context)
                     .await?,
                 false,
             ),

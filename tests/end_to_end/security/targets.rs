@@ -396,3 +396,73 @@ async fn naming_a_chunk_gives_no_access_but_having_its_content_does() {
     assert_eq!(fs::read_to_string(format!("{copy}/new")).unwrap(), "new");
     network.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn requests_for_several_files_check_each_one_and_save_calls() {
+    let network = Network::start(2, &["auth.legacy_node_access=false"]).await;
+    let user = network.token("user", "client", &["b/"]).await;
+    network.put("client", "a/secret", "secret").await;
+    let [folder, copy] = ["b", "copy"].map(|name| network.local(name));
+    fs::create_dir(&folder).unwrap();
+    for number in 0..100 {
+        fs::write(format!("{folder}/{number}"), number.to_string()).unwrap();
+    }
+    let stored = network.run(&user, &["file", "put", &folder]).await;
+    assert_eq!(stored.code, Some(0), "{stored:?}");
+    let metrics = network
+        .authority
+        .identity(Some("operator"))
+        .rest(network.coordinator.endpoints().health);
+    let metrics = metrics.text("/metrics").await;
+    let counts = metrics
+        .lines()
+        .filter(|line| line.contains("requests_total{") && line.contains("/api/v1/tickets"));
+    let calls: u32 = counts
+        .map(|line| line.rsplit(' ').next().unwrap().parse::<u32>().unwrap())
+        .sum();
+    assert!((2..60).contains(&calls), "{calls} requests for tickets");
+
+    let place = |file, content| json!({"file_id": file, "chunk_id": hash(content), "node_id": "s0"});
+    for (file, content, expected) in [
+        ("b/2", "2", 200),
+        ("b/2", "3", 403),
+        ("a/secret", "secret", 403),
+        ("", "secret", 403),
+        ("", "1", 200),
+    ] {
+        let request = json!({"operation": "read", "file_id": "b/1", "chunks": [place("b/0", "0"), place(file, content)]});
+        assert_eq!(
+            network.send(&user, "POST", "/tickets", &request).await.0,
+            expected,
+            "{file} {content}"
+        );
+    }
+    for (content, expected) in [("1", 200), ("secret", 403), ("unknown", 403)] {
+        let request = json!({"chunk_ids": [hash("0"), hash(content)]});
+        assert_eq!(
+            network.send(&user, "POST", "/chunk-locations", &request).await.0,
+            expected,
+            "{content}"
+        );
+    }
+
+    // A file that gets no ticket does not fail those that share its request.
+    let named = file("b/50-named", &hash("secret"), 6);
+    assert_eq!(
+        network.send(&user, "POST", "/files/register", &named).await.0,
+        201
+    );
+    let read = network.run(&user, &["file", "get", "b", "--to", &copy]).await;
+    assert!(
+        read.code == Some(2) && read.stderr.contains("only named the chunks"),
+        "{read:?}"
+    );
+    assert_eq!(fs::read_dir(&copy).unwrap().count(), 100);
+    for number in 0..100 {
+        assert_eq!(
+            fs::read_to_string(format!("{copy}/{number}")).unwrap(),
+            number.to_string()
+        );
+    }
+    network.end().await;
+}

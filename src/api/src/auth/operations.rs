@@ -23,6 +23,7 @@ static OPERATIONS: &[Operation] = &[
     operation("GetActiveNodes", Read),
     operation("GetFileInfo", Read),
     operation("FindChunkLocations", Read),
+    operation("FindChunks", Read),
     operation("ListFiles", Read),
     operation("GetNode", Read),
     operation("ListNodes", Read),

@@ -4,8 +4,8 @@ use zephyrfs_core::row::{ChunkRow, NodeStatus};
 use zephyrfs_proto::rest::{CandidateDetails, ReplicaDetails};
 use zephyrfs_proto::{coordinator as wire, rest};
 use zephyrfs_service::{
-    ChunkDetails, ChunkExplanation, ChunkLocation, ExplainedCandidate, ExplainedReplica, LocationUpdate,
-    LocationsQuery, RejectedCopies, VerificationReport,
+    ChunkDetails, ChunkExplanation, ChunkLocation, ExplainedCandidate, ExplainedReplica, FoundChunks,
+    LocationUpdate, LocationsQuery, RejectedCopies, VerificationReport,
 };
 
 use crate::convert::{Convert, Converted as _};
@@ -53,6 +53,23 @@ impl ResponseMessage<Vec<ChunkLocation>> for wire::FindChunkLocationsResponse {
             message: message.to_owned(),
             node_ids,
             node_addresses,
+        }
+    }
+}
+
+impl ResponseMessage<FoundChunks> for wire::FindChunksResponse {
+    fn success(FoundChunks { holders, addresses }: FoundChunks) -> Self {
+        let result = |nodes: Option<Vec<_>>| wire::FoundChunk {
+            is_known: nodes.is_some(),
+            node_ids: nodes.into_iter().flatten().map(String::from).collect(),
+        };
+        let nodes = addresses.into_iter().map(|(node, address)| wire::NodeAddress {
+            node_id: node.into(),
+            address,
+        });
+        Self {
+            results: holders.into_iter().map(result).collect(),
+            nodes: nodes.collect(),
         }
     }
 }

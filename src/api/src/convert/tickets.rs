@@ -1,10 +1,12 @@
 //! Converts messages about access to storage nodes.
 
 use zephyrfs_proto::coordinator as wire;
-use zephyrfs_service::{Permit, TicketCheck, TicketRequest, Tickets, Verdict};
+use zephyrfs_service::{Permit, TicketCheck, TicketPlace, TicketRequest, Tickets, Verdict};
 
 use crate::convert::Convert;
 use crate::response_message::ResponseMessage;
+
+copy_fields!(ChunkOnNode => TicketPlace { chunk_id, node_id, file_id, upload_id });
 
 impl Convert<wire::IssueTicketsRequest> for TicketRequest {
     fn convert(
@@ -15,14 +17,11 @@ impl Convert<wire::IssueTicketsRequest> for TicketRequest {
             chunks,
         }: wire::IssueTicketsRequest,
     ) -> Self {
-        let chunks = chunks
-            .into_iter()
-            .map(|wire::ChunkOnNode { chunk_id, node_id }| (chunk_id, node_id));
         Self {
             operation,
             file_id,
             upload_id,
-            chunks: chunks.collect(),
+            chunks: chunks.into_iter().map(TicketPlace::convert).collect(),
         }
     }
 }

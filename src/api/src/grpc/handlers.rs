@@ -149,6 +149,14 @@ impl CoordinatorService for Handlers {
         )
     }
 
+    async fn find_chunks(
+        &self,
+        request: Request<wire::FindChunksRequest>,
+    ) -> RpcResult<wire::FindChunksResponse> {
+        let (context, wire::FindChunksRequest { chunk_ids }) = accept(request)?;
+        respond(self.service.find_chunks(chunk_ids, context).await)
+    }
+
     async fn get_network_status(
         &self,
         request: Request<wire::GetNetworkStatusRequest>,

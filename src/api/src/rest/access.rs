@@ -71,6 +71,7 @@ pub(super) async fn check_access(
     let (scope, lapse) = (admitted.scope(), admitted.lapse(request.headers()));
     scope.describe(format_args!("{}", request.uri()));
     request.extensions_mut().insert(scope);
+    request.extensions_mut().insert(operation);
     let response = next.run(request).await;
     admitted.finish(response.status().as_str());
     match lapse.filter(|_| response.status().is_success()) {

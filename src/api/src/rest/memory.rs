@@ -11,6 +11,7 @@ use http_body::Body as _;
 use zephyrfs_service::ServiceError;
 
 use super::api_error::ApiError;
+use crate::auth::Operation;
 use crate::memory::{BodyMemory, Exhausted, SMALL_BODY};
 
 impl From<Exhausted> for ApiError {
@@ -29,7 +30,8 @@ pub(super) async fn count_memory(
     mut request: Request,
     next: Next,
 ) -> Response {
-    let is_read = request.method().is_safe();
+    let operation = request.extensions().get::<Operation>();
+    let is_read = request.method().is_safe() || operation.is_some_and(|operation| operation.is_read());
     let reservation = Arc::new(memory.reservation());
     request.extensions_mut().insert(Arc::clone(&reservation));
     let response = next.run(request).await;

@@ -81,6 +81,7 @@ impl Links {
             chunks: vec![ChunkOnNode {
                 chunk_id: chunk_id.to_owned(),
                 node_id: source.node_id.clone(),
+                ..ChunkOnNode::default()
             }],
             ..IssueTicketsRequest::default()
         };

@@ -2,12 +2,45 @@
 
 use std::collections::HashMap;
 
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
 use zephyrfs_proto::coordinator::{ChunkOnNode, IssueTicketsRequest, IssueTicketsResponse};
 use zephyrfs_tls::ChunkOperation;
 
 use super::transfer::Transfer;
 use crate::calls::post;
 use crate::{ClientError, NodeClient, RetrySafety};
+
+/// Tickets in one request at most.
+const MAX_TICKETS: usize = 1_000;
+
+/// Chunks that need tickets while a request is under way. They share the next one.
+#[derive(Default)]
+pub(super) struct TicketQueue {
+    waiting: Mutex<Vec<Wanted>>,
+    turn: tokio::sync::Mutex<()>,
+}
+
+struct Wanted {
+    operation: ChunkOperation,
+    places: Vec<ChunkOnNode>,
+    reply: oneshot::Sender<Result<Vec<String>, ClientError>>,
+}
+
+impl TicketQueue {
+    /// Takes the chunks that fit in one request.
+    fn take(&self, operation: ChunkOperation) -> Vec<Wanted> {
+        let mut count = 0;
+        let fits = |wanted: &mut Wanted| {
+            let is_first = count == 0;
+            let fits =
+                wanted.operation == operation && (is_first || count + wanted.places.len() <= MAX_TICKETS);
+            count += if fits { wanted.places.len() } else { 0 };
+            fits
+        };
+        self.waiting.lock().extract_if(.., fits).collect()
+    }
+}
 
 /// Tickets for one chunk, by the id of the node.
 pub(super) struct Tickets<'t> {
@@ -38,24 +71,78 @@ impl Transfer {
         let place = |(id, _): (&String, _)| ChunkOnNode {
             chunk_id: chunk_id.to_owned(),
             node_id: id.clone(),
-        };
-        let body = IssueTicketsRequest {
-            operation: operation.as_str().to_owned(),
             file_id: file_id.to_owned(),
             upload_id: upload_id.to_owned(),
-            chunks: protected.map(place).collect(),
         };
-        // An older coordinator has no such route.
-        let issued: Option<IssueTicketsResponse> = if body.chunks.is_empty() {
-            None
+        let places: Vec<_> = protected.map(place).collect();
+        let tickets = if places.is_empty() {
+            Vec::new()
         } else {
-            self.look_up(&post(&["tickets"], &body, RetrySafety::ReadOnly)?)
-                .await?
+            self.issue_with_others(operation, &places).await?
         };
-        let ids = body.chunks.into_iter().map(|place| place.node_id);
         Ok(Tickets {
             nodes: &self.files.nodes,
-            by_node: ids.zip(issued.unwrap_or_default().tickets).collect(),
+            by_node: places
+                .into_iter()
+                .map(|place| place.node_id)
+                .zip(tickets)
+                .collect(),
         })
+    }
+
+    async fn issue_with_others(
+        &self,
+        operation: ChunkOperation,
+        places: &[ChunkOnNode],
+    ) -> Result<Vec<String>, ClientError> {
+        let (queue, (reply, mut answer)) = (&self.ticket_queue, oneshot::channel());
+        queue.waiting.lock().push(Wanted {
+            operation,
+            places: places.to_vec(),
+            reply,
+        });
+        loop {
+            tokio::select! {
+                biased;
+                answer = &mut answer => return match answer {
+                    Ok(answer) => answer,
+                    // The shared request was cancelled, or refused because of any of its chunks.
+                    Err(_) => self.issue(operation, places.to_vec()).await,
+                },
+                _turn = queue.turn.lock() => self.issue_for_all(operation, queue.take(operation)).await,
+            }
+        }
+    }
+
+    async fn issue_for_all(&self, operation: ChunkOperation, all: Vec<Wanted>) {
+        let places = all.iter().flat_map(|wanted| wanted.places.clone()).collect();
+        let mut issued = self.issue(operation, places).await.map(Vec::into_iter);
+        if all.len() > 1 && matches!(issued, Err(ClientError::Rejected { .. })) {
+            return;
+        }
+        for Wanted { places, reply, .. } in all {
+            let own = issued
+                .as_mut()
+                .map(|tickets| tickets.take(places.len()).collect());
+            // Its transfer may have been cancelled.
+            drop(reply.send(own.map_err(|error| error.duplicate())));
+        }
+    }
+
+    async fn issue(
+        &self,
+        operation: ChunkOperation,
+        chunks: Vec<ChunkOnNode>,
+    ) -> Result<Vec<String>, ClientError> {
+        let body = IssueTicketsRequest {
+            operation: operation.as_str().to_owned(),
+            chunks,
+            ..IssueTicketsRequest::default()
+        };
+        // An older coordinator has no such route.
+        let issued: Option<IssueTicketsResponse> = self
+            .look_up(&post(&["tickets"], &body, RetrySafety::ReadOnly)?)
+            .await?;
+        Ok(issued.unwrap_or_default().tickets)
     }
 }

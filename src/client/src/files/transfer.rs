@@ -13,6 +13,7 @@ use zephyrfs_proto::rest::{GetFileInfoResponse, List, NodeRecord};
 
 use super::Files;
 use super::suspects::Suspects;
+use super::tickets::TicketQueue;
 use super::window::Window;
 use crate::{ApiResponse, ClientError, IdempotencyKey, Request, RetrySafety, StatusCode};
 
@@ -32,6 +33,7 @@ pub(super) struct Transfer {
     has_given_up: AtomicBool,
     pub(super) window: Window,
     pub(super) suspects: Suspects,
+    pub(super) ticket_queue: TicketQueue,
 }
 
 /// Storage nodes that serve chunks over HTTP, by id.
@@ -57,6 +59,7 @@ impl Transfer {
             has_given_up: AtomicBool::new(false),
             window: Window::new(),
             suspects: Suspects::default(),
+            ticket_queue: TicketQueue::default(),
         }
     }
 

@@ -55,6 +55,9 @@ async fn grpc_reads(replica: &Replica, metadata: &[(&'static str, &str)]) -> Vec
         list_files(wire::ListFilesRequest::default()),
         get_chunk(chunk),
         find_chunk_locations(locations),
+        find_chunks(wire::FindChunksRequest {
+            chunk_ids: vec![chunk_id()]
+        }),
         explain_chunk(explain),
         list_nodes(wire::ListNodesRequest::default()),
         get_active_nodes(wire::GetActiveNodesRequest::default()),

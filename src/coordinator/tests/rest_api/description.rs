@@ -123,6 +123,7 @@ async fn request_body_examples_are_valid_requests() {
         ("/api/v1/files", "post", "", 200),
         ("/api/v1/chunks/{id}/locations", "put", "report-0", 200),
         ("/api/v1/nodes/{id}/heartbeat", "post", "node-1", 200),
+        ("/api/v1/chunk-locations", "post", "", 200),
         ("/api/v1/uploads", "post", "", 200),
         ("/api/v1/uploads/commit", "post", "", 200),
         // The ids of uploads and versions are made up.

@@ -4,6 +4,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use utoipa::IntoParams;
 use utoipa_axum::{router::OpenApiRouter, routes};
+use zephyrfs_proto::coordinator::{FindChunksRequest, FindChunksResponse};
 use zephyrfs_service::{Limits, LocationsQuery};
 
 use crate::convert::Convert;
@@ -24,6 +25,7 @@ pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
     OpenApiRouter::default()
         .routes(routes!(one))
         .routes(routes!(locations, update_locations))
+        .routes(routes!(find))
         .routes(routes!(explain))
 }
 
@@ -90,6 +92,23 @@ pub(in crate::rest) async fn locations(
             ..ResponseMessage::success(locations)
         }
     })
+}
+
+/// Find the active nodes of up to 1,000 chunks
+#[utoipa::path(
+    post, path = "/api/v1/chunk-locations", operation_id = "find_chunks", tag = "chunks",
+    params(FreshnessParams), request_body = FindChunksRequest,
+    responses((status = 200, description = "The nodes of each chunk", body = FindChunksResponse)),
+)]
+async fn find(
+    State(state): State<RestState>,
+    ReadContext(context): ReadContext,
+    JsonBody(FindChunksRequest { chunk_ids }): JsonBody<FindChunksRequest>,
+) -> ApiResult<FindChunksResponse> {
+    respond(
+        state.service.find_chunks(chunk_ids, context).await,
+        FindChunksResponse::success,
+    )
 }
 
 /// Report that nodes store a chunk, or no longer store it

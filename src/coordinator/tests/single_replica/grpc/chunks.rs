@@ -35,6 +35,28 @@ async fn chunk_locations_follow_node_reports_until_file_is_deleted() {
     let found = client.find_chunk_locations(find(1)).await.unwrap().into_inner();
     assert_eq!(found.node_ids, ["n3"]);
 
+    let find_all = |ids: &[&str]| wire::FindChunksRequest {
+        chunk_ids: ids.iter().map(ToString::to_string).collect(),
+    };
+    let all = client
+        .find_chunks(find_all(&["x", "c", "c"]))
+        .await
+        .unwrap()
+        .into_inner();
+    let results: Vec<_> = all
+        .results
+        .iter()
+        .map(|found| (found.is_known, found.node_ids.len()))
+        .collect();
+    assert_eq!(results, [(false, 0), (true, 3), (true, 3)]);
+    assert_eq!(all.results[1].node_ids[0], "n3");
+    let addresses: Vec<_> = all.nodes.iter().map(|node| node.address.as_str()).collect();
+    assert_eq!(addresses, ["n1:9000", "n2:9000", "n3:9000"]);
+    for (ids, field) in [(&["c"; 1_001][..], "chunk_ids"), (&["c", ""], "chunk_ids[1]")] {
+        let refused = client.find_chunks(find_all(ids)).await.unwrap_err();
+        assert!(refused.message().contains(field), "{refused}");
+    }
+
     let deletion = wire::DeleteFileRequest {
         file_id: "f".to_owned(),
         expected_hash: None,
@@ -42,6 +64,8 @@ async fn chunk_locations_follow_node_reports_until_file_is_deleted() {
     client.delete_file(deletion).await.unwrap();
     let found = client.find_chunk_locations(find(0)).await.unwrap();
     assert!(!found.into_inner().success);
+    let all = client.find_chunks(find_all(&["c"])).await.unwrap().into_inner();
+    assert!(!all.results[0].is_known && all.nodes.is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread")]
