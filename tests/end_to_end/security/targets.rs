@@ -409,11 +409,12 @@ async fn requests_for_several_files_check_each_one_and_save_calls() {
     }
     let stored = network.run(&user, &["file", "put", &folder]).await;
     assert_eq!(stored.code, Some(0), "{stored:?}");
-    let metrics = network
-        .authority
-        .identity(Some("operator"))
-        .rest(network.coordinator.endpoints().health);
-    let metrics = metrics.text("/metrics").await;
+    let url = format!(
+        "http://127.0.0.1:{}/metrics",
+        network.coordinator.endpoints().health
+    );
+    let metrics = network.request(&network.token("metrics", "viewer", &[]).await, "GET", &url);
+    let metrics = metrics.send().await.unwrap().text().await.unwrap();
     let counts = metrics
         .lines()
         .filter(|line| line.contains("requests_total{") && line.contains("/api/v1/tickets"));
