@@ -81,6 +81,10 @@ impl Verdict {
             names.push(member.peer.name.clone());
             names.sort();
         }
+        // A replica that is being replaced has two members with its name.
+        let has_result = |name: &String| verdict.equal.contains(name) || verdict.different.contains(name);
+        verdict.missing.retain(|name| !has_result(name));
+        verdict.missing.dedup();
         verdict
     }
 
