@@ -13,6 +13,9 @@ pub fn is_due(last: Option<Timestamp>, interval: Duration, now: Timestamp) -> bo
 
 /// Returns the names of the scheduled backups of a cluster beyond the `keep` newest ones. Others belong to operators. Those
 /// from the future have the time of a wrong clock: they are kept, and do not displace any others.
+///
+/// If the index falls from one backup to the next, the disks went back in time, and only the earlier one has the lost writes. Both
+/// stay, because it takes both to see that.
 pub fn surplus(backups: &[StoredBackup], cluster_id: &str, keep: usize, now: Timestamp) -> Vec<String> {
     let mut scheduled: Vec<_> = backups
         .iter()
@@ -21,8 +24,15 @@ pub fn surplus(backups: &[StoredBackup], cluster_id: &str, keep: usize, now: Tim
         .filter(|(description, _)| description.created_at() <= now)
         .collect();
     scheduled.sort_by_key(|(description, _)| std::cmp::Reverse(description.created_at()));
-    let surplus = scheduled.into_iter().skip(keep);
-    surplus.map(|(_, name)| name.clone()).collect()
+    let rollbacks = scheduled
+        .windows(2)
+        .filter(|pair| pair[0].0.index < pair[1].0.index);
+    let spared: Vec<&String> = rollbacks.flatten().map(|(_, name)| *name).collect();
+    let surplus = scheduled
+        .iter()
+        .skip(keep)
+        .filter(|(_, name)| !spared.contains(name));
+    surplus.map(|(_, name)| (*name).clone()).collect()
 }
 
 #[cfg(test)]
@@ -43,6 +53,26 @@ mod tests {
         assert!(!is_due(Some(at(100)), interval, at(109)));
         assert!(is_due(Some(at(100)), interval, at(110)));
         assert!(is_due(Some(at(1_000)), interval, at(110)));
+    }
+
+    #[test]
+    fn last_backup_before_a_rollback_stays() {
+        let mut backups = Vec::new();
+        for (time, index) in (0..).zip([10, 200, 11, 12, 300, 301, 302]) {
+            let now = Timestamp::from_millis(time);
+            let mut description = Description::new("c".to_owned(), now, true);
+            description.index = index;
+            backups.push(StoredBackup {
+                name: index.to_string(),
+                bytes: 0,
+                modified_at: now,
+                description: Some(description),
+            });
+            let surplus = surplus(&backups, "c", 1, now);
+            backups.retain(|backup| !surplus.contains(&backup.name));
+        }
+        let names: Vec<_> = backups.iter().map(|backup| backup.name.as_str()).collect();
+        assert_eq!(names, ["200", "11", "302"]);
     }
 
     #[test]

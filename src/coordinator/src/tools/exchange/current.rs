@@ -72,7 +72,7 @@ impl CurrentData {
         let others = match replica.others() {
             [] => String::new(),
             others => format!(
-                "; if the log of {} ends later, export from that replica instead",
+                "; if the log of {} ends later, use that replica instead",
                 others.join(" or ")
             ),
         };
