@@ -399,7 +399,7 @@ async fn naming_a_chunk_gives_no_access_but_having_its_content_does() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_for_several_files_check_each_one_and_save_calls() {
-    let network = Network::start(2, &["auth.legacy_node_access=false"]).await;
+    let mut network = Network::start(2, &["auth.legacy_node_access=false"]).await;
     let user = network.token("user", "client", &["b/"]).await;
     network.put("client", "a/secret", "secret").await;
     let [folder, copy] = ["b", "copy"].map(|name| network.local(name));
@@ -453,6 +453,8 @@ async fn requests_for_several_files_check_each_one_and_save_calls() {
         network.send(&user, "POST", "/files/register", &named).await.0,
         201
     );
+    // Tickets for the second node are issued only when the first one fails.
+    network.stores.remove(0).kill().await;
     let read = network.run(&user, &["file", "get", "b", "--to", &copy]).await;
     assert!(
         read.code == Some(2) && read.stderr.contains("only named the chunks"),

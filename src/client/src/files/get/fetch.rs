@@ -15,7 +15,6 @@ use zephyrfs_tls::ChunkOperation;
 use super::Downloads;
 use super::content::Chunk;
 use super::place::Place;
-use crate::files::tickets::Tickets;
 use crate::files::transfer::{Node, Nodes};
 use crate::files::window::IN_MEMORY;
 use crate::{ClientError, Download, NodeError, Request, StatusCode, TransferError};
@@ -57,20 +56,7 @@ impl Downloads {
                 holders = current.map_or(holders, |current| current.stored_at_nodes);
             }
             let mut sources = self.sources(&nodes, &holders, attempt == ATTEMPTS);
-            let places = sources.iter().map(|node| (&node.id, &node.address)).collect();
-            let tickets = self
-                .transfer
-                .tickets(
-                    ChunkOperation::Read,
-                    (&chunk.file_id, ""),
-                    &chunk.info.chunk_id,
-                    places,
-                )
-                .await?;
-            while let Some((node, download)) = self
-                .open_any(&mut sources, (chunk, &tickets), &mut failures)
-                .await
-            {
+            while let Some((node, download)) = self.open_any(&mut sources, chunk, &mut failures).await? {
                 match self.receive(node, download, chunk, &mut place).await? {
                     Ok(bytes) => return Ok(bytes),
                     Err(reason) => drop(failures.insert(node.id.clone(), reason)),
@@ -103,9 +89,9 @@ impl Downloads {
     async fn open_any<'n>(
         &self,
         sources: &mut VecDeque<&'n Node>,
-        (chunk, tickets): (&Chunk, &Tickets<'_>),
+        chunk: &Chunk,
         failures: &mut Failures,
-    ) -> Option<(&'n Node, Download)> {
+    ) -> Result<Option<(&'n Node, Download)>, ClientError> {
         let suspects = &self.transfer.suspects;
         let (mut opening, mut asked) = (FuturesUnordered::new(), Vec::new());
         loop {
@@ -114,22 +100,20 @@ impl Downloads {
                     failures.insert(node.id.clone(), failure.reason);
                     continue;
                 }
+                // Most chunks come from their first node, and each ticket costs a signature.
+                let (file, place) = ((&*chunk.file_id, ""), vec![(&node.id, &node.address)]);
+                let tickets = self
+                    .transfer
+                    .tickets(ChunkOperation::Read, file, &chunk.info.chunk_id, place);
+                let client = tickets.await?.client(&node.id);
                 asked.push((node, Instant::now()));
-                opening.push(async move {
-                    (
-                        node,
-                        tickets
-                            .client(&node.id)
-                            .get(&node.address, &chunk.info.chunk_id)
-                            .await,
-                    )
-                });
+                opening.push(async move { (node, client.get(&node.address, &chunk.info.chunk_id).await) });
             }
             let (node, opened) = tokio::select! {
                 biased;
                 Some(answer) = opening.next() => answer,
                 () = sleep(HEDGE_AFTER), if !sources.is_empty() => continue,
-                else => return None,
+                else => return Ok(None),
             };
             asked.retain(|(other, _)| other.id != node.id);
             match opened {
@@ -138,7 +122,7 @@ impl Downloads {
                         suspects.blame_if_silent(&slower.id, since);
                         sources.push_back(slower);
                     }
-                    return Some((node, download));
+                    return Ok(Some((node, download)));
                 }
                 Err(error) => {
                     if !matches!(&error, NodeError::Refused { status, .. } if status.is_client_error()) {
