@@ -49,6 +49,10 @@ pub enum ClientError {
 }
 
 impl ClientError {
+    pub(crate) fn is_forbidden(&self) -> bool {
+        matches!(self, Self::Rejected { status, .. } if *status == StatusCode::FORBIDDEN)
+    }
+
     /// Returns the same error for another file of one request. Errors of this host cannot be cloned, and keep only their text.
     pub(crate) fn duplicate(&self) -> Self {
         match self {

@@ -3,6 +3,8 @@
 use std::fs;
 
 use serde_json::{Value, json};
+use tokio::task::spawn_blocking;
+use zephyrfs_tests::until;
 
 use super::network::{Network, file, hash};
 
@@ -467,5 +469,60 @@ async fn requests_for_several_files_check_each_one_and_save_calls() {
             number.to_string()
         );
     }
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn transfers_with_a_prefix_notice_that_their_file_has_changed() {
+    let network = Network::start(2, &["auth.legacy_node_access=false"]).await;
+    let user = network.token("user", "client", &["b/"]).await;
+    let source = network.local("large");
+    let content: String = (0..600).map(|number| format!("{number:1024}")).collect();
+    fs::write(&source, &content).unwrap();
+    let arguments = ["file", "put", &source, "--id", "b/f", "--chunk-size", "1KiB"];
+    let abort = async {
+        let upload = until("the upload has begun", async || {
+            let upload = network.get(&user, "/uploads").await.1["items"][0].take();
+            upload.is_object().then_some(upload)
+        })
+        .await;
+        let request = json!({"file_id": "b/f", "upload_id": upload["upload_id"]});
+        assert_eq!(
+            network.send(&user, "POST", "/uploads/abort", &request).await.0,
+            200,
+            "{upload}"
+        );
+    };
+    let (stored, ()) = tokio::join!(network.run(&user, &arguments), abort);
+    assert_eq!(stored.code, Some(0), "{stored:?}");
+    assert_eq!(network.read(&user, "b/f").await.unwrap(), content);
+
+    // The reader of a pipe decides when the transfer goes on.
+    let pipe = network.local("pipe");
+    assert!(
+        std::process::Command::new("mkfifo")
+            .arg(&pipe)
+            .status()
+            .unwrap()
+            .success()
+    );
+    let arguments = ["file", "get", "b/f", "--to", &pipe];
+    let replace = async {
+        let path = pipe.clone();
+        let mut reader = spawn_blocking(move || fs::File::open(path))
+            .await
+            .unwrap()
+            .unwrap();
+        network.put(&user, "b/f", "new").await;
+        spawn_blocking(move || std::io::copy(&mut reader, &mut std::io::sink()))
+            .await
+            .unwrap()
+            .unwrap();
+    };
+    let (read, ()) = tokio::join!(network.run(&user, &arguments), replace);
+    assert!(
+        read.code == Some(3) && read.stderr.contains("replaced or deleted while"),
+        "{read:?}"
+    );
     network.end().await;
 }

@@ -17,7 +17,7 @@ use super::content::Chunk;
 use super::place::Place;
 use crate::files::transfer::{Node, Nodes};
 use crate::files::window::IN_MEMORY;
-use crate::{ClientError, Download, NodeError, Request, StatusCode, TransferError};
+use crate::{Download, NodeClient, NodeError, Request, TransferError};
 
 /// Attempts with a new list of nodes, while a chunk is moved or a node returns.
 const ATTEMPTS: u32 = 3;
@@ -47,10 +47,7 @@ impl Downloads {
                 let request = Request::get(["chunks", &chunk.info.chunk_id]);
                 let current = match self.transfer.look_up::<ChunkDetails>(&request).await {
                     // It is shown under a file of someone else.
-                    Err(ClientError::Rejected {
-                        status: StatusCode::FORBIDDEN,
-                        ..
-                    }) => None,
+                    Err(error) if error.is_forbidden() => None,
                     current => current?,
                 };
                 holders = current.map_or(holders, |current| current.stored_at_nodes);
@@ -91,7 +88,7 @@ impl Downloads {
         sources: &mut VecDeque<&'n Node>,
         chunk: &Chunk,
         failures: &mut Failures,
-    ) -> Result<Option<(&'n Node, Download)>, ClientError> {
+    ) -> Result<Option<(&'n Node, Download)>, TransferError> {
         let suspects = &self.transfer.suspects;
         let (mut opening, mut asked) = (FuturesUnordered::new(), Vec::new());
         loop {
@@ -100,12 +97,7 @@ impl Downloads {
                     failures.insert(node.id.clone(), failure.reason);
                     continue;
                 }
-                // Most chunks come from their first node, and each ticket costs a signature.
-                let (file, place) = ((&*chunk.file_id, ""), vec![(&node.id, &node.address)]);
-                let tickets = self
-                    .transfer
-                    .tickets(ChunkOperation::Read, file, &chunk.info.chunk_id, place);
-                let client = tickets.await?.client(&node.id);
+                let client = self.client_for(node, chunk).await?;
                 asked.push((node, Instant::now()));
                 opening.push(async move { (node, client.get(&node.address, &chunk.info.chunk_id).await) });
             }
@@ -132,6 +124,30 @@ impl Downloads {
                 }
             }
         }
+    }
+
+    /// Gets the ticket for one node. Most chunks come from their first node, and each ticket costs a signature.
+    async fn client_for(&self, node: &Node, chunk: &Chunk) -> Result<NodeClient, TransferError> {
+        let (id, place) = (&chunk.info.chunk_id, vec![(&node.id, &node.address)]);
+        let error = match self
+            .transfer
+            .tickets(ChunkOperation::Read, (&chunk.file_id, ""), id, place)
+            .await
+        {
+            Ok(tickets) => return Ok(tickets.client(&node.id)),
+            Err(error) => error,
+        };
+        // With a prefix, there are only tickets for the current content.
+        if error.is_forbidden()
+            && let Ok(file) = self.transfer.file(&chunk.file_id).await
+            && !file.is_some_and(|file| file.chunks.iter().any(|current| current.chunk_id == *id))
+        {
+            return Err(TransferError::NotFound(format!(
+                "{} was replaced or deleted while it was read",
+                chunk.file_id
+            )));
+        }
+        Err(error.into())
     }
 
     /// Reads a chunk from one node. The inner error says why another one is needed.

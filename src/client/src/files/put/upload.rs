@@ -30,6 +30,9 @@ const MIN_EXTRA_TIME: Duration = Duration::from_secs(1);
 /// Failed nodes after which no further one is tried.
 const MAX_FAILURES: usize = 12;
 
+/// Times in a row that an upload begins again because it gets no tickets.
+const MAX_RESTARTS: usize = 5;
+
 /// Time to wait for nodes that are still deleting the same content.
 pub(super) const WAITING_TIME: Duration = Duration::from_secs(90);
 
@@ -59,6 +62,7 @@ impl Uploads {
         self.transfer
             .advance(repeated.iter().map(|at| file.chunks[*at].size).sum());
         let (refused, mut is_last_resort, mut advanced_at) = (Mutex::default(), false, Instant::now());
+        let mut restarts = 0;
         while !lacking.is_empty() {
             let round = Round {
                 file,
@@ -71,8 +75,20 @@ impl Uploads {
             let before = (lacking.len(), refused.lock().len());
             let copies = tokio::select! {
                 biased;
-                copies = self.run(&round, &mut lacking) => copies?,
+                copies = self.run(&round, &mut lacking) => copies,
                 never = self.renew(file) => match never {},
+            };
+            restarts = if lacking.len() < before.0 { 0 } else { restarts };
+            let copies = match copies {
+                // With a prefix, tickets need the upload. An abort ends it, and so does another command that commits the same file.
+                Err(TransferError::Client(error))
+                    if error.is_forbidden() && self.has_uploads && restarts < MAX_RESTARTS =>
+                {
+                    restarts += 1;
+                    plan = self.begin_alone(file, &[]).await?;
+                    continue;
+                }
+                copies => copies?,
             };
             let Some(copies) = copies else { break };
             let has_new_failure = (before.1 + 1..MAX_FAILURES).contains(&refused.lock().len());
