@@ -482,7 +482,7 @@ async fn transfers_with_a_prefix_notice_that_their_file_has_changed() {
     let arguments = ["file", "put", &source, "--id", "b/f", "--chunk-size", "1KiB"];
     let abort = async {
         let upload = until("the upload has begun", async || {
-            let upload = network.get(&user, "/uploads").await.1["items"][0].take();
+            let upload = network.get(&user, "/uploads").await.1["items"][0].clone();
             upload.is_object().then_some(upload)
         })
         .await;
