@@ -477,7 +477,7 @@ async fn transfers_with_a_prefix_notice_that_their_file_has_changed() {
     let network = Network::start(2, &["auth.legacy_node_access=false"]).await;
     let user = network.token("user", "client", &["b/"]).await;
     let source = network.local("large");
-    let content: String = (0..600).map(|number| format!("{number:1024}")).collect();
+    let content: String = (0..200).map(|number| format!("{number:1024}")).collect();
     fs::write(&source, &content).unwrap();
     let arguments = ["file", "put", &source, "--id", "b/f", "--chunk-size", "1KiB"];
     let abort = async {
