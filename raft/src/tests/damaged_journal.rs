@@ -4,7 +4,7 @@ use std::path::Path;
 
 use zephyrfs_core::engine::Engine;
 
-use super::support::{TIMEOUT, content, disk, new_directory, node, start, try_start, write_files};
+use super::support::{TIMEOUT, content, disk, new_directory, node, release, start, try_start, write_files};
 
 const SEGMENT: &str = "coordinator.journal/0000000001.segment";
 
@@ -28,7 +28,7 @@ async fn replica_with_damaged_log_does_not_start() {
         engine.execute(node, TIMEOUT).await.unwrap();
     }
     engine.stop().await.unwrap();
-    drop(engine);
+    release(engine, directory.path()).await;
     let intact = content(directory.path());
 
     let mut damaged = intact.clone();

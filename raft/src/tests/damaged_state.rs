@@ -10,7 +10,9 @@ use rand::{RngExt as _, SeedableRng as _};
 use tempfile::TempDir;
 use zephyrfs_core::engine::Engine;
 
-use super::support::{TIMEOUT, TestEngine, content, disk, file, node, start, try_start, write_files};
+use super::support::{
+    TIMEOUT, TestEngine, content, disk, file, node, release, start, try_start, write_files,
+};
 use crate::disk::{DatabaseKind, Files, Memory, open_checked, open_database};
 use crate::engine::StartError;
 use crate::error::StoreError;
@@ -121,7 +123,7 @@ async fn scrub_stops_a_replica_whose_state_changes_on_disk() {
     let failure = failure_of(&engine).await;
     assert!(failure.contains("may be damaged"), "{failure}");
     engine.stop().await.unwrap_err();
-    drop(engine);
+    release(engine, directory.path()).await;
     let error = try_start(disk(directory.path())).await.err().unwrap();
     assert!(
         matches!(error, StartError::Store(StoreError::Damaged { .. })),
@@ -248,7 +250,7 @@ async fn replica_stops_if_its_log_is_truncated_and_its_state_can_be_saved() {
     let engine = start(disk(directory.path())).await;
     engine.execute(node("n"), TIMEOUT).await.unwrap();
     engine.stop().await.unwrap();
-    drop(engine);
+    release(engine, directory.path()).await;
     let engine = start(disk(directory.path())).await;
     let segment = directory.path().join("coordinator.journal/0000000001.segment");
     let segment = std::fs::File::options().write(true).open(segment).unwrap();

@@ -8,7 +8,7 @@ use zephyrfs_core::engine::{Consistency, Engine, EngineError, Freshness};
 use zephyrfs_core::id::FileId;
 use zephyrfs_core::{Command, ReadSet, Rejection, Response};
 
-use super::support::{TIMEOUT, file, node, start, start_with, try_start};
+use super::support::{TIMEOUT, file, node, release, start, start_with, try_start};
 use crate::disk::{DatabaseKind, Files, Memory, open_database};
 use crate::kv::{Base, Layer, Table};
 
@@ -31,7 +31,7 @@ async fn acknowledged_writes_survive_a_restart() {
         matches!(&registered.value, Response::FileRegistered { placements, .. } if placements.len() == 40)
     );
     engine.stop().await.unwrap();
-    drop(engine);
+    release(engine, directory.path()).await;
 
     let engine = start(disk()).await;
     let reads = ReadSet {
@@ -91,7 +91,7 @@ async fn log_is_purged_after_snapshots() {
             .unwrap();
     }
     engine.stop().await.unwrap();
-    drop(engine);
+    release(engine, directory.path()).await;
     let engine = start_with(disk(), |timing| timing.snapshot_every = 50).await;
     assert!(
         engine.log.is_purged(),
@@ -167,7 +167,7 @@ async fn state_without_its_log_does_not_start() {
     let engine = start(Files::new(path.clone()).unwrap()).await;
     engine.execute(node("n1"), TIMEOUT).await.unwrap();
     engine.stop().await.unwrap();
-    drop(engine);
+    release(engine, directory.path()).await;
     let (database, journal) = ("coordinator.log.db", "coordinator.journal");
     // The log may have moved to the journal already.
     let removed = std::fs::remove_dir_all(directory.path().join(journal));

@@ -10,7 +10,7 @@ use zephyrfs_core::id::NodeId;
 use zephyrfs_core::row::NodeStatus;
 use zephyrfs_core::units::AppliedIndex;
 
-use super::support::{TIMEOUT, file, node, start, start_with};
+use super::support::{TIMEOUT, file, node, release, start, start_with};
 use crate::disk::{Files, Memory};
 
 const START: AppliedIndex = AppliedIndex::new(0);
@@ -130,14 +130,14 @@ async fn replayed_entries_produce_the_same_events() {
     // Simulates a crash before the state was written. The log has all entries.
     let state = std::fs::read(directory.path().join("coordinator.db")).unwrap();
     engine.stop().await.unwrap();
-    drop(engine);
+    release(engine, directory.path()).await;
     std::fs::write(directory.path().join("coordinator.db"), state).unwrap();
 
     let engine = start_with(disk(), rare_flushes).await;
     let after = engine.events(first_index, PLENTY, NO_WAIT).await.unwrap();
     assert_eq!(after.groups[..before.groups.len()], before.groups);
     engine.stop().await.unwrap();
-    drop(engine);
+    release(engine, directory.path()).await;
 
     // Flushed entries are not applied again, so their events are gone.
     let engine = start_with(disk(), rare_flushes).await;

@@ -15,8 +15,8 @@ use zephyrfs_core::units::{AppliedIndex, Timestamp};
 use zephyrfs_core::{Command, DumpDigest, Dumper};
 
 use super::support::{
-    TIMEOUT, TestEngine, content, disk, file, new_directory, node, options, proposal, start, start_with,
-    timing, try_start, write_files,
+    TIMEOUT, TestEngine, content, disk, file, new_directory, node, options, proposal, release, start,
+    start_with, timing, try_start, write_files,
 };
 use crate::disk::{DatabaseKind, Disk, Files, Memory};
 use crate::error::StoreError;
@@ -107,7 +107,7 @@ async fn export_whole_log(in_journal: bool) {
     assert_eq!((replica.totals().files, replica.totals().chunks), (20, 600));
     assert_eq!(digest_of(&rows), digest_of(&rows_in(&engine).await));
     engine.stop().await.unwrap();
-    drop(engine);
+    release(engine, directory.path()).await;
     assert_eq!(digest_of(&rows), digest_of(&rows_of(&disk(directory.path()))));
 }
 
@@ -172,7 +172,7 @@ async fn import_creates_a_cluster_with_one_member() {
     let watched = engine.events(index, 10, TIMEOUT).await.err();
     assert!(watched.is_some());
     engine.stop().await.unwrap();
-    drop(engine);
+    release(engine, directory.path()).await;
 
     let again = import(&disk(directory.path()), &rows, 1).unwrap_err();
     assert!(matches!(again, StoreError::NotEmpty { .. }), "{again}");

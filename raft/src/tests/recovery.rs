@@ -7,7 +7,8 @@ use tempfile::TempDir;
 use zephyrfs_core::engine::Engine;
 
 use super::support::{
-    TIMEOUT, TestEngine, content, disk, new_directory, node, options, start, start_with, timing, write_files,
+    TIMEOUT, TestEngine, content, disk, new_directory, node, options, release, start, start_with, timing,
+    write_files,
 };
 use crate::disk::{DatabaseKind, Disk, Files, open_database};
 use crate::error::StoreError;
@@ -88,7 +89,7 @@ async fn reject_purged_log_without_state(in_journal: bool) {
     fill(&engine, 400).await;
     assert!(engine.log.is_purged());
     engine.stop().await.unwrap();
-    drop(engine);
+    release(engine, directory.path()).await;
     std::fs::remove_file(disk(directory.path()).name(DatabaseKind::State)).unwrap();
     let before = content(directory.path());
     for accept_data_loss in [false, true] {

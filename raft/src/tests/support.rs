@@ -17,6 +17,8 @@ use zephyrfs_core::units::{ByteSize, Millis, Timestamp};
 
 use crate::disk::{Disk, Files};
 use crate::engine::{Clock, Formation, Options, RaftEngine, StartError, Timing};
+use crate::error::StoreError;
+use crate::exchange::StoppedReplica;
 use crate::log::prepare_journal;
 use crate::meter::NoopObserver;
 use crate::peers::NoTransport;
@@ -45,6 +47,23 @@ pub(super) async fn start_with<D: Disk>(disk: D, change: impl FnOnce(&mut Timing
 /// Starts an engine and returns its error, if any.
 pub(super) async fn try_start<D: Disk>(disk: D) -> Result<TestEngine<D>, StartError> {
     RaftEngine::start(options(disk, timing())).await
+}
+
+/// Drops a stopped engine, and waits until its files are unlocked. Tasks of openraft read them until they notice the stop.
+pub(super) async fn release(engine: TestEngine<Files>, directory: &Path) {
+    drop(engine);
+    let is_locked = || {
+        matches!(
+            StoppedReplica::open(&disk(directory)),
+            Err(StoreError::Locked { .. })
+        )
+    };
+    let unlocked = async {
+        while is_locked() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(TIMEOUT, unlocked).await.unwrap();
 }
 
 pub(super) fn timing() -> Timing {
