@@ -234,7 +234,8 @@ async fn older_copy_over_the_state_takes_no_commit_and_is_completed_from_the_log
     // The scrub may be first.
     let nodes = 2 + u64::from(engine.execute(node("last"), TIMEOUT).await.is_ok());
     let failure = failure_of(&engine).await;
-    assert!(failure.contains("is not what was written"), "{failure}");
+    // The copy has other content at that page, or ends before it.
+    assert!(failure.contains("may be damaged: the page at"), "{failure}");
 
     let crashed = TempDir::new().unwrap();
     write_files(crashed.path(), &content(directory.path()));
