@@ -3,8 +3,10 @@
 
 pub mod help_files;
 pub mod http;
+mod listen;
 pub mod logging;
 mod service_manager;
 
+pub use listen::listen;
 pub use service_manager::report_started;
 pub use zephyrfs_runtime::{Throttle, panics};

@@ -30,14 +30,9 @@ pub(crate) struct Args {
         required = true
     )]
     pub(crate) data: Vec<PathBuf>,
-    /// Address to listen at
-    #[arg(
-        long,
-        env = "STORE_LISTEN",
-        value_name = "ADDRESS",
-        default_value = "0.0.0.0:9000"
-    )]
-    pub(crate) listen: SocketAddr,
+    /// Address to listen at [default: port 9000 of all IPv4 and IPv6 addresses]
+    #[arg(long, env = "STORE_LISTEN", value_name = "ADDRESS")]
+    pub(crate) listen: Option<SocketAddr>,
     /// Host and port at which clients and other nodes reach this one [default: the host name, or the --listen address]
     #[arg(long, env = "STORE_ADVERTISE", value_name = "HOST:PORT", value_parser = address)]
     pub(crate) advertise: Option<String>,

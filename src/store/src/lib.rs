@@ -15,6 +15,7 @@ mod node;
 mod tests;
 
 use std::collections::{BTreeMap, HashMap};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -22,7 +23,6 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::http::Uri;
-use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 use zephyrfs_client::agent::{Links, SharedLinks};
@@ -30,6 +30,7 @@ use zephyrfs_client::{NodeClient, Transport};
 use zephyrfs_runtime::Random;
 use zephyrfs_runtime::panics::supervise;
 use zephyrfs_server::http::{self, ServerOptions};
+use zephyrfs_server::listen;
 use zephyrfs_server::logging::{self, Log};
 use zephyrfs_tls::{
     Acceptor, Certificates, Credentials, NewFiles, Port, Subject, TICKETS_CAPABILITY, TlsFiles, Usage,
@@ -46,6 +47,8 @@ use metrics::Metrics;
 use node::{Node, Registration, keep_up, take_part};
 
 const USER_AGENT: &str = concat!("store/", env!("CARGO_PKG_VERSION"));
+
+const DEFAULT_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 9_000);
 
 /// Interval between checks for new certificates.
 const CERTIFICATE_INTERVAL: Duration = Duration::from_secs(5);
@@ -206,12 +209,10 @@ async fn run(args: Args) -> Result<(), StartError> {
     let credentials = args.credentials.read()?;
     let certificates = certificates(&credentials)?;
     let access = access(&args, &credentials)?;
-    let listener = TcpListener::bind(args.listen).await;
-    let listener = listener.map_err(|source| StartError::Listen {
-        address: args.listen,
-        source,
-    })?;
-    let listening = listener.local_addr().unwrap_or(args.listen);
+    let address = args.listen.unwrap_or(DEFAULT_ADDRESS);
+    let listener = listen(args.listen.map(|address| address.ip()), address.port());
+    let listener = listener.map_err(|source| StartError::Listen { address, source })?;
+    let listening = listener.local_addr().unwrap_or(address);
     if access == Access::Everybody {
         tracing::warn!(address = %listening, "Everybody who reaches this address can read and store chunks; use --cert-file, --key-file and --ca-file to change that");
     }
@@ -341,7 +342,7 @@ async fn renew(certificates: &Certificates, args: &Args, credentials: &Credentia
 }
 
 /// Returns the URL at which others reach this node.
-fn own_url(args: &Args, listening: std::net::SocketAddr, is_encrypted: bool) -> String {
+fn own_url(args: &Args, listening: SocketAddr, is_encrypted: bool) -> String {
     let scheme = if is_encrypted { "https" } else { "http" };
     match &args.advertise {
         Some(address) if address.contains("://") => address.clone(),

@@ -1,10 +1,10 @@
 //! Binds all ports before anything else is opened, because a port in use is the most common startup error.
 
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::IpAddr;
 
-use socket2::SockRef;
-use tokio::net::{TcpListener, TcpSocket};
+use tokio::net::TcpListener;
+use zephyrfs_server::listen;
 
 use super::error::AppError;
 use crate::config::Config;
@@ -17,9 +17,6 @@ pub(super) struct Listeners {
     /// Listener for peers; `None` with a single replica or PostgreSQL.
     pub(super) peers: Option<TcpListener>,
 }
-
-/// Maximum number of connections that wait to be accepted.
-const BACKLOG: u32 = 1_024;
 
 impl Listeners {
     /// Binds all ports.
@@ -62,45 +59,19 @@ impl Listeners {
     }
 }
 
-/// Binds a port on `address`. By default, that is all IPv6 and IPv4 addresses, or only IPv4 if the system has no IPv6.
 fn bind(
     key: &'static str,
     variable: &'static str,
     port: u16,
     address: Option<IpAddr>,
 ) -> Result<TcpListener, AppError> {
-    let bound = match address {
-        Some(address) => listen((address, port).into()),
-        None => match listen((Ipv6Addr::UNSPECIFIED, port).into()) {
-            // The system has no IPv6.
-            Err(error) if error.kind() != io::ErrorKind::AddrInUse => {
-                listen((Ipv4Addr::UNSPECIFIED, port).into())
-            }
-            bound => bound,
-        },
-    };
-    bound.map_err(|source| {
+    listen(address, port).map_err(|source| {
         if source.kind() == io::ErrorKind::AddrInUse {
             AppError::PortTaken { key, port, variable }
         } else {
             AppError::Listen { key, port, source }
         }
     })
-}
-
-fn listen(address: SocketAddr) -> io::Result<TcpListener> {
-    let socket = if address.is_ipv6() {
-        let socket = TcpSocket::new_v6()?;
-        // Otherwise a setting of the system decides whether IPv4 clients can connect too.
-        SockRef::from(&socket).set_only_v6(false)?;
-        socket
-    } else {
-        TcpSocket::new_v4()?
-    };
-    // Allows a restart while the kernel still tracks connections of the previous process.
-    socket.set_reuseaddr(true)?;
-    socket.bind(address)?;
-    socket.listen(BACKLOG)
 }
 
 /// Returns the port of a listener.
