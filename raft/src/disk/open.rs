@@ -291,7 +291,7 @@ const BBOLT_MAGIC: [u8; 4] = 0xED0C_DAEDu32.to_le_bytes();
 
 fn foreign_hint(head: &[u8]) -> &'static str {
     if head.get(16..20) == Some(&BBOLT_MAGIC) {
-        " (it looks like a bbolt file of the previous server, which cannot be read; see docs/migration.md)"
+        " (it looks like a bbolt file of the previous server, which has to be imported; see docs/migration.md)"
     } else {
         ""
     }

@@ -12,10 +12,11 @@ use zephyrfs_cli::exit::CliError;
 use zephyrfs_cli::output::Output;
 use zephyrfs_core::row::Row;
 use zephyrfs_core::units::Timestamp;
-use zephyrfs_postgres::{Access, ExchangeError, Import};
+use zephyrfs_postgres::{Access, ExchangeError, Import, PreviousValue};
 use zephyrfs_raft::{Files, Importer};
 use zephyrfs_service::dump_file::{DumpEntry, DumpReadError, DumpReader, DumpSummary};
 
+use super::bbolt::{self, BboltError};
 use super::{bar, database_access, is_pipe, previous, rejected, rejected_at};
 use crate::config::{Config, ConfigArgs, DatabaseEngine};
 use crate::tools::settings;
@@ -31,8 +32,8 @@ pub(crate) struct ImportCommand {
     /// Dump file to read; - for stdin
     #[arg(required_unless_present = "previous_server")]
     file: Option<PathBuf>,
-    /// Read the PostgreSQL table of the previous server instead of a dump [default URL: DATABASE_URL]
-    #[arg(long, value_name = "URL", num_args = 0..=1, default_missing_value = "", conflicts_with = "file")]
+    /// Read the previous server's bbolt file or PostgreSQL table instead of a dump [default: DATABASE_URL]
+    #[arg(long, value_name = "FILE|URL", num_args = 0..=1, default_missing_value = "", conflicts_with = "file")]
     previous_server: Option<String>,
     #[command(flatten)]
     config: ConfigArgs,
@@ -47,7 +48,7 @@ impl ImportCommand {
         let loaded = settings::load(&self.config)?;
         let config = &loaded.config;
         let source = match (&self.previous_server, &self.file) {
-            (Some(url), _) => previous_source(url, config, output).await?,
+            (Some(place), _) => previous_source(place, config, output).await?,
             (None, Some(file)) => dump_source(file)?,
             (None, None) => return Err(CliError::Local("name the dump file to import".to_owned())),
         };
@@ -90,18 +91,35 @@ fn dump_source(path: &Path) -> Result<Source, CliError> {
     Ok(Source::new(reader, length))
 }
 
-/// Reads the data of the previous server, from the database of `config` if `url` is empty.
-async fn previous_source(url: &str, config: &Config, output: &mut Output<'_>) -> Result<Source, CliError> {
-    let access = if url.is_empty() {
-        database_access(config)?
-    } else {
-        Access {
+/// Reads the values of the previous server: from a file, a URL, or the database of `config` if `place` is empty.
+async fn previous_values(
+    place: &str,
+    config: &Config,
+    output: &mut Output<'_>,
+) -> Result<Vec<PreviousValue>, CliError> {
+    // Anything that may contain a password must not appear in the error about a missing file.
+    let is_url = place.contains([':', '=', '@']) && !Path::new(place).exists();
+    let access = match place {
+        "" => database_access(config)?,
+        url if is_url => Access {
             url: url.to_owned(),
             password: None,
             name: config.cluster.name.clone(),
+        },
+        path => {
+            let content = bbolt::read(Path::new(path)).map_err(|error| match error {
+                BboltError::Io(_) => CliError::Local(format!("cannot read {path}: {error}")),
+                _ => rejected(format_args!("cannot import {path}: {error}")),
+            })?;
+            content.notes.iter().for_each(|note| output.note(&escaped(note)));
+            return Ok(content.values);
         }
     };
-    let values = access.previous_values().await.map_err(rejected)?;
+    access.previous_values().await.map_err(rejected)
+}
+
+async fn previous_source(place: &str, config: &Config, output: &mut Output<'_>) -> Result<Source, CliError> {
+    let values = previous_values(place, config, output).await?;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let now = Timestamp::from_millis(u64::try_from(now.as_millis()).unwrap_or(u64::MAX));
     let converted = previous::convert(&values, now);

@@ -3,6 +3,7 @@
 //!
 //! Both access the data directly, without a running coordinator.
 
+mod bbolt;
 mod current;
 mod export;
 mod import;

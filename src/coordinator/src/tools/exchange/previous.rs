@@ -186,7 +186,6 @@ impl Converter {
         }
         let row = FileRow {
             provenance: zephyrfs_core::row::Provenance::default(),
-
             name: file.file_name,
             size: size(file.file_size)?,
             hash: ContentHash::from(file.file_hash.as_str()),
@@ -201,6 +200,8 @@ impl Converter {
             if seen.insert(entry.id.clone()) {
                 self.reference(&id, &entry, &chunk, created_at);
             }
+            // The owner has the data, but the previous server listed only the nodes that it chose.
+            self.add_copies(&entry.id, row.owner.iter().cloned());
             self.add_locations(&chunk);
         }
         self.files.insert(id, row);
@@ -232,11 +233,18 @@ impl Converter {
     }
 
     fn add_locations(&mut self, chunk: &Chunk) {
-        let Some(row) = self.chunks.get_mut(&ChunkId::from(chunk.chunk_id.as_str())) else {
+        let nodes = chunk.stored_at_nodes.iter().flatten();
+        self.add_copies(
+            &chunk.chunk_id.as_str().into(),
+            nodes.map(|node| node.as_str().into()),
+        );
+    }
+
+    fn add_copies(&mut self, chunk: &ChunkId, nodes: impl Iterator<Item = NodeId>) {
+        let Some(row) = self.chunks.get_mut(chunk) else {
             return;
         };
-        for node in chunk.stored_at_nodes.iter().flatten() {
-            let node = NodeId::from(node.as_str());
+        for node in nodes {
             if self.nodes.contains_key(&node) && row.replica_on(&node).is_none() {
                 row.replicas.push(Replica {
                     node,
