@@ -1,7 +1,12 @@
 //! Storage nodes that choose a new id at every start.
 
+use std::fs;
+use std::io::Read as _;
+
+use flate2::read::GzDecoder;
 use serde_json::{Value, json};
-use zephyrfs_tests::{TestNode, until};
+use tempfile::TempDir;
+use zephyrfs_tests::{TestNode, run_to_end, until};
 
 const NODES: usize = 6;
 
@@ -86,4 +91,119 @@ async fn files_stay_readable_and_repair_goes_on_after_all_nodes_restart_with_new
     )
     .await;
     assert_eq!(rest.get("/api/v1/repair").await.body["brake"], Value::Null);
+}
+
+async fn register(coordinator: &TestNode, id: &str, address: &str, capabilities: Value) {
+    let node = json!({"node_id": id, "addresses": [address], "storage_capacity": 1 << 30, "capabilities": capabilities});
+    assert_eq!(
+        coordinator
+            .rest()
+            .post("/api/v1/nodes/register", &node)
+            .await
+            .status,
+        200
+    );
+}
+
+async fn unregister(coordinator: &TestNode, id: &str) {
+    let path = format!("/api/v1/nodes/{id}/unregister");
+    assert_eq!(coordinator.rest().post(&path, &json!({})).await.status, 200);
+}
+
+/// Returns the nodes that lookups name for a chunk.
+async fn named(coordinator: &TestNode, chunk: &str) -> Value {
+    let rest = coordinator.rest();
+    let one = rest.get(&format!("/api/v1/chunks/{chunk}/locations")).await.body;
+    let many = rest
+        .post("/api/v1/chunk-locations", &json!({"chunk_ids": [chunk]}))
+        .await
+        .body;
+    assert_eq!(one["node_ids"], many["results"][0]["node_ids"]);
+    one["node_ids"].clone()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lookups_name_the_new_id_at_the_address_but_count_no_copy() {
+    let coordinator = TestNode::start_with(&[], &["--set=coordinator.replication_factor=1"]).await;
+    let with_own_id = || json!({"chunks-http": "1"});
+    for (owner, capabilities) in [("old", json!({})), ("store", with_own_id())] {
+        register(&coordinator, owner, &format!("{owner}:1"), capabilities).await;
+        let file = json!({
+            "file_id": owner, "file_name": "f", "file_size": 1, "file_hash": "h", "owner_node_id": owner,
+            "chunks": [{"chunk_id": owner, "hash": "h", "size": 1}],
+        });
+        assert_eq!(
+            coordinator
+                .rest()
+                .post("/api/v1/files/register", &file)
+                .await
+                .status,
+            201
+        );
+    }
+    // Repair must not assign the chunks to the new ids, which would name them too.
+    let paused = coordinator.rest().post("/api/v1/repair/pause", &json!({})).await;
+    assert_eq!(paused.status, 200, "{paused:?}");
+    register(&coordinator, "neighbour", "old:1", json!({})).await;
+    register(&coordinator, "old", "old:1", json!({})).await;
+    unregister(&coordinator, "old").await;
+    assert_eq!(
+        named(&coordinator, "old").await,
+        json!([]),
+        "the neighbour ran at the same time"
+    );
+
+    for restart in ["second", "third"] {
+        register(&coordinator, restart, "old:1", json!({})).await;
+        assert_eq!(named(&coordinator, "old").await, json!([restart]));
+        let health = coordinator.rest().get("/api/v1/chunks/old/explain").await.body;
+        assert_eq!(health["replicas"].as_array().unwrap().len(), 1, "{health}");
+        unregister(&coordinator, restart).await;
+        assert_eq!(named(&coordinator, "old").await, json!([]));
+    }
+
+    unregister(&coordinator, "store").await;
+    register(&coordinator, "new disk", "store:1", with_own_id()).await;
+    assert_eq!(named(&coordinator, "store").await, json!([]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn files_of_a_bbolt_database_are_found_after_their_node_restarts() {
+    let (directory, mut original) = (TempDir::new().unwrap(), Vec::new());
+    let packed = include_bytes!("bbolt/killed.db.gz");
+    GzDecoder::new(&packed[..]).read_to_end(&mut original).unwrap();
+    let (old, data) = (directory.path().join("old.db"), directory.path().join("data"));
+    let import = async || {
+        let arguments = ["import", "--previous-server", old.to_str().unwrap()];
+        run_to_end(
+            "coordinator",
+            &arguments,
+            &[("DATA_PATH", data.to_str().unwrap())],
+        )
+        .await
+    };
+    fs::write(&old, &original[..40_000]).unwrap();
+    let refused = import().await;
+    assert!(
+        refused.code == Some(2) && refused.stderr.contains("is damaged"),
+        "{refused:?}"
+    );
+    fs::write(&old, &original).unwrap();
+    let imported = import().await;
+    assert_eq!((imported.code, imported.stderr.as_str()), (Some(0), ""));
+    assert!(fs::read(&old).unwrap() == original);
+
+    let coordinator = TestNode::start_at(&data).await;
+    let rest = coordinator.rest();
+    let file = &rest.get("/api/v1/files/file-0").await.body["file_info"];
+    assert_eq!(file["file_name"], "été file-0");
+    assert_eq!(file["chunks"].as_array().unwrap().len(), 300);
+    assert_eq!(rest.get("/api/v1/files/file-100").await.status, 404);
+    assert_eq!(
+        named(&coordinator, "chunk-110-2").await,
+        json!(["node-0", "node-1", "node-2"])
+    );
+    unregister(&coordinator, "node-0").await;
+    register(&coordinator, "restarted", "node-0.invalid:4001", json!({})).await;
+    assert_eq!(named(&coordinator, "chunk-110-2").await[0], "restarted");
 }

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use crate::id::{ChunkId, FileId, NodeId, RequestId};
 use crate::row::Usage;
 use crate::row::{
-    ChunkRow, ClusterRow, FileRow, HeartbeatRow, NodeRow, Policies, ReleaseRow, RequestRow, TaskRow, TokenRow,
+    ChunkRow, ClusterRow, FileRow, HeartbeatRow, NodeRow, Policies, ReleaseRow, ReplicaState, RequestRow,
+    TaskRow, TokenRow,
 };
 use crate::units::Timestamp;
 
@@ -105,14 +106,23 @@ impl View {
             || self.sharers.contains_key(&(chunk.clone(), file.clone()))
     }
 
-    /// Returns the nodes from which clients can read a chunk, those with a stored copy first.
+    /// Returns the nodes from which clients can read a chunk, those with a stored copy first. `successors` names the loaded nodes that
+    /// may have the chunks of silent ones. They rank with the expected copies.
     pub fn readable_nodes<'a>(
         &'a self,
         chunk: &'a ChunkRow,
-    ) -> impl Iterator<Item = (&'a NodeId, &'a NodeRow)> {
-        chunk
-            .nodes_stored_first()
-            .filter_map(|id| self.nodes.get(id).map(|node| (id, node.as_ref())))
-            .filter(|(_, node)| node.serves_reads())
+        successors: &BTreeMap<NodeId, NodeId>,
+    ) -> Vec<(&'a NodeId, &'a NodeRow)> {
+        let serving = |id: &NodeId| {
+            let (id, node) = self.nodes.get_key_value(id)?;
+            node.serves_reads().then_some((id, node.as_ref()))
+        };
+        let mut nodes: Vec<_> = chunk.nodes_in(ReplicaState::Stored).filter_map(serving).collect();
+        for id in chunk.nodes_stored_first() {
+            let successor = || serving(successors.get(id)?).filter(|(_, node)| node.may_change_id());
+            let node = serving(id).or_else(successor);
+            nodes.extend(node.filter(|(id, _)| nodes.iter().all(|(named, _)| named != id)));
+        }
+        nodes
     }
 }

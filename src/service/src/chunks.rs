@@ -6,6 +6,7 @@ use zephyrfs_core::command::{LocationChange, PAGE, UpdateChunkLocations};
 use zephyrfs_core::engine::At;
 use zephyrfs_core::id::{ChunkId, NodeId, Stage};
 use zephyrfs_core::placement::{Purpose, explain};
+use zephyrfs_core::repair::NodeLiveness;
 use zephyrfs_core::row::{ChunkRow, NodeStatus, ReplicaState};
 use zephyrfs_core::units::AppliedIndex;
 use zephyrfs_core::{Command, ReadSet, Rejection, Response, View};
@@ -140,10 +141,15 @@ impl Service {
         } = query;
         let id: ChunkId = validate::id(&self.limits, "chunk_id", chunk_id)?;
         let limit = validate::count_or_all("preferred_count", preferred_count)?;
-        let At { index, value: view } = self.view_of_chunks(std::slice::from_ref(&id), &context).await?;
+        let At {
+            index,
+            value: mut view,
+        } = self.view_of_chunks(std::slice::from_ref(&id), &context).await?;
+        let successors = self.load_successors(&mut view, index, &context).await?;
         let chunk = require_chunk(&view, &id, index)?;
         let value = view
-            .readable_nodes(chunk)
+            .readable_nodes(chunk, &successors)
+            .into_iter()
             .take(limit)
             .map(|(node, row)| ChunkLocation {
                 node: node.clone(),
@@ -156,10 +162,11 @@ impl Service {
     /// Like [`Self::find_chunk_locations`], for several chunks in one read.
     ///
     /// # Errors
-    /// [`ServiceError`]; `Forbidden` if one of them is outside of the caller's prefixes.
+    /// [`ServiceError`]; `Forbidden` if one of them is outside of the caller's prefixes, unless `skip_forbidden`.
     pub async fn find_chunks(
         &self,
         chunk_ids: Vec<String>,
+        skip_forbidden: bool,
         context: RequestContext,
     ) -> Result<At<FoundChunks>, ServiceError> {
         validate::at_most("chunk_ids", "ids", chunk_ids.len(), PAGE)?;
@@ -169,15 +176,27 @@ impl Service {
             .enumerate()
             .map(valid)
             .collect::<Result<_, _>>()?;
-        let At { index, value: view } = self.view_of_chunks(&ids, &context).await?;
+        let At {
+            index,
+            value: mut view,
+        } = self.read_chunks(&ids, &context).await?;
+        if !skip_forbidden {
+            check_scope(&ids, &view, &context)?;
+        } else if context.scope.is_enforced() {
+            view.chunks.retain(|_, chunk| is_within(chunk, &context));
+        }
+        let successors = self.load_successors(&mut view, index, &context).await?;
         let mut found = FoundChunks::default();
         for id in &ids {
             let holders = require_chunk(&view, id, index).ok().map(|chunk| {
-                let nodes = view.readable_nodes(chunk).map(|(node, row)| {
-                    let address = found.addresses.entry(node.clone());
-                    address.or_insert_with(|| row.first_address().to_owned());
-                    node.clone()
-                });
+                let nodes = view
+                    .readable_nodes(chunk, &successors)
+                    .into_iter()
+                    .map(|(node, row)| {
+                        let address = found.addresses.entry(node.clone());
+                        address.or_insert_with(|| row.first_address().to_owned());
+                        node.clone()
+                    });
                 nodes.collect()
             });
             found.holders.push(holders);
@@ -246,26 +265,76 @@ impl Service {
         Ok(At { index, value })
     }
 
+    /// Adds the nodes that may have the chunks of silent ones to a view, and returns them by the silent id.
+    async fn load_successors(
+        &self,
+        view: &mut View,
+        index: AppliedIndex,
+        context: &RequestContext,
+    ) -> Result<BTreeMap<NodeId, NodeId>, ServiceError> {
+        let silent = view
+            .nodes
+            .iter()
+            .filter(|(_, row)| !row.serves_reads() && row.may_change_id());
+        let silent: Vec<_> = silent
+            .map(|(id, row)| NodeLiveness::new(id, row, view.beats.get(id)))
+            .collect();
+        if silent.is_empty() {
+            return Ok(BTreeMap::new());
+        }
+        let node_map = self.cached_node_map(context.deadline).await?;
+        let hint =
+            |node: &NodeLiveness<'_>| Some((node.id.clone(), node_map.successors().hint_for(node)?.clone()));
+        let successors: BTreeMap<_, _> = silent.iter().filter_map(hint).collect();
+        if !successors.is_empty() {
+            // The cached map may not know that a successor has stopped too.
+            let reads = ReadSet {
+                nodes: successors.values().cloned().collect(),
+                ..ReadSet::default()
+            };
+            let current = self.engine.view(reads, local_at(index));
+            let current = self.read("the nodes", context.deadline, current).await?;
+            view.nodes.extend(current.value.nodes);
+        }
+        Ok(successors)
+    }
+
     async fn view_of_chunks(
         &self,
         ids: &[ChunkId],
         context: &RequestContext,
     ) -> Result<At<View>, ServiceError> {
+        let view = self.read_chunks(ids, context).await?;
+        check_scope(ids, &view.value, context)?;
+        Ok(view)
+    }
+
+    async fn read_chunks(&self, ids: &[ChunkId], context: &RequestContext) -> Result<At<View>, ServiceError> {
         let reads = ReadSet {
             chunks: ids.to_vec(),
             replica_nodes: true,
             ..ReadSet::default()
         };
         let view = self.engine.view(reads, context.freshness);
-        let view = self.read("the chunk", context.deadline, view).await?;
-        // The answer for an unknown chunk is the same, so it does not show what others have stored.
-        for id in ids {
-            let home = view.value.chunks.get(id).and_then(|chunk| chunk.home.as_ref());
-            let is_within = home.is_some_and(|home| context.scope.reach().includes(home.parts().0));
-            context.scope.require(is_within, format_args!("chunk {id}"))?;
-        }
-        Ok(view)
+        self.read("the chunk", context.deadline, view).await
     }
+}
+
+/// The answer for an unknown chunk is the same, so it does not show what others have stored.
+fn check_scope(ids: &[ChunkId], view: &View, context: &RequestContext) -> Result<(), ServiceError> {
+    ids.iter().try_for_each(|id| {
+        let is_within = view.chunks.get(id).is_some_and(|chunk| is_within(chunk, context));
+        context.scope.require(is_within, format_args!("chunk {id}"))
+    })
+}
+
+fn is_within(chunk: &ChunkRow, context: &RequestContext) -> bool {
+    let scope = &context.scope;
+    scope.prefixes().is_none()
+        || chunk
+            .home
+            .as_ref()
+            .is_some_and(|home| scope.reach().includes(home.parts().0))
 }
 
 /// Returns the chunk if it belongs to a file or an upload.

@@ -3,14 +3,14 @@
 //! It shows this replica's state and is at most one second old, or up to ten seconds with very many nodes. If a
 //! placement based on it is rejected, the nodes are read again with the freshness that the caller needs.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use tokio::sync::Mutex;
 use zephyrfs_core::engine::{EngineError, Freshness, NodeWithHeartbeat};
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::placement::{Candidate, Exclusion, Topology};
-use zephyrfs_core::repair::{Brake, BrakePolicy, NodeLiveness, NodeLookup, brake};
+use zephyrfs_core::repair::{Brake, BrakePolicy, NodeLiveness, NodeLookup, Successors, brake};
 use zephyrfs_core::row::{HeartbeatRow, NodeRow};
 use zephyrfs_core::units::{ByteSize, Millis, Timestamp};
 use zephyrfs_core::{Engine, ReadSet};
@@ -51,6 +51,7 @@ pub(crate) struct NodeMap {
     built_at: Instant,
     /// Nodes that can verify copies, once the data version allows it.
     verifiers: Vec<NodeId>,
+    successors: OnceLock<Successors>,
     late_after: Millis,
     registry_version: u64,
 }
@@ -102,6 +103,11 @@ impl NodeMap {
         self.nodes
             .iter()
             .map(|(id, (row, beat))| NodeLiveness::new(id, row, beat.as_ref()))
+    }
+
+    /// Returns the latest registration at each address.
+    pub(crate) fn successors(&self) -> &Successors {
+        self.successors.get_or_init(|| Successors::of(self.nodes()))
     }
 
     fn find(&self, id: &NodeId) -> Option<&NodeWithHeartbeat> {
@@ -194,6 +200,7 @@ impl NodeMap {
         }
         Self {
             verifiers: Vec::new(),
+            successors: OnceLock::new(),
             topology: Topology::new(candidates.iter().cloned()),
             candidates,
             nodes,

@@ -448,6 +448,15 @@ async fn requests_for_several_files_check_each_one_and_save_calls() {
             "{content}"
         );
     }
+    let ids = ["0", "secret", "unknown"].map(hash);
+    let request = json!({"chunk_ids": ids, "skip_forbidden": true});
+    let (_, found) = network.send(&user, "POST", "/chunk-locations", &request).await;
+    let unknown = json!({"is_known": false, "node_ids": []});
+    let results = found["results"].as_array().unwrap();
+    assert!(
+        results[0]["is_known"] == true && results[1..] == [unknown.clone(), unknown],
+        "{found}"
+    );
 
     // A file that gets no ticket does not fail those that share its request.
     let named = file("b/50-named", &hash("secret"), 6);

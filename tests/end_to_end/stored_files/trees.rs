@@ -192,3 +192,35 @@ async fn stored_link_leads_no_file_out_of_the_target() {
     }
     network.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn small_files_share_their_lookups() {
+    let network = StorageNetwork::start_with(2, &["--log-level=debug"]).await;
+    std::fs::create_dir(network.path("many")).unwrap();
+    let contents: Vec<_> = (0..20)
+        .map(|size| network.create(&format!("many/{size}"), size))
+        .collect();
+    // The first file has no chunk, and the last three have two.
+    network.put("many", &["--chunk-size", "16"]).await;
+    let copy = network.path("copy");
+    let read = network
+        .run(&["file", "get", "many", "--to", copy.to_str().unwrap()])
+        .await;
+    assert_eq!(read.code, Some(0), "{read:?}");
+    for (size, content) in contents.iter().enumerate() {
+        assert_eq!(&std::fs::read(copy.join(size.to_string())).unwrap(), content);
+    }
+    let mut coordinator = network.coordinator;
+    assert_eq!(coordinator.stop().await, Some(0));
+    let requests = coordinator.events("Request answered");
+    let count = |start| {
+        requests
+            .iter()
+            .filter(|request| request["path"].as_str().unwrap().starts_with(start))
+            .count()
+    };
+    assert_eq!(
+        ["/api/v1/chunk-locations", "/api/v1/files/many%2F"].map(count),
+        [1, 4]
+    );
+}

@@ -153,8 +153,14 @@ impl CoordinatorService for Handlers {
         &self,
         request: Request<wire::FindChunksRequest>,
     ) -> RpcResult<wire::FindChunksResponse> {
-        let (context, wire::FindChunksRequest { chunk_ids }) = accept(request)?;
-        respond(self.service.find_chunks(chunk_ids, context).await)
+        let (
+            context,
+            wire::FindChunksRequest {
+                chunk_ids,
+                skip_forbidden,
+            },
+        ) = accept(request)?;
+        respond(self.service.find_chunks(chunk_ids, skip_forbidden, context).await)
     }
 
     async fn get_network_status(

@@ -56,6 +56,7 @@ async fn grpc_reads(replica: &Replica, metadata: &[(&'static str, &str)]) -> Vec
         get_chunk(chunk),
         find_chunk_locations(locations),
         find_chunks(wire::FindChunksRequest {
+            skip_forbidden: false,
             chunk_ids: vec![chunk_id()]
         }),
         explain_chunk(explain),

@@ -48,7 +48,7 @@ pub fn brake<'a>(
     policy: &BrakePolicy,
 ) -> Option<Brake> {
     let mut expected: Vec<NodeLiveness<'a>> = nodes.into_iter().collect();
-    let successors = Successors::of(&expected);
+    let successors = Successors::of(expected.iter().copied());
     expected.retain(|node| node.is_expected(now, policy) && !successors.include_one_for(node));
     let silent = silent_nodes(&expected, now, policy);
     let together = || {

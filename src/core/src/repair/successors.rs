@@ -3,21 +3,23 @@
 use std::collections::BTreeMap;
 
 use super::NodeLiveness;
+use crate::id::NodeId;
 use crate::units::Timestamp;
 
-/// Time of the latest registration of an active node at each address.
+/// The active node that registered last at each address, with the time of its registration.
 ///
 /// Some programs choose a new id at every start, so their old ids fall silent together although no machine is lost.
-pub(super) struct Successors<'a>(BTreeMap<&'a str, Timestamp>);
+pub struct Successors(BTreeMap<String, (Timestamp, NodeId)>);
 
-impl<'a> Successors<'a> {
-    pub(super) fn of(nodes: &[NodeLiveness<'a>]) -> Self {
-        let mut latest = BTreeMap::new();
-        for node in nodes {
-            let address = node.row.first_address();
-            if node.row.accepts_replicas() && !address.is_empty() {
-                let at = latest.entry(address).or_insert(node.row.registered_at);
-                *at = (*at).max(node.row.registered_at);
+impl Successors {
+    /// Finds the successors among nodes.
+    pub fn of<'a>(nodes: impl IntoIterator<Item = NodeLiveness<'a>>) -> Self {
+        let mut latest: BTreeMap<String, (Timestamp, NodeId)> = BTreeMap::new();
+        for NodeLiveness { id, row, .. } in nodes {
+            let address = row.first_address();
+            let is_latest = latest.get(address).is_none_or(|(at, _)| *at < row.registered_at);
+            if row.accepts_replicas() && !address.is_empty() && is_latest {
+                latest.insert(address.to_owned(), (row.registered_at, id.clone()));
             }
         }
         Self(latest)
@@ -26,10 +28,20 @@ impl<'a> Successors<'a> {
     /// Returns true if another node has registered at the address of a node since its last heartbeat. Other programs all
     /// report the same address, but their nodes run at the same time.
     pub(super) fn include_one_for(&self, node: &NodeLiveness<'_>) -> bool {
-        let last_sign = node.last.unwrap_or(node.row.registered_at);
         let latest = self.0.get(node.row.first_address());
-        latest.is_some_and(|latest| *latest > last_sign)
+        latest.is_some_and(|(at, _)| *at > last_sign(node))
     }
+
+    /// Returns the node that probably has the chunks of a silent one. This is a hint for lookups: it is never stored, and proves
+    /// no copy. Equal times count, because an import registers all ids at once.
+    pub fn hint_for(&self, silent: &NodeLiveness<'_>) -> Option<&NodeId> {
+        let (at, id) = self.0.get(silent.row.first_address())?;
+        (silent.row.may_change_id() && *at >= last_sign(silent) && id != silent.id).then_some(id)
+    }
+}
+
+fn last_sign(node: &NodeLiveness<'_>) -> Timestamp {
+    node.last.unwrap_or(node.row.registered_at)
 }
 
 #[cfg(test)]
@@ -66,7 +78,13 @@ mod tests {
                 has_chunks: Some(true),
             })
             .collect();
-        let successors = Successors::of(&nodes);
+        let successors = Successors::of(nodes.iter().copied());
+        for node in &nodes {
+            assert_eq!(
+                successors.hint_for(node).is_some(),
+                successors.include_one_for(node)
+            );
+        }
         let replaced = nodes.iter().filter(|node| successors.include_one_for(node));
         replaced.map(|node| node.id.to_string()).collect()
     }

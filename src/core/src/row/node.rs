@@ -187,6 +187,11 @@ impl NodeRow {
         self.capabilities.contains_key(CHUNKS_HTTP)
     }
 
+    /// Returns true if the node may keep its chunks under a new id. The others store their id with their chunks.
+    pub fn may_change_id(&self) -> bool {
+        !self.exchanges_over_http()
+    }
+
     /// Returns true if the node can verify copies on other nodes.
     pub fn verifies(&self) -> bool {
         self.exchanges_over_http() && self.capabilities.contains_key(VERIFIES)

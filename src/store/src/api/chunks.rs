@@ -16,7 +16,7 @@ use zephyrfs_client::{RECEIPT, RECEIVED_BYTES};
 use zephyrfs_runtime::panics;
 
 use super::error::ApiError;
-use super::state::{ApiState, Lane};
+use super::state::{ApiState, Lane, SMALL_PART};
 use crate::chunk_id::ChunkId;
 use crate::disk::{ChunkReader, RangeReader};
 use crate::node::{Node, NodeError};
@@ -61,12 +61,9 @@ pub(super) async fn head(
 ) -> Result<Response, ApiError> {
     let id: ChunkId = id.parse()?;
     let received = [(RECEIVED_BYTES, state.received(id))];
-    let reader = state.node.open(id).await?.ok_or_else(ApiError::not_found);
-    Ok((
-        received,
-        reader.map(|reader| with_length(Body::empty(), reader.size())),
-    )
-        .into_response())
+    let size = state.node.open(id, |reader| reader.size()).await?;
+    let response = size.map(|size| with_length(Body::empty(), size));
+    Ok((received, response.ok_or_else(ApiError::not_found)).into_response())
 }
 
 /// Returns a chunk, or a part of it. Damaged content is never sent completely.
@@ -76,10 +73,23 @@ pub(super) async fn get(
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     let id: ChunkId = id.parse()?;
-    let reader = state.node.open(id).await?.ok_or_else(ApiError::not_found)?;
+    let range = headers.get(header::RANGE).and_then(|range| range.to_str().ok());
+    let is_whole = range.is_none();
+    let opened = state
+        .node
+        .open(id, move |reader| Opened::of(reader, is_whole))
+        .await?;
+    let reader = match opened.ok_or_else(ApiError::not_found)? {
+        Opened::Reader(reader) => *reader,
+        Opened::Content(content) => {
+            let content = content.map_err(|error| unreadable(&state.node, id, &error))?;
+            let size = content.len() as u64;
+            state.node.metrics().sent(size);
+            return Ok(with_length(content.into(), size));
+        }
+    };
     let size = reader.size();
     let lane = state.lane(Some(size));
-    let range = headers.get(header::RANGE).and_then(|range| range.to_str().ok());
     match range.map_or(Requested::Whole, |range| requested_range(range, size)) {
         Requested::Whole => Ok(with_length(stream(state.node, id, reader, lane), size)),
         Requested::Part(range) => part(&state.node, id, reader, range, lane).await,
@@ -90,6 +100,27 @@ pub(super) async fn get(
             Ok((StatusCode::RANGE_NOT_SATISFIABLE, length).into_response())
         }
     }
+}
+
+/// A chunk to send. A small one is read at once, because changing threads costs more than reading it.
+enum Opened {
+    Content(io::Result<Vec<u8>>),
+    Reader(Box<ChunkReader>),
+}
+
+impl Opened {
+    fn of(mut reader: ChunkReader, is_whole: bool) -> Self {
+        if !is_whole || reader.size() > SMALL_PART as u64 {
+            return Self::Reader(Box::new(reader));
+        }
+        let mut content = Vec::new();
+        Self::Content(reader.read_up_to(SMALL_PART, &mut content).map(|()| content))
+    }
+}
+
+fn unreadable(node: &Node, id: ChunkId, error: &io::Error) -> ApiError {
+    node.suspect(id);
+    ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, error)
 }
 
 /// Deletes a chunk that no file needs.
@@ -147,10 +178,7 @@ async fn restrict(
     let checked = panics::blocking(move || reader.restrict(range))
         .await
         .map_err(NodeError::from)?;
-    checked.map_err(|error| {
-        node.suspect(id);
-        ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, &error)
-    })
+    checked.map_err(|error| unreadable(node, id, &error))
 }
 
 async fn part(

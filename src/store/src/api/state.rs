@@ -17,7 +17,7 @@ use crate::node::Node;
 const FAST_TRANSFERS: usize = 16;
 
 /// Size of a small part in bytes.
-const SMALL_PART: usize = 16 << 10;
+pub(super) const SMALL_PART: usize = 16 << 10;
 
 /// What the handlers share.
 #[derive(Clone)]

@@ -175,14 +175,18 @@ impl Node {
         self.report(id, size).await
     }
 
-    /// Opens a chunk; `None` if the node does not have it. The coordinator learns if it should have.
-    pub(crate) async fn open(&self, id: ChunkId) -> Result<Option<ChunkReader>, NodeError> {
+    /// Opens a chunk, and passes it to `begin` on the same thread; `None` if the node does not have it. The coordinator learns if
+    /// it should have.
+    pub(crate) async fn open<T: Send + 'static>(
+        &self,
+        id: ChunkId,
+        begin: impl FnOnce(ChunkReader) -> T + Send + 'static,
+    ) -> Result<Option<T>, NodeError> {
         // An empty file is never read, so its hash is checked here.
-        let is_plausible = |reader: &ChunkReader| reader.size() > 0 || id.is_hash(&blake3::hash(b""));
-        let opened = self
-            .on_disks(move |disks| disks.read(id))
-            .await?
-            .map(|found| found.filter(is_plausible));
+        let is_plausible = move |reader: &ChunkReader| reader.size() > 0 || id.is_hash(&blake3::hash(b""));
+        let open =
+            move |disks: &Arc<Disks>| disks.read(id).map(|found| found.filter(is_plausible).map(begin));
+        let opened = self.on_disks(open).await?;
         // A copy that was unreadable counts again once it is verified.
         let was_unreadable = self
             .disks

@@ -103,10 +103,13 @@ pub(in crate::rest) async fn locations(
 async fn find(
     State(state): State<RestState>,
     ReadContext(context): ReadContext,
-    JsonBody(FindChunksRequest { chunk_ids }): JsonBody<FindChunksRequest>,
+    JsonBody(body): JsonBody<FindChunksRequest>,
 ) -> ApiResult<FindChunksResponse> {
     respond(
-        state.service.find_chunks(chunk_ids, context).await,
+        state
+            .service
+            .find_chunks(body.chunk_ids, body.skip_forbidden, context)
+            .await,
         FindChunksResponse::success,
     )
 }

@@ -4,10 +4,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use futures::{StreamExt as _, future, stream};
-use zephyrfs_proto::coordinator::{FileAttributes, FileSummary};
+use zephyrfs_proto::coordinator::{FileAttributes, FileRecord, FileSummary};
 use zephyrfs_runtime::panics::blocking;
 
 use super::destination::Destination;
+use super::listed::{LOOKUPS, ListedFile};
 use super::{Downloads, ReadFiles, partial};
 use crate::TransferError;
 use crate::files::attributes::Kind;
@@ -22,8 +23,7 @@ type Failures = Vec<(String, TransferError)>;
 /// The stored entries by kind, each ordered by id.
 #[derive(Default)]
 struct Entries {
-    /// With true if the file has attributes.
-    files: Vec<(String, bool)>,
+    files: Vec<ListedFile>,
     folders: Vec<(String, FileAttributes)>,
     links: Vec<(String, FileAttributes)>,
     size: u64,
@@ -78,21 +78,20 @@ impl Downloads {
         // A stored file could have the name of an incomplete one. Random names cannot collide.
         let may_resume = !files
             .iter()
-            .any(|(id, _)| id.to_lowercase().contains(partial::PREFIX));
-        let reading = stream::iter(files).map(|(id, has_attributes)| {
-            let destination = target.of(&id, has_attributes);
+            .any(|file| file.id.to_lowercase().contains(partial::PREFIX));
+        let located = stream::iter(files)
+            .chunks(LOOKUPS)
+            .then(|files| self.locate(files));
+        let reading = located.flat_map(stream::iter).boxed().map(|(file, record)| {
+            let destination = target.of(&file.id, file.attributes.is_some());
             async move {
                 let read = async {
                     let mut destination = destination?;
                     destination.may_resume = may_resume;
-                    let found = self.transfer.file(&id).await?;
-                    let found = found.filter(|file| Kind::of(file.attributes.as_ref()) == Kind::File);
-                    let found = found.ok_or_else(|| {
-                        TransferError::NotFound("it was deleted in the meantime".to_owned())
-                    })?;
-                    self.read(found, destination).await
+                    self.read_listed(&file.id, record, destination).await
                 };
-                read.await.err().map(|error| (id, error))
+                let read = read.await;
+                read.err().map(|error| (file.id, error))
             }
         });
         failures.extend(
@@ -117,19 +116,39 @@ impl Downloads {
         })
     }
 
+    /// Writes a file as it was listed. If that fails or there is no such record, the current one decides.
+    async fn read_listed(
+        &self,
+        id: &str,
+        listed: Option<FileRecord>,
+        destination: Destination,
+    ) -> Result<(), TransferError> {
+        let mut failed = None;
+        if let Some(listed) = listed {
+            let chunk_id = listed.file_hash.clone();
+            match self.read(listed, destination.clone()).await {
+                Ok(()) => return Ok(()),
+                Err(error) => failed = Some((chunk_id, error)),
+            }
+        }
+        let current = self.transfer.file(id).await?;
+        let current = current.filter(|file| Kind::of(file.attributes.as_ref()) == Kind::File);
+        let current =
+            current.ok_or_else(|| TransferError::NotFound("it was deleted in the meantime".to_owned()))?;
+        match (failed, current.chunks.as_slice()) {
+            (Some((tried, error)), [only]) if only.chunk_id == tried => Err(error),
+            _ => self.read(current, destination).await,
+        }
+    }
+
     async fn list(&self, folder: &str) -> Result<Entries, TransferError> {
         let mut entries = Entries::default();
-        let add = |FileSummary {
-                       file_id,
-                       file_size,
-                       attributes,
-                       ..
-                   }| {
-            entries.size = entries.size.saturating_add(file_size.unsigned_abs());
-            match (Kind::of(attributes.as_ref()), attributes) {
-                (Kind::Folder, Some(attributes)) => entries.folders.push((file_id, attributes)),
-                (Kind::Link, Some(attributes)) => entries.links.push((file_id, attributes)),
-                (_, attributes) => entries.files.push((file_id, attributes.is_some())),
+        let add = |mut entry: FileSummary| {
+            entries.size = entries.size.saturating_add(entry.file_size.unsigned_abs());
+            match (Kind::of(entry.attributes.as_ref()), entry.attributes.take()) {
+                (Kind::Folder, Some(attributes)) => entries.folders.push((entry.file_id, attributes)),
+                (Kind::Link, Some(attributes)) => entries.links.push((entry.file_id, attributes)),
+                (_, attributes) => entries.files.push(ListedFile::of(entry, attributes)),
             }
             true
         };

@@ -5,6 +5,7 @@ mod destination;
 mod download;
 mod fetch;
 mod folder;
+mod listed;
 mod partial;
 mod place;
 

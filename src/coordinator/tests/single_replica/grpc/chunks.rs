@@ -36,6 +36,7 @@ async fn chunk_locations_follow_node_reports_until_file_is_deleted() {
     assert_eq!(found.node_ids, ["n3"]);
 
     let find_all = |ids: &[&str]| wire::FindChunksRequest {
+        skip_forbidden: false,
         chunk_ids: ids.iter().map(ToString::to_string).collect(),
     };
     let all = client
