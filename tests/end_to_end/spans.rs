@@ -1,12 +1,15 @@
-//! Requests are exported as OpenTelemetry spans.
+//! Requests are exported as OpenTelemetry spans, and logged at the debug level.
 
 use std::collections::BTreeMap;
+use std::io::Read as _;
 use std::sync::{Arc, Mutex};
 
 use axum::Router;
 use axum::body::Bytes;
 use axum::extract::State;
+use axum::http::{HeaderMap, Uri};
 use axum::routing::post;
+use flate2::read::GzDecoder;
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::trace::v1::Span;
@@ -133,4 +136,96 @@ async fn huge_queue_is_limited() {
             .contains("OTEL_BSP_MAX_QUEUE_SIZE is too large")
     );
     assert_eq!(node.stop().await, Some(0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn standard_variables_apply() {
+    let received = Arc::new(Mutex::new(Vec::new()));
+    let shared = Arc::clone(&received);
+    let receive = move |uri: Uri, headers: HeaderMap, body: Bytes| async move {
+        let mut message = body.to_vec();
+        if headers.contains_key("content-encoding") {
+            message.clear();
+            GzDecoder::new(&body[..]).read_to_end(&mut message).unwrap();
+        }
+        let mut request = ExportTraceServiceRequest::decode(&message[..]).unwrap();
+        let attributes = request.resource_spans.remove(0).resource.unwrap().attributes;
+        let name = attributes.into_iter().find(|pair| pair.key == "service.name");
+        if let Some(Value::StringValue(name)) = name.unwrap().value.unwrap().value {
+            shared.lock().unwrap().push(format!("{uri} {name}"));
+        }
+    };
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = format!("http://{}", listener.local_addr().unwrap());
+    tokio::spawn(async move { axum::serve(listener, Router::new().fallback(receive)).await });
+    let other = format!("{address}/other");
+    let named = ("OTEL_RESOURCE_ATTRIBUTES", "service.name=eu");
+    for (variables, expected) in [
+        (&[("OTEL_SDK_DISABLED", "TRUE")][..], None),
+        (&[("OTEL_TRACES_EXPORTER", "none")], None),
+        (&[("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "no url")], None),
+        (&[("OTEL_EXPORTER_OTLP_CERTIFICATE", "/missing")], None),
+        (
+            &[("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", &other)],
+            Some("/other coordinator"),
+        ),
+        (
+            &[named, ("OTEL_EXPORTER_OTLP_COMPRESSION", "gzip")],
+            Some("/v1/traces eu"),
+        ),
+        (
+            &[
+                named,
+                ("OTEL_SERVICE_NAME", "own"),
+                ("OTEL_EXPORTER_OTLP_PROTOCOL", "grpc"),
+            ],
+            Some("/v1/traces own"),
+        ),
+    ] {
+        let general = [("OTEL_EXPORTER_OTLP_ENDPOINT", address.as_str())];
+        let mut node = TestNode::start_with(&[&general, variables].concat(), &[]).await;
+        node.rest().get("/api/v1/nodes").await;
+        assert_eq!(node.stop().await, Some(0));
+        let found = std::mem::take(&mut *received.lock().unwrap());
+        assert_eq!(found.first().map(String::as_str), expected, "{variables:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn debug_level_logs_each_request_but_no_token() {
+    let mut node = TestNode::start_with(&[("LOG_LEVEL", "debug")], &[]).await;
+    let created = node
+        .rest()
+        .post("/api/v1/tokens", &json!({"name": "n", "role": "viewer"}))
+        .await;
+    let token = created.body["token"].as_str().unwrap();
+    for path in [
+        "files/missing",
+        &format!("tokens/{token}"),
+        &format!("mistyped/{token}"),
+    ] {
+        node.rest()
+            .request("DELETE", &format!("/api/v1/{path}"), None)
+            .await;
+    }
+    node.grpc()
+        .await
+        .get_network_status(GetNetworkStatusRequest {})
+        .await
+        .unwrap();
+    assert_eq!(node.stop().await, Some(0));
+    let events = node.events("Request answered");
+    let logged: Vec<_> = events
+        .iter()
+        .map(|event| (event["path"].as_str().unwrap(), &event["status"]))
+        .collect();
+    let rpc = "/zephyrfs.coordinator.CoordinatorService/GetNetworkStatus";
+    for expected in [
+        ("/api/v1/files/missing", &json!(404)),
+        ("unmatched", &json!(404)),
+        (rpc, &json!(0)),
+    ] {
+        assert!(logged.contains(&expected), "{logged:?}");
+    }
+    assert!(!node.log().concat().contains(token));
 }

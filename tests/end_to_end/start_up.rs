@@ -242,3 +242,14 @@ async fn ready_replica_tells_systemd() {
     let length = received.unwrap().unwrap();
     assert_eq!(message[..length].trim_ascii_end(), b"READY=1");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ignored_database_url_gets_a_warning() {
+    let url = [("DATABASE_URL", "postgres://user:secret@127.0.0.1:1/unused")];
+    let node = TestNode::start_with(&url, &["--set=database.type=bbolt"]).await;
+    let log = node.log().concat();
+    assert!(
+        log.contains("DATABASE_URL (database.url) is ignored") && !log.contains("secret"),
+        "{log}"
+    );
+}

@@ -1,9 +1,10 @@
-//! Reports answered requests: slow ones in the log, and all as spans if these are exported.
+//! Reports answered requests: slow ones in the log, all at the debug level, and all as spans if these are exported.
 
 use std::time::Duration;
 
 use axum::http::Method;
 use opentelemetry::KeyValue;
+use zephyrfs_service::is_own_token;
 use zephyrfs_trace::{Stage, StageTimes, Trace};
 
 use crate::spans::{AnsweredRequest, Parent};
@@ -21,14 +22,19 @@ pub(crate) struct Answered<'r> {
     pub(crate) method: Option<&'r Method>,
     pub(crate) route: Option<&'r str>,
     pub(crate) path: Option<&'r str>,
+    /// Path of a REST request, for the debug level.
+    pub(crate) target: Option<&'r str>,
     pub(crate) status: Option<u16>,
     pub(crate) duration: Duration,
 }
 
 impl Answered<'_> {
-    /// Logs a warning if the response was slow, and exports the request.
+    /// Logs and exports the request.
     pub(crate) fn report(&self, parent: &Parent, trace: &Trace) {
-        trace.within(|| self.warn_if_slow(trace.stages()));
+        trace.within(|| {
+            self.log();
+            self.warn_if_slow(trace.stages());
+        });
         parent.export(|| AnsweredRequest {
             name: self.name(),
             attributes: self.attributes(),
@@ -36,6 +42,22 @@ impl Answered<'_> {
             duration: self.duration,
             trace,
         });
+    }
+
+    /// Logs the request at the debug level.
+    pub(crate) fn log(&self) {
+        tracing::debug!(
+            api = self.api,
+            method = self.method.map(display),
+            path = self
+                .target
+                .filter(|target| !may_name_token(target))
+                .or(self.route)
+                .or(self.path),
+            status = self.status,
+            duration_ms = millis(self.duration),
+            "Request answered"
+        );
     }
 
     fn name(&self) -> String {
@@ -96,6 +118,14 @@ impl Answered<'_> {
             "Slow API response"
         );
     }
+}
+
+/// Returns true if a path may contain a token, as after a mistake with its id.
+fn may_name_token(path: &str) -> bool {
+    path.contains("/tokens/")
+        || path
+            .match_indices(char::is_alphabetic)
+            .any(|(at, _)| is_own_token(&path[at..]))
 }
 
 fn millis(duration: Duration) -> u64 {

@@ -26,7 +26,7 @@ use super::followed::{Followed, ResponseFuture};
 use super::handlers::Handlers;
 use super::middleware::{
     CheckedBody, Deadline, RequestDeadlines, RequestMemory, RequestSlot, RequestSlots, RpcSchemas, Stopwatch,
-    correct_decoding_errors, inflate,
+    correct_decoding_errors, inflate, log_unmeasured,
 };
 use super::status::status;
 use crate::auth::{CheckedToken, Denied, Gate, Lapse, Operation, RESOURCES, RequestToken, UntilLapse};
@@ -102,8 +102,9 @@ impl Dispatcher {
         }
     }
 
-    fn reject(&self, status: Status) -> ResponseFuture {
+    fn reject(&self, request: &Request<Body>, status: Status) -> ResponseFuture {
         let response = add_leader(status.into_http(), LEADER, &self.service);
+        log_unmeasured(request.uri(), &response);
         ready(Ok(response)).boxed()
     }
 
@@ -185,7 +186,7 @@ impl Dispatcher {
     fn accept(&mut self, request: Request<Body>, trace: Trace) -> ResponseFuture {
         let slot = match self.slots.acquire() {
             Ok(slot) => slot,
-            Err(status) => return self.reject(status),
+            Err(status) => return self.reject(&request, status),
         };
         match self.gate.token(request.headers()) {
             None => self.serve(request, slot, None, trace),
@@ -215,7 +216,7 @@ impl Dispatcher {
         let admitted = self.gate.admit(operation, client, request.headers(), token);
         let admitted = match admitted {
             Ok(admitted) => admitted,
-            Err(denied) => return self.reject(denial(&denied)),
+            Err(denied) => return self.reject(&request, denial(&denied)),
         };
         request.extensions_mut().insert(admitted.scope());
         let lapse = admitted.lapse(request.headers());
@@ -227,7 +228,7 @@ impl Dispatcher {
             Ok(deadlines) => deadlines,
             Err(field) => {
                 admitted.finish("InvalidArgument");
-                return self.reject(status(ServiceError::Invalid(field)));
+                return self.reject(&request, status(ServiceError::Invalid(field)));
             }
         };
         request.extensions_mut().insert(deadlines.service);
@@ -280,7 +281,7 @@ impl Dispatcher {
                 request.extensions_mut().insert(deadline);
             }
             Ok(None) => {}
-            Err(field) => return self.reject(status(ServiceError::Invalid(field))),
+            Err(field) => return self.reject(&request, status(ServiceError::Invalid(field))),
         }
         let request_memory = RequestMemory::new(&self.body_memory);
         let messages = request_memory.track_messages();
@@ -293,7 +294,14 @@ impl Dispatcher {
         request.extensions_mut().insert(messages.clone());
         let (schemas, uri) = (self.schemas.clone(), request.uri().clone());
         let (service, timeout) = (Arc::clone(&self.service), self.message_timeout);
-        let check = |body| schemas.check(uri, request_memory.track_body(body), timeout, Some(messages));
+        let check = |body| {
+            schemas.check(
+                uri.clone(),
+                request_memory.track_body(body),
+                timeout,
+                Some(messages),
+            )
+        };
         let future = self.dispatch(request.map(check));
         async move {
             let Ok(response) = tokio::select! {
@@ -301,6 +309,7 @@ impl Dispatcher {
                 response = future => response,
                 Some(()) = OptionFuture::from(lapse.as_mut()) => return Ok(denial(&Denied::invalid_token()).into_http()),
             };
+            log_unmeasured(&uri, &response);
             let response = add_leader(response, LEADER, &service);
             Ok(response.map(|body| slot.hold_until_sent(until(lapse, body))))
         }

@@ -13,7 +13,7 @@ use crate::spans::Parent;
 pub(super) async fn follow_request(request: Request, next: Next) -> Response {
     let trace = start_trace(request.headers());
     let parent = Parent::of(request.headers());
-    let method = request.method().clone();
+    let (method, uri) = (request.method().clone(), request.uri().clone());
     let route = request.extensions().get::<MatchedPath>().cloned();
     let start = Instant::now();
     let mut response = trace.follow(next.run(request)).await;
@@ -22,6 +22,7 @@ pub(super) async fn follow_request(request: Request, next: Next) -> Response {
         method: Some(&method),
         route: Some(route.as_ref().map_or("unmatched", MatchedPath::as_str)),
         path: None,
+        target: Some(uri.path()),
         status: Some(response.status().as_u16()),
         duration: start.elapsed(),
     };

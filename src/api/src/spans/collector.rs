@@ -1,7 +1,6 @@
 //! Client of the collector.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use async_trait::async_trait;
 use axum::body::Bytes;
@@ -10,9 +9,9 @@ use opentelemetry_http::{HttpClient, HttpError};
 use reqwest::redirect::Policy;
 use tokio::runtime::Handle;
 use zephyrfs_runtime::panics;
-use zephyrfs_tls::{ClientFiles, TlsError};
+use zephyrfs_tls::TlsError;
 
-const TIMEOUT: Duration = Duration::from_secs(10);
+use super::variables;
 
 /// Sends spans to the collector, and only there: redirects are not followed.
 #[derive(Debug)]
@@ -27,10 +26,10 @@ pub(super) struct Collector {
 impl Collector {
     pub(super) fn new() -> Result<Self, TlsError> {
         let http = reqwest::Client::builder()
-            .tls_backend_preconfigured(ClientFiles::default().config("http/1.1")?)
+            .tls_backend_preconfigured(variables::certificates().config("http/1.1")?)
             .redirect(Policy::none())
             .no_proxy()
-            .timeout(TIMEOUT)
+            .timeout(variables::timeout())
             .build();
         Ok(Self {
             http: http.map_err(|error| TlsError::Setup(error.to_string()))?,

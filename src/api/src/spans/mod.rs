@@ -2,6 +2,7 @@
 //! spans wait in a queue of limited length.
 
 mod collector;
+mod variables;
 
 use std::sync::OnceLock;
 use std::time::{Duration, SystemTime};
@@ -15,6 +16,7 @@ use opentelemetry_otlp::{Protocol, SpanExporter, WithExportConfig as _, WithHttp
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::error::{OTelSdkError, OTelSdkResult};
 use opentelemetry_sdk::propagation::TraceContextPropagator;
+use opentelemetry_sdk::resource::EnvResourceDetector;
 use opentelemetry_sdk::trace::{
     BatchConfigBuilder, BatchSpanProcessor, SdkTracer, SdkTracerProvider, SpanData,
 };
@@ -25,9 +27,6 @@ use zephyrfs_trace::{Stage, Trace};
 use collector::Collector;
 
 const SERVICE: &str = "coordinator";
-
-/// Path below the address of a collector.
-const TRACES: &str = "v1/traces";
 
 /// Time to send the last spans when the process stops.
 const LAST_EXPORT: Duration = Duration::from_secs(2);
@@ -40,12 +39,12 @@ static TRACER: OnceLock<SdkTracer> = OnceLock::new();
 
 /// Error while setting up the export.
 #[derive(Debug, thiserror::Error)]
-pub enum SpansError {
+enum SpansError {
     /// The client for the collector cannot be created.
     #[error(transparent)]
     Tls(#[from] TlsError),
     /// The settings are invalid, for example `OTEL_EXPORTER_OTLP_HEADERS`.
-    #[error("cannot export spans: {0}")]
+    #[error(transparent)]
     Exporter(#[from] opentelemetry_otlp::ExporterBuildError),
 }
 
@@ -71,23 +70,32 @@ pub struct AnsweredRequest<'r> {
 }
 
 impl SpanExport {
-    /// Starts to export requests to the collector at this address. `replica` is the name of this replica.
-    ///
-    /// # Errors
-    /// [`SpansError`]. The collector may be unreachable.
-    pub fn start(collector: &str, replica: &str) -> Result<Self, SpansError> {
+    /// Starts to export requests if a collector is configured here or in the environment. `replica` is the name of this replica.
+    /// The collector may be unreachable.
+    pub fn start(collector: Option<&str>, replica: &str) -> Option<Self> {
+        let started = Self::start_at(variables::traces_url(collector)?, replica);
+        started
+            .inspect_err(|error| tracing::warn!(%error, "Spans are not exported; check the OTEL_* variables"))
+            .ok()
+    }
+
+    fn start_at(url: String, replica: &str) -> Result<Self, SpansError> {
         let exporter = SpanExporter::builder()
             .with_http()
             .with_protocol(Protocol::HttpBinary)
             .with_http_client(Collector::new()?)
-            .with_endpoint(format!("{}/{TRACES}", collector.trim_end_matches('/')))
+            .with_endpoint(url)
             .build()?;
-        let mut resource = Resource::builder().with_attributes([
-            KeyValue::new("service.instance.id", replica.to_owned()),
-            KeyValue::new("service.version", env!("CARGO_PKG_VERSION")),
-        ]);
-        if std::env::var_os("OTEL_SERVICE_NAME").is_none() {
-            resource = resource.with_service_name(SERVICE);
+        // Later values override earlier ones.
+        let mut resource = Resource::builder()
+            .with_attributes([
+                KeyValue::new("service.name", SERVICE),
+                KeyValue::new("service.instance.id", replica.to_owned()),
+                KeyValue::new("service.version", env!("CARGO_PKG_VERSION")),
+            ])
+            .with_detector(Box::new(EnvResourceDetector::new()));
+        if let Some(name) = variables::variable("OTEL_SERVICE_NAME") {
+            resource = resource.with_service_name(name);
         }
         let mut batches = BatchConfigBuilder::default();
         let queue = std::env::var("OTEL_BSP_MAX_QUEUE_SIZE")

@@ -39,9 +39,6 @@ pub(crate) enum AppError {
     /// The settings for backups are invalid.
     #[error(transparent)]
     Backup(#[from] zephyrfs_service::backups::BackupError),
-    /// Spans cannot be exported.
-    #[error(transparent)]
-    Spans(#[from] zephyrfs_api::spans::SpansError),
     /// The provider of tokens cannot be used.
     #[error(transparent)]
     Provider(#[from] zephyrfs_api::auth::ProviderError),

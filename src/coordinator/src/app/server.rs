@@ -46,10 +46,7 @@ pub(super) async fn run(config: &Config, mut signals: StopSignals) -> Result<(),
     config.backup_location().check_settings()?;
     let listeners = Listeners::bind(config)?;
     let metrics = Metrics::new()?;
-    let collector = config.spans.collector.as_deref();
-    let spans = collector
-        .map(|collector| SpanExport::start(collector, &config.cluster.name))
-        .transpose()?;
+    let spans = SpanExport::start(config.spans.collector.as_deref(), &config.cluster.name);
     let open_addresses = settings::open_addresses(config, &listeners);
     if !open_addresses.is_empty() {
         tracing::warn!(

@@ -15,4 +15,4 @@ pub(super) use inflate::inflate;
 pub(super) use malformed::{correct_decoding_errors, decoding_error};
 pub(super) use memory::{MessageMemory, RequestMemory, StreamMemory};
 pub(super) use slots::{RequestSlot, RequestSlots};
-pub(super) use slow::Stopwatch;
+pub(super) use slow::{Stopwatch, log_unmeasured};

@@ -29,16 +29,27 @@ impl Stopwatch {
 
     /// Reports the response.
     pub(in crate::grpc) fn stop<B>(&self, trace: &Trace, response: &Response<B>) {
-        // Errors of unary calls have their status in the headers.
-        let status = response.headers().get(Status::GRPC_STATUS);
-        let status = status.and_then(|status| status.to_str().ok()?.parse().ok());
         let answered = Answered {
-            api: "grpc",
-            path: Some(self.uri.path()),
-            status: Some(status.unwrap_or_default()),
             duration: clock::since(self.start),
-            ..Answered::default()
+            ..answered(&self.uri, response)
         };
         answered.report(&self.parent, trace);
+    }
+}
+
+/// Logs a request that is not measured: it was rejected at once, or opens a stream.
+pub(in crate::grpc) fn log_unmeasured<B>(uri: &Uri, response: &Response<B>) {
+    answered(uri, response).log();
+}
+
+fn answered<'r, B>(uri: &'r Uri, response: &Response<B>) -> Answered<'r> {
+    // Errors of unary calls have their status in the headers.
+    let status = response.headers().get(Status::GRPC_STATUS);
+    let status = status.and_then(|status| status.to_str().ok()?.parse().ok());
+    Answered {
+        api: "grpc",
+        path: Some(uri.path()),
+        status: Some(status.unwrap_or_default()),
+        ..Answered::default()
     }
 }
