@@ -26,8 +26,8 @@ database:
   statement_timeout: 10s
   # On PostgreSQL: time after which another instance replaces a leader that no longer renews its lease.
   lease: 5s
-  # Memory for the cache of the embedded database.
-  cache_size: 67108864
+  # Memory for the cache of the embedded database. Default: an eighth of the memory limit.
+  # cache_size: 67108864
 
 grpc:
   # GRPC_PORT, --grpc-port
@@ -128,7 +128,7 @@ health:
   # After SIGTERM, /ready fails, but requests and new connections are accepted for this time, so that load balancers notice
   # first (SHUTDOWN_DELAY).
   shutdown_delay: 3s
-  # Memory limit: each API uses an eighth for requests and responses, and a warning is logged at 80 %. 0 uses the limit of the container.
+  # Memory limit: the budgets of requests, caches and repair follow from it, and a warning is logged at 80 %. 0 uses the limit of the container.
   memory_limit: 0
   # Require TLS on this port too. Probes then need `scheme: HTTPS`.
   tls: false

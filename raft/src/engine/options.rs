@@ -29,7 +29,7 @@ pub struct Options<D> {
     pub workers: Arc<dyn Workers>,
     /// Clock for the time in commands.
     pub clock: Clock,
-    /// Size of the state database's page cache in bytes.
+    /// Size of the state database's page cache in bytes, and the limit of its key filter.
     pub cache_size: usize,
     /// Maximum total size of pending commands in bytes.
     pub max_pending_bytes: usize,

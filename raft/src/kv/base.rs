@@ -17,6 +17,9 @@ use crate::error::{Doing, StoreError};
 
 type OpenTables = Vec<ReadOnlyTable<&'static [u8], &'static [u8]>>;
 
+/// Limit of the key filter in a state that serves no requests.
+const TOOL_FILTER_BYTES: usize = 8 << 20;
+
 /// A durable state as of one commit. Later commits do not change it.
 pub(crate) struct Base {
     // Dropped before `_retired`, which keeps the database open.
@@ -25,6 +28,7 @@ pub(crate) struct Base {
     /// Keys in the tables whose changes can be delayed, and the filter that will replace this one.
     keys: Arc<KeyFilter>,
     next_keys: Option<Arc<KeyFilter>>,
+    max_filter_bytes: usize,
     retired: RetiredDatabase,
 }
 
@@ -65,16 +69,24 @@ impl Base {
 
     /// Returns the last committed state. It is unreadable after the database is closed.
     pub(crate) fn last(database: &Database) -> Result<Self, StoreError> {
-        Self::last_with(database, &RetiredDatabase::default())
+        Self::last_with(database, &RetiredDatabase::default(), TOOL_FILTER_BYTES)
     }
 
     /// Returns the last committed state. If the database is replaced, `retired` keeps it open for this reader.
-    pub(crate) fn last_with(database: &Database, retired: &RetiredDatabase) -> Result<Self, StoreError> {
+    pub(crate) fn last_with(
+        database: &Database,
+        retired: &RetiredDatabase,
+        max_filter_bytes: usize,
+    ) -> Result<Self, StoreError> {
         let transaction = database.begin_read().doing("begin a read transaction")?;
         let tables = open_tables(&transaction)?;
         let delayed = DelayedChanges::load(&transaction)?;
         Ok(Self {
-            keys: Arc::new(KeyFilter::for_existing(count_keys(&tables, &delayed)?)),
+            keys: Arc::new(KeyFilter::for_existing(
+                count_keys(&tables, &delayed)?,
+                max_filter_bytes,
+            )),
+            max_filter_bytes,
             next_keys: None,
             tables,
             delayed,
@@ -100,7 +112,7 @@ impl Base {
             Some(next) if next.is_complete() => (next, None),
             Some(next) => (&self.keys, Some(Arc::clone(next))),
             None if self.keys.is_full() => {
-                let next = KeyFilter::for_existing(count_keys(&tables, &delayed)?);
+                let next = KeyFilter::for_existing(count_keys(&tables, &delayed)?, self.max_filter_bytes);
                 (&self.keys, Some(Arc::new(next)))
             }
             None => (&self.keys, None),
@@ -108,6 +120,7 @@ impl Base {
         Ok(Self {
             keys: Arc::clone(keys),
             next_keys,
+            max_filter_bytes: self.max_filter_bytes,
             tables,
             delayed,
             retired: self.retired.clone(),

@@ -36,11 +36,15 @@ pub(super) struct KeyFilter {
 }
 
 impl KeyFilter {
-    /// Creates a filter for tables with a number of keys, which are to be added before it is complete.
-    pub(super) fn for_existing(keys: usize) -> Self {
+    /// Creates a filter for tables with a number of keys, which are to be added before it is complete. At `max_bytes`, it lets
+    /// more missing keys pass instead of growing.
+    pub(super) fn for_existing(keys: usize, max_bytes: usize) -> Self {
         let room = MIN_NEW_KEYS.max(keys / 2);
+        let bits = ((keys + room) * BITS_PER_KEY)
+            .min(max_bytes.saturating_mul(8))
+            .max(64);
         Self {
-            filter: AtomicBloomFilter::with_num_bits((keys + room) * BITS_PER_KEY)
+            filter: AtomicBloomFilter::with_num_bits(bits)
                 .seed(&0)
                 .expected_items(keys + room),
             room: AtomicUsize::new(room),
@@ -83,5 +87,20 @@ impl KeyFilter {
     /// Returns false if the key does not exist.
     pub(super) fn may_contain(&self, key: KeyHash) -> bool {
         !self.is_complete() || self.filter.contains_hash(key.0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{KeyFilter, KeyHash};
+
+    #[test]
+    fn filter_of_many_keys_keeps_its_size_and_all_keys() {
+        let filter = KeyFilter::for_existing(1_000_000_000, 1_024);
+        assert_eq!(filter.filter.num_bits(), 8 * 1_024);
+        let keys = (0..1_000_u32).map(|key| KeyHash::of(&key.to_le_bytes()));
+        keys.clone().for_each(|key| filter.add_existing(key));
+        filter.complete();
+        assert!(keys.into_iter().all(|key| filter.may_contain(key)));
     }
 }

@@ -31,7 +31,7 @@ pub(crate) fn open_state<D: Disk>(
     let CheckedDatabase { database, file } = open_checked(disk, DatabaseKind::State, cache_size)?;
     let retired = RetiredDatabase::default();
     let state = Base::create(&database)
-        .and_then(|()| Base::last_with(&database, &retired))
+        .and_then(|()| Base::last_with(&database, &retired, cache_size))
         .and_then(|base| State::open(Arc::new(base), &path));
     // Damage that was found has invalidated the checksums, so the next attempt checks the whole file.
     let state = state.map_err(|error| {

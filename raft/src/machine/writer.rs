@@ -204,7 +204,7 @@ impl StateWriter {
         let (CheckedDatabase { database, file }, lease) =
             compaction.finish(&old, self.store.receiver.cache_size)?;
         let retired = RetiredDatabase::default();
-        let base = Base::last_with(&database, &retired)?;
+        let base = Base::last_with(&database, &retired, self.store.receiver.cache_size)?;
         // After a failure, it is not known which file the next start finds.
         let promoted = lease.promote();
         self.record_failure(&promoted);
@@ -281,7 +281,7 @@ impl StateWriter {
     }
 
     fn last(&self) -> Result<Base, StoreError> {
-        Base::last_with(&self.database, &self.retired)
+        Base::last_with(&self.database, &self.retired, self.store.receiver.cache_size)
     }
 }
 

@@ -35,6 +35,8 @@ pub struct Limits {
     pub max_ids_per_watch: usize,
     /// Unknown chunks that one inventory may add; the next inventory adds more.
     pub max_unknown_per_inventory: usize,
+    /// Bytes in which repair tracks chunks that are not healthy. Passes over all chunks count further ones.
+    pub max_census_bytes: usize,
 }
 
 /// Bytes of the id of an uploaded file. An entry of a PostgreSQL index holds little more.
@@ -80,6 +82,7 @@ impl Default for Limits {
             max_watchers: 256,
             max_ids_per_watch: 100,
             max_unknown_per_inventory: 100_000,
+            max_census_bytes: 100 << 20,
         }
     }
 }

@@ -155,7 +155,7 @@ impl SnapshotWriter {
 
         let CheckedDatabase { database, file } = lease.open(options.cache_size)?;
         let retired = RetiredDatabase::default();
-        let base = Arc::new(Base::last_with(&database, &retired)?);
+        let base = Arc::new(Base::last_with(&database, &retired, options.cache_size)?);
         let state = State::open(Arc::clone(&base), &path)?;
         lease.complete()?;
         let received = ReceivedState {

@@ -1,9 +1,14 @@
-//! The memory limit of the process: the share of the APIs, and a warning before it is reached.
+//! The memory limit of the process: the shares of its parts, and a warning before it is reached.
 
 use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
-use zephyrfs_api::memory::DEFAULT_BODY_MEMORY;
+
+/// Without a limit, the shares are those of the limit in our manifests.
+const ASSUMED_LIMIT: u64 = 512 << 20;
+
+/// Smaller caches and jobs would be too slow to be of use.
+const MIN_SHARE: usize = 8 << 20;
 
 /// More would only let requests wait longer.
 const MAX_BODY_MEMORY: usize = 1 << 30;
@@ -26,13 +31,25 @@ fn limit(configured: u64) -> Option<u64> {
     }
 }
 
+fn share(configured: u64, divisor: u64) -> usize {
+    usize::try_from(limit(configured).unwrap_or(ASSUMED_LIMIT) / divisor).unwrap_or(usize::MAX)
+}
+
 /// Returns the memory for the bodies of one API, whose largest request has `max_body` bytes.
 pub(super) fn for_bodies(configured: u64, max_body: usize) -> usize {
-    let share = limit(configured).map(|limit| usize::try_from(limit / 8).unwrap_or(usize::MAX));
-    share
-        .unwrap_or(DEFAULT_BODY_MEMORY)
+    share(configured, 8)
         .min(MAX_BODY_MEMORY)
         .max(max_body.saturating_mul(4))
+}
+
+/// Returns the memory for the page cache of the embedded engine.
+pub(super) fn for_cache(configured: u64) -> usize {
+    share(configured, 8).max(MIN_SHARE)
+}
+
+/// Returns the memory in which repair tracks chunks that are not healthy.
+pub(super) fn for_repair(configured: u64) -> usize {
+    share(configured, 5).max(MIN_SHARE)
 }
 
 /// Checks the memory usage every `interval` until `stop` is cancelled. Operators search for the text of the warning, so it must not change.
@@ -69,4 +86,22 @@ fn resident() -> Option<u64> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
     Some(line.split_whitespace().next()?.parse::<u64>().ok()? << 10)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{for_bodies, for_cache, for_repair};
+
+    #[test]
+    fn shares_follow_the_limit() {
+        for (limit, expected) in [
+            (1, [16, 8, 8]),
+            (512, [64, 64, 102]),
+            (16_384, [1_024, 2_048, 3_276]),
+        ] {
+            let limit = limit << 20;
+            let shares = [for_bodies(limit, 4 << 20), for_cache(limit), for_repair(limit)];
+            assert_eq!(shares.map(|bytes| bytes >> 20), expected);
+        }
+    }
 }

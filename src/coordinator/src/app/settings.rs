@@ -83,7 +83,10 @@ pub(super) fn raft_options(
         disk,
         workers: Arc::new(Threads),
         clock,
-        cache_size: config.database.cache_size,
+        cache_size: config
+            .database
+            .cache_size
+            .unwrap_or_else(|| memory::for_cache(config.health.memory_limit)),
         max_pending_bytes: MAX_PENDING_BYTES,
         newest_version: Version::NEWEST,
         settings: policy(config).settings_text(),
@@ -149,6 +152,7 @@ pub(super) fn limits(config: &Config) -> Limits {
         max_node_ids_per_request: limits.max_node_ids_per_request,
         max_pending_writes: limits.max_pending_writes,
         max_watchers: limits.max_watchers,
+        max_census_bytes: memory::for_repair(config.health.memory_limit),
         ..Limits::default()
     }
 }

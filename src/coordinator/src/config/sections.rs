@@ -118,8 +118,8 @@ pub(crate) struct Database {
     pub(crate) statement_timeout: Duration,
     /// Another instance takes over if the leader has not renewed its lease for this long.
     pub(crate) lease: Duration,
-    /// Cache of the embedded database, in bytes.
-    pub(crate) cache_size: usize,
+    /// Cache of the embedded database, in bytes; `None` for a share of the memory limit.
+    pub(crate) cache_size: Option<usize>,
 }
 
 /// Storage engine.

@@ -30,8 +30,8 @@ pub(crate) static SETTINGS: &[Setting] = &[
         .meaning("maximum duration of a PostgreSQL statement; longer ones are cancelled"),
     Setting::new("database.lease", "5s", duration(ms(500), MINUTE))
         .meaning("with PostgreSQL, another instance takes over if the leader has not renewed its lease for this long"),
-    Setting::new("database.cache_size", "67108864", bytes(MIB, TIB))
-        .meaning("cache of the embedded database in memory, in bytes"),
+    Setting::optional("database.cache_size", bytes(MIB, TIB)).derived("an eighth of the memory limit")
+        .meaning("page cache of the embedded database, in bytes; its filter of ids may grow to the same size"),
 
     Setting::new("grpc.port", "8080", Kind::Port).env("GRPC_PORT").flag("grpc-port")
         .meaning("port of the gRPC API; 0 picks a free port (for tests)"),
@@ -131,7 +131,7 @@ pub(crate) static SETTINGS: &[Setting] = &[
     Setting::new("health.shutdown_delay", "3s", duration(ms(0), HOUR)).env("SHUTDOWN_DELAY")
         .meaning("after SIGTERM, requests and new connections are accepted for this long while `/ready` fails, so that load balancers notice"),
     Setting::new("health.memory_limit", "0", bytes(0, EIB))
-        .meaning("memory limit in bytes; each API uses an eighth for requests and responses, and a warning is logged above 80 %; 0 uses the limit of the container"),
+        .meaning("memory limit in bytes, from which the budgets of requests, caches and repair follow; a warning is logged above 80 %; 0 uses the limit of the container, or budgets for 512 MiB"),
 
     Setting::new("health.tls", "false", Kind::Boolean)
         .meaning("require TLS for health checks and metrics too; probes then need `scheme: HTTPS`"),

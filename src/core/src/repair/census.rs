@@ -12,16 +12,15 @@ use super::{ChunkCounts, ChunkSummary, Condition, TaskClass};
 use crate::id::{ChunkId, FileId};
 use crate::units::Timestamp;
 
-/// Limit for chunks that only wait for their first confirmation. Each takes about 20 bytes.
-const MAX_UNCONFIRMED: usize = 4_000_000;
-/// Limit for the other chunks of each condition. Each takes about 100 bytes.
-const MAX_PER_CONDITION: u64 = 500_000;
+/// Memory of a chunk that only waits for its first confirmation, and of any other.
+const UNCONFIRMED_BYTES: usize = 20;
+const RECORD_BYTES: usize = 100;
 
 /// Current counts of all chunks.
 #[derive(Debug)]
 pub struct Census {
     healthy: ChunkSummary,
-    max_per_condition: u64,
+    max_bytes: usize,
     /// Incremented when changes were missed.
     generation: u32,
     /// Chunks that are [`ChunkSummary::UNCONFIRMED`], each with its generation.
@@ -56,11 +55,11 @@ fn key(id: &str) -> u64 {
 }
 
 impl Census {
-    /// Starts with all chunks counted as healthy, with `wanted` copies.
-    pub fn new(wanted: usize) -> Self {
+    /// Starts with all chunks counted as healthy, with `wanted` copies. Others take about `max_bytes` at most.
+    pub fn new(wanted: usize, max_bytes: usize) -> Self {
         Self {
             healthy: ChunkSummary::new(wanted, Condition::Healthy),
-            max_per_condition: MAX_PER_CONDITION,
+            max_bytes,
             generation: 0,
             unconfirmed: BTreeMap::new(),
             records: BTreeMap::new(),
@@ -75,7 +74,7 @@ impl Census {
     pub fn record(&mut self, chunk: &ChunkId, file: &FileId, summary: ChunkSummary, is_pass: bool) {
         let (chunk, generation) = (key(chunk.as_str()), self.generation);
         let is_unconfirmed = summary == ChunkSummary::UNCONFIRMED;
-        let is_tracked = is_unconfirmed && self.unconfirmed.len() < MAX_UNCONFIRMED;
+        let is_tracked = is_unconfirmed && self.has_room(&summary);
         // Each registered chunk comes here, so the large map is searched only once.
         if !is_tracked || self.records.contains_key(&chunk) {
             self.remove(chunk);
@@ -83,10 +82,10 @@ impl Census {
         if summary == self.healthy {
             return;
         }
-        let alike = self.sums.counts.by_condition.get(&summary.condition);
-        if is_unconfirmed && self.unconfirmed.len() < MAX_UNCONFIRMED {
+        let has_room = self.has_room(&summary);
+        if has_room && is_unconfirmed {
             self.unconfirmed.insert(chunk, generation);
-        } else if !is_unconfirmed && alike < Some(&self.max_per_condition) {
+        } else if has_room {
             let record = Record {
                 summary,
                 file: key(file.as_str()),
@@ -99,6 +98,18 @@ impl Census {
             self.has_overflowed |= summary.condition != Condition::Healthy || summary.pending.is_some();
             self.untracked_in_pass.count(&summary, i64::from(is_pass));
         }
+    }
+
+    /// The worse a chunk is, the more memory it may fill, so that harmless ones cannot displace it.
+    fn has_room(&self, summary: &ChunkSummary) -> bool {
+        let tenths = match summary.condition {
+            Condition::Healthy => 4,
+            Condition::Unconfirmed => 7,
+            Condition::Degraded => 9,
+            Condition::Unavailable | Condition::Lost => 10,
+        };
+        let used = self.unconfirmed.len() * UNCONFIRMED_BYTES + self.records.len() * RECORD_BYTES;
+        used < self.max_bytes / 10 * tenths
     }
 
     /// Records that a chunk is healthy, or belongs to no file.
@@ -196,7 +207,7 @@ impl Sums {
 #[cfg(test)]
 mod tests {
     use super::Condition::{Degraded, Healthy, Lost};
-    use super::{Census, ChunkSummary, Condition};
+    use super::{Census, ChunkSummary, Condition, RECORD_BYTES};
 
     fn record(census: &mut Census, chunk: &str, condition: Condition, is_pass: bool) {
         census.record(
@@ -209,7 +220,7 @@ mod tests {
 
     #[test]
     fn file_counts_once_with_its_worst_chunk() {
-        let mut census = Census::new(3);
+        let mut census = Census::new(3, 1 << 20);
         for (chunk, condition) in [("a", Degraded), ("b", Degraded), ("b", Lost)] {
             record(&mut census, chunk, condition, false);
         }
@@ -221,15 +232,23 @@ mod tests {
         census.forget(&"b".into());
         assert_eq!(census.counts(5).files, [(Degraded, 1)].into());
         census.forget(&"a".into());
-        assert_eq!(census.counts(5), Census::new(3).counts(5));
+        assert_eq!(census.counts(5), Census::new(3, 1 << 20).counts(5));
+    }
+
+    #[test]
+    fn worse_chunks_find_room_when_harmless_ones_have_filled_theirs() {
+        let mut census = Census::new(3, 10 * RECORD_BYTES);
+        for (condition, records) in [(Healthy, 4), (Degraded, 9), (Lost, 10)] {
+            for number in 0..20 {
+                record(&mut census, &format!("{condition:?} {number}"), condition, false);
+            }
+            assert_eq!(census.records.len(), records);
+        }
     }
 
     #[test]
     fn pass_counts_chunks_beyond_the_memory_limit() {
-        let mut census = Census {
-            max_per_condition: 1,
-            ..Census::new(3)
-        };
+        let mut census = Census::new(3, RECORD_BYTES);
         for _ in 0..2 {
             let pass = census.start_pass();
             for chunk in ["a", "b", "c"] {
