@@ -27,6 +27,7 @@ pub use repair::*;
 pub use values::{Object, WholeNumber};
 
 pub use crate::coordinator::{
-    CheckStopResponse, ChunkDetails, FileHealth, FindChunkLocationsResponse, GetActiveNodesResponse,
-    GetFileInfoResponse, NodeStateResponse, Problem, RegisterFileResponse, RegisterNodeResponse,
+    CheckStopResponse, ChunkDetails, DataSummary, FileHealth, FindChunkLocationsResponse,
+    GetActiveNodesResponse, GetFileInfoResponse, NodeStateResponse, Problem, RegisterFileResponse,
+    RegisterNodeResponse,
 };

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::bounded::ByteCount;
-use super::{Problem, WholeNumber};
+use super::{DataSummary, Problem, WholeNumber};
 
 /// Status of repair.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -28,6 +28,9 @@ pub struct RepairRecord {
     #[serde(default)]
     #[schema(required)]
     pub throttle_bytes_per_second: i64,
+    /// Figures that show if the data is safe. Earlier versions omit them.
+    #[schema(required, nullable = false)]
+    pub summary: Option<DataSummary>,
 }
 
 /// Limit for the bandwidth of repair.

@@ -15,7 +15,7 @@ use zephyrfs_core::{Command, Response};
 
 use crate::engine_error::unexpected_response;
 use crate::error::{InvalidField, ServiceError};
-use crate::health::Problem;
+use crate::health::{DataSummary, Problem};
 use crate::repair::{RepairReport, RepairStatistics};
 use crate::request::RequestContext;
 use crate::state::Service;
@@ -31,6 +31,8 @@ pub struct RepairStatus {
     pub control: RepairControl,
     /// Conditions that need an operator, the most urgent first.
     pub problems: Vec<Problem>,
+    /// Figures that show if the data is safe.
+    pub summary: DataSummary,
 }
 
 /// An operator's change to repair.
@@ -91,10 +93,13 @@ impl Service {
             },
         ) = self.nodes_and_cluster(&context).await?;
         let statistics = self.repair_state.statistics(&*self.engine);
+        let control = cluster.as_ref().map(|cluster| cluster.repair).unwrap_or_default();
+        let is_repairing = node_map.brake.is_none() && !control.is_paused;
         let value = RepairStatus {
+            summary: self.data_summary(&node_map, statistics.as_ref(), is_repairing),
             brake: node_map.brake.clone().map(Arc::new),
             problems: self.problems(&node_map, cluster.as_ref(), statistics.as_ref()),
-            control: cluster.map(|cluster| cluster.repair).unwrap_or_default(),
+            control,
             statistics,
         };
         Ok(At { index, value })

@@ -76,7 +76,7 @@ pub use error::{InvalidField, ServiceError};
 pub use file_batch::{FileResults, RegisteredFiles};
 pub use file_policies::{ChangedPolicy, PolicyDetails, PolicyEffect};
 pub use files::{FileChunkDetails, FileDetails, FileSummary};
-pub use health::{FileHealth, Problem, ProblemKind, Severity, StopCheck};
+pub use health::{DataSummary, FileHealth, Problem, ProblemKind, Severity, StopCheck};
 pub use housekeeping::HousekeepingResult;
 pub use identity::{Credential, Identity, Reach};
 pub use ids::IdSource;
@@ -88,7 +88,7 @@ pub use page::ListPage;
 pub use policy::Policy;
 pub use process::NodeProcess;
 pub use registration::RegisteredFile;
-pub use repair::{PassReport, Repair, RepairReport, RepairStatistics, RunningPass};
+pub use repair::{BackupSchedule, PassReport, Repair, RepairReport, RepairStatistics, RunningPass};
 pub use request::{
     ActiveNodesQuery, ChunkDescription, FileAttributes, FileListQuery, FileRegistration, FileRestoration,
     HeartbeatReport, LocationUpdate, LocationsQuery, NewToken, NewUpload, NodeListQuery, NodeRegistration,

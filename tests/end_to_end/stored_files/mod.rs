@@ -8,6 +8,7 @@ mod nodes;
 mod released_client;
 mod slow_networks;
 mod stories;
+mod summary;
 mod transfers;
 mod trees;
 

@@ -5,13 +5,14 @@ use std::sync::Arc;
 
 use zephyrfs_core::Usage;
 use zephyrfs_core::repair::{Brake, ChunkCounts};
+use zephyrfs_core::units::{Millis, Timestamp};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::rest::{
     BrakeRecord, DeletionRecord, PassRecord, ReleaseRepairResponse, RepairRecord, ReportRecord,
     RunningPassRecord, UnknownChunksRecord, WaitingRecord,
 };
 use zephyrfs_service::{
-    BrakeRelease, DeletionStatus, PassReport, RepairStatistics, RepairStatus, RunningPass,
+    BrakeRelease, DataSummary, DeletionStatus, PassReport, RepairStatistics, RepairStatus, RunningPass,
 };
 
 use super::rfc3339;
@@ -26,6 +27,7 @@ impl ResponseMessage<RepairStatus> for wire::GetRepairStatusResponse {
             statistics,
             control,
             problems,
+            summary,
         }: RepairStatus,
     ) -> Self {
         Self {
@@ -33,7 +35,26 @@ impl ResponseMessage<RepairStatus> for wire::GetRepairStatusResponse {
             report: statistics.map(self::report),
             problems: problems.into_iter().map(Convert::convert).collect(),
             paused: control.is_paused,
+            summary: Some(summary.converted()),
             throttle_bytes_per_second: control.rate.map_or(0, to_i64),
+        }
+    }
+}
+
+impl Convert<DataSummary> for wire::DataSummary {
+    fn convert(summary: DataSummary) -> Self {
+        let seconds = |span: Millis| span.get().div_ceil(1_000);
+        let by_health = summary.files_by_health.iter();
+        Self {
+            files: summary.files,
+            files_by_health: by_health
+                .map(|(health, files)| (health.as_str().to_owned(), *files))
+                .collect(),
+            repair_starts_in_seconds: summary.repair_starts_in.map(seconds),
+            repair_ends_in_seconds: summary.repair_ends_in.map(seconds),
+            usable_bytes: summary.usable.to_wire(),
+            backup_interval_seconds: seconds(summary.backups.interval.into()),
+            last_backup_at: summary.backups.last.map(Timestamp::as_unix_seconds),
         }
     }
 }
@@ -86,7 +107,11 @@ fn report(statistics: RepairStatistics) -> wire::RepairReport {
     }
 }
 
-fn pass(PassReport { tally, took, ended }: PassReport) -> wire::RepairPass {
+fn pass(
+    PassReport {
+        tally, took, ended, ..
+    }: PassReport,
+) -> wire::RepairPass {
     let ChunkCounts {
         chunks,
         by_copies,
@@ -127,6 +152,7 @@ impl Convert<RepairStatus> for RepairRecord {
             statistics,
             control,
             problems,
+            summary,
         }: RepairStatus,
     ) -> Self {
         Self {
@@ -134,6 +160,7 @@ impl Convert<RepairStatus> for RepairRecord {
             report: statistics.map(ReportRecord::convert),
             problems: Some(problems.into_iter().map(Convert::convert).collect()),
             paused: control.is_paused,
+            summary: Some(summary.converted()),
             throttle_bytes_per_second: control.rate.map_or(0, to_i64),
         }
     }
@@ -176,7 +203,11 @@ impl Convert<RepairStatistics> for ReportRecord {
 }
 
 impl Convert<PassReport> for PassRecord {
-    fn convert(PassReport { tally, took, ended }: PassReport) -> Self {
+    fn convert(
+        PassReport {
+            tally, took, ended, ..
+        }: PassReport,
+    ) -> Self {
         let ChunkCounts {
             chunks,
             by_copies,

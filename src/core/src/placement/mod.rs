@@ -12,6 +12,7 @@
 //!    every chunk to the same few nodes.
 
 mod candidate;
+mod capacity;
 mod choice;
 mod copies;
 mod domain;
@@ -25,6 +26,7 @@ mod tests;
 mod topology;
 
 pub use candidate::{Candidate, Exclusion};
+pub use capacity::usable_capacity;
 pub use copies::CopyRequest;
 pub use domain::DomainPath;
 pub use explain::explain;

@@ -133,6 +133,15 @@ impl ChunkCounts {
         }
     }
 
+    /// Returns the bytes that repair has to copy for under-replicated chunks now.
+    pub fn missing_bytes(&self) -> ByteSize {
+        let missing = self
+            .waiting
+            .iter()
+            .filter(|(class, _)| class.is_under_replicated());
+        missing.fold(ByteSize::ZERO, |sum, (_, work)| sum.plus(work.bytes))
+    }
+
     /// Returns true if a chunk is under-replicated, including those for which repair waits for a node.
     pub fn has_missing_copies(&self) -> bool {
         self.awaiting_nodes > 0

@@ -20,6 +20,7 @@ mod condition;
 mod copy_count;
 mod disk_doubt;
 mod drain;
+mod forecast;
 mod garbage;
 mod judge;
 mod memory;
@@ -44,6 +45,7 @@ pub use condition::Condition;
 pub use copy_count::CopyCount;
 pub use disk_doubt::DiskDoubt;
 pub use drain::{DrainProgress, HiddenCopies, Hold, Shortfall, check_room, hidden_copies, hold, progress};
+pub use forecast::Forecast;
 pub use garbage::deletable;
 pub(crate) use judge::drains_verifiable_copy;
 pub use judge::{ChunkHealth, RepairPolicy, judge};
@@ -53,13 +55,13 @@ pub use outage::{Outage, UNLISTED_SINCE_RESTORE, blind_spot};
 pub use pace::CongestionWindow;
 pub use plan::{Finding, RepairPlan, RepairRound, awaits_upload, has_lost_disk, is_settled, plan};
 pub use rebalance::Imbalance;
+pub use successors::Successors;
 pub use verification::{address_sharers, choose_verifier, holders_to_verify};
 pub use workload::{TaskLimits, Workload};
 
 use crate::id::NodeId;
 use crate::row::NodeRow;
 use outage_sweep::OutageSweep;
-use successors::Successors;
 
 /// Access to the rows of storage nodes.
 pub trait NodeLookup {

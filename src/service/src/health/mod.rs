@@ -3,6 +3,7 @@
 mod files;
 mod problems;
 mod stop_check;
+mod summary;
 
 use std::sync::Arc;
 
@@ -19,6 +20,7 @@ use crate::state::Service;
 pub use files::FileHealth;
 pub use problems::{Problem, ProblemKind, Severity};
 pub use stop_check::StopCheck;
+pub use summary::DataSummary;
 
 impl Service {
     /// Reads all nodes and the state of the cluster. The cached state could lack an operator's last decision.

@@ -8,7 +8,7 @@ use zephyrfs_core::units::Timestamp;
 
 use super::runner::{Job, JobError};
 use crate::backups::{BackupMetrics, is_due};
-use crate::{Service, ServiceError};
+use crate::{BackupSchedule, Service, ServiceError};
 
 /// Limits of the interval between checks, and so between attempts after a failure.
 const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -28,6 +28,9 @@ impl ScheduledBackups {
     /// Creates a job that writes a backup each `interval` and keeps the newest `keep`.
     pub fn new(service: Arc<Service>, metrics: BackupMetrics, interval: Duration, keep: usize) -> Self {
         metrics.interval(interval);
+        service
+            .repair_state
+            .set_backups(BackupSchedule { interval, last: None });
         Self {
             service,
             metrics,
@@ -54,6 +57,10 @@ impl ScheduledBackups {
     fn completed(&mut self, at: Timestamp) {
         self.last = Some(at);
         self.metrics.completed(at);
+        self.service.repair_state.set_backups(BackupSchedule {
+            interval: self.interval,
+            last: self.last,
+        });
     }
 }
 

@@ -8,7 +8,7 @@ use zephyrfs_core::engine::{EventsError, ScanCursor};
 use zephyrfs_core::event::{Change, ChunkChanged, TaskChanged};
 use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::repair::{
-    Census, ChunkSummary, Finding, Imbalance, NodeLookup, RepairMemory, TaskClass, awaits_upload,
+    Census, ChunkSummary, Finding, Forecast, Imbalance, NodeLookup, RepairMemory, TaskClass, awaits_upload,
     has_lost_disk, is_settled,
 };
 use zephyrfs_core::row::{ChunkRow, DiskState, NodeRow, Reach};
@@ -79,6 +79,7 @@ pub(super) struct Backlog {
     pub(super) total: u64,
     pub(super) census: Census,
     pub(super) queues: Queues,
+    pub(super) forecast: Forecast,
     /// A task has ended, a node has changed or repair was stopped since blocked chunks were last woken.
     may_be_unblocked: bool,
     pub(super) scans: BTreeMap<ScanReason, NodeScans>,
@@ -105,13 +106,14 @@ impl Repairer<'_> {
         backlog.take_if(|backlog| backlog.policy != policy || backlog.restored_at != restored_at);
         let is_new = backlog.is_none();
         let backlog = backlog.get_or_insert_with(|| Backlog {
-            census: Census::new(policy.repair().wanted),
+            census: Census::new(policy.repair().wanted, self.service.limits.max_census_bytes),
             policy,
             restored_at,
             nodes: Arc::clone(nodes),
             followed: totals.index,
             total: 0,
             queues: Queues::default(),
+            forecast: Forecast::default(),
             may_be_unblocked: false,
             scans: BTreeMap::new(),
             pass: None,

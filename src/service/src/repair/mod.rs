@@ -37,7 +37,7 @@ use pass_schedule::PassSchedule;
 use queues::Queue;
 
 pub(crate) use report::RepairState;
-pub use report::{PassReport, RepairReport, RepairStatistics, RunningPass};
+pub use report::{BackupSchedule, PassReport, RepairReport, RepairStatistics, RunningPass};
 
 /// Latency measurements per round.
 const LATENCY_SAMPLES: usize = 3;

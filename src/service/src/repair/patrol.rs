@@ -152,8 +152,14 @@ impl Repairer<'_> {
         self.findings
             .set_pass_progress(began, chunks.unwrap_or(0), memory.rebalances);
         if let Some((_, took)) = backlog.last_pass {
+            let tally = backlog.census.counts(backlog.total);
             let report = PassReport {
-                tally: backlog.census.counts(backlog.total),
+                delay_ends_at: backlog
+                    .queues
+                    .first_delay_end()
+                    .filter(|_| tally.awaiting_nodes > 0),
+                time_left: backlog.forecast.update(tally.missing_bytes(), now),
+                tally,
                 took,
                 ended: now,
             };

@@ -75,6 +75,19 @@ impl Queues {
         self.queues.get(&queue).map_or(0, |entries| entries.chunks.len())
     }
 
+    /// Returns the end of the first delay of an under-replicated chunk.
+    pub(super) fn first_delay_end(&self) -> Option<Timestamp> {
+        let first = |(queue, entries): (&Queue, &Entries)| match queue {
+            Queue::Delayed(class) if class.is_under_replicated() => entries.chunks.first().map(|(at, _)| *at),
+            Queue::Delayed(_) | Queue::Blocked(_) | Queue::Changed => None,
+        };
+        self.queues
+            .iter()
+            .filter_map(first)
+            .min()
+            .map(Timestamp::from_millis)
+    }
+
     /// Makes chunks ready at the start of a round. `may_be_unblocked` is true if a task has ended or a node has changed.
     pub(super) fn wake(&mut self, now: Timestamp, may_be_unblocked: bool) {
         for (queue, entries) in &mut self.queues {

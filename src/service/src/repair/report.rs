@@ -7,7 +7,7 @@ use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::repair::{Brake, ChunkCounts, TaskClass};
-use zephyrfs_core::units::{ByteSize, Timestamp};
+use zephyrfs_core::units::{ByteSize, Millis, Timestamp};
 use zephyrfs_core::{Engine, Usage};
 use zephyrfs_runtime::clock;
 
@@ -38,6 +38,18 @@ pub struct RepairReport {
     pub window: usize,
     /// The last attempt at a scheduled backup failed.
     pub backups_are_failing: bool,
+    /// Scheduled backups.
+    pub backups: BackupSchedule,
+}
+
+/// Scheduled backups of a replica.
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BackupSchedule {
+    /// Zero if there are none.
+    pub interval: Duration,
+    /// Time of the last one.
+    pub last: Option<Timestamp>,
 }
 
 /// Counts of all chunks. A pass establishes them, and each round updates them.
@@ -50,6 +62,10 @@ pub struct PassReport {
     pub took: Duration,
     /// Last time at which the counts were complete.
     pub ended: Timestamp,
+    /// End of the first repair delay for an inactive node.
+    pub delay_ends_at: Option<Timestamp>,
+    /// Estimated time for the copies that repair is making.
+    pub time_left: Option<Millis>,
 }
 
 /// Shared storage of the report.
@@ -110,6 +126,11 @@ impl RepairState {
         self.lock().report.backups_are_failing = are_failing;
     }
 
+    /// Stores the state of scheduled backups, likewise.
+    pub(crate) fn set_backups(&self, backups: BackupSchedule) {
+        self.lock().report.backups = backups;
+    }
+
     /// Stores the maximum number of concurrent non-urgent copies.
     pub(super) fn set_window(&self, window: usize) {
         self.lock().report.window = window;
@@ -161,6 +182,7 @@ impl TermReport {
                 since: Some(clock::now()),
                 bytes_assigned,
                 backups_are_failing: self.report.backups_are_failing,
+                backups: self.report.backups,
                 ..RepairReport::default()
             },
         };
@@ -216,6 +238,8 @@ pub struct RepairStatistics {
     pub waiting_deletions: u64,
     /// The last attempt at a scheduled backup failed.
     pub backups_are_failing: bool,
+    /// Scheduled backups.
+    pub backups: BackupSchedule,
 }
 
 /// A pass that has not finished.
@@ -239,6 +263,7 @@ impl From<RepairReport> for RepairStatistics {
             rebalances: report.rebalances,
             waiting_deletions: report.waiting_deletions,
             backups_are_failing: report.backups_are_failing,
+            backups: report.backups,
         }
     }
 }
