@@ -10,7 +10,7 @@ data_path: ./data
 database:
   # redb (embedded; bbolt is an alias) or postgres. If it is not set anywhere, DATABASE_URL selects postgres.
   # type: redb
-  # File of the embedded database. A relative path starts at data_path.
+  # File of the embedded database. Relative to data_path unless absolute.
   path: ./coordinator.db
   # PostgreSQL URL (DATABASE_URL). Never appears in logs or errors.
   # url: postgres://user@host:5432/zephyrfs?sslmode=verify-full&sslrootcert=/etc/ssl/postgres.pem
@@ -34,9 +34,9 @@ grpc:
   port: 8080
   # IP address to listen on. Default: all IPv4 and IPv6 addresses. The other ports have the same setting.
   # listen_address: 127.0.0.1
-  # A connection of this age is closed after its requests. The client connects again, perhaps to a new replica.
+  # A connection of this age is closed once its requests finish. The client reconnects, possibly to a new replica.
   max_connection_age: 30m
-  # Maximum size of a gRPC message without compression. Clients need at least the same limit to read large files.
+  # Maximum uncompressed size of a gRPC message. Clients need at least the same limit to read large files.
   max_message_size: 4194304
   # Serve gRPC reflection, for tools such as grpcurl.
   enable_reflection: false
@@ -49,11 +49,11 @@ http:
   # listen_address: 127.0.0.1
   # Origins of web pages that may call the REST API. "*" allows all, an empty list none.
   cors_origins: ["*"]
-  # Proxies whose header X-Forwarded-For names the client in the audit log.
+  # Proxies whose X-Forwarded-For header identifies the client in the audit log.
   # trusted_proxies: [10.0.0.1]
 
 coordinator:
-  # Desired and maximum number of replicas per chunk.
+  # Desired and maximum number of copies per chunk.
   replication_factor: 3
   max_nodes_per_chunk: 10
   # Expected interval between the heartbeats of a node. The actual interval is a setting of the node.
@@ -66,9 +66,9 @@ coordinator:
   node_timeout: 30s
   # Interval of housekeeping.
   cleanup_interval: 5m
-  # Spread the replicas of a chunk over failure domains.
+  # Spread the copies of a chunk over failure domains.
   geographic_spread: true
-  # Delay before lost replicas of a chunk are replaced: normally, with at most half of the replicas left, with one left.
+  # Delay before lost copies of a chunk are replaced: normally, with at most half of the copies left, with one left.
   repair_delay: 15m
   repair_delay_few: 3m
   repair_delay_last: 1m
@@ -76,9 +76,9 @@ coordinator:
   gc_grace: 1h
   # Time after which an upload expires if its client does not renew it.
   upload_timeout: 24h
-  # Repair stops if more than this share of the active nodes falls silent together.
+  # Repair stops if more than this fraction of the active nodes become inactive together.
   brake_ratio: 0.3
-  # Time for which surplus replicas of a chunk are kept, for example after a lost node returned.
+  # Time for which surplus copies of a chunk are kept, for example after a lost node returned.
   trim_after: 1h
   # Time after which an unknown chunk that a node reported counts as unreferenced.
   quarantine: 24h
@@ -86,7 +86,7 @@ coordinator:
   # means no limit.
   repair_bandwidth: 0
   repair_node_bandwidth: 67108864
-  # Move replicas from full to empty nodes while no chunk is under-replicated.
+  # Move copies from full to empty nodes while no chunk is under-replicated.
   rebalance: true
 
 cluster:
@@ -102,7 +102,7 @@ cluster:
   # Address of this replica for its peers (PEER_ADVERTISE). Default: name:peer_port, or 127.0.0.1:peer_port for a single
   # replica.
   # advertise: coordinator-0.peers:8092
-  # After an upgrade, stored data stays readable for the previous program until all replicas have run the new one for this
+  # After an upgrade, stored data stays readable by the previous release until all replicas have run the new one for this
   # long.
   upgrade_after: 1h
 
@@ -128,7 +128,7 @@ health:
   # After SIGTERM, /ready fails, but requests and new connections are accepted for this time, so that load balancers notice
   # first (SHUTDOWN_DELAY).
   shutdown_delay: 3s
-  # Memory limit: the budgets of requests, caches and repair follow from it, and a warning is logged at 80 %. 0 uses the limit of the container.
+  # Memory limit, which determines the budgets for requests, caches and repair. A warning is logged at 80 %. 0 uses the container's limit.
   memory_limit: 0
   # Require TLS on this port too. Probes then need `scheme: HTTPS`.
   tls: false
@@ -142,9 +142,9 @@ backup:
   # Number of scheduled backups to keep (BACKUP_KEEP).
   keep: 7
 
-# Encryption of the other ports, see docs/security.md.
+# TLS on all ports except the health port, see docs/security.md.
 tls:
-  # off, required, or optional while a running cluster changes from one to the other (TLS_MODE).
+  # off, required, or optional while a running cluster migrates between the two (TLS_MODE).
   mode: off
   # Certificate and key of this replica, in PEM format (TLS_CERT_FILE, TLS_KEY_FILE). Changed files are used without a restart.
   # cert_file: /etc/zephyrfs/tls.crt
@@ -152,20 +152,20 @@ tls:
   # Certificate and key for other replicas, if those above are only for clients (TLS_PEER_CERT_FILE, TLS_PEER_KEY_FILE).
   # peer_cert_file: /etc/zephyrfs/peer.crt
   # peer_key_file: /etc/zephyrfs/peer.key
-  # Authorities that everybody else has certificates from (TLS_CA_FILE).
+  # Trusted CA certificates for verifying other replicas, storage nodes and clients (TLS_CA_FILE).
   # ca_file: /etc/zephyrfs/ca.crt
 
-# Permissions of clients, see docs/security.md.
+# Client authentication and authorization, see docs/security.md.
 auth:
-  # off, log (everybody may do everything, but missing permissions are logged) or enforce (AUTH_MODE).
+  # off, log (all requests are allowed, but missing permissions are logged) or enforce (AUTH_MODE).
   mode: off
-  # Storage nodes accept certificates and tickets for all chunks, which programs before 0.13 need (AUTH_LEGACY_NODE_ACCESS).
+  # Storage nodes accept certificates and tickets for all chunks, which releases before 0.13 need (AUTH_LEGACY_NODE_ACCESS).
   legacy_node_access: true
   # OpenID Connect provider whose tokens are accepted too, the audience that they must have, and the claim with the role.
   # oidc_issuer: https://login.example.org
   # oidc_audience: coordinator
   oidc_role_claim: zephyrfs_role
-  # Authorities of the provider, instead of those of this system.
+  # Trusted CA certificates for verifying the provider, instead of the system's CAs.
   # oidc_ca_file: /etc/zephyrfs/login-ca.crt
 
 log:

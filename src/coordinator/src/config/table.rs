@@ -23,7 +23,7 @@ pub(crate) static SETTINGS: &[Setting] = &[
     Setting::optional("database.password_file", Kind::Path).env("DATABASE_PASSWORD_FILE")
         .meaning("file that contains the PostgreSQL password, such as a mounted secret"),
     Setting::new("database.max_connections", "16", count(1, 10_000))
-        .meaning("maximum PostgreSQL connections for requests; each instance opens one more for itself, so keep the sum below the limit of the server"),
+        .meaning("maximum PostgreSQL connections for requests; each instance opens one more for itself, so keep the sum below the server's limit"),
     Setting::new("database.acquire_timeout", "5s", duration(ms(10), HOUR))
         .meaning("maximum time a request waits for a free PostgreSQL connection"),
     Setting::new("database.statement_timeout", "10s", duration(ms(10), HOUR))
@@ -31,16 +31,16 @@ pub(crate) static SETTINGS: &[Setting] = &[
     Setting::new("database.lease", "5s", duration(ms(500), MINUTE))
         .meaning("with PostgreSQL, another instance takes over if the leader has not renewed its lease for this long"),
     Setting::optional("database.cache_size", bytes(MIB, TIB)).derived("an eighth of the memory limit")
-        .meaning("page cache of the embedded database, in bytes; its filter of ids may grow to the same size"),
+        .meaning("page cache of the embedded database, in bytes; its id filter may grow to the same size"),
 
     Setting::new("grpc.port", "8080", Kind::Port).env("GRPC_PORT").flag("grpc-port")
         .meaning("port of the gRPC API; 0 picks a free port (for tests)"),
     Setting::optional("grpc.listen_address", Kind::IpAddress).derived("all addresses")
         .meaning("IP address on which the gRPC API listens"),
     Setting::new("grpc.max_connection_age", "30m", duration(ms(1000), MONTH))
-        .meaning("age at which a gRPC connection is closed after its requests, so that clients spread over new replicas"),
+        .meaning("age at which a gRPC connection is closed once its requests finish, so that clients spread over new replicas"),
     Setting::new("grpc.max_message_size", "4194304", bytes(KIB, GIB))
-        .meaning("maximum size of a gRPC message without compression, in bytes; larger responses name fewer nodes, and files that no response could describe are rejected"),
+        .meaning("maximum uncompressed size of a gRPC message, in bytes; larger responses name fewer nodes, and files that no response could describe are rejected"),
     Setting::new("grpc.enable_reflection", "false", Kind::Boolean)
         .meaning("serve gRPC reflection, for tools such as grpcurl"),
 
@@ -53,12 +53,12 @@ pub(crate) static SETTINGS: &[Setting] = &[
     Setting::new("http.cors_origins", "*", Kind::CorsOrigins)
         .meaning("origins whose web pages may call the REST API; `*` allows all, an empty list none"),
     Setting::optional("http.trusted_proxies", Kind::IpAddresses)
-        .meaning("IP addresses of proxies whose header `X-Forwarded-For` names the client in the audit log"),
+        .meaning("IP addresses of proxies whose `X-Forwarded-For` header identifies the client in the audit log"),
 
     Setting::new("coordinator.replication_factor", "3", count(1, 100))
-        .meaning("desired number of replicas of each chunk"),
+        .meaning("desired number of copies of each chunk"),
     Setting::new("coordinator.max_nodes_per_chunk", "10", count(1, 100))
-        .meaning("maximum number of replicas of a chunk"),
+        .meaning("maximum number of copies of a chunk"),
     Setting::new("coordinator.heartbeat_interval", "10s", duration(ms(10), DAY))
         .meaning("expected interval between heartbeats of a node; `store` follows it, other nodes may need the same setting"),
     Setting::new("coordinator.heartbeat_flush", "1s", duration(ms(1), MINUTE))
@@ -70,29 +70,29 @@ pub(crate) static SETTINGS: &[Setting] = &[
     Setting::new("coordinator.cleanup_interval", "5m", duration(ms(10), DAY))
         .meaning("interval between removals of expired idempotency keys"),
     Setting::new("coordinator.geographic_spread", "true", Kind::Boolean)
-        .meaning("spread the replicas of a chunk over failure domains"),
+        .meaning("spread the copies of a chunk over failure domains"),
     Setting::new("coordinator.repair_delay", "15m", duration(ms(0), MONTH))
-        .meaning("delay before the repair of a chunk that lost replicas; allow for the restart of a node"),
+        .meaning("delay before repairing a chunk that lost copies; allow enough time for a node to restart"),
     Setting::new("coordinator.repair_delay_few", "3m", duration(ms(0), MONTH))
-        .meaning("repair delay if at most half of the replicas are left"),
+        .meaning("repair delay if at most half of the copies are left"),
     Setting::new("coordinator.repair_delay_last", "1m", duration(ms(0), MONTH))
-        .meaning("repair delay if one replica is left"),
+        .meaning("repair delay if one copy is left"),
     Setting::new("coordinator.gc_grace", "1h", duration(ms(0), MONTH))
-        .meaning("time that an unreferenced chunk is kept before nodes delete it, and that a deleted file can be restored unless a policy sets another"),
+        .meaning("time that an unreferenced chunk is kept before nodes delete it, and that a deleted file can be restored unless a policy overrides it"),
     Setting::new("coordinator.upload_timeout", "24h", duration(ms(1_000), MONTH))
         .meaning("time after which an upload expires if its client does not renew it"),
     Setting::new("coordinator.brake_ratio", "0.3", Kind::Ratio { min: 0.01, max: 1.0 })
-        .meaning("repair stops if more than this fraction of the active nodes fall silent together"),
+        .meaning("repair stops if more than this fraction of the active nodes become inactive together"),
     Setting::new("coordinator.trim_after", "1h", duration(ms(0), MONTH))
-        .meaning("time that surplus replicas are kept, for example after a lost node returns"),
+        .meaning("time that surplus copies are kept, for example after a lost node returns"),
     Setting::new("coordinator.quarantine", "24h", duration(ms(0), MONTH))
         .meaning("time that an unknown chunk reported by a node is kept before it counts as unreferenced"),
     Setting::new("coordinator.repair_bandwidth", "0", bytes(0, u64::MAX >> 1))
-        .meaning("maximum copy rate of all nodes together, in bytes per second; 0 means unlimited"),
+        .meaning("maximum total copy rate of all nodes, in bytes per second; 0 means unlimited"),
     Setting::new("coordinator.repair_node_bandwidth", "67108864", bytes(0, u64::MAX >> 1))
         .meaning("maximum copy rate into each node, and out of each node, in bytes per second; 0 means unlimited"),
     Setting::new("coordinator.rebalance", "true", Kind::Boolean)
-        .meaning("move replicas from full to empty nodes while no repair is pending"),
+        .meaning("move copies from full to empty nodes while no repair is pending"),
 
     Setting::optional("cluster.name", Kind::Name).derived("host name").env("REPLICA_NAME")
         .meaning("unique, stable name of this replica"),
@@ -107,21 +107,21 @@ pub(crate) static SETTINGS: &[Setting] = &[
     Setting::optional("cluster.advertise", Kind::Address).derived("name:peer_port; 127.0.0.1:peer_port when alone").env("PEER_ADVERTISE")
         .meaning("address at which the other replicas reach this one"),
     Setting::new("cluster.upgrade_after", "1h", duration(ms(0), YEARS))
-        .meaning("after an upgrade of all replicas, the previous program can be started again for this long; a long time such as `365d` keeps it possible"),
+        .meaning("after an upgrade of all replicas, rollback to the previous release stays possible for this long; use a long time such as `365d` to keep that option"),
 
     Setting::new("raft.snapshot_every", "50000", count(1, BILLION))
         .meaning("number of log entries between snapshots"),
     Setting::new("raft.keep_entries", "100000", count(0, BILLION))
         .meaning("log entries kept after a snapshot, up to 2 GiB; a replica that lags by more needs a snapshot"),
     Setting::new("raft.heartbeat_interval", "60ms", duration(ms(1), MINUTE))
-        .meaning("interval between heartbeats of the leader"),
+        .meaning("interval between the leader's heartbeats"),
     Setting::new("raft.election_timeout_min", "180ms", duration(ms(2), MINUTE))
         .meaning("minimum of the random time that a replica waits before an election, in addition to `raft.election_timeout_max`; raise on slow disks or networks"),
     Setting::new("raft.election_timeout_max", "280ms", duration(ms(3), MINUTE))
         .meaning("time without a message from the leader after which a replica prepares an election, and maximum of the random time that it then waits"),
 
     Setting::new("health.check_interval", "30s", duration(ms(10), DAY))
-        .meaning("interval between checks of the memory usage"),
+        .meaning("interval between memory usage checks"),
     Setting::new("health.metrics_enabled", "true", Kind::Boolean)
         .meaning("serve metrics on the health port; health checks are always served"),
     Setting::new("health.metrics_port", "8091", Kind::Port).env("METRICS_PORT").flag("metrics-port")
@@ -131,7 +131,7 @@ pub(crate) static SETTINGS: &[Setting] = &[
     Setting::new("health.shutdown_delay", "3s", duration(ms(0), HOUR)).env("SHUTDOWN_DELAY")
         .meaning("after SIGTERM, requests and new connections are accepted for this long while `/ready` fails, so that load balancers notice"),
     Setting::new("health.memory_limit", "0", bytes(0, EIB))
-        .meaning("memory limit in bytes, from which the budgets of requests, caches and repair follow; a warning is logged above 80 %; 0 uses the limit of the container, or budgets for 512 MiB"),
+        .meaning("memory limit in bytes, which determines the budgets for requests, caches and repair; a warning is logged above 80 %; 0 uses the container's limit, or budgets for 512 MiB"),
 
     Setting::new("health.tls", "false", Kind::Boolean)
         .meaning("require TLS for health checks and metrics too; probes then need `scheme: HTTPS`"),
@@ -144,30 +144,30 @@ pub(crate) static SETTINGS: &[Setting] = &[
         .meaning("number of scheduled backups to keep"),
 
     Setting::new("tls.mode", "off", TLS_MODES).env("TLS_MODE")
-        .meaning("encryption of the other ports: `off`, `required`, or `optional` while a running cluster changes from one to the other"),
+        .meaning("TLS on all ports except the health port: `off`, `required`, or `optional` while a running cluster migrates between the two"),
     Setting::optional("tls.cert_file", Kind::Path).env("TLS_CERT_FILE")
-        .meaning("certificate of this replica in PEM format, followed by intermediate ones; it is read again when it changes, like the other files"),
+        .meaning("certificate of this replica in PEM format, followed by any intermediate certificates; reloaded when it changes, like the other TLS files"),
     Setting::optional("tls.key_file", Kind::Path).env("TLS_KEY_FILE")
         .meaning("private key of the certificate"),
     Setting::optional("tls.peer_cert_file", Kind::Path).env("TLS_PEER_CERT_FILE")
-        .meaning("certificate for other replicas, if `tls.cert_file` is only for clients, such as one of a public authority"),
+        .meaning("certificate for other replicas, if `tls.cert_file` is only for clients, such as one from a public CA"),
     Setting::optional("tls.peer_key_file", Kind::Path).env("TLS_PEER_KEY_FILE")
         .meaning("private key of the certificate for other replicas"),
     Setting::optional("tls.ca_file", Kind::Path).env("TLS_CA_FILE")
-        .meaning("certificates of the authorities that other replicas, storage nodes and clients have theirs from"),
+        .meaning("trusted CA certificates for verifying other replicas, storage nodes and clients"),
 
     Setting::new("auth.mode", "off", AUTH_MODES).env("AUTH_MODE")
-        .meaning("permissions of clients: `off`, `log` (everybody may do everything, missing permissions are logged) or `enforce`"),
+        .meaning("client authorization: `off`, `log` (all requests are allowed, missing permissions are logged) or `enforce`"),
     Setting::new("auth.legacy_node_access", "true", Kind::Boolean).env("AUTH_LEGACY_NODE_ACCESS")
         .meaning("storage nodes accept certificates and tickets for all chunks, which clients and nodes before 0.13 need"),
     Setting::optional("auth.oidc_issuer", Kind::Issuer)
-        .meaning("URL of an OpenID Connect provider whose tokens are accepted too, exactly as in its tokens"),
+        .meaning("URL of an OpenID Connect provider whose tokens are also accepted; must exactly match the issuer in its tokens"),
     Setting::optional("auth.oidc_audience", Kind::Word)
-        .meaning("audience that its tokens must have: the client id of the coordinator at the provider"),
+        .meaning("audience that its tokens must have: the coordinator's client id at the provider"),
     Setting::new("auth.oidc_role_claim", "zephyrfs_role", Kind::Word)
-        .meaning("claim of its tokens that contains the role, or a list of roles; dots lead into nested claims"),
+        .meaning("claim of its tokens that contains the role, or a list of roles; use dots for nested claims"),
     Setting::optional("auth.oidc_ca_file", Kind::Path)
-        .meaning("authorities that the provider has its certificate from, instead of those of this system"),
+        .meaning("trusted CA certificates for verifying the provider, instead of the system's CAs"),
 
     Setting::new("log.level", "info", LEVELS).env("LOG_LEVEL").flag("log-level")
         .meaning("minimum level of log messages: `debug`, `info`, `warn` or `error`"),
@@ -175,7 +175,7 @@ pub(crate) static SETTINGS: &[Setting] = &[
         .meaning("`json`, `text`, or `auto` (text on a terminal, otherwise JSON)"),
 
     Setting::optional("spans.collector", Kind::ServerUrl).env("OTEL_EXPORTER_OTLP_ENDPOINT")
-        .meaning("address of an OpenTelemetry collector that receives requests as spans, by OTLP over HTTP"),
+        .meaning("address of an OpenTelemetry collector that receives requests as spans, using OTLP over HTTP"),
 
     Setting::new("limits.max_id_length", "256", count(32, 4096))
         .meaning("maximum length of a node, file or chunk ID, in bytes"),
