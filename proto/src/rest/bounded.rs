@@ -30,7 +30,7 @@ components! {
     Id
     /// The id of a file that may have been uploaded.
     FileId
-    /// The start of the ids of files.
+    /// A file id prefix.
     FilePrefix
     /// The position of a page in a list of files.
     FilePageToken
@@ -62,7 +62,7 @@ components! {
     ChunkSize
     /// The position of a chunk in a file.
     ChunkIndex
-    /// A number of something.
+    /// A count.
     Count
     /// A percentage.
     Percent

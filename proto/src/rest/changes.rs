@@ -60,7 +60,7 @@ pub struct WatchEvent {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub chunk_count: Option<usize>,
-    /// All replicas of a chunk after the change.
+    /// All copies of a chunk after the change.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub replicas: Option<Vec<WatchedReplica>>,
@@ -68,7 +68,7 @@ pub struct WatchEvent {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub task_type: Option<String>,
-    /// Number of the attempt of a task, starting with 1.
+    /// Attempt number of a task, starting at 1.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub attempt: Option<u32>,
@@ -181,7 +181,7 @@ pub struct WhyChunk {
     #[serde(default)]
     #[schema(required)]
     pub sharers: u32,
-    /// Time since which no file contains the chunk. Null if a file does, or if the chunk is in quarantine.
+    /// Time at which the chunk became unreferenced. Null if a file contains it, or if the chunk is in quarantine.
     #[schema(required, format = DateTime)]
     pub unreferenced_since: Option<String>,
     /// End of the quarantine of a chunk that a node reported and that belongs to no known file. Otherwise null.
@@ -190,30 +190,30 @@ pub struct WhyChunk {
     #[serde(default)]
     #[schema(required)]
     pub replicas: Vec<WhyReplicaRecord>,
-    /// Desired number of replicas.
+    /// Desired number of copies.
     #[serde(default)]
     #[schema(required)]
     pub copies_wanted: usize,
-    /// Number of replicas on active nodes in service.
+    /// Number of copies on active nodes in service.
     #[serde(default)]
     #[schema(required)]
     pub copies_sure: usize,
-    /// Number of missing replicas that are not assigned to a node yet.
+    /// Number of missing copies that are not assigned to a node yet.
     #[serde(default)]
     #[schema(required)]
     pub copies_missing: usize,
-    /// Urgency of the repair, like `class` of a task. Null if no replica is missing.
+    /// Urgency of the repair, like `class` of a task. Null if no copy is missing.
     #[schema(required)]
     pub class: Option<String>,
-    /// Time since which replicas are missing. Null if none are.
+    /// Time at which the chunk became under-replicated. Null if no copies are missing.
     #[schema(required, format = DateTime)]
     pub lacking_since: Option<String>,
-    /// Time until which repair waits for a silent node to return. Null if it does not wait.
+    /// Time until which repair waits for an inactive node to return. Null if it does not wait.
     #[schema(required, format = DateTime)]
     pub waits_until: Option<String>,
 }
 
-/// A replica of a chunk.
+/// A copy of a chunk.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct WhyReplicaRecord {
     pub node_id: String,
@@ -224,7 +224,7 @@ pub struct WhyReplicaRecord {
     /// Status of the node. Null if the node is unknown.
     #[schema(required)]
     pub node_status: Option<String>,
-    /// Description of how repair counts this replica.
+    /// Description of how repair counts this copy.
     #[serde(default)]
     #[schema(required)]
     pub counts: String,
@@ -245,7 +245,7 @@ pub struct WhyNode {
     #[serde(default)]
     #[schema(required)]
     pub observed: String,
-    /// Time since which the node sends no heartbeats. Null if it sends them.
+    /// Time at which the node stopped sending heartbeats. Null while it sends them.
     #[schema(required, format = DateTime)]
     pub silent_since: Option<String>,
     /// An operator decided not to wait for this node.
@@ -272,11 +272,11 @@ pub struct WhyNode {
     #[serde(default)]
     #[schema(required)]
     pub used_percent: f64,
-    /// Number of stored replicas on the node, of chunks that belong to a file.
+    /// Number of stored copies on the node, of chunks that belong to a file.
     #[serde(default)]
     #[schema(required)]
     pub copies: i64,
-    /// Size of the stored replicas on the node in bytes.
+    /// Size of the stored copies on the node in bytes.
     #[serde(default)]
     #[schema(required)]
     pub bytes: i64,
@@ -287,7 +287,7 @@ pub struct WhyNode {
     /// Progress of its drain, without the list of chunks. Null if the node is not draining.
     #[schema(required)]
     pub drain: Option<DrainRecord>,
-    /// Repair is stopped because this node and others fell silent together.
+    /// Repair is stopped because this node and others became inactive together.
     #[serde(default)]
     #[schema(required)]
     pub in_brake: bool,

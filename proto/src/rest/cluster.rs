@@ -9,7 +9,7 @@ use super::WholeNumber;
 use super::bounded::{FileId, Id, OptionalId, Span};
 use crate::coordinator::{ClusterMember, ForeignReplica};
 
-/// The replicas of the coordinator, as seen by the replica that answers.
+/// The replicas of the coordinator, as seen by the responding replica.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ClusterStatus {
     /// Id that all replicas of this cluster share.
@@ -26,7 +26,7 @@ pub struct ClusterStatus {
     /// Address of the leader's gRPC API. Null while it is unknown.
     #[schema(required)]
     pub leader_address: Option<String>,
-    /// Reason why the replica that answers is not ready for requests. Null if it is ready.
+    /// Reason why the responding replica is not ready for requests. Null if it is ready.
     #[schema(required)]
     pub not_ready: Option<String>,
     /// Raft term.
@@ -37,7 +37,7 @@ pub struct ClusterStatus {
     #[serde(default)]
     #[schema(required)]
     pub commit_index: u64,
-    /// Last index that the replica that answers has applied.
+    /// Last index that the responding replica has applied.
     #[serde(default)]
     #[schema(required)]
     pub applied_index: u64,
@@ -49,21 +49,21 @@ pub struct ClusterStatus {
     #[serde(default)]
     #[schema(required)]
     pub stalled_ms: u64,
-    /// Version of the data that the replicas write. It rises after an upgrade of all replicas.
+    /// Data version that the replicas write. The cluster upgrades it after all replicas are upgraded.
     #[serde(default)]
     #[schema(required)]
     pub data_version: u32,
-    /// Why the data version has not risen to the newest one that the replica that answers supports. Null if it has.
+    /// Reason why the cluster has not upgraded to the newest data version that the responding replica supports. Null if it has.
     #[schema(required)]
     pub upgrade: Option<String>,
     /// Age and result of the last comparison of the rows of all replicas. Null if there was none.
     #[schema(required)]
     pub verification: Option<String>,
-    /// Settings of the cluster that decide about data. Empty before the first leader.
+    /// Cluster settings that control how data is kept. Empty before the first leader.
     #[serde(default)]
     #[schema(required)]
     pub settings: String,
-    /// Addresses of the replica that answers at which everybody may change data. Empty if `auth.mode` is `enforce`.
+    /// Addresses of the responding replica where anyone can change data. Empty if `auth.mode` is `enforce`.
     #[serde(default)]
     #[schema(required)]
     pub open_addresses: Vec<String>,
@@ -162,7 +162,7 @@ pub struct CreateTokenRequest {
     /// Name of the client, for the audit log.
     #[schema(value_type = Id)]
     pub name: String,
-    /// What the client may do: `viewer`, `client`, `node` or `operator`.
+    /// Role of the client: `viewer`, `client`, `node` or `operator`.
     #[schema(value_type = RoleWord)]
     pub role: String,
     /// Id of the storage node that the token belongs to. If it is omitted, a token with the role `node` admits one new
@@ -212,7 +212,7 @@ pub struct CreatedToken {
     #[serde(default)]
     #[schema(required)]
     pub success: bool,
-    /// Id for its revocation. It is not secret.
+    /// Id used to revoke the token. It is not secret.
     #[serde(default)]
     #[schema(required)]
     pub id: String,
@@ -232,14 +232,14 @@ pub struct TokenRecord {
     /// Storage node that the token belongs to.
     #[schema(required)]
     pub node_id: Option<String>,
-    /// Time of the creation.
+    /// Creation time.
     #[serde(default)]
     #[schema(required)]
     pub created_at: String,
-    /// End of its validity. Null if it has none.
+    /// Expiry time. Null if the token does not expire.
     #[schema(required)]
     pub expires_at: Option<String>,
-    /// Starts of the ids of the files that the role applies to. Empty for all files.
+    /// Id prefixes of the files that the role applies to. Empty for all files.
     #[serde(default)]
     #[schema(required)]
     pub prefixes: Vec<String>,

@@ -50,7 +50,7 @@ pub struct RegisterFileRequest {
     #[schema(value_type = Option<OptionalId>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub owner_node_id: Option<String>,
-    /// Register only if the file has this hash, or if it does not exist if this is empty. Omitted: always. The headers
+    /// Register only if the file has this hash. If empty, the file must not exist. If omitted, there is no condition. The headers
     /// `If-Match` (with the hash) and `If-None-Match: *` mean the same.
     #[schema(value_type = Option<OptionalId>)]
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -160,24 +160,24 @@ pub struct UpdateChunkLocationsRequest {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ChunkExplanation {
     pub chunk_id: String,
-    /// Desired number of replicas.
+    /// Desired number of copies.
     #[serde(default)]
     #[schema(required)]
     pub wanted_replicas: i32,
     #[serde(default)]
     #[schema(required)]
     pub replicas: Vec<ReplicaDetails>,
-    /// All other nodes, and whether they could store another replica.
+    /// All other nodes, and whether they could store another copy.
     #[serde(default)]
     #[schema(required)]
     pub candidates: Vec<CandidateDetails>,
 }
 
-/// A replica of a chunk.
+/// A copy of a chunk.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ReplicaDetails {
     pub node_id: String,
-    /// `stored`: the node has confirmed the replica. `assigned`: the node was told to store it.
+    /// `stored`: the node has confirmed the copy. `assigned`: the node was told to store it.
     #[serde(default)]
     #[schema(required)]
     pub state: String,
@@ -186,11 +186,11 @@ pub struct ReplicaDetails {
     pub node_status: Option<String>,
 }
 
-/// A node that could store another replica of a chunk, or could not.
+/// A node that could store another copy of a chunk, or could not.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct CandidateDetails {
     pub node_id: String,
-    /// The node could store another replica.
+    /// The node could store another copy.
     #[serde(default)]
     #[schema(required)]
     pub eligible: bool,

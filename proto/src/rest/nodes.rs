@@ -77,7 +77,7 @@ pub struct RegisterNodeRequest {
     pub storage_capacity: WholeNumber,
     /// Properties of the node. `region`, `zone`, `rack` and `host` are its failure domains. `disk` is the id of its disk: if it
     /// is the same after a restart, the node still has its chunks. `cluster_id` is the one that the last registration
-    /// returned: if the cluster has another one by now, the copies of the node are in doubt. Others are stored and returned.
+    /// returned: if the cluster id has changed since, the node's copies are not trusted. Others are stored and returned.
     #[schema(value_type = Option<Capabilities>)]
     pub capabilities: Option<BTreeMap<String, String>>,
 }
@@ -184,19 +184,19 @@ pub struct DrainRecord {
     #[serde(default)]
     #[schema(required)]
     pub progress_percent: f64,
-    /// Number of replicas that remain on the node.
+    /// Number of copies that remain on the node.
     #[serde(default)]
     #[schema(required)]
     pub copies_left: i64,
-    /// Size of the remaining replicas in bytes.
+    /// Size of the remaining copies in bytes.
     #[serde(default)]
     #[schema(required)]
     pub bytes_left: i64,
-    /// Number of replicas on the node when the drain started.
+    /// Number of copies on the node when the drain started.
     #[serde(default)]
     #[schema(required)]
     pub copies_at_start: i64,
-    /// Size of the replicas on the node when the drain started, in bytes.
+    /// Size of the copies on the node when the drain started, in bytes.
     #[serde(default)]
     #[schema(required)]
     pub bytes_at_start: i64,

@@ -14,7 +14,7 @@ pub struct RepairRecord {
     /// Reason why repair is stopped. Null if it is not stopped.
     #[schema(required)]
     pub brake: Option<BrakeRecord>,
-    /// Statistics of the leader since its election. Null if the replica that answers has received none recently.
+    /// Statistics of the leader since its election. Null if the responding replica has received none recently.
     #[schema(required)]
     pub report: Option<ReportRecord>,
     /// Conditions that need an operator, the most urgent first. Earlier versions omit the list.
@@ -24,11 +24,11 @@ pub struct RepairRecord {
     #[serde(default)]
     #[schema(required)]
     pub paused: bool,
-    /// An operator's limit for all copies together. 0 if the configured limit applies.
+    /// An operator's limit for the total copy rate. 0 if the configured limit applies.
     #[serde(default)]
     #[schema(required)]
     pub throttle_bytes_per_second: i64,
-    /// Figures that show if the data is safe. Earlier versions omit them.
+    /// Statistics that show whether the data is safe. Earlier versions omit them.
     #[schema(required, nullable = false)]
     pub summary: Option<DataSummary>,
 }
@@ -37,19 +37,19 @@ pub struct RepairRecord {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[schema(examples(json!({"bytes_per_second": 50_000_000})))]
 pub struct ThrottleRepairRequest {
-    /// Limit for all copies together. 0 returns to the configured limit.
+    /// Limit for the total copy rate. 0 restores the configured limit.
     #[schema(value_type = ByteCount)]
     pub bytes_per_second: WholeNumber,
 }
 
-/// Repair is stopped because many nodes fell silent together.
+/// Repair is stopped because many nodes became inactive together.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct BrakeRecord {
-    /// Time at which the first of them fell silent.
+    /// Time at which the first of them stopped sending heartbeats.
     #[schema(required, format = DateTime)]
     #[serde(default)]
     pub since: String,
-    /// Ids of the silent nodes.
+    /// Ids of the inactive nodes.
     #[serde(default)]
     #[schema(required)]
     pub silent: Vec<String>,
@@ -72,7 +72,7 @@ pub struct ReportRecord {
     /// Current pass. Null between passes.
     #[schema(required)]
     pub running_pass: Option<RunningPassRecord>,
-    /// Repair moves replicas from full to empty nodes.
+    /// Repair moves copies from full to empty nodes.
     #[serde(default)]
     #[schema(required)]
     pub rebalancing: bool,
@@ -92,7 +92,7 @@ pub struct PassRecord {
     #[serde(default)]
     #[schema(required)]
     pub chunks: u64,
-    /// Number of chunks by their number of reliable replicas. `10` means ten or more.
+    /// Number of chunks by their number of reliable copies. `10` means ten or more.
     #[serde(default)]
     #[schema(required)]
     pub by_copies: BTreeMap<String, u64>,
@@ -100,15 +100,15 @@ pub struct PassRecord {
     #[serde(default)]
     #[schema(required)]
     pub waiting: BTreeMap<String, WaitingRecord>,
-    /// Number of chunks with missing replicas that are not copied yet, because a silent node may return.
+    /// Number of under-replicated chunks that are not copied yet, because an inactive node may return.
     #[serde(default)]
     #[schema(required)]
     pub awaiting_nodes: u64,
-    /// Number of chunks with missing replicas that cannot be copied, because no replica is available.
+    /// Number of under-replicated chunks that cannot be copied, because no copy is available.
     #[serde(default)]
     #[schema(required)]
     pub without_source: u64,
-    /// Number of chunks without a confirmed replica. Clients may not have uploaded them yet.
+    /// Number of chunks without a confirmed copy. Clients may not have uploaded them yet.
     #[serde(default)]
     #[schema(required)]
     pub unconfirmed: u64,
@@ -153,11 +153,11 @@ pub struct ReleaseRepairResponse {
     #[serde(default)]
     #[schema(required)]
     pub message: String,
-    /// Number of silent nodes that repair no longer waits for. 0 if repair was not stopped.
+    /// Number of inactive nodes that repair no longer waits for. 0 if repair was not stopped.
     #[serde(default)]
     #[schema(required)]
     pub nodes: u64,
-    /// Number of nodes that are about to be considered silent. Repair still waits for them, and they may stop it again.
+    /// Number of nodes that are about to become inactive. Repair still waits for them, and they may stop it again.
     #[serde(default)]
     #[schema(required)]
     pub late: usize,
@@ -198,7 +198,7 @@ pub struct TaskRecord {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub source_node_id: Option<String>,
-    /// Number of the attempt, starting with 1. Each renewal of the task is a new attempt.
+    /// Attempt number, starting at 1. Each renewal of the task is a new attempt.
     #[serde(default)]
     #[schema(required)]
     pub attempt: u32,
@@ -212,14 +212,14 @@ pub struct TaskRecord {
     pub deadline: i64,
 }
 
-/// Deletions that wait for an operator.
+/// Deletions awaiting operator approval.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct DeletionRecord {
     /// Chunks that no file ever referenced, as far as the coordinator knows, and that are kept until an operator decides.
     pub waiting: UnknownChunksRecord,
     /// Such chunks that an operator decided to keep.
     pub kept: UnknownChunksRecord,
-    /// Ids of the nodes that have not confirmed their replicas since the state of the coordinator was restored.
+    /// Ids of the nodes that have not confirmed their copies since the state of the coordinator was restored.
     #[serde(default)]
     #[schema(required)]
     pub unconfirmed_nodes: Vec<String>,

@@ -60,7 +60,7 @@ const PREFIX: &str = "/api/v1/";
         (name = "chunks", description = "Chunks and the nodes that store them"),
         (name = "tasks", description = "Pending tasks of storage nodes"),
         (name = "changes", description = "Stream of changes"),
-        (name = "repair", description = "Repair of chunks with missing replicas"),
+        (name = "repair", description = "Repair of under-replicated chunks"),
         (name = "why", description = "Explanations of the state of chunks, nodes and tasks"),
         (name = "network", description = "Statistics of the storage network"),
         (name = "cluster", description = "Replicas of the coordinator"),

@@ -59,7 +59,7 @@ const SHARED_ERRORS: [SharedError; 12] = [
     },
     SharedError {
         status: "500",
-        description: "Internal error. The log of the coordinator has the details.",
+        description: "Internal error. The coordinator's log has the details.",
         applies: |_, _| true,
     },
     SharedError {

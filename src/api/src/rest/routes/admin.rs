@@ -33,7 +33,7 @@ pub(in crate::rest) async fn stats(
 
 /// Write a consistent backup to the configured location
 ///
-/// The header `Request-Timeout` allows more time than other requests have.
+/// The `Request-Timeout` header may exceed the limit for other requests.
 #[utoipa::path(
     post, path = "/api/v1/admin/database/backup", operation_id = "backup_database", tag = "admin",
     responses((status = 200, description = "The backup is complete and was read back.", body = BackupResponse)),

@@ -62,7 +62,7 @@ impl FromQuery for StopParams {
 
 /// Check that all data stays readable if nodes stop together
 ///
-/// Any doubt makes `ok` false, also a check that does not finish before the timeout. Unknown parameters are rejected.
+/// `ok` is false if there is any doubt, or if the check does not finish before the timeout. Unknown parameters are rejected.
 #[utoipa::path(
     get, path = "/api/v1/ok-to-stop", operation_id = "check_stop", tag = "nodes", params(StopParams, FreshnessParams),
     responses(

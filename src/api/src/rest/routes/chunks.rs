@@ -123,7 +123,7 @@ async fn find(
         (status = 200, description = "The locations are updated.", body = Success),
         (status = 400, description = "The operation is unknown, or the request is malformed.", body = SuccessOrError),
         (status = 404, description = "The chunk or a node is unknown.", body = Success),
-        (status = 409, description = "The chunk would have too many replicas.", body = Success),
+        (status = 409, description = "The chunk would have too many copies.", body = Success),
     ),
 )]
 pub(in crate::rest) async fn update_locations(
@@ -144,7 +144,7 @@ pub(in crate::rest) async fn update_locations(
     get, path = "/api/v1/chunks/{id}/explain", operation_id = "explain_chunk", tag = "chunks",
     params(("id" = Id, Path, description = "Id of the chunk"), FreshnessParams),
     responses(
-        (status = 200, description = "The replicas of the chunk, and for every other node why it could or could not store one", body = ChunkExplanation),
+        (status = 200, description = "The copies of the chunk, and for every other node why it could or could not store one", body = ChunkExplanation),
         (status = 404, description = "The chunk is unknown.", body = ErrorBody),
     ),
 )]

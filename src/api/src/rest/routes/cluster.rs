@@ -75,12 +75,12 @@ pub(in crate::rest) async fn remove_member(
     )
 }
 
-/// Apply the settings of this replica that decide about data
+/// Apply this replica's settings that control how data is kept
 ///
 /// Otherwise changed settings take effect once all replicas have them. Requests are idempotent without an idempotency key.
 #[utoipa::path(
     post, path = "/api/v1/cluster/apply-settings", operation_id = "apply_settings", tag = "cluster",
-    responses((status = 200, description = "All replicas use the settings of the replica that answers.", body = Success)),
+    responses((status = 200, description = "All replicas use the settings of the responding replica.", body = Success)),
 )]
 pub(in crate::rest) async fn apply_settings(
     State(state): State<RestState>,
@@ -89,13 +89,13 @@ pub(in crate::rest) async fn apply_settings(
     respond(state.service.apply_settings(deadline.into()).await, Success::new)
 }
 
-/// Have all replicas read their rows, and compare them
+/// Read and compare the rows of all replicas
 ///
-/// The header `Request-Timeout` allows more time than other requests have.
+/// The `Request-Timeout` header may exceed the limit for other requests.
 #[utoipa::path(
     post, path = "/api/v1/cluster/verify", operation_id = "verify_cluster", tag = "cluster",
     responses(
-        (status = 200, description = "The replicas that answer have equal rows. The message names those that do not answer.", body = Success),
+        (status = 200, description = "The responding replicas have identical rows. The message names those that do not answer.", body = Success),
         (status = 409, description = "The rows differ, or cannot be compared.", body = ErrorBody),
     ),
 )]

@@ -19,10 +19,10 @@ pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
         .routes(routes!(keep))
 }
 
-/// Get the deletions that wait for an operator
+/// Get the deletions awaiting operator approval
 #[utoipa::path(
     get, path = "/api/v1/deletions", operation_id = "get_deletions", tag = "repair", params(FreshnessParams),
-    responses((status = 200, description = "Unknown chunks, and nodes with unconfirmed replicas", body = DeletionRecord)),
+    responses((status = 200, description = "Unknown chunks, and nodes with unconfirmed copies", body = DeletionRecord)),
 )]
 pub(in crate::rest) async fn status(
     State(state): State<RestState>,

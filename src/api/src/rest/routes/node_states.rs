@@ -31,7 +31,7 @@ pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
 /// Drain a node: place no new chunks on it and move its chunks to other nodes
 ///
 /// Rejected if the node has chunks and no other node is in service, or the others have too little space. `force` starts
-/// the drain anyway. If fewer other nodes are in service than replicas are desired for each chunk, the drain starts,
+/// the drain anyway. If fewer nodes than the replication factor would remain in service, the drain starts,
 /// and the message says that it cannot complete until nodes are added.
 #[utoipa::path(
     post, path = "/api/v1/nodes/{id}/drain", operation_id = "drain_node", tag = "nodes",
@@ -55,7 +55,7 @@ pub(in crate::rest) async fn drain(
 
 /// Drain a node and then unregister it
 ///
-/// Rejected if the node has chunks and fewer other nodes are in service than replicas are desired for each chunk, or
+/// Rejected if the node has chunks and fewer nodes than the replication factor would remain in service, or
 /// the others have too little space. `force` starts the drain anyway.
 #[utoipa::path(
     post, path = "/api/v1/nodes/{id}/decommission", operation_id = "decommission_node", tag = "nodes",
@@ -119,7 +119,7 @@ impl FromQuery for MaxChunks {
 /// Get the progress of a drain, and the reasons why chunks remain
 ///
 /// A node that was unregistered after its drain completed is reported as `drained`. A node that was unregistered
-/// earlier is not found; its remaining chunks may have no other replica.
+/// earlier is not found; its remaining chunks may have no other copy.
 #[utoipa::path(
     get, path = "/api/v1/nodes/{id}/drain", operation_id = "get_drain_status", tag = "nodes",
     params(("id" = Id, Path, description = "Id of the node"), DrainParams, FreshnessParams),

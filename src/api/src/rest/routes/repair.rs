@@ -31,9 +31,9 @@ pub(in crate::rest) async fn status(
     respond(state.service.repair_status(context).await, RepairRecord::convert)
 }
 
-/// Resume repair after a mass failure, without waiting for the silent nodes
+/// Resume repair after a mass failure, without waiting for the inactive nodes
 ///
-/// Applies to nodes that are silent now, not to nodes that are only about to be considered silent. If those stop repair
+/// Applies to nodes that are inactive now, not to nodes that are only about to become inactive. If those stop repair
 /// again, send another request. Requests are idempotent without an idempotency key.
 #[utoipa::path(
     post, path = "/api/v1/repair/release", operation_id = "release_repair", tag = "repair",
@@ -61,7 +61,7 @@ async fn pause(State(state): State<RestState>, WriteContext(context): WriteConte
     respond(changed.await, Success::new)
 }
 
-/// End the pause of repair
+/// Resume paused repair
 ///
 /// Survives restarts and leader changes. Requests are idempotent without an idempotency key.
 #[utoipa::path(

@@ -29,13 +29,13 @@ pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
 
 /// Create a token
 ///
-/// The response is the only one that contains the token. Send it in the header `Authorization: Bearer TOKEN`.
+/// Only this response contains the token. Send it in the header `Authorization: Bearer TOKEN`.
 #[utoipa::path(
     post, path = "/api/v1/tokens", operation_id = "create_token", tag = "access",
     request_body = CreateTokenRequest,
     responses(
         (status = 201, description = "The token", body = CreatedToken),
-        (status = 409, description = "A token of this role has no storage node or no prefixes, or the data version has no prefixes yet.", body = ErrorBody),
+        (status = 409, description = "This role does not allow a storage node or prefixes, or the data version does not support prefixes yet.", body = ErrorBody),
     ),
 )]
 pub(in crate::rest) async fn create(
@@ -71,7 +71,7 @@ pub(in crate::rest) async fn list(
     delete, path = "/api/v1/tokens/{id}", operation_id = "revoke_token", tag = "access",
     params(("id" = Id, Path, description = "Id of the token"), IdempotencyParams),
     responses(
-        (status = 200, description = "The token is invalid.", body = Success),
+        (status = 200, description = "The token is revoked.", body = Success),
         (status = 404, description = "There is no such token.", body = ErrorBody),
     ),
 )]
@@ -92,8 +92,8 @@ pub(in crate::rest) async fn revoke(
     post, path = "/api/v1/certificates/revoke", operation_id = "revoke_certificate", tag = "access",
     request_body = RevokeCertificateRequest,
     responses(
-        (status = 200, description = "The certificate is invalid.", body = Success),
-        (status = 409, description = "The data version of the cluster has no revoked certificates yet.", body = ErrorBody),
+        (status = 200, description = "The certificate is revoked.", body = Success),
+        (status = 409, description = "The cluster's data version does not support certificate revocation yet.", body = ErrorBody),
     ),
 )]
 async fn revoke_certificate(
@@ -112,7 +112,7 @@ async fn revoke_certificate(
     post, path = "/api/v1/tickets", operation_id = "issue_tickets", tag = "access", request_body = IssueTicketsRequest,
     responses(
         (status = 200, description = "The tickets", body = IssueTicketsResponse),
-        (status = 409, description = "The data version of the cluster has no tickets yet.", body = ErrorBody),
+        (status = 409, description = "The cluster's data version does not support tickets yet.", body = ErrorBody),
     ),
 )]
 async fn issue_tickets(

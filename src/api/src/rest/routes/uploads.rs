@@ -43,7 +43,7 @@ fn respond_to_files<T, B: ResponseMessage<FileResults<T>>>(results: FileResults<
     params(("id" = Option<FileId>, Query, description = "File whose quota limits the size too"), FreshnessParams),
     responses(
         (status = 200, description = "The limits", body = UploadLimits),
-        (status = 409, description = "The data version of the cluster has no uploads yet.", body = ErrorBody),
+        (status = 409, description = "The cluster's data version does not support uploads yet.", body = ErrorBody),
     ),
 )]
 async fn limits(
@@ -68,7 +68,7 @@ async fn limits(
     post, path = "/api/v1/uploads", operation_id = "begin_uploads", tag = "files", request_body = BeginUploadsRequest,
     responses(
         (status = 200, description = "A result for each upload", body = BeginUploadsResponse),
-        (status = 409, description = "The data version of the cluster has no uploads yet.", body = ErrorBody),
+        (status = 409, description = "The cluster's data version does not support uploads yet.", body = ErrorBody),
     ),
 )]
 async fn begin(
@@ -93,7 +93,7 @@ async fn begin(
     params(BatchIdempotencyParams), request_body = CommitUploadsRequest,
     responses(
         (status = 200, description = "A result for each upload", body = CommitUploadsResponse),
-        (status = 409, description = "The data version of the cluster has no uploads yet.", body = ErrorBody),
+        (status = 409, description = "The cluster's data version does not support uploads yet.", body = ErrorBody),
     ),
 )]
 async fn commit(
@@ -131,7 +131,7 @@ async fn abort(
 /// List uploads that are not committed
 #[utoipa::path(
     get, path = "/api/v1/uploads", operation_id = "list_uploads", tag = "files",
-    params(("prefix" = Option<FilePrefix>, Query, description = "Start of the file ids"), StagedPageParams, FreshnessParams),
+    params(("prefix" = Option<FilePrefix>, Query, description = "File id prefix"), StagedPageParams, FreshnessParams),
     responses((status = 200, description = "A page of uploads", body = List<UploadSummary>)),
 )]
 async fn list(
@@ -148,7 +148,7 @@ async fn list(
 /// List deleted and replaced files that can be restored
 #[utoipa::path(
     get, path = "/api/v1/deleted-files", operation_id = "list_deleted_files", tag = "files",
-    params(("prefix" = Option<FilePrefix>, Query, description = "Start of the file ids"), StagedPageParams, FreshnessParams),
+    params(("prefix" = Option<FilePrefix>, Query, description = "File id prefix"), StagedPageParams, FreshnessParams),
     responses((status = 200, description = "A page of versions, by file and then by time", body = List<DeletedFile>)),
 )]
 async fn list_deleted(

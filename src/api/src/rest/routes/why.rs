@@ -35,7 +35,7 @@ async fn file(
     why(&state, "file", id, context).await
 }
 
-/// Explain the state of a chunk and its replicas
+/// Explain the state of a chunk and its copies
 #[utoipa::path(
     get, path = "/api/v1/why/chunk/{id}", operation_id = "why_chunk", tag = "why",
     params(("id" = Id, Path, description = "Id of the chunk"), FreshnessParams),
