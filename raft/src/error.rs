@@ -214,8 +214,8 @@ pub enum StoreError {
     },
     /// The cluster has risen to a version that this program does not support.
     #[error(
-        "the cluster has data version {version}, but this program supports only versions up to {newest}; start the \
-         program that the other replicas run"
+        "the cluster has data version {version}, but this binary supports only versions up to {newest}; start the \
+         release that the other replicas run"
     )]
     UnsupportedVersion {
         /// Data version of the cluster.
@@ -239,7 +239,7 @@ pub enum StoreError {
     },
     /// The rows differ from those of the majority.
     #[error(
-        "{path} has other rows than the majority of the replicas; start this replica again while the others have a leader, so \
+        "{path} has different rows from the majority of the replicas; start this replica again while the others have a leader, so \
          that it copies their data; if they are lost, run `coordinator recover`"
     )]
     Outvoted {

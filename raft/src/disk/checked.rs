@@ -161,7 +161,7 @@ impl CheckedFile {
         let offset = page * PAGE as u64;
         let reason = match cause {
             Some(error) => format!("the page at offset {offset} cannot be read: {error}"),
-            None => format!("the page at offset {offset} is not what was written"),
+            None => format!("the page at offset {offset} differs from what was written"),
         };
         let _changing = self.changing.lock();
         if self.damage.set(reason.clone()).is_ok()

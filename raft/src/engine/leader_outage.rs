@@ -75,7 +75,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         let cause = cause.map_or_else(String::new, |cause| format!(" ({cause})"));
         Err(EngineError::Unavailable {
             reason: format!(
-                "this replica has had no contact to a leader for {} s{cause}; use another replica",
+                "this replica has had no contact with a leader for {} s{cause}; use another replica",
                 outage.as_secs()
             ),
         })

@@ -149,7 +149,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         };
         let left = space.left();
         Some(format!(
-            "the disk of this replica has no space for {needed} ({left} left); free or add space"
+            "this replica's disk has no space for {needed} ({left} left); free or add space"
         ))
     }
 

@@ -76,7 +76,7 @@ async fn open_files<R: AsyncRuntime, D: Disk>(options: &Options<D>) -> Result<Op
     let opened = opening.catch_unwind().await.unwrap_or_else(|_| {
         Err(StoreError::Damaged {
             path: options.disk.name(DatabaseKind::State),
-            reason: "the database library stopped with a panic".to_owned(),
+            reason: "the database library panicked".to_owned(),
         })
     });
     let data = match opened {

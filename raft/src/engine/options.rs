@@ -72,7 +72,7 @@ pub enum StartError {
     },
     /// The data has a history that the cluster does not share.
     #[error(
-        "the data of this replica has been in use apart from the replica {name} at {address}, and would disturb its cluster; if \
+        "the data of this replica has been used separately from the replica {name} at {address}, and would disrupt its cluster; if \
          it belongs to a test cluster, list only that in CLUSTER_PEERS; if {name} was started on an older copy, see \
          `coordinator recover`; otherwise move this data away so that this replica joins"
     )]

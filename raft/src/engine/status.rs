@@ -149,7 +149,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
             Some(_) => {}
         }
         let is_unknown = !members.leads && self.member_reports.had_quorum().is_none();
-        is_unknown.then(|| "waiting for the first report of the leader".to_owned())
+        is_unknown.then(|| "waiting for the leader's first report".to_owned())
     }
 
     /// Returns why this replica has no working leader, or `None` if it has one.

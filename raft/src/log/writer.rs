@@ -53,7 +53,7 @@ impl<R: AsyncRuntime> Writer<R> {
     pub(super) async fn run(mut self) {
         let shared = Arc::clone(&self.shared);
         let _told = scopeguard::guard_on_unwind((), |()| {
-            let reason = "the thread that writes the Raft log ended in a panic";
+            let reason = "the Raft log writer thread panicked";
             shared.fail(reason.to_owned());
             // The queue is no longer read.
             let left = shared.queue.end().into_iter().filter_map(|write| write.waiting);

@@ -84,7 +84,7 @@ impl<R: AsyncRuntime> Machine<R> {
                 let mut state = self.store.write();
                 state.header_mut().raise_version(*version, self.newest_version)?;
                 self.finish_entry(&mut state, log_id, Vec::new());
-                tracing::info!(%version, "The data version of the cluster has risen; older programs cannot join any more");
+                tracing::info!(%version, "The cluster upgraded its data version; older releases can no longer join");
                 Ok(Outcome::Nothing)
             }
         }

@@ -83,7 +83,7 @@ impl Compaction {
         for table in Table::ALL {
             if copy.rows(table)? != base.rows(table)? {
                 return Err(ReceiveError::Invalid(format!(
-                    "the copy of {} has another number of rows",
+                    "the copy of {} has a different number of rows",
                     table.name()
                 )));
             }

@@ -27,7 +27,7 @@ const AUTHORITY: &str = "ca";
 /// certificate for every role.
 #[derive(Args)]
 pub(crate) struct CertCommand {
-    /// Directory for the files; the others need ca.crt and ca.key in it
+    /// Directory for the files; to issue a certificate, it must contain ca.crt and ca.key
     #[arg(long, value_name = "DIRECTORY", default_value = "certs", global = true)]
     dir: PathBuf,
     #[command(subcommand)]
@@ -36,16 +36,16 @@ pub(crate) struct CertCommand {
 
 #[derive(Subcommand)]
 enum Subject {
-    /// Create the authority that issues all other certificates
+    /// Create the CA that issues all other certificates
     Ca {
-        /// Name of the authority
+        /// Name of the CA
         #[arg(long, default_value = "ZephyrFS")]
         name: String,
-        /// Time until it expires; all certificates have to be replaced before
+        /// Validity period; replace all certificates before it ends
         #[arg(long, value_name = "DURATION", default_value = "3650d", value_parser = values::validity)]
         valid_for: Duration,
     },
-    /// Create the certificate of a replica
+    /// Create a certificate for a replica
     Replica {
         /// Name of the replica (cluster.name). It is also valid for this host name, and for `localhost`
         #[arg(value_parser = values::id)]
@@ -53,7 +53,7 @@ enum Subject {
         #[command(flatten)]
         options: IssueArgs,
     },
-    /// Create the certificate of a storage node
+    /// Create a certificate for a storage node
     Node {
         /// Name of the node
         #[arg(value_parser = values::id)]
@@ -61,12 +61,12 @@ enum Subject {
         #[command(flatten)]
         options: IssueArgs,
     },
-    /// Create the certificate of a person or a program
+    /// Create a client certificate for a user or an application
     Client {
         /// Name of the client
         #[arg(value_parser = values::id)]
         name: String,
-        /// What the client may do
+        /// Role of the client
         #[arg(long, value_enum, default_value = "client")]
         role: Role,
         /// Limit a viewer or a client to the files whose ids start with this, such as photos/; can be repeated
@@ -81,19 +81,19 @@ enum Subject {
 enum Action {
     #[command(flatten)]
     Create(Subject),
-    /// Make a running cluster refuse a certificate, also on open connections. This cannot be undone
+    /// Revoke a certificate in a running cluster, including on open connections. This cannot be undone
     Revoke(Revocation),
 }
 
 #[derive(Args)]
 struct Revocation {
-    /// File with the certificate
+    /// Certificate file
     #[arg(required_unless_present = "serial", conflicts_with = "serial")]
     file: Option<PathBuf>,
-    /// Its serial number instead, as the audit log shows it
+    /// Serial number instead of a file, as shown in the audit log
     #[arg(long, value_name = "HEX")]
     serial: Option<String>,
-    /// Revoke even the certificate of a replica, which cuts it off from the others while it uses it
+    /// Allow revoking a replica's certificate; the replica is cut off from the others while it uses that certificate
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -102,13 +102,13 @@ struct Revocation {
 
 #[derive(Args)]
 struct IssueArgs {
-    /// Host name or IP address at which others connect; `*.DOMAIN` stands for all names below a domain. Can be repeated
+    /// Host name or IP address that others connect to; `*.DOMAIN` matches all names below a domain. Can be repeated
     #[arg(long = "host", value_name = "HOST")]
     hosts: Vec<String>,
-    /// Time until it expires
+    /// Validity period
     #[arg(long, value_name = "DURATION", default_value = "365d", value_parser = values::validity)]
     valid_for: Duration,
-    /// Replace an earlier certificate of this name
+    /// Replace an existing certificate with this name
     #[arg(long)]
     replace: bool,
 }
@@ -192,7 +192,7 @@ fn create(dir: &Path, subject: Subject, output: &mut Output<'_>) -> Result<(), C
         .map(|(kind, content, mode)| (dir.join(format!("{name}.{kind}")), content, mode));
     if !replace && let Some((existing, ..)) = files.iter().find(|(path, ..)| path.exists()) {
         let advice = if name == AUTHORITY {
-            "certificates of the existing authority would become invalid; move it away, or choose another --dir"
+            "certificates issued by the existing CA would become invalid; move it away, or choose another --dir"
         } else {
             "use --replace to renew it"
         };
@@ -214,14 +214,14 @@ type Named = (String, Result<Issued, TlsError>, bool);
 fn issue(dir: &Path, name: String, role: &str, options: IssueArgs) -> Result<Named, CliError> {
     if name == AUTHORITY || name.contains('/') {
         return Err(CliError::Rejected(format!(
-            "`{name}` cannot be the name of a file here"
+            "`{name}` cannot be used as a file name here"
         )));
     }
     let read = |kind: &str| {
         let path = dir.join(format!("{AUTHORITY}.{kind}"));
         fs::read_to_string(&path).map_err(|error| {
             CliError::Rejected(format!(
-                "cannot read {}: {error}; create the authority with `coordinator cert ca`, or name its --dir",
+                "cannot read {}: {error}; create the CA with `coordinator cert ca`, or point --dir to it",
                 path.display()
             ))
         })

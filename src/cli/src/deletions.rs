@@ -22,9 +22,9 @@ pub(crate) struct DeletionsCommand {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum DeletionsAction {
-    /// Show the unknown chunks that wait for a decision
+    /// Show the unknown chunks awaiting a decision
     Status,
-    /// Delete the unknown chunks, also kept ones; trust a restored state and nodes from another cluster
+    /// Delete the unknown chunks, including kept ones; trust a restored state and nodes from another cluster
     Approve {
         /// Approve only what `deletions status` showed with this value [default: everything so far]
         #[arg(long, value_name = "VALUE")]

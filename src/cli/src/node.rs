@@ -67,7 +67,7 @@ pub(crate) enum NodeAction {
         /// Node id
         #[arg(value_parser = values::id)]
         id: String,
-        /// Give up the data that only this node may have
+        /// Accept the loss of data that may exist only on this node
         #[arg(long)]
         force: bool,
         #[command(flatten)]
@@ -98,7 +98,7 @@ pub(crate) enum NodeAction {
         #[command(flatten)]
         write: WriteArgs,
     },
-    /// Check that all data stays readable if these nodes stop together; exit code 2 if not, or in doubt
+    /// Check that all data stays readable if these nodes stop together; exit code 2 if not, or if uncertain
     OkToStop {
         /// Node ids
         #[arg(value_name = "ID", value_parser = values::id, required_unless_present = "zone")]
@@ -186,7 +186,7 @@ async fn unregister(
         if !ok {
             return Err(CliError::Rejected(display::text(&format!(
                 "{id} is not unregistered, because data may become unreadable ({}); `coordinator node ok-to-stop {id}` lists \
-                 the files. Decommission the node, or give the data up with --force",
+                 the files. Decommission the node, or accept the data loss with --force",
                 reasons.join("; ")
             ))));
         }

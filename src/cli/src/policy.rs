@@ -32,7 +32,7 @@ pub(crate) struct PolicyCommand {
 pub(crate) enum PolicyAction {
     /// Create or change a policy; it applies to existing files too
     ///
-    /// Settings that you leave out stay as they are. With `default`, a shorter prefix or the configuration decides.
+    /// Omitted settings are unchanged. `default` inherits the value from a shorter prefix or the configuration.
     #[command(group(ArgGroup::new("settings").required(true).multiple(true)))]
     Set {
         #[command(flatten)]
@@ -55,7 +55,7 @@ pub(crate) enum PolicyAction {
 
 #[derive(Debug, Args)]
 pub(crate) struct ChangeArgs {
-    /// Start of the file ids, such as photos/; / for all files
+    /// File id prefix, such as photos/; / for all files
     #[arg(value_parser = prefix)]
     prefix: String,
     /// Change nothing, and show the bytes that would be copied or deleted
@@ -175,7 +175,7 @@ fn render_change(
             .is_some_and(|policy| policy.files == 0 && !policy.is_pending);
     let mut text = policy.map_or_else(String::new, |policy| render_list(vec![policy]) + "\n");
     if is_unused {
-        text += "No file counts for this policy yet. Check the prefix if you expected some.\n";
+        text += "No files fall under this policy yet. Check the prefix if you expected some.\n";
     }
     if let Some(effect) = effect {
         let bound = if effect.is_complete { "" } else { "at least " };

@@ -23,17 +23,17 @@ pub(crate) struct RepairCommand {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum RepairAction {
-    /// Show if repair is stopped, and the pending work
+    /// Show whether repair is stopped, and the pending work
     Status,
-    /// Resume stopped repair without waiting for the silent nodes
+    /// Resume stopped repair without waiting for the inactive nodes
     Release,
-    /// Give nodes no more tasks until `repair resume`
+    /// Stop assigning tasks to nodes until `repair resume`
     Pause,
-    /// End the pause
+    /// Resume paused repair
     Resume,
-    /// Limit the bandwidth of all copies together
+    /// Limit the total bandwidth for copying chunks
     Throttle {
-        /// Bytes per second, such as 50MiB; `off` returns to the configured limit
+        /// Bytes per second, such as 50MiB; `off` restores the configured limit
         #[arg(value_parser = rate)]
         rate: u64,
     },

@@ -35,7 +35,7 @@ pub(crate) enum TokenAction {
         /// Name of the client, for the audit log
         #[arg(value_parser = values::id)]
         name: String,
-        /// What the client may do
+        /// Role of the client
         #[arg(long, value_enum)]
         role: Role,
         /// Storage node that the token belongs to. Without it, a token with the role `node` admits one new node
@@ -44,7 +44,7 @@ pub(crate) enum TokenAction {
         /// Limit a viewer or a client to the files whose ids start with this, such as photos/; can be repeated
         #[arg(long = "prefix", value_name = "PREFIX", value_parser = NonEmptyStringValueParser::new())]
         prefixes: Vec<String>,
-        /// Time until it expires [default: never]
+        /// Validity period [default: never]
         #[arg(long, value_name = "DURATION", value_parser = values::token_validity)]
         valid_for: Option<Duration>,
     },
@@ -81,7 +81,7 @@ impl TokenAction {
                     let cluster: ClusterStatus = session.send(&Request::get(["cluster"])).await?.read()?;
                     if cluster.data_version < FIRST_WITH_PREFIXES {
                         return Err(CliError::Rejected(format!(
-                            "--prefix needs data version {FIRST_WITH_PREFIXES}; `coordinator cluster status` shows when it rises"
+                            "--prefix needs data version {FIRST_WITH_PREFIXES}; `coordinator cluster status` shows when the cluster upgrades"
                         )));
                     }
                 }

@@ -364,7 +364,7 @@ impl NodeClient {
         let base = base.filter(|url| matches!(url.scheme(), "http" | "https") && ends_in_folder(address));
         let mut url = base.ok_or_else(|| NodeError::Unreachable {
             address: address.to_owned(),
-            reason: "this is no address of a storage node".to_owned(),
+            reason: "this is not a storage node address".to_owned(),
         })?;
         let (is_encrypted, has_path) = (url.scheme() == "https", url.path() != "/");
         let (id, node) = chunk

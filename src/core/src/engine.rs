@@ -104,7 +104,7 @@ impl EngineError {
         Self::Unsupported {
             reason: format!(
                 "this needs data version {needed}, but the cluster still has version {current}; `coordinator cluster \
-                 status` shows when it rises"
+                 status` shows when the cluster upgrades"
             ),
         }
     }

@@ -35,7 +35,7 @@ pub enum Rejection {
         chunk: ChunkId,
     },
     /// The chunk id is in use for different content.
-    #[error("chunk {chunk} already exists with {known}; a chunk id must always mean the same content")]
+    #[error("chunk {chunk} already exists with {known}; a chunk id must always refer to the same content")]
     ChunkConflict {
         /// Id of the chunk.
         chunk: ChunkId,
@@ -63,7 +63,7 @@ pub enum Rejection {
         chunk: ChunkId,
     },
     /// The chunk has the maximum number of replicas.
-    #[error("chunk {chunk} already has {limit} replicas, the limit of coordinator.max_nodes_per_chunk")]
+    #[error("chunk {chunk} already has {limit} copies, the limit of coordinator.max_nodes_per_chunk")]
     TooManyReplicas {
         /// Id of the chunk.
         chunk: ChunkId,
@@ -147,7 +147,7 @@ pub enum Rejection {
         node: NodeId,
     },
     /// The node has reported a removal since it wrote this report.
-    #[error("node {node} has reported newer changes; look at its disks again")]
+    #[error("node {node} has reported newer changes; rescan its disks")]
     #[serde(rename = "OutdatedReport@7")]
     OutdatedReport {
         /// Id of the node.

@@ -88,7 +88,7 @@ impl UpgradeStep {
             return Self::RaiseTo(version);
         }
         Self::Wait(format!(
-            "it rises to {version} in {} min (cluster.upgrade_after); until then, the previous program can be started again",
+            "the cluster upgrades to {version} in {} min (cluster.upgrade_after); until then, you can roll back to the previous release",
             left.as_secs().div_ceil(60)
         ))
     }
@@ -141,7 +141,7 @@ mod tests {
         let all = replicas([Some(3), Some(2), Some(3)]);
         assert_eq!(step(&all, HOUR), UpgradeStep::RaiseTo(Version(2)));
         let waiting = reason(step(&all, HOUR / 2));
-        assert!(waiting.contains("rises to 2 in 30 min"), "{waiting}");
+        assert!(waiting.contains("upgrades to 2 in 30 min"), "{waiting}");
         let done = UpgradeStep::next(Version(3), Version(3), &all, None, HOUR);
         assert_eq!(done, UpgradeStep::Done);
     }

@@ -60,7 +60,7 @@ pub enum Error {
     },
     /// A newer version of this program wrote the journal.
     #[error(
-        "{path} has format {found}, but this program only supports format {supported}; use a newer version"
+        "{path} has format {found}, but this binary only supports format {supported}; use a newer version"
     )]
     Format {
         /// File that contains the version of the format.

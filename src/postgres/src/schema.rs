@@ -47,7 +47,7 @@ const MIGRATION_LOCK_TIMEOUT: Duration = Duration::from_secs(300);
 pub(crate) enum SchemaError {
     /// A newer program migrated the tables.
     #[error(
-        "the tables have version {found}, but this program supports only versions up to {NEWEST}: run the newer \
+        "the tables have version {found}, but this binary supports only versions up to {NEWEST}: run the newer \
          coordinator, or restore a backup from before the upgrade"
     )]
     Newer { found: i64 },

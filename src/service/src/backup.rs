@@ -146,7 +146,7 @@ impl Backups {
             if stored.len() < listed {
                 warn!(
                     backups = listed - stored.len(),
-                    "Backups of this cluster were written at other addresses or by an older program, and are kept. Give a copy of the cluster its own backup.location; otherwise delete them by hand"
+                    "Backups of this cluster were written at other addresses or by an older release, and are kept. Give a copy of the cluster its own backup.location; otherwise delete them by hand"
                 );
             }
             for name in surplus(&stored, &cluster_id, keep, now) {

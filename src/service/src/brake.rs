@@ -63,11 +63,11 @@ impl fmt::Display for BrakeRelease {
         match brake {
             Some(Brake { silent, of, .. }) => write!(
                 f,
-                "Repair is still stopped: {} of {of} nodes fell silent together; {nodes} other nodes were written off",
+                "Repair is still stopped: {} of {of} nodes became inactive together; {nodes} other nodes were written off",
                 silent.len()
             )?,
             None if *nodes == 0 => f.write_str("Repair is not stopped")?,
-            None => write!(f, "Repair resumes; {nodes} silent nodes were written off")?,
+            None => write!(f, "Repair resumes; {nodes} inactive nodes were written off")?,
         }
         if *late > 0 {
             write!(
@@ -144,7 +144,7 @@ impl Service {
         let At { index, .. } = self
             .propose(Command::UpdateCluster(update), None, context.deadline)
             .await?;
-        tracing::warn!(change = value, "An operator changed repair");
+        tracing::warn!(change = value, "An operator changed the repair settings");
         Ok(At { index, value })
     }
 
@@ -215,7 +215,7 @@ impl Service {
         if written_off > 0 {
             tracing::warn!(
                 nodes = written_off,
-                "An operator released the repair brake: silent nodes are written off, their chunks are copied elsewhere"
+                "An operator released the repair brake: inactive nodes are written off, their chunks are copied elsewhere"
             );
         }
         Ok(written_off)
@@ -245,7 +245,7 @@ mod tests {
         };
         assert_eq!(
             released.to_string(),
-            "Repair is still stopped: 2 of 3 nodes fell silent together; 4 other nodes were written off"
+            "Repair is still stopped: 2 of 3 nodes became inactive together; 4 other nodes were written off"
         );
     }
 }

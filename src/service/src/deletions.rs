@@ -210,7 +210,7 @@ impl Service {
                 index = self.propose(command, None, context.deadline).await?.index;
             }
         }
-        tracing::warn!(decision = message, "An operator decided about deletions");
+        tracing::warn!(decision = message, "An operator decided on pending deletions");
         Ok(At {
             index,
             value: message,

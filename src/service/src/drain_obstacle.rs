@@ -36,7 +36,7 @@ impl fmt::Display for Obstacle {
             ),
             Self::Chunk(id, Hold::Missing) => write!(
                 f,
-                "chunk {id} may be on a disk of the node that is away or read-only, and too few other \
+                "chunk {id} may be on one of the node's disks that is missing or read-only, and too few other \
                  copies are verified; see `coordinator why chunk {id}`"
             ),
             Self::Chunk(id, Hold::Unknown) => write!(
@@ -45,7 +45,7 @@ impl fmt::Display for Obstacle {
                  their files again, or see `coordinator deletions status` and approve their deletion"
             ),
             Self::Hidden(HiddenCopies::FaultyDisk) => f.write_str(
-                "files are unreadable, and a faulty disk of the node may have their chunks; mount it \
+                "files are unreadable, and a faulty disk on the node may have their chunks; mount it \
                  writable, or deal with the files in `coordinator fsck --unhealthy`",
             ),
             Self::Hidden(HiddenCopies::Undeleted) => f.write_str(

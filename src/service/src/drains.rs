@@ -181,7 +181,7 @@ impl Service {
             ..ReadSet::default()
         };
         let view = self.engine.view(reads, local());
-        let view = self.read("what lies on the node", deadline, view).await?;
+        let view = self.read("the node's usage", deadline, view).await?;
         let usage = |node: &NodeId| view.value.usage.get(node).copied().unwrap_or_default();
         let leaving = leaving
             .iter()
@@ -214,7 +214,7 @@ impl Service {
             ..ReadSet::default()
         };
         let view = self.engine.view(reads, local());
-        let view = self.read("what lies on the node", deadline, view).await?.value;
+        let view = self.read("the node's usage", deadline, view).await?.value;
         let has_chunks = view.usage.get(node).is_some_and(|usage| !usage.is_empty());
         Ok(has_chunks.then_some(TooFewNodes { others, wanted }))
     }
@@ -317,7 +317,7 @@ impl Service {
             } else if !node_map.verifiers().is_empty() {
                 "they have to be read at their addresses before this one is given up"
             } else if health.forgettable.contains(node) {
-                "the node is silent, so its copy will be forgotten"
+                "the node is inactive, so its copy will be forgotten"
             } else {
                 "the node will be told to delete its copy"
             };

@@ -18,7 +18,7 @@ use crate::state::Service;
 /// Describes the brake that stops repair of all chunks.
 pub(crate) fn brake_summary(brake: &Brake) -> String {
     format!(
-        "repair is stopped: {} of {} nodes fell silent together",
+        "repair is stopped: {} of {} nodes became inactive together",
         brake.silent.len(),
         brake.of
     )
@@ -113,7 +113,7 @@ impl Service {
 fn awaited_copy(row: &ChunkRow, health: &ChunkHealth, now: Timestamp) -> String {
     if let Some(until) = health.waits_until {
         let left = until.since(now).get() / 1_000;
-        return format!("waiting {left} s more for a silent node with a copy to return");
+        return format!("waiting {left} s more for an inactive node with a copy to return");
     }
     let is_expected =
         |replica: &Replica| replica.state == ReplicaState::Assigned && health.kept.contains(&replica.node);

@@ -191,7 +191,7 @@ impl Service {
             self.propose(command, None, deadline).await?;
             warn!(
                 node_id = %node,
-                "The node last registered in another cluster, or in a newer state. Its copies prove nothing until it has sent an inventory"
+                "The node last registered in another cluster, or in a newer state. Its copies are not trusted until it has sent an inventory"
             );
         }
         Ok(())

@@ -50,7 +50,7 @@ impl Service {
                 return Err(unexpected_response("unregister_node"));
             };
             self.pending_beats.forget(&node);
-            tracing::info!(node_id = %node, "Node unregistered: it was silent for 30 days and stores nothing");
+            tracing::info!(node_id = %node, "Node unregistered: it was inactive for 30 days and stores nothing");
             count += 1;
         }
         Ok(count)
@@ -75,7 +75,7 @@ impl Service {
                 ..ReadSet::default()
             };
             let view = self.engine.view(reads, local());
-            let view = self.read("what silent nodes store", None, view).await?.value;
+            let view = self.read("the usage of inactive nodes", None, view).await?.value;
             let is_silent = |id: &&NodeId| view.nodes.get(*id).is_some_and(|row| self.is_long_silent(row));
             let is_empty = |id: &&NodeId| view.usage.get(*id).is_some_and(|usage| usage.is_empty());
             found.extend(page.iter().filter(is_silent).filter(is_empty).cloned());

@@ -119,7 +119,7 @@ impl Service {
         if !nodes.is_empty() {
             tracing::warn!(
                 nodes = nodes.len(),
-                "The state of the cluster was restored, so nodes may have other chunks than it says. No copy is deleted in \
+                "The state of the cluster was restored, so nodes may have chunks that differ from its records. No copy is deleted in \
                  favour of another one until its node has sent an inventory; see `coordinator deletions status`"
             );
         }
@@ -145,7 +145,7 @@ impl Service {
             tracing::warn!(
                 cluster = Policy::describe(&row.settings),
                 configured,
-                "This replica is configured with other settings than the cluster uses. They take effect once all replicas \
+                "This replica is configured with settings that differ from the cluster's. They take effect once all replicas \
                  have them, or after `coordinator cluster apply-settings`"
             );
         }

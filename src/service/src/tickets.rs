@@ -340,7 +340,7 @@ impl Service {
         };
         if head.operation.as_str() != check.operation {
             return Ok(Verdict::Forbidden(format!(
-                "the ticket only permits to {} the chunk",
+                "the ticket only permits you to {} the chunk",
                 head.operation.as_str()
             )));
         }
@@ -383,13 +383,13 @@ impl Service {
             (None, _) => (Some(format!("{name} may not {verb} chunks")), true),
             (Some(Reach::Files(_)), _) => (
                 Some(format!(
-                    "{name} has prefixes, and needs a ticket of the coordinator"
+                    "{name} has prefixes, and needs a ticket from the coordinator"
                 )),
                 true,
             ),
             _ if !self.allows_legacy_access() => (
                 Some(format!(
-                    "{name} needs a ticket of the coordinator, because auth.legacy_node_access is off; upgrade the client"
+                    "{name} needs a ticket from the coordinator, because auth.legacy_node_access is off; upgrade the client"
                 )),
                 true,
             ),

@@ -30,13 +30,13 @@ pub(crate) struct Args {
         required = true
     )]
     pub(crate) data: Vec<PathBuf>,
-    /// Address to listen at [default: port 9000 of all IPv4 and IPv6 addresses]
+    /// Address to listen on [default: port 9000 on all IPv4 and IPv6 addresses]
     #[arg(long, env = "STORE_LISTEN", value_name = "ADDRESS")]
     pub(crate) listen: Option<SocketAddr>,
     /// Host and port at which clients and other nodes reach this one [default: the host name, or the --listen address]
     #[arg(long, env = "STORE_ADVERTISE", value_name = "HOST:PORT", value_parser = address)]
     pub(crate) advertise: Option<String>,
-    /// Id of the node [default: a random one, which its disks keep]
+    /// Id of the node [default: a random id, stored on its disks]
     #[arg(long, env = "STORE_ID", value_name = "ID")]
     pub(crate) id: Option<String>,
     /// Region of the node; copies of a chunk are spread over regions, zones, racks and hosts
@@ -51,16 +51,16 @@ pub(crate) struct Args {
     /// Host of the node [default: the host name]
     #[arg(long, env = "STORE_HOST")]
     pub(crate) host: Option<String>,
-    /// Maximum size of the chunks on all disks together, such as 500GB [default: the free space]
+    /// Maximum total size of the chunks on all disks, such as 500GB [default: the free space]
     #[arg(long, env = "STORE_MAX_SIZE", value_name = "SIZE", value_parser = size)]
     pub(crate) max_size: Option<u64>,
     /// Maximum time between two heartbeats [default: the coordinator's interval]
     #[arg(long, env = "STORE_HEARTBEAT", value_name = "TIME", value_parser = duration)]
     pub(crate) heartbeat: Option<Duration>,
-    /// Time in which all chunks are read once, to find damaged ones
+    /// Scrub period: every chunk is read once in this time, to detect damage
     #[arg(long, env = "STORE_SCRUB", value_name = "TIME", default_value = "14d", value_parser = duration)]
     pub(crate) scrub: Duration,
-    /// Who may read and store chunks [default: `clients` with a certificate or a token, otherwise `everybody`]
+    /// Callers allowed to read and store chunks [default: `clients` with a certificate or a token, otherwise `everybody`]
     #[arg(long, env = "STORE_ACCESS", value_enum)]
     pub(crate) access: Option<Access>,
     /// Minimum level of log messages
@@ -76,9 +76,9 @@ pub(crate) struct Args {
 /// Who may use the chunks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Access {
-    /// Everybody who reaches the node
+    /// Anyone who can reach the node
     Everybody,
-    /// Clients and nodes that the coordinator permits
+    /// Clients and nodes authorized by the coordinator
     Clients,
 }
 

@@ -27,12 +27,12 @@ pub(crate) enum StartError {
     Links(#[from] LinksError),
     #[error("cannot register metrics: {0}")]
     Metrics(#[from] prometheus::Error),
-    #[error("cannot listen at {address}: {source}; choose another address with --listen")]
+    #[error("cannot listen on {address}: {source}; choose another address with --listen")]
     Listen { address: SocketAddr, source: io::Error },
     #[error("cannot start the async runtime: {0}")]
     Runtime(io::Error),
     #[error(
-        "a node of a protected cluster must serve HTTPS, or strangers could read and store chunks; use --cert-file and --key-file \
+        "a node that requires authentication must serve HTTPS, or anyone could read and store chunks; use --cert-file and --key-file \
          (`coordinator cert node`), or --advertise with the https:// address of a proxy"
     )]
     NoCertificate,

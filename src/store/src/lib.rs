@@ -214,7 +214,7 @@ async fn run(args: Args) -> Result<(), StartError> {
     let listener = listener.map_err(|source| StartError::Listen { address, source })?;
     let listening = listener.local_addr().unwrap_or(address);
     if access == Access::Everybody {
-        tracing::warn!(address = %listening, "Everybody who reaches this address can read and store chunks; use --cert-file, --key-file and --ca-file to change that");
+        tracing::warn!(address = %listening, "Anyone who can reach this address can read and store chunks; use --cert-file, --key-file and --ca-file to change that");
     }
     let files: Arc<dyn FileSystem> = Arc::new(LocalFileSystem);
     let links = SharedLinks::new(Links::new(USER_AGENT, &args.coordinator, &credentials)?);

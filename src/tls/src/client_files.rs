@@ -159,7 +159,7 @@ impl CurrentAuthorities {
             Ok(())
         });
         if let Err(error) = reloaded {
-            tracing::debug!(%error, "The previous authorities stay in use");
+            tracing::debug!(%error, "The previous CA certificates stay in use");
         }
         Arc::clone(&last.verifier)
     }

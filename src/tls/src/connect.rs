@@ -121,7 +121,7 @@ fn server_name(host: &str) -> io::Result<ServerName<'static>> {
     if let Ok(address) = plain.parse::<IpAddr>() {
         return Ok(ServerName::from(address));
     }
-    let invalid = |_| io::Error::other(format!("`{host}` is no host name"));
+    let invalid = |_| io::Error::other(format!("`{host}` is not a host name"));
     ServerName::try_from(plain.to_owned()).map_err(invalid)
 }
 

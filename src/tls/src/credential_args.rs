@@ -17,7 +17,7 @@ const HEADING: &str = "Coordinator";
 /// Files that identify the user and the coordinator.
 #[derive(Debug, Clone, Default, Args)]
 pub struct CredentialArgs {
-    /// Authorities that the coordinator has its certificate from, in PEM format [default: those of this system]
+    /// Trusted CA certificates for verifying the coordinator, in PEM format [default: the system's CAs]
     #[arg(long, env = "COORDINATOR_CA_FILE", value_name = "FILE", help_heading = HEADING, global = true)]
     pub ca_file: Option<PathBuf>,
     /// Your certificate, in PEM format
@@ -26,7 +26,7 @@ pub struct CredentialArgs {
     /// Private key of your certificate
     #[arg(long, env = "COORDINATOR_KEY_FILE", value_name = "FILE", help_heading = HEADING, global = true)]
     pub key_file: Option<PathBuf>,
-    /// File that contains your token [default: the environment variable COORDINATOR_TOKEN has the token]
+    /// File that contains your token [default: the token in the environment variable COORDINATOR_TOKEN]
     #[arg(long, env = "COORDINATOR_TOKEN_FILE", value_name = "FILE", help_heading = HEADING, global = true)]
     pub token_file: Option<PathBuf>,
 }

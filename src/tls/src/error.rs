@@ -59,10 +59,10 @@ pub enum TlsError {
         problem: &'static str,
     },
     /// An authority cannot issue certificates.
-    #[error("the authority cannot be used: {0}")]
+    #[error("the CA cannot be used: {0}")]
     Authority(String),
     /// A certificate without its key, or the reverse.
-    #[error("--cert-file and --key-file are only useful together")]
+    #[error("--cert-file and --key-file must be used together")]
     Incomplete,
     /// A text is no token.
     #[error("{origin}: {reason}")]
@@ -79,6 +79,6 @@ pub enum TlsError {
     #[error("cannot create the certificate: {0}")]
     Issue(#[from] rcgen::Error),
     /// The name of a host cannot be part of a certificate.
-    #[error("`{0}` is no host name or IP address")]
+    #[error("`{0}` is not a host name or IP address")]
     Host(String),
 }

@@ -115,7 +115,7 @@ fn missing(path: &Path, content: &[u8], expected: &'static str) -> TlsError {
     let hint = if contains(b"ENCRYPTED") {
         "; keys with a password are not supported"
     } else if content.starts_with(&[0x30, 0x82]) {
-        "; it has the binary format DER, which openssl converts with -inform der"
+        "; it is in binary DER format, which openssl converts with -inform der"
     } else if content.starts_with(b"\xFF\xFE") || content.starts_with(b"\xFE\xFF") {
         "; it is encoded in UTF-16, save it as UTF-8"
     } else {

@@ -73,7 +73,7 @@ impl Authority {
     pub fn from_pem(certificate: &str, key: &str) -> Result<Self, TlsError> {
         let key = KeyPair::from_pem(key).map_err(|_| {
             TlsError::Authority(
-                "its key must be in the format PKCS#8, without a password; `openssl pkey -in OLD.key -out ca.key` converts it".to_owned(),
+                "its key must be in PKCS#8 format, without a password; `openssl pkey -in OLD.key -out ca.key` converts it".to_owned(),
             )
         })?;
         let certificate = der(certificate)?;
@@ -93,7 +93,7 @@ impl Authority {
         self.verify(&der(&issued.certificate)?).map_err(|reason| {
             TlsError::Authority(format!(
                 "its certificates would be refused ({reason}). Check that the key belongs to the first certificate of the file. If \
-                 its name repeats a part, as in DC=com,DC=example, issue certificates with the authority's own tools"
+                 its name repeats a part, as in DC=com,DC=example, issue certificates with the CA's own tools"
             ))
         })?;
         Ok(issued)

@@ -298,7 +298,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
             }
             self.join_status.set_problem(format!(
                 "this replica has given way to another cluster, which may have newer writes; move its data away so that it joins, \
-                 or move that of all others away and start them; to start it without them, delete {} and restart it",
+                 or move the data of all others away and start them; to start it without them, delete {} and restart it",
                 self.disk.name(DatabaseKind::Yielded)
             ));
             R::sleep(GREET_TIMEOUT).await;
@@ -323,7 +323,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
             if let Some(rival) = rival_of(&own, &others) {
                 let problem = format!(
                     "{} belongs to another cluster, {}, so this replica does not start its own; restore a backup on only one \
-                     replica; move the data of this one away so that it joins, or move that of all others away and restart all, which gives up their writes",
+                     replica; move the data of this one away so that it joins, or move the data of all others away and restart all, which discards their writes",
                     rival.name, rival.cluster_id
                 );
                 if let Err(error) = self.disk.open(DatabaseKind::Yielded) {

@@ -128,7 +128,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         {
             if same.in_contact {
                 return Outcome::NotYet(format!(
-                    "another replica called {} is running, or was until just now; if this lasts, give this one another name (REPLICA_NAME)",
+                    "another replica called {} is running, or was until just now; if this persists, give this one another name (REPLICA_NAME)",
                     replica.name
                 ));
             }
@@ -150,7 +150,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         let newest = newest_version(replica);
         if newest < required {
             return Outcome::NotYet(format!(
-                "{} supports only data version {newest}, but the cluster has data version {required}; start the program that \
+                "{} supports only data version {newest}, but the cluster has data version {required}; start the release that \
                  the other replicas run",
                 replica.name
             ));

@@ -59,7 +59,7 @@ impl<I> MaintenanceState<I> {
         for member in &members.all {
             let replica = &member.peer.name;
             if member.in_contact && self.unreachable.remove(&member.id) {
-                tracing::info!(replica, address = member.peer.address, "A replica answers again");
+                tracing::info!(replica, address = member.peer.address, "A replica is responding again");
             } else if !member.in_contact && self.unreachable.insert(member.id) {
                 tracing::warn!(
                     replica,
@@ -202,7 +202,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         }
         if let Some(lost) = lost_majority(&self.members(), discovered) {
             return self.join_status.set_problem(format!(
-                "there can be no leader, because these voters have lost their data: {}; give them their disks back, or see \
+                "there can be no leader, because these voters have lost their data: {}; reattach their disks, or see \
                  `coordinator recover`",
                 lost.join(", ")
             ));

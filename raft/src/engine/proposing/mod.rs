@@ -240,7 +240,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         }
         Err(EngineError::Overloaded {
             reason: format!(
-                "the disk of the leader is nearly full ({} left), so nothing was changed; free or add space",
+                "the leader's disk is nearly full ({} left), so nothing was changed; free or add space",
                 space.left()
             ),
         })

@@ -169,7 +169,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
             );
         }
         if monitor.is_stall_logged && !is_stalled {
-            tracing::info!(term, "This leader commits again");
+            tracing::info!(term, "This leader can commit again");
         }
         monitor.is_stall_logged = is_stalled;
     }

@@ -196,7 +196,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         }
         // Breaks the tie between two candidates, which would otherwise split the vote.
         if own == other && self.raft_id > candidate && self.stalled_leader().is_some() {
-            return refused("it takes over itself");
+            return refused("it is taking over itself");
         }
         self.log
             .sync()

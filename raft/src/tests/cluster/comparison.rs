@@ -64,7 +64,7 @@ fn replica_that_differs_from_the_majority_stops_within_a_minute_and_is_rebuilt()
             sim.start(&victim).await;
         }
         let reason = sim.expect_failure(&victim, MINUTE).await;
-        assert!(reason.contains("other rows than the majority"), "{reason}");
+        assert!(reason.contains("different rows from the majority"), "{reason}");
         let vote = sim.safety_checker().vote_of(old);
         sim.start(&victim).await;
         wait_rejoined(&sim, &victim, old, vote).await;

@@ -370,7 +370,7 @@ fn copy_that_ran_in_a_test_cluster_does_not_start_among_the_originals() {
             write_everywhere(&sim, round).await;
         }
         let error = sim.try_start("b").await.unwrap_err().to_string();
-        assert!(error.contains("has been in use apart"), "{error}");
+        assert!(error.contains("has been used separately"), "{error}");
         assert_writable_everywhere(&sim, seed).await;
     });
 }

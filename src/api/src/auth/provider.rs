@@ -190,7 +190,7 @@ impl Provider {
             if let Some(error) = error.as_ref().filter(|_| error != last.error) {
                 tracing::warn!(
                     error,
-                    "The keys of the provider cannot be updated; the known ones stay in use"
+                    "Cannot refresh the OIDC provider's keys; still using the cached keys"
                 );
             }
             *last = Fetch {
@@ -261,7 +261,7 @@ impl Provider {
         } = &self.options;
         let text = |name: &str| claims[name].as_str().filter(|text| !text.is_empty());
         let now = get_current_timestamp() as f64;
-        let end = claims["exp"].as_f64().ok_or("has no claim exp")? + MAX_BEHIND;
+        let end = claims["exp"].as_f64().ok_or("has no exp claim")? + MAX_BEHIND;
         if end <= now {
             return Err("has expired".to_owned());
         }
@@ -282,7 +282,7 @@ impl Provider {
         }
         let subject = text("sub")
             .filter(|text| !text.contains(char::is_control))
-            .ok_or("has no usable claim sub")?;
+            .ok_or("has no usable sub claim")?;
         Ok(Identity {
             name: NAMES
                 .iter()
@@ -323,7 +323,7 @@ fn causes(error: &reqwest::Error) -> String {
     let causes = std::iter::successors(Some(error as &dyn Error), |error| (*error).source());
     let cause = causes.last().map(ToString::to_string).unwrap_or_default();
     let advice = if cause.contains("UnknownIssuer") {
-        "; set auth.oidc_ca_file to its authority"
+        "; set auth.oidc_ca_file to its CA certificate"
     } else {
         ""
     };

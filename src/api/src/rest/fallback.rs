@@ -19,7 +19,7 @@ pub(super) async fn unknown_route(uri: Uri) -> ApiError {
 /// Returns the error for a known path with an unsupported method. axum adds the header `Allow`.
 pub(super) async fn unknown_method(request: Request) -> ApiError {
     let details = format!(
-        "{} is not supported for {}; see the header Allow",
+        "{} is not supported for {}; see the Allow header",
         request.method(),
         request.uri().path()
     );

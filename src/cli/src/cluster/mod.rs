@@ -50,9 +50,9 @@ pub(crate) enum ClusterAction {
         #[arg(value_parser = values::id)]
         name: String,
     },
-    /// Apply the settings of the responding replica that decide about data, without waiting for the others
+    /// Apply the responding replica's settings that control how data is kept, without waiting for the others
     ApplySettings,
-    /// Have all replicas read their rows, and compare them; exit code 2 if they differ [default timeout: 1h]
+    /// Read and compare the rows of all replicas; exit code 2 if they differ [default timeout: 1h]
     Verify,
     /// Change the number of voting replicas
     Resize {

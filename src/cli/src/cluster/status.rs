@@ -57,7 +57,7 @@ pub(crate) fn render(status: &ClusterStatus) -> String {
         fields.push((
             "Open access",
             format!(
-                "everybody who reaches {} can change data",
+                "anyone who can reach {} can change data",
                 display::text(&status.open_addresses.join(", "))
             ),
         ));

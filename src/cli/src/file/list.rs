@@ -13,16 +13,16 @@ use crate::{display, list, values};
 /// Options of `file list`.
 #[derive(Debug, Args)]
 pub(crate) struct FileListArgs {
-    /// Folder, or any start of ids; / for the top folder [default: all files, without folders and links]
+    /// Folder or id prefix; / for the top folder [default: all files, without folders and links]
     #[arg(value_parser = values::prefix)]
     prefix: Option<String>,
-    /// List everything below the prefix instead of summing up its folders
+    /// List everything below the prefix instead of summarizing its folders
     #[arg(short, long)]
     recursive: bool,
     /// List the deleted and replaced files that can be restored
     #[arg(long, conflicts_with = "uploads")]
     deleted: bool,
-    /// List the uploads that are not finished
+    /// List unfinished uploads
     #[arg(long)]
     uploads: bool,
     #[command(flatten)]

@@ -62,7 +62,7 @@ pub(crate) enum FileAction {
     },
     /// Restore a deleted or replaced file, or the deleted files of a folder
     Restore(RestoreArgs),
-    /// End an unfinished upload now instead of letting it expire
+    /// Abort an unfinished upload now instead of letting it expire
     Abort {
         /// File id
         #[arg(value_parser = values::id)]
@@ -82,10 +82,10 @@ pub(crate) struct RestoreArgs {
     /// Version of the file, from `file list --deleted` [default: the latest]
     #[arg(long, value_parser = values::id, conflicts_with = "within")]
     version: Option<String>,
-    /// Undo only the deletions and replacements of this last time span, such as 10m
+    /// Undo only the deletions and replacements within this period before now, such as 10m
     #[arg(long, value_name = "DURATION", value_parser = values::with_unit)]
     within: Option<Duration>,
-    /// In a folder, also replace the files that exist
+    /// In a folder, also replace existing files
     #[arg(long)]
     overwrite: bool,
     /// Change nothing, and show what would be restored

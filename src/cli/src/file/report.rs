@@ -28,7 +28,7 @@ pub(super) struct Wording {
 pub(super) const PUT: Wording = Wording {
     done: "Stored",
     planned: "Would store",
-    missed: "stored; once the causes above are gone, repeat the command to store the rest",
+    missed: "stored; after fixing the causes above, repeat the command to store the rest",
     usual: &[
         Outcome::New,
         Outcome::Replaced,

@@ -21,19 +21,19 @@ const STANDARD: &str = "-";
 /// Options of `file put`.
 #[derive(Debug, Args)]
 pub(crate) struct PutArgs {
-    /// Local files or folders; - for the standard input
+    /// Local files or folders; - for standard input
     #[arg(required = true, value_name = "PATH")]
     paths: Vec<PathBuf>,
-    /// File id [default: BLAKE3 hash of the content]; for a folder, start of the ids of its files [default: its name]
+    /// File id [default: BLAKE3 hash of the content]; for a folder, the id prefix of its files [default: its name]
     #[arg(long, value_parser = values::id)]
     id: Option<String>,
-    /// Stored folder in which the paths keep their names, such as docs/. For a single path and without the slash, its id
+    /// Destination folder, such as docs/; the paths keep their names. For a single path, a value without the slash is its id
     #[arg(long, value_name = "FOLDER", value_parser = stored_path, conflicts_with = "id")]
     to: Option<String>,
-    /// Leave out what matches, such as '*.tmp', cache/ or /notes.txt; can be repeated
+    /// Exclude paths that match a pattern, such as '*.tmp', cache/ or /notes.txt; can be repeated
     #[arg(long, value_name = "PATTERN")]
     exclude: Vec<String>,
-    /// Mirror folders: delete stored files that are not in them. Deletes no excluded file, and nothing after a failure
+    /// Mirror folders: delete stored files that are not in them. Never deletes excluded files, and deletes nothing after a failure
     #[arg(long)]
     delete: bool,
     /// Change nothing, and show what would happen
@@ -68,16 +68,16 @@ fn chunk_size(text: &str) -> Result<ByteSize, String> {
 /// Options of `file get`.
 #[derive(Debug, Args)]
 pub(crate) struct GetArgs {
-    /// File id, or the common start of the ids of a folder
+    /// File id, or the id prefix of a folder
     #[arg(value_parser = values::id)]
     id: String,
-    /// Local file, folder, pipe or device; - for the standard output. In an existing folder, the file keeps its name
+    /// Local file, folder, pipe or device; - for standard output. In an existing folder, the file keeps its name
     #[arg(long, value_name = "PATH")]
     to: PathBuf,
-    /// Replace local files with other content, also if this command does not name them; in a folder, also change modes
+    /// Overwrite local files whose content differs, even if this command does not name them; in a folder, also change modes
     #[arg(long)]
     overwrite: bool,
-    /// Do not take an id of 64 hex digits for the hash of the content
+    /// Do not treat an id of 64 hex digits as the content hash
     #[arg(long)]
     opaque_id: bool,
 }
@@ -159,7 +159,7 @@ fn find(args: &PutArgs) -> Result<LocalFiles, CliError> {
         let id = args.id.as_deref().or(args.to.as_deref());
         match (path == Path::new(STANDARD), folder) {
             (true, Some(_)) => Err(TransferError::Invalid(
-                "the standard input has no name; give its whole id".to_owned(),
+                "standard input has no name; specify its full id".to_owned(),
             )),
             (true, None) => LocalFiles::from_reader(std::io::stdin().lock(), id),
             (false, Some(folder)) => LocalFiles::find_for(path, &folder, &exclusions),

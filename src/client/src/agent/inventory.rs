@@ -81,7 +81,7 @@ pub async fn send_inventories(node: &Arc<impl Storage>, demand: &Notify, random:
             }
             // Coordinators take few inventories at a time.
             Err(error) if error.code() == Code::Unavailable => {
-                tracing::debug!(error = error.message(), "The inventory has to wait");
+                tracing::debug!(error = error.message(), "Inventory postponed");
                 sleep(RETRY_DELAY.mul_f64(random.draw(|rng| rng.random_range(0.1..1.0)))).await;
             }
             Err(error) => {

@@ -57,7 +57,7 @@ pub trait Node: Send + Sync + 'static {
 
     /// Reports a task that cannot be parsed.
     fn unreadable(&self, _text: &str, error: &serde_json::Error) {
-        tracing::warn!(%error, "Cannot read a task of the coordinator");
+        tracing::warn!(%error, "Cannot read a task from the coordinator");
     }
 }
 

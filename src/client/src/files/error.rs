@@ -69,7 +69,7 @@ pub enum TransferError {
     #[error("{} would have too many chunks", path.display())]
     TooManyChunks { path: PathBuf, min_chunk_size: u64 },
     /// A local file may not be replaced.
-    #[error("cannot write {}: it exists with other content", .0.display())]
+    #[error("cannot write {}: it exists with different content", .0.display())]
     Exists(PathBuf),
     /// The folder to store needs an id.
     #[error("{} has no name", .0.display())]

@@ -42,7 +42,7 @@ pub(super) fn connection_limits(configured: usize, apis: usize, is_single_replic
             limit = descriptors,
             connections = limits.api,
             configured,
-            "Too few file descriptors for limits.max_connections; each API takes fewer connections (raise ulimit -n)"
+            "Too few file descriptors for limits.max_connections; each API accepts fewer connections (raise ulimit -n)"
         );
     }
     limits
@@ -59,7 +59,7 @@ fn raise_descriptor_limit() -> usize {
     let limit = match setrlimit(Resource::Nofile, raised) {
         Ok(()) => maximum,
         Err(error) => {
-            tracing::debug!(%error, "Cannot raise the limit of file descriptors");
+            tracing::debug!(%error, "Cannot raise the file descriptor limit");
             current
         }
     };

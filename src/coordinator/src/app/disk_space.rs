@@ -78,7 +78,7 @@ async fn hand_over(engine: &dyn Engine) -> bool {
         Ok(leader) => {
             tracing::warn!(
                 leader,
-                "Leadership transferred, because the disk of this replica is nearly full"
+                "Leadership transferred, because this replica's disk is nearly full"
             );
             true
         }

@@ -297,7 +297,7 @@ fn password_file(database: &config::Database) -> Option<PasswordFile> {
     let database = database.clone();
     Some(PasswordFile(Arc::new(move || {
         database.read_password().unwrap_or_else(|error| {
-            tracing::warn!(%error, "The password from the start stays in use");
+            tracing::warn!(%error, "Still using the password read at startup");
             None
         })
     })))

@@ -75,7 +75,7 @@ async fn json_is_read_as_programs_send_it() {
         let response = send(request()).await;
         assert_eq!(response.status, 200, "{response:?}");
         let from_a_page = send(request().header(header::ORIGIN, "http://localhost")).await;
-        from_a_page.assert_error(415, "the header Content-Type is missing");
+        from_a_page.assert_error(415, "the Content-Type header is missing");
     }
 }
 

@@ -85,7 +85,7 @@ async fn repair_brake_is_reported_explained_and_released() {
     );
     assert_eq!(text(&stopped["since"]).len(), 24);
     let why = server.get("/api/v1/why/chunk/c").await.body;
-    let reason = "repair is stopped: 2 of 3 nodes fell silent together";
+    let reason = "repair is stopped: 2 of 3 nodes became inactive together";
     assert_eq!(why["obstacles"], json!([reason]));
     assert!(
         text(&why["summary"]).contains("1 of 3 copies are available; repair is stopped"),
@@ -98,7 +98,7 @@ async fn repair_brake_is_reported_explained_and_released() {
     );
     let obstacles: Vec<&str> = why["obstacles"].as_array().unwrap().iter().map(text).collect();
     assert!(
-        obstacles[0].starts_with("it has been silent since "),
+        obstacles[0].starts_with("it has been inactive since "),
         "{obstacles:?}"
     );
     assert!(obstacles.contains(&reason), "{obstacles:?}");
@@ -181,7 +181,7 @@ async fn chunk_explanation_describes_copies_and_delays() {
         let mut found = replicas.filter(|replica| replica["node_id"] == node);
         found.next().unwrap().clone()
     };
-    assert_eq!(of(&nodes[0])["counts"], "expected: its silent node may return");
+    assert_eq!(of(&nodes[0])["counts"], "expected: its inactive node may return");
     assert_eq!(of(&nodes[0])["node_status"], "inactive");
 
     assert_eq!(server.delete("/api/v1/files/f").await.status, 200);

@@ -79,7 +79,7 @@ async fn brake_release_writes_off_all_silent_nodes() {
     assert_eq!((released.nodes, &released.brake), (7, &None));
     assert_eq!(
         released.to_string(),
-        "Repair resumes; 7 silent nodes were written off"
+        "Repair resumes; 7 inactive nodes were written off"
     );
     let status = replica.service.repair_status(plain()).await.unwrap().value;
     assert_eq!(status.brake, None);
@@ -99,7 +99,7 @@ async fn brake_release_warns_about_late_nodes() {
     assert_eq!((released.nodes, released.late, &released.brake), (1, 3, &None));
     assert_eq!(
         released.to_string(),
-        "Repair resumes; 1 silent nodes were written off. 3 more nodes are about to become inactive, which may stop \
+        "Repair resumes; 1 inactive nodes were written off. 3 more nodes are about to become inactive, which may stop \
          repair again; if so, release it again"
     );
     replica.advance_clock(Duration::from_secs(10));
@@ -128,7 +128,7 @@ async fn chunk_waits_for_silent_node_until_maintenance_ends() {
     .await;
     replica.expire("n0").await;
     replica.advance_clock(Duration::from_secs(1_200));
-    let expected = "waiting 6000 s more for a silent node with a copy to return";
+    let expected = "waiting 6000 s more for an inactive node with a copy to return";
     assert_eq!(obstacles(&replica, "chunk", "x").await, [expected]);
 }
 
@@ -145,7 +145,7 @@ async fn drain_reason_differs_for_silent_node() {
     let delete_copy = "enough copies are stored elsewhere; the node will be told to delete its copy";
     assert_eq!(reason().await, delete_copy);
     replica.expire("n0").await;
-    let forget_copy = "enough copies are stored elsewhere; the node is silent, so its copy will be forgotten";
+    let forget_copy = "enough copies are stored elsewhere; the node is inactive, so its copy will be forgotten";
     assert_eq!(reason().await, forget_copy);
 }
 

@@ -69,7 +69,7 @@ pub enum DecodeError {
     #[error("{0} unexpected bytes after the value")]
     TrailingBytes(usize),
     /// A newer program wrote the value.
-    #[error("it has data version {0}, but this program reads only versions up to {newest}; use a newer program", newest = Version::NEWEST)]
+    #[error("it has data version {0}, but this binary reads only versions up to {newest}; use a newer release", newest = Version::NEWEST)]
     TooNew(Version),
 }
 

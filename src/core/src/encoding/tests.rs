@@ -170,7 +170,7 @@ fn wrong_bytes_are_rejected_with_a_reason() {
         .unwrap_err()
         .to_string();
     assert!(
-        error.contains("data version 99") && error.contains("newer program"),
+        error.contains("data version 99") && error.contains("newer release"),
         "{error}"
     );
     // A list that claims more elements than there are bytes must not allocate memory for them.

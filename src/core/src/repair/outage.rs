@@ -84,7 +84,7 @@ impl<'a, N: NodeLookup> Outage<'a, N> {
                 "the other copy on an unreachable node, or at an untested address"
             }
             _ if node.disk.needs_inventory => {
-                "the other copy on a node that has stopped or owes an inventory"
+                "the other copy on a node that has stopped or has not sent its inventory"
             }
             // The inventory that says which copies are gone can take long.
             _ if node.disk_fault().is_some() => "the other copy on a node with a faulty disk",

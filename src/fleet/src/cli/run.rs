@@ -24,7 +24,7 @@ pub struct RunArgs {
     /// Number of storage nodes
     #[arg(long, value_name = "N", default_value = "12", value_parser = values::count, help_heading = "Nodes")]
     pub nodes: usize,
-    /// Prefix of node ids: `fleet` results in fleet-0001
+    /// Prefix of node ids: `fleet` gives fleet-0001
     #[arg(
         long,
         value_name = "TEXT",

@@ -268,7 +268,7 @@ impl Engine for PostgresEngine {
     async fn change_cluster(&self, change: ClusterChange, _within: Duration) -> Result<String, ClusterError> {
         let instead = match change {
             ClusterChange::TransferLeader { .. } => {
-                "stop the instance that leads, and another one takes over"
+                "stop the leader instance, and another one takes over"
             }
             ClusterChange::RemoveMember { .. } => "stop the instance; it is removed automatically",
             ClusterChange::Resize { .. } => "start or stop instances",

@@ -101,7 +101,7 @@ impl PostgresEngine {
         self.own_writes
             .replace_totals(&own, || was = self.last_poll.send_replace(seen));
         if was.outage.is_some() && was.last_success.is_some() {
-            tracing::info!("The database responds again");
+            tracing::info!("The database is responding again");
         }
         Ok(())
     }

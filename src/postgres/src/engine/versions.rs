@@ -83,7 +83,7 @@ impl PostgresEngine {
             && is_prepared
             && schema::raise_version(&mut state.connection, version, epoch).await?
         {
-            tracing::info!(%version, "The data version of the cluster has risen; older programs cannot join any more");
+            tracing::info!(%version, "The cluster upgraded its data version; older releases can no longer join");
         }
         Ok(())
     }

@@ -74,7 +74,7 @@ pub enum ExchangeError {
     NoPreviousData,
     /// Another import is running.
     #[error(
-        "another import into this database is running, or its tables are being created; wait until it has ended"
+        "another import into this database is running, or its tables are being created; wait until it finishes"
     )]
     Locked,
     /// The response to the final commit was lost.

@@ -54,7 +54,7 @@ pub enum BackupError {
     Unreadable(#[from] DumpReadError),
     /// The dump was written, but has other content.
     #[error(
-        "the new backup {name} has other content than was written, so it does not count; check the disk or server"
+        "the new backup {name} differs from what was written, so it does not count; check the disk or server"
     )]
     Changed {
         /// Backup.

@@ -137,7 +137,7 @@ impl TryFrom<String> for Location {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
-        Self::parse(&text).ok_or_else(|| format!("{text} is no place of backups"))
+        Self::parse(&text).ok_or_else(|| format!("{text} is not a backup location"))
     }
 }
 

@@ -77,7 +77,7 @@ impl Upload {
         };
         thread
             .join()
-            .unwrap_or_else(|_| Err(io::Error::other("the thread of the upload panicked")))
+            .unwrap_or_else(|_| Err(io::Error::other("the upload thread panicked")))
     }
 }
 

@@ -52,8 +52,8 @@ pub enum DumpReadError {
     },
     /// The dump contains a row that only newer programs can read.
     #[error(
-        "{name} contains rows of data version {found}, but this program reads only versions up to {newest}; use the \
-         program that wrote it, or a newer one",
+        "{name} contains rows of data version {found}, but this binary reads only versions up to {newest}; use the \
+         release that wrote it, or a newer one",
         newest = Version::NEWEST
     )]
     NewerRows {

@@ -75,7 +75,7 @@ problem_kinds! {
     FilesLost, "files_lost", Critical, "Chunks of files are lost",
         "List the files with `coordinator fsck --unhealthy`. If `file get` fails and no disk can return, upload them again or delete them.";
     FilesUnavailable, "files_unavailable", Critical, "Chunks of files cannot be read",
-        "They return with their nodes or disks. List the files with `coordinator fsck --unhealthy`.";
+        "They become readable when their nodes or disks return. List the files with `coordinator fsck --unhealthy`.";
     RepairStopped, "repair_stopped", Critical, "Repair is stopped, because many nodes failed together",
         "Bring the nodes back. If they are lost, run `coordinator repair release`.";
     ReplicasDiffer, "replicas_differ", Critical, "The replicas have different data, and no majority agrees",
@@ -94,7 +94,7 @@ problem_kinds! {
         "Give each node its own address.";
     SharedId, "shared_id", Warning, "Several processes use one node id",
         "Stop one of them, or give it its own id.";
-    DiskFault, "disk_fault", Warning, "Storage nodes have a failed or read-only disk, or chunks that are damaged or that they may not read",
+    DiskFault, "disk_fault", Warning, "Storage nodes have a failed or read-only disk, or chunks that are damaged or that they lack permission to read",
         "The node's log names the disk or file. Correct its permissions, or repair or replace the disk.";
     DiskLost, "disk_lost", Warning, "Storage nodes have lost their chunks",
         "Check that the node's disks are mounted.";
@@ -109,7 +109,7 @@ problem_kinds! {
     DrainsBlocked, "drains_blocked", Warning, "Too few nodes can take the chunks of draining nodes",
         "Add nodes or space, or run `coordinator node cancel-drain ID`.";
     BackupsFailing, "backups_failing", Warning, "Scheduled backups fail",
-        "The log of the leader shows the reason.";
+        "The leader's log shows the reason.";
     FilesDegraded, "files_degraded", Notice, "Chunks of files have too few copies",
         "The files can be read. `coordinator repair status` shows the progress.";
     FilesUnconfirmed, "files_unconfirmed", Notice, "Chunks of files have no confirmed copy",

@@ -227,7 +227,7 @@ impl Repairer<'_> {
         for node in lost {
             tracing::warn!(
                 node_id = %node,
-                "Node has lost its chunks: it reports hardly any since its restart. They are copied again after \
+                "Node has lost its chunks: it has reported almost none since its restart. They are copied again after \
                  coordinator.repair_delay_few unless the disk returns"
             );
         }

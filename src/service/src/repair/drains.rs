@@ -68,7 +68,7 @@ impl Repairer<'_> {
             let view = self.service.engine.view(reads, local());
             let usage = self
                 .service
-                .read("what lies on draining nodes", None, view)
+                .read("the usage of draining nodes", None, view)
                 .await?
                 .value
                 .usage;

@@ -148,13 +148,13 @@ fn counts(row: &ChunkRow, replica: &Replica, node: Option<&NodeRow>, health: &Ch
         }
         ReplicaState::Stored if is_among(&health.proven) => "counted: stored on an available node",
         ReplicaState::Stored if is_among(&health.sure) => {
-            "counted, but not certain: its node has not confirmed it since a restart or restoration"
+            "counted, but not certain: its node has not confirmed it since a restart or restore"
         }
         ReplicaState::Stored if is_among(&health.draining) => {
             "source for further copies: its node is draining"
         }
-        ReplicaState::Stored if is_among(&health.kept) => "expected: its silent node may return",
-        ReplicaState::Stored => "not counted: its node is gone, or silent for too long",
+        ReplicaState::Stored if is_among(&health.kept) => "expected: its inactive node may return",
+        ReplicaState::Stored => "not counted: its node is gone, or inactive for too long",
         ReplicaState::Assigned if is_among(&health.kept) => "expected: the copy is not confirmed yet",
         ReplicaState::Fetching if is_among(&health.kept) => "expected: its node has a task to fetch it",
         ReplicaState::Assigned | ReplicaState::Fetching => "not counted: its node takes no copies now",

@@ -187,7 +187,7 @@ fn disk_doubts(disk: &DiskState) -> Option<String> {
     match disk.evidence {
         DiskEvidence::Confirmed => None,
         DiskEvidence::Missing => Some(format!(
-            "it started again at {since} and has not shown that it still has its chunks, so no other copy is deleted in \
+            "it restarted at {since} and has not shown that it still has its chunks, so no other copy is deleted in \
              favour of its own"
         )),
         DiskEvidence::Lost => Some(format!(
@@ -235,7 +235,7 @@ fn obstacles(node: &NodeRow, facts: &NodeFacts, node_map: &NodeMap) -> Vec<Strin
         let heard = facts.last_heard.map_or("without any heartbeat".to_owned(), |at| {
             format!("last heartbeat at {}", rfc3339(at))
         });
-        obstacles.push(format!("it has been silent since {}, {heard}", rfc3339(since)));
+        obstacles.push(format!("it has been inactive since {}, {heard}", rfc3339(since)));
         if facts.written_off {
             obstacles.push("an operator wrote it off, so repair does not wait for it".to_owned());
         }
@@ -256,7 +256,7 @@ fn obstacles(node: &NodeRow, facts: &NodeFacts, node_map: &NodeMap) -> Vec<Strin
         ));
     } else if let Some(since) = node.disk.reach.unreachable_since {
         obstacles.push(format!(
-            "its copies at {} fail verification since {}, so they do not count",
+            "its copies at {} have failed verification since {}, so they do not count",
             node.first_address(),
             rfc3339(since)
         ));
@@ -289,7 +289,7 @@ fn summary(id: &NodeId, facts: &NodeFacts, obstacles: &[String]) -> String {
     let NodeFacts { status, usage, .. } = facts;
     let obstacle = obstacles.first().map_or("it can take chunks", String::as_str);
     format!(
-        "Node {id} is {status} and stores {} copies with {}; {obstacle}.",
+        "Node {id} is {status} and stores {} copies totalling {}; {obstacle}.",
         usage.copies, usage.bytes
     )
 }

@@ -149,7 +149,7 @@ fn obstacles(task: &TaskDetails, has_source: bool, node_map: &NodeMap) -> Vec<St
     let mut obstacles = Vec::new();
     let node = node_map.node(&task.node);
     if let Some(ObservedState::Inactive { since, .. }) = node.map(|node| node.observed) {
-        obstacles.push(format!("its node has been silent since {}", rfc3339(since)));
+        obstacles.push(format!("its node has been inactive since {}", rfc3339(since)));
     }
     if let Some(brake) = &node_map.brake {
         obstacles.push(format!(
@@ -170,7 +170,7 @@ fn obstacles(task: &TaskDetails, has_source: bool, node_map: &NodeMap) -> Vec<St
         obstacles.push(match task.state {
             "pending" => "its node receives it with the next heartbeat".to_owned(),
             _ => format!(
-                "its node has received it and has time until {}",
+                "its node has received it and must finish by {}",
                 rfc3339(task.deadline)
             ),
         });

@@ -32,7 +32,7 @@ const MAX_FAILURES: u32 = 20;
 /// Reason for a denial.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Denied {
-    #[error("use a ticket of this network's coordinator")]
+    #[error("use a ticket from this network's coordinator")]
     Unknown,
     #[error(
         "metrics need a certificate of this network; never send a token to a storage node, which could abuse it"

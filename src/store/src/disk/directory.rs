@@ -297,7 +297,7 @@ impl Directory {
                 self.files()
                     .rename(&path, &aside)
                     .map_err(DiskError::at(&aside))?;
-                tracing::warn!(to = %aside.display(), "Moved a directory that was in the place of a chunk");
+                tracing::warn!(to = %aside.display(), "Moved a directory that occupied a chunk's path");
             }
             self.volume.place(incoming, id.prefix(), &id.to_string())?;
             self.unreadable().remove(&id);
@@ -421,7 +421,7 @@ impl Directory {
             Cause::Other { revision }
         };
         if cause == Cause::Forbidden && !self.has_hidden_chunks() {
-            tracing::error!(%error, "Chunks may not be read, and are copied from other nodes; they must be real files with the right owner and permissions");
+            tracing::error!(%error, "No permission to read chunks, so they are copied from other nodes; they must be real files with the right owner and permissions");
         }
         let mut unreadable = self.unreadable();
         if unreadable.len() < MAX_UNREADABLE {

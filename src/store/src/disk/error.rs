@@ -40,13 +40,13 @@ pub(crate) enum DiskError {
         path: PathBuf,
     },
     /// A chunk, or its directory, is a symbolic link or a mount point.
-    #[error("{} is a symbolic link or a mount point, and what it leads to does not count as a copy; replace it with the real files", path.display())]
+    #[error("{} is a symbolic link or a mount point, and its target does not count as a copy; replace it with the real files", path.display())]
     Link {
         /// The link.
         path: PathBuf,
     },
     /// Files cannot be moved within the data directory.
-    #[error("{} is on another file system than its data directory; mount or link the disk as the whole directory", path.display())]
+    #[error("{} is on a different file system from its data directory; mount or link the disk as the whole directory", path.display())]
     OtherFileSystem {
         /// The target of the move.
         path: PathBuf,
@@ -60,7 +60,7 @@ pub(crate) enum DiskError {
         reason: String,
     },
     /// Another version of the program created the directory.
-    #[error("{} has format {found}, which this program does not know; start a newer one", path.display())]
+    #[error("{} has format {found}, which this binary does not support; start a newer one", path.display())]
     Format {
         /// The file.
         path: PathBuf,

@@ -384,6 +384,6 @@ pub(crate) async fn announce_stop(node: &Node) {
             client.node_heartbeat(node.process.sign(request)).await
         });
     if !matches!(timeout(STOP_TIMEOUT, sent).await, Ok(Ok(_))) {
-        tracing::warn!("Cannot tell the coordinator that this node stops");
+        tracing::warn!("Cannot tell the coordinator that this node is stopping");
     }
 }

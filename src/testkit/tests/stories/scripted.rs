@@ -161,7 +161,7 @@ fn drain_waits_for_the_disk_with_the_only_copy() {
         scene.put("f", 1).await;
         let node = scene.holder();
         scene.suffer(Kind::UnmountedDisk, node, 1).await;
-        assert!(scene.drain(node).await.unwrap().contains("away or read-only"));
+        assert!(scene.drain(node).await.unwrap().contains("missing or read-only"));
         scene.world.end(Kind::UnmountedDisk, node).await;
         assert_eq!(
             (scene.drain(node).await, scene.holder(), scene.copies()),

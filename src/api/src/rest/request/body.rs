@@ -120,7 +120,7 @@ fn require_json(headers: &HeaderMap) -> Result<(), ApiError> {
             return Ok(());
         }
         return Err(unsupported(
-            "the header Content-Type is missing; send application/json",
+            "the Content-Type header is missing; send application/json",
         ));
     };
     let text = value.to_str().unwrap_or_default();

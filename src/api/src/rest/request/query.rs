@@ -61,7 +61,7 @@ impl<'a> QueryPairs<'a> {
             .filter(|key| !key.is_empty() && !decode(key).is_some_and(|key| names.contains(&key.as_str())));
         others.next().map_or(Ok(()), |key| {
             Err(ApiError::invalid(format!(
-                "{key}: is no parameter; use {}",
+                "{key}: is not a parameter; use {}",
                 names.join(", ")
             )))
         })

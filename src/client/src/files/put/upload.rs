@@ -148,7 +148,7 @@ impl Uploads {
             sleep((Duration::from_secs(self.limits.timeout_seconds.unsigned_abs()) / 4).max(RETRY_DELAY / 2))
                 .await;
             if let Err(error) = self.begin_alone(file, &[]).await {
-                tracing::debug!(%error, file_id = file.id, "Cannot renew an upload; its commit will tell");
+                tracing::debug!(%error, file_id = file.id, "Cannot renew an upload; the commit will show whether it is still valid");
             }
         }
     }

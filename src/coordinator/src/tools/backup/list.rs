@@ -121,7 +121,7 @@ pub(super) async fn stored(
         && !older.1.is_empty()
     {
         output.note(&format!(
-            "programs before 0.10 wrote their backups to {old}; set BACKUP_LOCATION to use them"
+            "releases before 0.10 wrote their backups to {old}; set BACKUP_LOCATION to use them"
         ));
         if found.1.is_empty() {
             return Ok(older);

@@ -34,7 +34,7 @@ pub(super) enum BboltError {
     Io(#[from] io::Error),
     #[error("the previous server still uses it; stop that first")]
     InUse,
-    #[error("it is no bbolt file, or both of its first pages are damaged")]
+    #[error("it is not a bbolt file, or both of its first pages are damaged")]
     NoCommit,
     #[error(
         "page {page} is damaged ({problem}); use a complete copy that was made while the previous server was stopped"

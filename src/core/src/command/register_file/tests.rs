@@ -214,7 +214,7 @@ fn chunk_id_with_different_content_conflicts_while_another_file_references_it() 
     let conflict = world.apply(other_content("g", "a")).unwrap_err();
     assert_eq!(
         conflict.to_string(),
-        "chunk a already exists with hash a, not other; a chunk id must always mean the same content"
+        "chunk a already exists with hash a, not other; a chunk id must always refer to the same content"
     );
     world.apply(NewFile::new("g", ["a"]).on(["n1"])).unwrap();
     world.apply(other_content("f", "a")).unwrap_err();
