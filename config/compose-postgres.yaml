@@ -11,7 +11,7 @@
 name: zephyrfs-coordinator-postgres
 
 x-coordinator: &coordinator
-  image: zephyrfs/coordinator:0.13.0
+  image: zephyrfs/coordinator:0.14.0
   build:
     context: ..
   # On SIGTERM an instance releases its lease and finishes requests. That takes less time than this.

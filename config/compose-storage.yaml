@@ -11,7 +11,7 @@
 name: zephyrfs-coordinator
 
 x-store: &store
-  image: zephyrfs/coordinator:0.13.0
+  image: zephyrfs/coordinator:0.14.0
   build:
     context: ..
   entrypoint: [store]
@@ -79,7 +79,7 @@ services:
     volumes: [store-3:/data]
 
   client:
-    image: zephyrfs/coordinator:0.13.0
+    image: zephyrfs/coordinator:0.14.0
     profiles: [client]
     entrypoint: [coordinator]
     environment:
