@@ -10,6 +10,7 @@ use zephyrfs_proto::rest;
 #[openapi(components(schemas(
     rest::ClusterStatus,
     rest::DeletionRecord,
+    rest::FileHealth,
     rest::GetFileInfoResponse,
     rest::NetworkStatsResponse,
     rest::NodeRecord,

@@ -97,13 +97,18 @@ async fn page_works_without_quorum(page: &Browser, cluster: &mut TestCluster, st
     }
     page.until_text(".verdict", &["No leader: changes are impossible", "may be old"])
         .await;
+    page.until_text(
+        "#summary",
+        &["The health of the files is unknown", "There is no leader"],
+    )
+    .await;
     page.until("[...document.querySelectorAll('#replicas button')].every((button) => button.disabled)")
         .await;
     page.until_text("#nodes", &["s00", "s01", "s02"]).await;
     for name in stopped {
         cluster.replica_mut(name).start();
     }
-    page.until("!document.querySelector('.verdict').innerText.includes('No leader')")
+    page.until("!document.querySelector('.verdict')?.innerText.includes('No leader')")
         .await;
     cluster.until_healthy().await;
     tokio::time::timeout(Duration::from_secs(30), page.until_text("#events", &["live"]))

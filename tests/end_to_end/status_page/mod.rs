@@ -2,6 +2,7 @@
 
 mod browser;
 mod cluster;
+mod health;
 mod layout;
 mod serving;
 mod sign_in;

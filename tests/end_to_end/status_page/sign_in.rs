@@ -46,6 +46,19 @@ async fn page_asks_for_a_token_and_names_the_role_that_an_action_needs() {
         "[...document.querySelectorAll('#details .buttons button')].every((button) => button.disabled)",
     )
     .await;
+
+    // A viewer with a prefix gets no counts, but the lists of nodes and files.
+    let body = json!({"name": "ana", "role": "viewer", "prefixes": ["photos/"]});
+    let limited = operator.post("/api/v1/tokens", &body).await;
+    page.click("//button[@aria-label='Close']").await;
+    page.press("Sign out").await;
+    let typed = format!("{}\u{e007}", limited.body["token"].as_str().unwrap());
+    page.fill(field, &typed).await;
+    page.until_text("#summary", &["is unknown", "do not cover all files"])
+        .await;
+    page.until_text("#nodes", &["s1"]).await;
+    page.click("//a[.='List the files']").await;
+    page.until_text("#details", &["Found 0 in 0 files."]).await;
     drop(page);
     assert_eq!(node.stop().await, Some(0));
     let log = node.log().join("\n");

@@ -25,6 +25,7 @@ static FILES: &[File] = &[
     file!("details.js"),
     file!("dialogs.css"),
     file!("format.js"),
+    file!("health.js"),
     file!("icon.svg"),
     file!("lit-html-3.3.3/LICENSE"),
     file!("lit-html-3.3.3/lit-html.js"),
@@ -45,6 +46,7 @@ static FILES: &[File] = &[
     file!("views/repair.js"),
     file!("views/replicas.js"),
     file!("views/sign_in.js"),
+    file!("views/summary.js"),
 ];
 
 impl File {

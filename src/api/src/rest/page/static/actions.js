@@ -86,7 +86,7 @@ export const maintenance = (id) => ({
   ...ofNode(id, "maintenance"),
   title: "Announce maintenance of this node?",
   button: "Announce maintenance",
-  effects: ["During that time, repair does not replace the chunks of the node if it is silent."],
+  effects: ["During that time, repair does not replace the chunks of the node if it is inactive."],
   field: {
     label: "Duration",
     value: "30m",
@@ -114,11 +114,11 @@ const ofCluster = (path, command, done) => ({
 
 /** @returns {Action} */
 export const releaseRepair = () => ({
-  ...ofCluster(["repair", "release"], "repair release", "repair no longer waits for the silent nodes"),
+  ...ofCluster(["repair", "release"], "repair release", "repair no longer waits for the inactive nodes"),
   title: "Release repair?",
   button: "Release repair",
   effects: [
-    "Repair no longer waits for the nodes that are silent now. Their chunks are copied elsewhere.",
+    "Repair no longer waits for the nodes that are inactive now. Their chunks are copied elsewhere.",
     "Only do this if these nodes will not return. After a network failure, wait instead.",
   ],
   typed: "release",

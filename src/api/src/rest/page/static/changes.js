@@ -7,7 +7,7 @@ import { state, update } from "./state.js";
 /** Changes of chunks and tasks are too many to read. */
 const KINDS = "node,file,cluster";
 
-/** Number of changes that stay on the page. */
+/** Number of changes that stay on the page. Files have their own limit, so that they do not displace the others. */
 const MAX_EVENTS = 200;
 
 /** Number of indexes before the current one from which changes are shown when the page opens. */
@@ -121,8 +121,14 @@ function add(change) {
   batch.push({ change, id: received });
   if (batch.length > 1) return;
   setTimeout(() => {
-    const events = [...batch.reverse(), ...state.events].slice(0, MAX_EVENTS);
-    if (batch.some((event) => event.change.kind === "node")) refresh("nodes", 2_000);
+    const kept = { files: 0, others: 0 };
+    const events = [...batch.reverse(), ...state.events].filter(
+      (event) => ++kept[event.change.kind === "file" ? "files" : "others"] <= MAX_EVENTS,
+    );
+    if (batch.some((event) => event.change.kind === "node")) {
+      refresh("nodes", 2_000);
+      refresh("repair", 2_000);
+    }
     if (batch.some((event) => event.change.kind === "cluster")) refresh("cluster", 0);
     batch = [];
     update({ events });

@@ -9,7 +9,12 @@ const INTERVAL = 3_000;
 /** Number of matches of each kind in a search. */
 const MAX_MATCHES = 20;
 
+/** A step through the files ends after this number of requests, or once it has found this number of files. */
+const STEP = { requests: 10, files: 100 };
+const FILES_PER_REQUEST = 1_000;
+
 /**
+ * @typedef {{found: import("./types.d.ts").FileHealth[], checked: number, next?: string}} FileList
  * @typedef {{kind: string, id: string}} Subject
  * @typedef {{kind: string, id: string, note: string}} Match
  */
@@ -27,6 +32,9 @@ export const details = {
   file: undefined,
   /** @type {Match[] | undefined} */
   matches: undefined,
+  /** @type {FileList | undefined} */
+  files: undefined,
+  isChecking: false,
   error: "",
 };
 
@@ -43,7 +51,7 @@ export function open() {
   }
   const subject = kind && id ? { kind, id } : undefined;
   const empty = { why: undefined, node: undefined, drain: undefined, file: undefined, matches: undefined, error: "" };
-  Object.assign(details, { subject, ...empty });
+  Object.assign(details, { subject, ...empty, files: undefined, isChecking: false });
   update();
   reload();
 }
@@ -55,11 +63,18 @@ export function close() {
   open();
 }
 
-/** Reads the details again. */
-export async function reload() {
+/** Reads the details again. The list of files is expensive, so it is only read on demand. */
+export function reload() {
+  if (!details.files) readMore();
+}
+
+/** Reads the details, or the next step of the list of files. */
+export async function readMore() {
   clearTimeout(timer);
   const { subject } = details;
-  if (!subject) return;
+  if (!subject || details.isChecking) return;
+  details.isChecking = subject.kind === "files";
+  update();
   const result = await load(subject).catch((error) => {
     if (!(error instanceof ApiError)) throw error;
     if (error.status === 401) update({ denied: error.message });
@@ -67,9 +82,9 @@ export async function reload() {
   });
   // The panel may show something else by now.
   if (details.subject !== subject) return;
-  Object.assign(details, { error: "" }, result);
+  Object.assign(details, { error: "", isChecking: false }, result);
   update();
-  if (subject.kind !== "search") {
+  if (subject.kind !== "search" && subject.kind !== "files") {
     clearTimeout(timer);
     timer = window.setTimeout(() => !document.hidden && reload(), INTERVAL);
   }
@@ -78,12 +93,33 @@ export async function reload() {
 /** @param {Subject} subject @returns {Promise<Partial<typeof details>>} */
 async function load({ kind, id }) {
   if (kind === "search") return { matches: await search(id) };
-  if (kind === "file") return { file: await file(id) };
+  if (kind === "files") return { files: await checkFiles(id) };
+  if (kind === "file") return { file: await file(id), why: await read(["why", kind, id]).catch(() => undefined) };
   if (kind !== "node") return { why: await read(["why", kind, id]) };
   const [why, node] = await Promise.all([read(["why", "node", id]), read(["nodes"], { id })]);
   // The reasons are only searched for while somebody looks at them.
   const drain = why.node?.drain ? await read(["nodes", id, "drain"], { chunks: 10 }) : undefined;
   return { why, node: node.items[0], drain };
+}
+
+/**
+ * Returns the list of files with one more step.
+ * @param {string} health or `all`
+ * @returns {Promise<FileList>}
+ */
+async function checkFiles(health) {
+  const { subject, files } = details;
+  let { found = [], checked = 0, next } = files ?? {};
+  const enough = found.length + STEP.files;
+  for (let requests = 0; requests < STEP.requests && found.length < enough; requests += 1) {
+    /** @type {{items: FileList["found"], next_page_token: string | null}} */
+    const page = await read(["fsck"], { limit: health === "all" ? STEP.files : FILES_PER_REQUEST, page_token: next });
+    found = [...found, ...page.items.filter((one) => health === "all" || one.health === health)];
+    checked += page.items.length;
+    next = page.next_page_token || undefined;
+    if (!next || details.subject !== subject) break;
+  }
+  return { found, checked, next };
 }
 
 /** @param {string} id */

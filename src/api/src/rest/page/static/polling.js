@@ -22,7 +22,7 @@ const MAX_PAUSE = 20_000;
 const PARTS = {
   cluster: { interval: 2_000, load: loadCluster },
   nodes: { interval: 15_000, load: loadNodes },
-  stats: { interval: 5_000, load: async () => update({ stats: await read(["network", "stats"]) }) },
+  stats: { interval: 5_000, load: loadStats },
   repair: { interval: 5_000, load: loadRepair },
   drains: { interval: 5_000, load: loadDrains },
   deletions: { interval: 15_000, load: async () => update({ deletions: await read(["deletions"]) }) },
@@ -42,10 +42,12 @@ const unchanged = new Map();
  * line in the audit log.
  */
 export async function start() {
+  state.refused.clear();
   await load("cluster");
   if (state.denied) return false;
   for (const name of Object.keys(PARTS)) {
-    if (name !== "cluster") refresh(name, 0);
+    // The first read of the nodes includes the statistics.
+    if (name !== "cluster" && (name !== "stats" || state.stats)) refresh(name, 0);
   }
   if (!state.version) {
     // The page works without it.
@@ -81,7 +83,8 @@ async function load(name) {
   const part = PARTS[name];
   clearTimeout(planned.get(name)?.timer);
   planned.delete(name);
-  if (!part) return;
+  // Each refused request would be a line in the audit log.
+  if (!part || state.refused.has(name)) return;
   if (running.has(name)) {
     outdated.add(name);
     return;
@@ -96,6 +99,9 @@ async function load(name) {
     if (!(error instanceof ApiError)) throw error;
     if (error.status === 401) {
       update({ denied: error.message });
+    } else if (error.status === 403 && name !== "cluster" && name !== "nodes") {
+      state.refused.add(name);
+      update();
     } else {
       state.failures.set(name, error.message);
       update();
@@ -114,6 +120,7 @@ async function loadCluster() {
   if (previous && previous.leader !== cluster.leader) {
     // The statistics are those of the previous leader.
     if (state.repair) state.repair.report = null;
+    state.repairAt = 0;
     refresh("repair", 0);
   }
 }
@@ -122,13 +129,17 @@ async function loadRepair() {
   const repair = await read(["repair"]);
   // Behind a load balancer, the next response may come from another replica than the leader.
   repair.report ??= state.repair?.report ?? null;
-  update({ repair });
+  update({ repair, repairAt: Date.now() });
+}
+
+async function loadStats() {
+  const stats = await read(["network", "stats"]);
+  update({ stats, clockOffset: stats.timestamp * 1000 - Date.now() });
 }
 
 async function loadNodes() {
-  const stats = await read(["network", "stats"]);
-  update({ stats, clockOffset: stats.timestamp * 1000 - Date.now() });
-  const isPartial = stats.total_nodes > MAX_NODES;
+  if (!state.stats) await load("stats");
+  const isPartial = (state.stats?.total_nodes ?? 0) > MAX_NODES;
   const statuses = isPartial ? ["inactive", "draining", "maintenance"] : [undefined];
   /** @type {import("./types.d.ts").NodeRecord[]} */
   const nodes = [];

@@ -1,11 +1,13 @@
 // Finds what needs the attention of an operator, the most urgent first.
 
 import { counted, duration, escaped, percent } from "./format.js";
+import { PROBLEM_HEALTH } from "./health.js";
 import { isStalled, state } from "./state.js";
 
 /**
  * @typedef {object} Problem
  * @property {"critical" | "warning" | "notice"} level
+ * @property {string} [state] gives the symbol and colour instead of the level
  * @property {string} title
  * @property {string} advice
  * @property {string} [link] anchor on the page
@@ -22,6 +24,11 @@ const SECTIONS = {
   foreign_nodes: "#deletions",
   state_restored: "#deletions",
   unknown_chunks: "#deletions",
+  nodes_full: "#nodes",
+  drains_blocked: "#drains",
+  repair_stopped: "#repair",
+  repair_paused: "#repair",
+  replicas_differ: "#replicas",
 };
 
 /** Share of a node's storage above which it counts as nearly full. */
@@ -29,7 +36,7 @@ export const NEARLY_FULL = 90;
 
 /** @returns {Problem[]} */
 export function problems() {
-  const found = [...ofReplicas(), ...ofServer(), ...ofNodes()];
+  const found = [...ofServer(), ...ofReplicas(), ...ofNodes()];
   const levels = ["critical", "warning", "notice"];
   return found.sort((a, b) => levels.indexOf(a.level) - levels.indexOf(b.level));
 }
@@ -61,11 +68,11 @@ function ofReplicas() {
       link: "#replicas",
     });
   }
-  const lost = cluster.members.filter((member) => !member.healthy && cluster.leader);
-  if (lost.length > 0) {
+  const missing = cluster.members.filter((member) => !member.healthy && cluster.leader);
+  if (missing.length > 0) {
     found.push({
       level: cluster.failure_tolerance > 0 ? "warning" : "critical",
-      title: `${counted(lost.length, "replica does", "replicas do")} not respond: ${names(lost.map((member) => member.name))}`,
+      title: `${counted(missing.length, "replica does", "replicas do")} not respond: ${names(missing.map((member) => member.name))}`,
       advice: tolerance(cluster.failure_tolerance),
       link: "#replicas",
     });
@@ -145,19 +152,16 @@ export function isNearlyFull({ stats, removed, storage_capacity }) {
  * @returns {Problem[]}
  */
 function ofServer() {
-  const listed = state.repair?.problems;
-  const failure = state.failures.get("repair");
-  /** @type {Problem[]} */
-  const found = (listed ?? []).map(({ kind, severity, summary, advice }) => ({
-    level: severity === "critical" || severity === "notice" ? severity : "warning",
-    title: escaped(summary),
-    advice: escaped(advice),
-    link: SECTIONS[kind] ?? "#repair",
-  }));
-  if (!listed || failure) {
-    found.push({ level: "warning", title: "The health of the files is not known yet", advice: failure ?? "" });
-  }
-  return found;
+  return (state.repair?.problems ?? []).map(({ kind, severity, count, summary, advice }) => {
+    const health = PROBLEM_HEALTH[kind];
+    return {
+      level: severity === "critical" || severity === "notice" ? severity : "warning",
+      state: kind === "nodes_dead" ? "inactive" : health,
+      title: health ? `${counted(count, "chunk is", "chunks are")} ${health}` : escaped(summary),
+      advice: escaped(advice),
+      link: health ? `#/files/${health}` : SECTIONS[kind],
+    };
+  });
 }
 
 /**

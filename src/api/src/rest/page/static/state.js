@@ -8,6 +8,9 @@
 /** Number of storage nodes that are listed at first. */
 export const MIN_ROWS = 20;
 
+/** Age in milliseconds above which a response is old. */
+export const OLD = 45_000;
+
 export const state = {
   version: "",
   /** @type {Cluster | undefined} */
@@ -20,12 +23,16 @@ export const state = {
   isPartial: false,
   /** @type {import("./types.d.ts").RepairRecord | undefined} */
   repair: undefined,
+  /** Arrival of `repair`, on the clock of this browser; 0 if the leader has changed since. */
+  repairAt: 0,
   /** @type {import("./types.d.ts").DeletionRecord | undefined} */
   deletions: undefined,
   /** @type {Map<string, import("./types.d.ts").DrainRecord>} */
   drains: new Map(),
   /** Parts that could not be read, with the reason. @type {Map<string, string>} */
   failures: new Map(),
+  /** Parts that the credentials do not allow, because they are limited to prefixes. @type {Set<string>} */
+  refused: new Set(),
   /** Time of the last successful response, on the clock of this browser. */
   heardAt: 0,
   /** Difference between the clock of the server and that of this browser, in milliseconds. */

@@ -1,24 +1,33 @@
 // The panel with the details of a node, file, chunk or task, or the results of a search.
 
 import { activate, cancelDrain, decommission, drain, maintenance } from "../actions.js";
-import { close, details } from "../details.js";
+import { close, details, readMore } from "../details.js";
 import { count, counted, duration, escaped, moment, size } from "../format.js";
+import { HEALTH } from "../health.js";
 import { html, nothing } from "../lit-html-3.3.3/lit-html.js";
-import { sentence } from "./events.js";
+import { state } from "../state.js";
+import { eventRow } from "./events.js";
 import { nodeState } from "./nodes.js";
-import { actionButton, badge, detailsLink, facts, readOnlyNote } from "./parts.js";
+import { actionButton, badge, detailsLink, facts, readOnlyNote, withCode } from "./parts.js";
 import { drainProgress } from "./repair.js";
 
 /** Maximum number of chunks of a file that are listed. */
 const MAX_CHUNKS = 200;
 
 /** @type {Record<string, string>} */
-const TITLES = { node: "Storage node", file: "File", chunk: "Chunk", task: "Task", search: "Search" };
+const TITLES = {
+  node: "Storage node",
+  file: "File",
+  chunk: "Chunk",
+  files: "Files by health",
+  task: "Task",
+  search: "Search",
+};
 
 export function panel() {
-  const { subject, why, file, matches, error } = details;
+  const { subject, why, file, files, matches, error } = details;
   if (!subject) return html``;
-  const isLoading = !why && !file && !matches && !error;
+  const isLoading = !why && !file && !files && !matches && !error;
   return html`<article>
     <header>
       <p>${TITLES[subject.kind] ?? subject.kind}</p>
@@ -28,8 +37,9 @@ export function panel() {
     <div role="status">${isLoading ? html`<p class="empty">Loading…</p>` : nothing}</div>
     ${error ? html`<p class="error" role="alert">${error}</p>` : nothing}
     ${matches ? results(matches) : nothing}
-    ${file ? fileDetails(file) : nothing}
-    ${why ? explanation(why) : nothing}
+    ${files ? fileList(subject.id, files) : nothing}
+    ${why ? html`<p class="summary">${withCode(escaped(why.summary))}</p>` : nothing}
+    ${file ? fileDetails(file) : why ? explanation(why) : nothing}
   </article>`;
 }
 
@@ -42,6 +52,27 @@ function results(matches) {
     ({ kind, id, note }) => html`<li><span class="tag">${kind}</span>
     ${detailsLink(kind, id)} <small>${escaped(note)}</small></li>`,
   )}</ul>`;
+}
+
+/** @param {string} health @param {import("../details.js").FileList} list */
+function fileList(health, { found, checked, next }) {
+  return html`
+    ${health in HEALTH ? html`<p class="summary">${badge(health)}: ${HEALTH[health]}</p>` : nothing}
+    ${state.cluster?.leader ? nothing : html`<p class="error">There is no leader, so this list may be old.</p>`}
+    <p role="status">Found ${count(found.length)} in ${counted(checked, "file")}${next ? " so far; more are not checked yet" : ""}.</p>
+    ${
+      found.length > 0
+        ? html`<table class="files">
+      <thead><tr><th>File</th><th>Health</th><th class="number">Affected chunks</th></tr></thead>
+      <tbody>${found.map(
+        (file) => html`<tr><th scope="row">${detailsLink("file", file.file_id)}</th><td>${badge(file.health)}</td>
+        <td class="number">${count(file.affected_chunks)} of ${count(file.chunks)}</td></tr>`,
+      )}</tbody>
+    </table>`
+        : nothing
+    }
+    ${next ? html`<button type="button" ?disabled=${details.isChecking} @click=${readMore}>Check more files</button>` : nothing}
+    <p class="note">This list is not updated. <code>coordinator fsck</code> checks all files.</p>`;
 }
 
 /** @param {import("../types.d.ts").FileRecord} file */
@@ -69,17 +100,13 @@ function fileDetails(file) {
 /** @param {import("../types.d.ts").WhyAnswer} why */
 function explanation(why) {
   return html`
-    <p class="summary">${escaped(why.summary)}</p>
     ${why.obstacles.length > 1 ? html`<ul>${why.obstacles.map((obstacle) => html`<li>${escaped(obstacle)}</li>`)}</ul>` : nothing}
     ${why.node && why.kind === "node" ? nodeDetails(why.id, why.node) : nothing}
     ${why.chunk ? chunkDetails(why.chunk) : nothing}
     ${why.tasks.length > 0 ? tasks(why.tasks) : nothing}
     <h3>Recent changes</h3>
     ${why.events.length === 0 ? html`<p class="empty">None after index ${count(why.events_after)}.</p>` : nothing}
-    <ol class="events" reversed>${[...why.events].reverse().map(
-      (change) => html`<li>
-      <time datetime=${change.at} title=${change.at}>${change.at.slice(11, 19)}</time><span>${sentence(change)}</span></li>`,
-    )}</ol>`;
+    <ol class="events" reversed>${[...why.events].reverse().map(eventRow)}</ol>`;
 }
 
 /** @param {string} id @param {NonNullable<import("../types.d.ts").WhyAnswer["node"]>} state */

@@ -1,7 +1,7 @@
 // Changes as they happen.
 
 import { escaped, size } from "../format.js";
-import { html, nothing } from "../lit-html-3.3.3/lit-html.js";
+import { html } from "../lit-html-3.3.3/lit-html.js";
 import { state, update } from "../state.js";
 import { badge, detailsLink } from "./parts.js";
 
@@ -19,18 +19,30 @@ export function events() {
       <span class="state">${eventsState === "live" ? badge("good", "live") : badge("warning", eventsState)}</span>
       <button type="button" @click=${() => update({ isPaused: !isPaused })}>${isPaused ? "Continue" : "Pause"}</button>
     </div>
-    ${frozen.length === 0 ? html`<p class="empty">Nothing has changed recently.</p>` : nothing}
-    <ol class="events" tabindex="0" aria-label="Events, newest first">
-      ${frozen.map(
-        ({ change }) => html`<li><time datetime=${change.at} title=${change.at}>${change.at.slice(11, 19)}</time>
-        <span>${sentence(change)}</span></li>`,
-      )}
-    </ol>
+    ${list("Nodes and replicas", false)}
+    ${list("Files", true)}
   </section>`;
 }
 
+/** @param {string} title @param {boolean} isOfFiles */
+function list(title, isOfFiles) {
+  const changes = frozen.map(({ change }) => change).filter(({ kind }) => (kind === "file") === isOfFiles);
+  return html`<h3>${title}</h3>
+    ${
+      changes.length === 0
+        ? html`<p class="empty">No recent changes.</p>`
+        : html`<ol class="events" tabindex="0" aria-label="${title}, newest first">${changes.map(eventRow)}</ol>`
+    }`;
+}
+
 /** @param {Change} change */
-export function sentence(change) {
+export function eventRow(change) {
+  return html`<li><time datetime=${change.at} title=${change.at}>${change.at.slice(11, 19)}</time>
+    <span>${sentence(change)}</span></li>`;
+}
+
+/** @param {Change} change */
+function sentence(change) {
   const { kind, node_id, file_id, chunk_id, task_id } = change;
   const what = change.change.replaceAll("_", " ");
   if (kind === "node" && node_id) {

@@ -18,7 +18,7 @@ const STATUSES = [
   ["", "All states"],
   ["attention", "Need attention"],
   ["active", "Active"],
-  ["inactive", "Silent"],
+  ["inactive", "Inactive"],
   ["draining", "Draining"],
   ["maintenance", "Maintenance"],
   ["unregistered", "Unregistered"],
@@ -36,9 +36,12 @@ export function nodes() {
   const { failures, stats, isPartial } = state;
   const all = state.nodes;
   const { byId: found, byRank } = selection();
+  /** @param {string} status */
+  const number = (status) => count(all?.filter((node) => hasStatus(node, status)).length);
   return html`<section id="nodes" aria-labelledby="nodes-title">
     <div class="title">
       <h2 id="nodes-title">Storage nodes</h2>
+      ${all?.length && !isPartial ? html`<span class="note">${number("active")} of ${number("")} active</span>` : nothing}
       ${all && all.length > 0 ? filters() : nothing}
     </div>
     ${failure(failures.get("nodes"))}
@@ -141,7 +144,7 @@ function zoneViews(found) {
     ${
       isMapped
         ? html`<p class="note legend"><output id="map-hint">Each cell is a node, filled as far as its storage is used.</output>
-      <span>✕ silent</span> <span>↗ draining</span> <span>‖ maintenance</span></p>`
+      <span>✕ inactive</span> <span>↗ draining</span> <span>‖ maintenance</span></p>`
         : nothing
     }`;
 }
@@ -150,12 +153,12 @@ function zoneViews(found) {
 function zoneView(zone, members, isMapped) {
   const used = members.reduce((sum, node) => sum + (node.stats?.storage_used ?? 0), 0);
   const capacity = members.reduce((sum, node) => sum + node.storage_capacity, 0);
-  const silent = members.filter((node) => node.status === "inactive").length;
+  const inactive = members.filter((node) => node.status === "inactive").length;
   const share = percent(used, capacity);
   const name = zone || "No zone";
   return html`<div class="zone">
     <h3>${escaped(name)}</h3>
-    <p>${counted(members.length, "node")}${silent > 0 ? html`, ${badge("inactive", `${count(silent)} silent`)}` : nothing}</p>
+    <p>${counted(members.length, "node")}${inactive > 0 ? html`, ${badge("inactive", `${count(inactive)} inactive`)}` : nothing}</p>
     ${bar(share)}
     <p class="number">${share.toFixed(0)} % of ${size(capacity)}</p>
     ${
@@ -194,7 +197,7 @@ function row(node) {
     <th scope="row">${detailsLink("node", node_id)}</th>
     <td>${nodeState(node)}</td>
     <td class="wide">${escaped([zoneOf(node), rackOf(node)].filter(Boolean).join(" / ")) || EMPTY}</td>
-    <td class="usage">${bar(share, isNearlyFull(node) ? "critical" : "")}<span class="number">${share.toFixed(0)} %</span></td>
+    <td class="usage">${bar(share, isNearlyFull(node) ? "warning" : "")}<span class="number">${share.toFixed(0)} %</span></td>
     <td class="number wide">${count(stats?.chunks_stored)}</td>
   </tr>`;
 }
@@ -204,9 +207,10 @@ export function nodeState(node) {
   if (node.removed) return badge("unregistered");
   if (node.status === "inactive") {
     const heard = instant(node.last_heartbeat);
-    return badge("inactive", heard ? `silent for ${duration((serverNow() - heard) / 1000, 1)}` : "silent");
+    const age = heard && `last heartbeat ${duration((serverNow() - heard) / 1000, 1)} ago`;
+    return html`<span title=${age || nothing}>${badge("inactive")}</span>`;
   }
-  if (node.drained) return badge("draining", "drained");
+  if (node.drained) return badge("good", "drained");
   if (node.held_until) return badge("warning", "unstable");
   return badge(node.status);
 }

@@ -1,28 +1,26 @@
-// The page: header, problems, key figures and sections.
+// The page: header, summary, problems and sections.
 
 import { token } from "../api.js";
-import { ago, count, counted, percent, size } from "../format.js";
+import { ago, counted } from "../format.js";
 import { html, nothing } from "../lit-html-3.3.3/lit-html.js";
 import { problems } from "../problems.js";
-import { state, update } from "../state.js";
+import { OLD, state, update } from "../state.js";
 import { events } from "./events.js";
 import { nodes } from "./nodes.js";
-import { badge, bar, readOnlyNote } from "./parts.js";
+import { badge, readOnlyNote, withCode } from "./parts.js";
 import { deletions, drains, repair } from "./repair.js";
 import { replicas } from "./replicas.js";
 import { signOut } from "./sign_in.js";
-
-/** Age of the data in milliseconds above which the page says that it is old. */
-const OLD = 45_000;
+import { summary } from "./summary.js";
 
 export function page() {
   return html`${header()}
     <main id="content" tabindex="-1">
+      ${state.cluster && !state.denied ? summary() : nothing}
       ${verdict()}
-      ${figures()}
       <div class="columns">
-        <div class="main">${nodes()}</div>
-        <div class="side">${replicas()}${drains()}${deletions()}${repair()}${events()}</div>
+        <div class="main">${nodes()}${events()}</div>
+        <div class="side">${replicas()}${drains()}${deletions()}${repair()}</div>
       </div>
     </main>
     <footer><a href="docs/">REST API</a><span>ZephyrFS Coordinator ${state.version}</span></footer>`;
@@ -46,7 +44,7 @@ function header() {
   </header>`;
 }
 
-/** One sentence on the state of the cluster, and what needs attention. */
+/** The problems, or why they are not known. */
 function verdict() {
   const { cluster, failures, heardAt, denied } = state;
   if (denied) {
@@ -55,46 +53,23 @@ function verdict() {
   }
   if (failures.has("cluster") || (heardAt && Date.now() - heardAt > OLD)) {
     const age = heardAt ? `This is its state ${ago(heardAt / 1000, Date.now())}; it may have changed.` : "";
-    return html`<section class="verdict critical" role="status">
+    return html`<section class="verdict card" role="status">
       <h2>${badge("critical", "This replica does not respond")}</h2>
       <p>${failures.get("cluster")}. ${age} The page tries again by itself. Other replicas show the same page.</p>
     </section>`;
   }
   if (!cluster) return html`<section class="verdict"><h2 class="empty">Connecting…</h2></section>`;
   const found = problems();
+  const note = cluster.leader ? readOnlyNote() : nothing;
+  if (found.length === 0) return note;
   const urgent = found.filter(({ level }) => level !== "notice").length;
-  const worst = found[0]?.level ?? "good";
-  const quiet = state.repair?.problems?.length ? "Nothing needs attention yet" : "The cluster is healthy";
-  const title = urgent > 0 ? `${counted(urgent, "problem needs", "problems need")} attention` : quiet;
-  return html`<section class="verdict ${urgent > 0 ? worst : "good"}" aria-label="State of the cluster">
-    <h2 role="status">${badge(urgent > 0 ? worst : "good", title)}</h2>
-    ${
-      found.length > 0
-        ? html`<ul>${found.map(
-            (problem) => html`<li>
-      ${badge(problem.level, problem.title)} <span class="advice">${problem.advice}
+  return html`<section class="verdict card" aria-label="Problems">
+    <h2 role="status">${urgent > 0 ? `${counted(urgent, "problem needs", "problems need")} attention` : "Notices"}</h2>
+    <ul>${found.map(
+      (problem) => html`<li>
+      ${badge(problem.state ?? problem.level, problem.title)} <span class="advice">${withCode(problem.advice)}
       ${problem.link ? html`<a href=${problem.link} aria-label="Show: ${problem.title}">Show</a>` : nothing}</span></li>`,
-          )}</ul>`
-        : nothing
-    }
-    ${cluster.leader ? readOnlyNote() : nothing}
+    )}</ul>
+    ${note}
   </section>`;
-}
-
-function figures() {
-  const { stats, cluster, denied } = state;
-  if (!stats || denied) return nothing;
-  const share = percent(stats.total_storage_used, stats.total_storage_capacity);
-  return html`<dl class="figures">
-    <div><dt>Active storage nodes</dt><dd>${count(stats.active_nodes)} <small>of ${count(stats.total_nodes - stats.removed_nodes)}</small></dd></div>
-    <div><dt>Storage used</dt><dd>${size(stats.total_storage_used)} <small>of ${size(stats.total_storage_capacity)}</small></dd>${bar(share)}</div>
-    <div><dt>Files</dt><dd>${count(stats.total_files)}</dd></div>
-    <div><dt>Chunks</dt><dd>${count(stats.total_chunks)}</dd></div>
-    ${
-      cluster?.engine === "raft"
-        ? html`<div><dt>Replicas that may fail</dt><dd>${cluster.leader ? cluster.failure_tolerance : 0}
-      <small>of ${cluster.members.length}</small></dd></div>`
-        : nothing
-    }
-  </dl>`;
 }

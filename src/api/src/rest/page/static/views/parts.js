@@ -5,11 +5,16 @@ import { html, nothing, svg } from "../lit-html-3.3.3/lit-html.js";
 import { readOnlyReason } from "../state.js";
 import { ask } from "./confirmation.js";
 
-/** Symbol of each state, so that no information depends on colour. @type {Record<string, [string, string]>} */
+/** Symbol and colour of each state. No information depends on colour alone. @type {Record<string, [string, string]>} */
 const STATES = {
+  healthy: ["●", "good"],
+  degraded: ["▲", "warning"],
+  unconfirmed: ["◆", "notice"],
+  unavailable: ["■", "critical"],
+  lost: ["✕", "critical"],
   active: ["●", "good"],
-  inactive: ["✕", "critical"],
-  draining: ["↗", "warning"],
+  inactive: ["✕", "warning"],
+  draining: ["↗", "notice"],
   maintenance: ["‖", "notice"],
   unregistered: ["○", "muted"],
   critical: ["✕", "critical"],
@@ -26,6 +31,14 @@ const STATES = {
 export function badge(state, text = state) {
   const [symbol, tone] = STATES[state] ?? ["○", "muted"];
   return html`<span class="badge ${tone}"><span aria-hidden="true">${symbol}</span>&nbsp;${escaped(text)}</span>`;
+}
+
+/**
+ * Shows the parts between backticks as code.
+ * @param {string} text
+ */
+export function withCode(text) {
+  return text.split("`").map((part, index) => (index % 2 ? html`<code>${part}</code>` : part));
 }
 
 /**

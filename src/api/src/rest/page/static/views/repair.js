@@ -2,6 +2,7 @@
 
 import { approveDeletions, keepChunks, releaseRepair } from "../actions.js";
 import { count, counted, duration, escaped, moment, percent, size } from "../format.js";
+import { affectedFiles, unknownReason } from "../health.js";
 import { html, nothing } from "../lit-html-3.3.3/lit-html.js";
 import { names } from "../problems.js";
 import { state } from "../state.js";
@@ -20,12 +21,13 @@ const CLASSES = {
 };
 
 export function repair() {
-  const { repair: status, failures } = state;
+  const { repair: status, failures, refused } = state;
+  if (refused.has("repair")) return nothing;
   return html`<section id="repair" aria-labelledby="repair-title">
     <h2 id="repair-title">Repair</h2>
     ${failure(failures.get("repair"))}
     ${status?.brake ? stopped(status.brake) : nothing}
-    ${status?.paused ? html`<p>${badge("warning", "Paused")} by an operator.</p>` : nothing}
+    ${status?.paused ? html`<p>${badge("warning", "paused")} by an operator.</p>` : nothing}
     ${status?.throttle_bytes_per_second ? html`<p>Throttled to ${size(status.throttle_bytes_per_second)}/s.</p>` : nothing}
     ${status?.report ? report(status.report) : nothing}
     ${status && !status.report ? html`<p class="empty">No statistics were received from the leader.</p>` : nothing}
@@ -35,9 +37,9 @@ export function repair() {
 /** @param {NonNullable<import("../types.d.ts").RepairRecord["brake"]>} brake */
 function stopped(brake) {
   return html`<div class="callout">
-    <p>${badge("critical", "Stopped")} since ${moment(brake.since)}: ${brake.silent.length} of the ${brake.of} nodes that were
-      active fell silent together: ${names(brake.silent)}.</p>
-    ${brake.domains.length > 0 ? html`<p>Lost domains: ${names(brake.domains)}</p>` : nothing}
+    <p>${badge("critical", "stopped")} since ${moment(brake.since)}: ${brake.silent.length} of the ${brake.of} nodes that were
+      active failed together: ${names(brake.silent)}.</p>
+    ${brake.domains.length > 0 ? html`<p>Failed domains: ${names(brake.domains)}</p>` : nothing}
     <p>Repair resumes when they return.</p>
     ${actionButton("Release repair", releaseRepair())}
   </div>`;
@@ -48,17 +50,18 @@ function report({ last_pass: pass, running_pass: running, rebalancing }) {
   if (!pass)
     return html`<p class="empty">The first pass over all chunks has not finished yet${running ? `: ${counted(running.chunks, "chunk")} so far` : ""}.</p>`;
   const work = Object.entries(pass.waiting).filter(([, { chunks }]) => chunks > 0);
+  const idle = unknownReason() || affectedFiles().size > 0 ? nothing : html`<p>No work is waiting.</p>`;
   /** @type {[number, string][]} */
   const obstacles = [
-    [pass.awaiting_nodes, "wait for a silent node to return"],
+    [pass.awaiting_nodes, "wait for a node or disk to return"],
     [pass.without_source, "have no available copy to read from"],
-    [pass.unconfirmed, "are not uploaded yet"],
+    [pass.unconfirmed, "are unconfirmed"],
   ];
   return html`
     ${byCopies(pass)}
     ${
       work.length === 0
-        ? html`<p>${badge("good", "No work is waiting")}</p>`
+        ? idle
         : html`<table>
       <thead><tr><th>Waiting</th><th class="number">Chunks</th><th class="number">Size</th><th class="number">Oldest</th></tr></thead>
       <tbody>${work.map(
@@ -76,7 +79,7 @@ function report({ last_pass: pass, running_pass: running, rebalancing }) {
 
 /** @param {import("../types.d.ts").PassRecord} pass */
 function byCopies({ by_copies: byNumber, chunks, unconfirmed }) {
-  // Chunks that are not uploaded yet have no copies either.
+  // Unconfirmed chunks have no copies either.
   const uploaded = { ...byNumber, 0: (byNumber[0] ?? 0) - unconfirmed };
   const rows = Object.entries(uploaded)
     .filter(([, number]) => number > 0)
@@ -84,7 +87,7 @@ function byCopies({ by_copies: byNumber, chunks, unconfirmed }) {
   return html`<dl class="copies">${rows.map(([copies, number]) => {
     const share = percent(number, chunks);
     return html`<div><dt>${copies === "10" ? "10 or more copies" : counted(Number(copies), "copy", "copies")}</dt>
-      <dd>${bar(share, Number(copies) < 2 ? "critical" : "")}<span class="number">${count(number)}</span></dd></div>`;
+      <dd>${bar(share, copies === "0" ? "critical" : "muted")}<span class="number">${count(number)}</span></dd></div>`;
   })}</dl>`;
 }
 
@@ -101,7 +104,7 @@ export function drains() {
 /** @param {import("../types.d.ts").DrainRecord} drain */
 export function drainProgress(drain) {
   if (drain.drained) {
-    return html`<p>${badge("good", "Drained")} since ${moment(drain.drained_at)}; it can be switched off.</p>`;
+    return html`<p>${badge("good", "drained")} since ${moment(drain.drained_at)}; it can be switched off.</p>`;
   }
   if (drain.obstacle) {
     return html`<p>${badge("warning", "Cannot finish")} ${escaped(drain.obstacle)}. Keep the node running.</p>`;

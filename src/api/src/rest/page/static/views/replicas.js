@@ -57,8 +57,9 @@ function content(cluster) {
 function row(member, cluster) {
   const isLeader = member.name === cluster.leader;
   const hasActions = cluster.engine === "raft" && !isLeader;
+  const level = cluster.failure_tolerance > 0 ? "warning" : "critical";
   // Only the leader knows.
-  const health = !cluster.leader ? ["muted", "unknown"] : member.healthy ? ["good", "responds"] : ["critical", "lost"];
+  const health = !cluster.leader ? ["unknown"] : member.healthy ? ["good", "responds"] : [level, "does not respond"];
   return html`<tr>
     <th scope="row"><span class="id" title=${escaped(member.address)}>${escaped(member.name)}</span>
       ${isLeader ? html`<strong class="tag">leader</strong>` : member.role === "voter" ? nothing : html`<span class="tag">${member.role}</span>`}</th>
