@@ -136,13 +136,11 @@ impl Browser {
     pub(super) async fn click(&self, path: &str) {
         until_ok(&format!("{path} can be clicked"), async || {
             let element = self.find(path).await?;
-            // Clicks on disabled elements have no effect and no error.
-            let is_disabled = self
-                .command(
-                    "/execute/sync",
-                    &json!({"script": "return arguments[0].disabled === true", "args": [{ELEMENT: element}]}),
-                )
-                .await?;
+            // The sticky header may cover the element. Clicks on disabled elements have no effect and no error.
+            let script = "arguments[0].scrollIntoView({block: 'center', behavior: 'instant'}); \
+                          return arguments[0].disabled === true";
+            let body = json!({"script": script, "args": [{ELEMENT: element}]});
+            let is_disabled = self.command("/execute/sync", &body).await?;
             if is_disabled == json!(true) {
                 return Err("it is disabled".to_owned());
             }
