@@ -12,8 +12,8 @@ name: zephyrfs-coordinator-postgres
 
 x-coordinator: &coordinator
   image: zephyrfs/coordinator:0.14.0
-  build:
-    context: ..
+  # coordinator-1 builds the image for all services.
+  pull_policy: never
   # On SIGTERM an instance releases its lease and finishes requests. That takes less time than this.
   stop_grace_period: 30s
   restart: unless-stopped
@@ -21,9 +21,9 @@ x-coordinator: &coordinator
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
-  # Stays empty. The image declares a volume at this path, so without a tmpfs each container would leave a volume
-  # behind.
-  tmpfs: [/data]
+  # The image declares a volume at this path, so without a tmpfs each container would leave a volume behind. It is read-only,
+  # because backups in it would use up the memory limit. For backups, set BACKUP_LOCATION to a bucket or another mount.
+  tmpfs: ["/data:ro"]
   secrets: [database-password]
   # An instance also waits for the database by itself, but logs warnings meanwhile.
   depends_on:
@@ -69,6 +69,8 @@ services:
 
   coordinator-1:
     <<: *coordinator
+    build:
+      context: ..
     environment:
       <<: *settings
       REPLICA_NAME: coordinator-1

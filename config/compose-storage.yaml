@@ -12,8 +12,8 @@ name: zephyrfs-coordinator
 
 x-store: &store
   image: zephyrfs/coordinator:0.14.0
-  build:
-    context: ..
+  # coordinator-1 builds the image for all services.
+  pull_policy: never
   entrypoint: [store]
   stop_grace_period: 30s
   restart: unless-stopped
@@ -80,6 +80,7 @@ services:
 
   client:
     image: zephyrfs/coordinator:0.14.0
+    pull_policy: never
     profiles: [client]
     entrypoint: [coordinator]
     environment:

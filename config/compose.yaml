@@ -11,8 +11,8 @@ name: zephyrfs-coordinator
 
 x-coordinator: &coordinator
   image: zephyrfs/coordinator:0.14.0
-  build:
-    context: ..
+  # coordinator-1 builds the image for all services.
+  pull_policy: never
   # On SIGTERM a replica transfers leadership, finishes requests and writes its state. That takes less time than this.
   stop_grace_period: 30s
   restart: unless-stopped
@@ -36,6 +36,8 @@ x-settings: &settings
 services:
   coordinator-1:
     <<: *coordinator
+    build:
+      context: ..
     environment:
       <<: *settings
       REPLICA_NAME: coordinator-1

@@ -37,7 +37,17 @@ def check(root: Path, file: str, facts: Facts) -> Iterator[str]:
             # Commands that users run end by themselves.
             if setting not in service and "profiles" not in service:
                 yield f"{name}: has no {setting}"
+    yield from build_problems(content["services"], facts)
     yield from FILES[file](root / file, content, coordinators, facts)
+
+
+def build_problems(services: Services, facts: Facts) -> Iterator[str]:
+    builders = [name for name, service in services.items() if "build" in service]
+    if len(builders) != 1:
+        yield f"{len(builders)} services build the image, expected one: parallel builds of one tag can fail"
+    for name, service in services.items():
+        if service["image"] == facts.image and service.get("pull_policy") != "never":
+            yield f"{name}: tries to pull the image that is built here"
 
 
 def extended(file: Path, service: dict[str, Any]) -> dict[str, Any]:
@@ -135,8 +145,8 @@ def check_postgres(file: Path, content: dict[str, Any], instances: Services, fac
             if variable.startswith(("CLUSTER_", "PEER_")):
                 yield f"{name}: {variable} is only for Raft replicas"
         volumes = [mount for mount in service.get("volumes", []) if not is_certificates(mount)]
-        if volumes or facts.data_path not in service.get("tmpfs", []):
-            yield f"{name}: {facts.data_path} is not a tmpfs, so the container has a volume that it does not need"
+        if volumes or f"{facts.data_path}:ro" not in service.get("tmpfs", []):
+            yield f"{name}: {facts.data_path} is not a read-only tmpfs, so it leaves a volume or fills with backups"
         if service.get("depends_on", {}).get(database, {}).get("condition") != "service_healthy":
             yield f"{name}: does not wait until {database} is healthy"
     for name, service in content["services"].items():
