@@ -8,12 +8,26 @@ image:
   tag: null
   pullPolicy: null
   pullSecrets: []
-# Content of config.yaml, see docs/configuration.md.
+# Content of config.yaml, see docs/configuration.md. The chart sets the data path, the cluster and TLS in environment variables,
+# which take precedence. Keep the default ports.
 config: {}
 # Environment variables of the coordinators. They replace those of the chart with the same name.
 env: []
+# Secrets and ConfigMaps with more variables, such as `[{secretRef: {name: backup-credentials}}]`.
+envFrom: []
+serviceAccount:
+  # An existing account for the coordinators. Default: the chart creates one.
+  name: null
+  # Annotations of the chart's account, for example for a role that may write backups.
+  annotations: {}
+# Labels of all objects and pods, and of the coordinators' pods only. They cannot replace the chart's labels.
+labels: {}
+podLabels: {}
+nodeSelector: {}
+tolerations: []
 resources: null
 storage:
+  # To change it later, read "Larger volumes" in k8s/README.md.
   size: null
   className: null
 # Run each replica on its own machine. Turn it off for tests on one machine.
@@ -23,7 +37,7 @@ separateMachines: true
 tls:
   enabled: false
   secretName: coordinator-tls
-  # Let cert-manager create and renew the certificate.
+  # Let cert-manager create and renew the certificates, also those of storage nodes and Prometheus.
   certManager: false
   # Set it to false unless clients or storage nodes older than 0.13 are in use; see docs/security.md.
   legacyNodeAccess: true
@@ -36,12 +50,24 @@ postgres:
 # Metrics and alerts for the Prometheus operator, and a dashboard for Grafana.
 monitoring:
   enabled: false
+  # Labels by which your Prometheus selects monitors and rules, such as `{release: prometheus}`.
+  labels: {}
+  # Namespace of Prometheus, from which it may reach the storage nodes. Default: monitoring.
+  namespace: null
+  # With TLS: Secret with a certificate of the role `viewer`. Default: coordinator-monitoring-tls.
+  secretName: null
 
-# Storage nodes in the same namespace. With TLS, install them separately, because each needs its own certificate.
+# Storage nodes in the same namespace.
 storageNodes:
   enabled: false
   replicas: null
+  # With TLS: Secret with the certificates of all nodes. Default: store-tls.
+  secretName: null
   env: []
+  envFrom: []
+  podLabels: {}
+  nodeSelector: {}
+  tolerations: []
   resources: null
   storage:
     size: null

@@ -17,19 +17,28 @@ CHART = "k8s/chart"
 NAMESPACE = "zephyrfs"
 TLS = {"tls": {"enabled": True, "legacyNodeAccess": False}}
 POSTGRES = {"postgres": {"enabled": True}}
+STORES = {"storageNodes": {"enabled": True}}
+MONITORING = {"monitoring": {"enabled": True}}
 # Folder in k8s/ -> the values for the same deployment.
 EQUIVALENTS: dict[str, dict[str, Any]] = {
     "base": {},
     "overlays/cert-manager": {"tls": {"enabled": True, "certManager": True, "legacyNodeAccess": False}},
     "overlays/five-replicas": {"replicas": 5},
-    "overlays/monitoring": {"monitoring": {"enabled": True}},
+    "overlays/monitoring": MONITORING,
     "overlays/one-node": {"separateMachines": False},
     "overlays/postgres": POSTGRES,
     "overlays/postgres-secure": POSTGRES | TLS,
     "overlays/secure": TLS,
     "overlays/single": {"replicas": 1},
-    # Rendered together with the base.
-    "storage": {"storageNodes": {"enabled": True}},
+    "overlays/storage-monitoring": STORES | MONITORING,
+    "overlays/storage-secure": STORES | TLS,
+    "storage": STORES,
+}
+# Folder with storage nodes -> the folder with their coordinators.
+COORDINATORS = {
+    "overlays/storage-monitoring": "overlays/monitoring",
+    "overlays/storage-secure": "overlays/secure",
+    "storage": "base",
 }
 # Values that differ from all defaults. The rendered objects must contain each of them.
 RESOURCES = {"requests": {"cpu": "3141m", "memory": "3142Mi"}}
@@ -38,12 +47,23 @@ CHANGED: dict[str, Any] = {
     "image": {"repository": "registry/image", "tag": "tag", "pullPolicy": "Always", "pullSecrets": [{"name": "pull"}]},
     "config": {"log": {"level": "warn"}},
     "env": [{"name": "LOG_FORMAT", "value": "text"}, {"name": "CLUSTER_PEERS", "value": "other:8092"}],
+    "envFrom": [{"secretRef": {"name": "more-variables"}}],
+    "serviceAccount": {"annotations": {"role": "backup-writer"}},
+    "labels": {"team": "team-a"},
+    "podLabels": {"tier": "tier-a"},
+    "nodeSelector": {"disk": "disk-a"},
+    "tolerations": [{"key": "taint-a"}],
+    "monitoring": {"enabled": True, "labels": {"release": "release-a"}, "namespace": "namespace-a"},
     "resources": RESOURCES,
     "storage": {"size": "31Gi", "className": "fast"},
     "storageNodes": {
         "enabled": True,
         "replicas": 9,
         "env": [{"name": "STORE_ZONE", "value": "zone-a"}],
+        "envFrom": [{"configMapRef": {"name": "store-variables"}}],
+        "podLabels": {"tier": "tier-b"},
+        "nodeSelector": {"disk": "disk-b"},
+        "tolerations": [{"key": "taint-b"}],
         "resources": {"requests": {"cpu": "2718m"}},
         "storage": {"size": "27Ti", "className": "large"},
     },
@@ -51,6 +71,9 @@ CHANGED: dict[str, Any] = {
 CHANGED_SECRETS = {
     "postgres": {"enabled": True, "secretName": "other-database"},
     "tls": {"enabled": True, "certManager": True, "secretName": "other-tls"},
+    "serviceAccount": {"name": "other-account"},
+    "monitoring": {"enabled": True, "secretName": "other-viewer"},
+    "storageNodes": {"enabled": True, "secretName": "other-nodes"},
 }
 
 
@@ -81,7 +104,7 @@ def differences(root: Path, folder: str, values: dict[str, Any]) -> Iterator[str
     """Yields the objects of the chart that differ from those of a kustomization."""
     objects, error = rendered(root, values)
     expected: list[dict[str, Any]] = []
-    for name in ["base", folder] if folder == "storage" else [folder]:
+    for name in [COORDINATORS[folder], folder] if folder in COORDINATORS else [folder]:
         documents, wrong = render(root / "k8s" / name)
         expected += documents
         error = error or wrong
@@ -94,17 +117,17 @@ def differences(root: Path, folder: str, values: dict[str, Any]) -> Iterator[str
             yield f"{key} differs from k8s/{folder} with the values {json.dumps(values)}"
 
 
-def rendered(root: Path, values: dict[str, Any]) -> tuple[list[dict[str, Any]], str | None]:
+def rendered(root: Path, values: dict[str, Any] | str) -> tuple[list[dict[str, Any]], str | None]:
     """Returns the objects of the chart, or the error."""
     output, error = helm(root, ["template", "release"], values)
     return [document for document in yaml.safe_load_all(output) if document], error
 
 
-def helm(root: Path, command: list[str], values: dict[str, Any]) -> tuple[str, str | None]:
+def helm(root: Path, command: list[str], values: dict[str, Any] | str) -> tuple[str, str | None]:
     """Runs a command of Helm for the chart, and returns its output and the error."""
     result = subprocess.run(
         ["helm", *command, str(root / CHART), "--namespace", NAMESPACE, "--values", "-"],
-        input=json.dumps(values),
+        input=values if isinstance(values, str) else json.dumps(values),
         capture_output=True,
         text=True,
     )

@@ -7,7 +7,9 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
-from manifests.facts import Facts
+from manifests.facts import IMAGE, Facts
+
+PAGE = "docs/containers.md"
 
 
 def check(root: Path, facts: Facts) -> Iterator[str]:
@@ -28,6 +30,15 @@ def check(root: Path, facts: Facts) -> Iterator[str]:
         yield "WORKDIR is not /config, so a config.yaml mounted there is ignored"
     if not re.search(r"^HEALTHCHECK ", text, re.MULTILINE):
         yield "has no HEALTHCHECK"
+
+
+def check_page(root: Path, facts: Facts) -> Iterator[str]:
+    """Yields the problems of the commands in PAGE."""
+    text = (root / PAGE).read_text(encoding="utf-8")
+    for image in sorted(set(re.findall(rf"{IMAGE}:\S+", text)) - {facts.image}):
+        yield f"names {image}, but the version in Cargo.toml requires {facts.image}"
+    if f"chown -R {facts.user} " not in text:
+        yield f"does not give volumes of the previous server to {facts.user}"
 
 
 def lint(root: Path) -> list[str]:

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import sys
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from manifests import alerts, chart, compose, image, kustomization
+from manifests import alerts, chart, chart_values, compose, image, kustomization
 from manifests.facts import Facts
 from manifests.self_test import self_test
 
@@ -30,35 +31,39 @@ def check_compose(root: Path, file: str) -> list[str]:
     return [f"{file}: {problem}" for problem in compose.check(root, file, Facts(root))]
 
 
-def check_chart(root: Path) -> list[str]:
-    return [f"{chart.CHART}: {problem}" for problem in chart.check(root, kustomizations(root), Facts(root))]
+def chart_problems(root: Path) -> Iterator[str]:
+    yield from chart_values.check(root, Facts(root))
+    yield from chart.check(root, kustomizations(root), Facts(root))
 
 
 def check(root: Path) -> tuple[list[str], int]:
     """Returns all problems in the repository at `root`, and the number of kustomizations."""
     folders = kustomizations(root)
     problems = check_image(root) + [f"{alerts.RULES}: {problem}" for problem in alerts.check(root)]
+    problems += [f"{image.PAGE}: {problem}" for problem in image.check_page(root, Facts(root))]
     for file in compose.FILES:
         problems += check_compose(root, file)
     for folder in folders:
         problems += check_kustomization(root, folder)
-    problems += check_chart(root)
+    problems += [f"{chart.CHART}: {problem}" for problem in chart_problems(root)]
     problems += [f"{kustomization.RESTORE}: {problem}" for problem in kustomization.check_restore(root, Facts(root))]
     if not folders:
         problems.append("k8s: no kustomization.yaml found")
     return problems, len(folders)
 
 
-def check_one(root: Path, file: str) -> list[str]:
+def check_one(root: Path, file: str) -> Iterable[str]:
     """Returns the problems of the Dockerfile, compose file, kustomization or chart that `file` belongs to."""
     if file == "Dockerfile":
         return check_image(root)
+    if file == image.PAGE:
+        return list(image.check_page(root, Facts(root)))
     if file in compose.FILES:
         return check_compose(root, file)
     if file == alerts.RULES:
         return list(alerts.check(root))
-    if file.startswith(chart.CHART):
-        return check_chart(root)
+    if file.startswith(chart.CHART) or file == chart_values.README:
+        return chart_problems(root)
     return check_kustomization(root, (root / file).parent)
 
 

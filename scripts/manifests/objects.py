@@ -54,6 +54,13 @@ class Objects:
     def container_ports(self) -> set[int]:
         return {port["containerPort"] for port in self.container["ports"]}
 
+    def tls_ports(self) -> set[str]:
+        """Returns the names of the ports that use TLS."""
+        if self.are_storage_nodes():
+            return {"chunks"} if "COORDINATOR_CERT_FILE" in self.environment() else set()
+        metrics = {"metrics"} if "health.tls=true" in self.container.get("args", []) else set()
+        return metrics | ({"grpc", "http", "peers"} if "TLS_MODE" in self.environment() else set())
+
     def ingress(self) -> list[dict[str, Any]]:
         """Returns the ingress rules of all network policies."""
         return [rule for policy in self.of_kind("NetworkPolicy") for rule in policy["spec"].get("ingress", [])]

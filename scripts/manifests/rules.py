@@ -37,6 +37,18 @@ def services_select_the_pods(objects: Objects, _facts: Facts) -> Iterator[str]:
                 yield f"Service {name}: targetPort {port.get('targetPort')} is not port {port['port']} of the container"
 
 
+def tls_ports_are_declared(objects: Objects, _facts: Facts) -> Iterator[str]:
+    encrypted = objects.tls_ports()
+    for service in objects.of_kind("Service"):
+        for port in service["spec"]["ports"]:
+            if "appProtocol" in port and (port["appProtocol"] == "https") != (port["name"] in encrypted):
+                yield f"Service {service['metadata']['name']}: port {port['name']} does not speak {port['appProtocol']}"
+    for probe in ("livenessProbe", "readinessProbe"):
+        request = objects.container.get(probe, {}).get("httpGet", {})
+        if (request.get("scheme") == "HTTPS") != (request.get("port") in encrypted):
+            yield f"{probe} has the wrong scheme"
+
+
 def policies_select_the_pods(objects: Objects, _facts: Facts) -> Iterator[str]:
     labels = objects.template["metadata"]["labels"]
     selectors = {"PodDisruptionBudget": "selector", "NetworkPolicy": "podSelector"}
@@ -132,6 +144,7 @@ def monitors_select_one_service(objects: Objects, _facts: Facts) -> Iterator[str
 RULES: list[Rule] = [
     variables_are_known,
     services_select_the_pods,
+    tls_ports_are_declared,
     policies_select_the_pods,
     pod_is_restricted,
     containers_are_restricted,

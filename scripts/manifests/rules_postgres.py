@@ -38,6 +38,8 @@ def no_data_is_stored(objects: Objects, facts: Facts) -> Iterator[str]:
     volumes = {volume["name"]: volume for volume in objects.pod.get("volumes", [])}
     if "emptyDir" not in volumes.get(objects.volume_at(facts.data_path), {}):
         yield f"{facts.data_path} is not an emptyDir"
+    if any(not mount.get("readOnly") for mount in objects.container["volumeMounts"]):
+        yield "a volume is writable, so backups can fill it and get the pod evicted"
     claims = [name for name, volume in volumes.items() if "persistentVolumeClaim" in volume]
     if claims or objects.of_kind("PersistentVolumeClaim"):
         yield "there is a PersistentVolumeClaim, but instances store no data"
@@ -90,6 +92,9 @@ def services_match_base(objects: Objects, base: Objects) -> Iterator[str]:
         for rendered in (objects, base)
     )
     expected.pop(peers, None)
+    if "TLS_MODE" in objects.environment():
+        for port in expected["coordinator"]["spec"]["ports"]:
+            port["appProtocol"] = "https"
     for name in sorted(services.keys() | expected.keys()):
         if services.get(name) != expected.get(name):
             yield f"Service {name} differs from the base"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import shutil
 import sys
 import tempfile
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from pathlib import Path
 
 from manifests.facts import OPTIONS, SETTINGS
@@ -13,6 +13,7 @@ from manifests.facts import OPTIONS, SETTINGS
 COPIED = [
     "Cargo.toml",
     "docs/alerts.md",
+    "docs/containers.md",
     "src/api/src/metrics",
     "src/service/src/backups/metrics.rs",
     "src/store/src/metrics.rs",
@@ -93,6 +94,8 @@ COMPOSE_VIOLATIONS = [
         "1: has no healthcheck",
     ),
     ("  stop_grace_period: 30s\n  restart", "  restart", "coordinator-1: has no stop_grace_period"),
+    ("  pull_policy: never\n", "  build: ..\n", "services build the image, expected one"),
+    ("  pull_policy: never\n", "", "coordinator-2: tries to pull"),
     (":8190:8090", ":8290:8090", "coordinator-2: the ports are"),
     (':8191:8091"', ':8191:8091"\n      - "8192:8092"', "coordinator-2: the ports are"),
 ]
@@ -130,12 +133,12 @@ VIOLATIONS = [
     (COMPOSE_POSTGRES, "\n  secrets: [database-password]", "", "coordinator-1: does not get the secret"),
     (COMPOSE_POSTGRES, "\n    secrets: [database-password]", "", "postgres: does not get the secret"),
     (COMPOSE_POSTGRES, "REPLICA_NAME: coordinator-2", "CLUSTER_REPLICAS: 2", "is only for Raft"),
-    (COMPOSE_POSTGRES, "  tmpfs: [/data]\n", "", "coordinator-1: /data is not a tmpfs"),
+    (COMPOSE_POSTGRES, '  tmpfs: ["/data:ro"]\n', "", "coordinator-1: /data is not a read-only tmpfs"),
     (
         COMPOSE_POSTGRES,
-        "  tmpfs: [/data]",
-        "  tmpfs: [/data]\n  volumes: [database:/data]",
-        "coordinator-1: /data is not a tmpfs",
+        '  tmpfs: ["/data:ro"]',
+        "  tmpfs: [/data:ro]\n  volumes: [database:/data]",
+        "coordinator-1: /data is not a read-only tmpfs",
     ),
     (COMPOSE_POSTGRES, "service_healthy", "service_started", "does not wait until postgres is healthy"),
     (COMPOSE_POSTGRES, "    healthcheck:", "    x-healthcheck:", "postgres: has no healthcheck"),
@@ -246,7 +249,25 @@ VIOLATIONS = [
         "that the coordinator would accept",
     ),
     (EXAMPLE, "stringData:", "stringDate:", "stringDate"),
+    (DEPLOYMENT, "lost with it.\n              readOnly: true", "", "backups can fill it"),
+    (COMPOSE_POSTGRES, '"/data:ro"', "/data", "fills with backups"),
+    # TLS.
+    ("k8s/overlays/secure/kustomization.yaml", "  - path: service.yaml\n", "", "port http does not speak http"),
+    ("k8s/overlays/storage-secure/tls.yaml", "readinessProbe:", "startupProbe:", "readinessProbe has the wrong scheme"),
+    # Documented steps.
+    ("docs/containers.md", "build -t zephyrfs/coordinator:", "build -t zephyrfs/coordinator:9", "Cargo.toml requires"),
+    ("docs/containers.md", "chown -R 65532", "chown -R 1000", "does not give volumes"),
+    ("k8s/README.md", "coordinator --cascade=orphan", "coordinator", "no steps to enlarge the volumes of coordinator"),
     # The chart.
+    (CHART_PATCHES, '$key "off"', "$key false", "`mode: off` of the default configuration is rendered as false"),
+    (CHART_PATCHES, "$key (int64 $value)", "$key $value", "`max_file_size: 1152921504606846976` of the default"),
+    (CHART_PATCHES, '"labels" $.labels', '"labels" $.extraLabels', "volumeClaimTemplates has changed"),
+    (CHART, '"health.tls=true"', '"log.level=info"', "the metrics of coordinator are not scraped with TLS"),
+    (CHART, '"role" "viewer"', '"role" "client"', "has no certificate of a viewer"),
+    (CHART, '"storage-monitoring/servicemonitor" ', "", "no ServiceMonitor selects store"),
+    (CHART, ' "storage-monitoring/networkpolicy"', "", "Prometheus cannot reach store"),
+    (CHART, '$hosts := list "store" ', "$hosts := list ", "ServiceMonitor store expects a name"),
+    (CHART, '"name" $id "role"', '"name" "store" "role"', "store-0 has no certificate for its id"),
     ("k8s/chart/Chart.yaml", "\nversion: ", "\nversion: 9", "the version in Cargo.toml requires"),
     ("k8s/chart/values.yaml", "separateMachines: true", "separate: true", "additional properties 'separate'"),
     (CHART, '"name" "CLUSTER_REPLICAS"', '"name" "REPLICAS"', "StatefulSet coordinator differs from k8s/overlays/five"),
@@ -274,7 +295,7 @@ def copy(repository: Path, root: Path) -> None:
             shutil.copy(repository / name, root / name)
 
 
-def self_test(repository: Path, check_one: Callable[[Path, str], list[str]]) -> int:
+def self_test(repository: Path, check_one: Callable[[Path, str], Iterable[str]]) -> int:
     """Tests all violations and returns the exit code. `check_one` checks the part that a file belongs to."""
     failures = []
     for file, old, new, message in VIOLATIONS:
@@ -282,7 +303,12 @@ def self_test(repository: Path, check_one: Callable[[Path, str], list[str]]) -> 
             root = Path(directory)
             copy(repository, root)
             error = replace_once(root / file, old, new)
-            found = [] if error else check_one(root, file)
+            found = []
+            for problem in [] if error else check_one(root, file):
+                found.append(problem)
+                # The remaining checks of the chart take seconds.
+                if message in problem:
+                    break
         if error:
             failures.append(error)
         elif not any(message in problem for problem in found):

@@ -5,3 +5,4 @@ resources:
   - ../postgres
 patches:
   - path: tls.yaml
+  - path: service.yaml

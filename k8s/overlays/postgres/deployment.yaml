@@ -108,6 +108,8 @@ spec:
           volumeMounts:
             - name: data
               mountPath: /data
+              # Backups need BACKUP_LOCATION. In this volume they would get the pod evicted, and be lost with it.
+              readOnly: true
             - name: config
               mountPath: /config
               readOnly: true

@@ -5,3 +5,4 @@ resources:
   - ../../base
 patches:
   - path: tls.yaml
+  - path: service.yaml
