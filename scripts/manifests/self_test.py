@@ -253,7 +253,12 @@ VIOLATIONS = [
     (COMPOSE_POSTGRES, '"/data:ro"', "/data", "fills with backups"),
     # TLS.
     ("k8s/overlays/secure/kustomization.yaml", "  - path: service.yaml\n", "", "port http does not speak http"),
-    ("k8s/overlays/storage-secure/tls.yaml", "readinessProbe:", "startupProbe:", "readinessProbe has the wrong scheme"),
+    (
+        "k8s/overlays/storage-secure/tls.yaml",
+        "HTTPS\n          readinessProbe",
+        "HTTP\n          readinessProbe",
+        "livenessProbe has the wrong scheme",
+    ),
     # Documented steps.
     ("docs/containers.md", "build -t zephyrfs/coordinator:", "build -t zephyrfs/coordinator:9", "Cargo.toml requires"),
     ("docs/containers.md", "chown -R 65532", "chown -R 1000", "does not give volumes"),
