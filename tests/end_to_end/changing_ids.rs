@@ -182,6 +182,15 @@ async fn files_of_a_bbolt_database_are_found_after_their_node_restarts() {
         )
         .await
     };
+    // The operator has first tried to start on the file.
+    fs::create_dir(&data).unwrap();
+    fs::write(data.join("coordinator.db"), &original).unwrap();
+    let mut settings = ["GRPC_PORT", "HTTP_PORT", "METRICS_PORT"]
+        .map(|port| (port, "0"))
+        .to_vec();
+    settings.push(("DATA_PATH", data.to_str().unwrap()));
+    assert_eq!(run_to_end("coordinator", &[], &settings).await.code, Some(1));
+    fs::rename(data.join("coordinator.db"), &old).unwrap();
     fs::write(&old, &original[..40_000]).unwrap();
     let refused = import().await;
     assert!(

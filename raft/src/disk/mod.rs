@@ -37,7 +37,7 @@ pub(crate) use journal_file::JournalFile;
 pub use memory::Memory;
 #[cfg(test)]
 pub(crate) use memory::{MemoryDirectory, SharedBackend};
-pub(crate) use open::{CheckedDatabase, open_checked, open_database, open_database_read_only};
+pub(crate) use open::{CheckedDatabase, open_checked, open_database, open_database_read_only, refuse_bbolt};
 pub use space::DiskSpace;
 
 use crate::error::StoreError;

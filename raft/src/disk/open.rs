@@ -289,6 +289,18 @@ fn read_start(backend: &impl StorageBackend, max_bytes: u64, path: &str) -> Resu
 /// Magic number at offset 16 of a bbolt file. The previous server used this format.
 const BBOLT_MAGIC: [u8; 4] = 0xED0C_DAEDu32.to_le_bytes();
 
+/// Fails if the previous server's file is in the place of the state.
+pub(crate) fn refuse_bbolt<D: Disk>(disk: &D) -> Result<(), StoreError> {
+    if !disk.exists(DatabaseKind::State)? {
+        return Ok(());
+    }
+    let path = disk.name(DatabaseKind::State);
+    match foreign_hint(&read_start(&disk.open(DatabaseKind::State)?, HEAD_BYTES, &path)?) {
+        "" => Ok(()),
+        hint => Err(StoreError::Foreign { path, hint }),
+    }
+}
+
 fn foreign_hint(head: &[u8]) -> &'static str {
     if head.get(16..20) == Some(&BBOLT_MAGIC) {
         " (it looks like a bbolt file of the previous server, which has to be imported; see docs/migration.md)"

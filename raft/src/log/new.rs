@@ -8,7 +8,7 @@ use super::LogId;
 use super::database::CACHE_BYTES;
 use super::identity::{Identity, begin_importing, mint_cluster_id};
 use super::recovery::Rebirth;
-use crate::disk::{DatabaseKind, Disk, JournalKind, open_database};
+use crate::disk::{DatabaseKind, Disk, JournalKind, open_database, refuse_bbolt};
 use crate::error::StoreError;
 use crate::types::Peer;
 
@@ -19,7 +19,7 @@ pub(crate) struct NewLog {
 }
 
 impl NewLog {
-    /// Takes it, notes in it that an import is under way, and makes up who the replica is to be.
+    /// Locks the log, marks it as an unfinished import, and chooses the identity of the replica.
     ///
     /// # Errors
     /// [`StoreError::NotEmpty`] if it is a replica's or a state is there, or why it cannot be opened.
@@ -29,6 +29,7 @@ impl NewLog {
                 path: journal.path(""),
             });
         }
+        refuse_bbolt(disk)?;
         let database = open_database(disk, DatabaseKind::Log, CACHE_BYTES)?;
         let path = disk.name(DatabaseKind::Log);
         if Identity::load(&database, &path)?.is_some() {
@@ -46,7 +47,7 @@ impl NewLog {
         })
     }
 
-    /// Who the replica is.
+    /// Returns the id of the replica.
     pub(crate) const fn raft_id(&self) -> u64 {
         self.raft_id
     }

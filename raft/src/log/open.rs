@@ -8,7 +8,7 @@ use super::Identity;
 use super::backend::OpenedLog;
 use super::database::{CACHE_BYTES, DatabaseBackend, load};
 use super::journal::{ToJournal, open_journal};
-use crate::disk::{DatabaseKind, Disk, open_database};
+use crate::disk::{DatabaseKind, Disk, open_database, refuse_bbolt};
 use crate::error::StoreError;
 
 /// Opens the log of a replica. Creates one with a new identity if there is none.
@@ -27,6 +27,10 @@ pub(super) fn open_log<R: AsyncRuntime, D: Disk>(disk: &D) -> Result<OpenedLog<R
 }
 
 fn open_log_database<R: AsyncRuntime, D: Disk>(disk: &D) -> Result<OpenedLog<R>, StoreError> {
+    if !disk.exists(DatabaseKind::Log)? {
+        // A new log would prevent the import of that file.
+        refuse_bbolt(disk)?;
+    }
     let path = disk.name(DatabaseKind::Log);
     let database = open_database(disk, DatabaseKind::Log, CACHE_BYTES)?;
     let identity = Identity::load_or_mint::<R>(&database, &path)?;
