@@ -19,6 +19,7 @@ mod export_import;
 mod fleet;
 mod heartbeats;
 mod interface;
+mod memory;
 mod postgres;
 mod released;
 mod security;

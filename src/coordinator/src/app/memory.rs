@@ -1,5 +1,6 @@
 //! The memory limit of the process: the shares of its parts, and a warning before it is reached.
 
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
@@ -15,12 +16,6 @@ const MAX_BODY_MEMORY: usize = 1 << 30;
 
 /// Percentage of the limit above which a warning is logged.
 const WARN_PERCENT: u64 = 80;
-
-/// Files with the memory limit of the control group (cgroup v2 and v1).
-const LIMIT_FILES: [&str; 2] = [
-    "/sys/fs/cgroup/memory.max",
-    "/sys/fs/cgroup/memory/memory.limit_in_bytes",
-];
 
 /// Returns `configured`, or the limit of the control group if that is 0, in bytes.
 fn limit(configured: u64) -> Option<u64> {
@@ -67,12 +62,29 @@ pub(super) async fn watch(configured: u64, interval: Duration, stop: Cancellatio
     }
 }
 
+/// Returns the lowest limit of the control groups of this process and their parents.
 fn group_limit() -> Option<u64> {
-    LIMIT_FILES
-        .iter()
-        .find_map(|file| std::fs::read_to_string(file).ok()?.trim().parse().ok())
-        // Without a limit, cgroup v1 reports a number that is larger than any memory.
-        .filter(|limit| *limit < 1 << 60)
+    let groups = std::fs::read_to_string("/proc/self/cgroup").ok()?;
+    let limits =
+        limit_files(&groups).filter_map(|file| std::fs::read_to_string(file).ok()?.trim().parse().ok());
+    // Without a limit, cgroup v1 reports a number that is larger than any memory.
+    limits.filter(|limit| *limit < 1 << 60).min()
+}
+
+/// Returns the files that may have a limit, in cgroup v2 and v1. A container sees its own group as the root.
+fn limit_files(groups: &str) -> impl Iterator<Item = PathBuf> {
+    let hierarchies = groups
+        .lines()
+        .filter_map(|line| match line.split_once(':')?.1.split_once(":/")? {
+            ("", group) => Some(("/sys/fs/cgroup", group, "memory.max")),
+            ("memory", group) => Some(("/sys/fs/cgroup/memory", group, "memory.limit_in_bytes")),
+            _ => None,
+        });
+    hierarchies.flat_map(|(root, group, file)| {
+        Path::new(group)
+            .ancestors()
+            .map(move |group| Path::new(root).join(group).join(file))
+    })
 }
 
 #[cfg(not(target_os = "linux"))]
@@ -90,7 +102,19 @@ fn resident() -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
-    use super::{for_bodies, for_cache, for_repair};
+    use super::{for_bodies, for_cache, for_repair, limit_files};
+
+    #[test]
+    fn limits_of_own_and_parent_groups_are_read() {
+        let files: Vec<_> = limit_files("5:cpu:/other\n4:memory:/\n0::/system.slice/a:b.service\n").collect();
+        let expected = [
+            "/sys/fs/cgroup/memory/memory.limit_in_bytes",
+            "/sys/fs/cgroup/system.slice/a:b.service/memory.max",
+            "/sys/fs/cgroup/system.slice/memory.max",
+            "/sys/fs/cgroup/memory.max",
+        ];
+        assert_eq!(files, expected.map(std::path::Path::new));
+    }
 
     #[test]
     fn shares_follow_the_limit() {

@@ -1,0 +1,119 @@
+//! A replica under the memory limit of our manifests, which the kernel enforces.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use futures::future::join_all;
+use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpSocket, TcpStream};
+use zephyrfs_proto::coordinator::GetFileInfoRequest;
+use zephyrfs_tests::{TestNode, until};
+
+const LIMIT: u64 = 512 << 20;
+
+/// A control group below that of the test.
+struct ControlGroup(PathBuf);
+
+impl ControlGroup {
+    fn with_limit(bytes: u64) -> Self {
+        let groups = fs::read_to_string("/proc/self/cgroup").unwrap();
+        let own = groups.lines().find_map(|line| line.split_once(":memory:/"));
+        // In cgroup v2, only the root can have both processes and limited children.
+        let (parent, file) = own.map_or(("/sys/fs/cgroup".into(), "memory.max"), |(_, own)| {
+            (
+                Path::new("/sys/fs/cgroup/memory").join(own),
+                "memory.limit_in_bytes",
+            )
+        });
+        let group = Self(parent.join(format!("zephyrfs-test-{}", std::process::id())));
+        fs::create_dir(&group.0).unwrap();
+        fs::write(group.0.join(file), bytes.to_string()).unwrap();
+        group
+    }
+}
+
+impl Drop for ControlGroup {
+    fn drop(&mut self) {
+        // After a failure, the replica may still be running.
+        let removed = fs::remove_dir(&self.0);
+        assert!(removed.is_ok() || std::thread::panicking(), "{removed:?}");
+    }
+}
+
+fn file(id: &str, chunks: usize) -> Value {
+    let chunks = (0..chunks).map(|index| {
+        let hash = blake3::hash(format!("{id} {index}").as_bytes()).to_string();
+        json!({"chunk_id": hash, "hash": hash, "size": 1, "index": index})
+    });
+    let chunks: Vec<_> = chunks.collect();
+    json!({"file_id": id, "file_name": id, "file_size": chunks.len(), "file_hash": id, "chunks": chunks})
+}
+
+/// Sends the start of a request over a connection with a small buffer. The server may close it early.
+async fn send(node: &TestNode, request: &[u8]) -> TcpStream {
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.set_recv_buffer_size(4_096).unwrap();
+    let address = node.rest().base().trim_start_matches("http://").parse().unwrap();
+    let mut stream = socket.connect(address).await.unwrap();
+    let _may_be_refused = stream.write_all(request).await;
+    stream
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test root"]
+async fn slow_readers_and_large_requests_stay_within_the_enforced_limit() {
+    let group = ControlGroup::with_limit(LIMIT);
+    let mut node = TestNode::start_with(&[], &["--set=limits.request_timeout=10m"]).await;
+    fs::write(group.0.join("cgroup.procs"), node.pid().unwrap().to_string()).unwrap();
+    node.register_nodes(6).await;
+    let rest = node.rest_with_timeout(std::time::Duration::from_secs(600));
+    assert_eq!(
+        rest.post("/api/v1/files/register", &file("image", 8_192))
+            .await
+            .status,
+        201
+    );
+
+    // Without a budget, the responses alone would take 1.3 GiB, and the unfinished requests 0.6 GiB.
+    let read = b"GET /api/v1/files/image HTTP/1.1\r\nHost: localhost\r\n\r\n";
+    let mut readers = join_all((0..300).map(|_| send(&node, read))).await;
+    let head = "POST /api/v1/files/register HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: 4000001\r\n\r\n";
+    let unfinished = format!("{head}{}", " ".repeat(4_000_000));
+    let writers = join_all((0..150).map(|_| send(&node, unfinished.as_bytes()))).await;
+    let client = node.grpc().await;
+    let calls = (0..100).map(async |_| {
+        let request = GetFileInfoRequest {
+            file_id: "image".to_owned(),
+        };
+        let response = client.clone().get_file_info(request).await;
+        response.map(drop).map_err(|status| status.code())
+    });
+    for result in join_all(calls).await {
+        assert!(
+            matches!(result, Ok(()) | Err(tonic::Code::Unavailable)),
+            "{result:?}"
+        );
+    }
+    let mut refused = 0;
+    for reader in &mut readers {
+        let mut status = [0; 12];
+        reader.read_exact(&mut status).await.unwrap();
+        assert!(matches!(&status[9..], b"200" | b"503"), "{status:?}");
+        refused += usize::from(status.ends_with(b"503"));
+    }
+    assert!(refused > 0);
+    assert_eq!(
+        rest.post("/api/v1/files/register", &file("small", 1))
+            .await
+            .status,
+        201
+    );
+
+    drop((readers, writers));
+    until("the large file can be read again", async || {
+        (rest.get("/api/v1/files/image").await.status == 200).then_some(())
+    })
+    .await;
+    assert_eq!(node.stop().await, Some(0));
+}
