@@ -3,6 +3,7 @@
 //! This is a single service with a single future. As layers of a router, each middleware would box and clone all layers
 //! below it for every request, which costs more than the middleware itself.
 
+use std::borrow::Cow;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -42,7 +43,10 @@ const HEALTH: &str = "/grpc.health.v1.Health/";
 
 /// Applies the middleware to requests and dispatches them to the gRPC services.
 #[derive(Clone)]
-pub struct Dispatcher {
+pub struct Dispatcher(Arc<Parts>);
+
+/// Shared, because the server clones the dispatcher for each request.
+struct Parts {
     service: Arc<service::Service>,
     gate: Gate,
     coordinator: CoordinatorServiceServer<Handlers>,
@@ -88,7 +92,7 @@ impl Dispatcher {
             default_deadline,
             message_timeout,
         } = limits;
-        Self {
+        Self(Arc::new(Parts {
             service,
             gate,
             coordinator,
@@ -99,9 +103,11 @@ impl Dispatcher {
             max_message_size,
             default_deadline,
             message_timeout,
-        }
+        }))
     }
+}
 
+impl Parts {
     fn reject(&self, request: &Request<Body>, status: Status) -> ResponseFuture {
         let response = add_leader(status.into_http(), LEADER, &self.service);
         log_unmeasured(request.uri(), &response);
@@ -109,13 +115,13 @@ impl Dispatcher {
     }
 
     fn dispatch(
-        &mut self,
+        &self,
         request: Request<CheckedBody>,
     ) -> impl Future<Output = Result<Response<Body>, Infallible>> + use<> {
         if is_coordinator_path(request.uri().path()) {
-            Either::Left(self.coordinator.call(request))
+            Either::Left(self.coordinator.clone().call(request))
         } else {
-            Either::Right(self.others.call(request))
+            Either::Right(self.others.clone().call(request))
         }
     }
 }
@@ -148,9 +154,9 @@ fn until(lapse: Option<Lapse>, body: Body) -> Body {
 }
 
 /// Returns the status of a response in words. Errors of unary calls have it in the headers.
-fn result_of(response: &Response<Body>) -> String {
+fn result_of(response: &Response<Body>) -> Cow<'static, str> {
     let status = Status::from_header_map(response.headers());
-    status.map_or_else(|| "ok".to_owned(), |status| format!("{:?}", status.code()))
+    status.map_or("ok".into(), |status| format!("{:?}", status.code()).into())
 }
 
 /// Returns the name of the RPC if a path belongs to `CoordinatorService`.
@@ -175,15 +181,15 @@ impl Service<Request<Body>> for Dispatcher {
 
     fn call(&mut self, request: Request<Body>) -> Followed {
         let trace = start_trace(request.headers());
-        let response = trace.within(|| panics::catch(|| self.accept(request, trace.clone())));
+        let response = trace.within(|| panics::catch(|| self.0.accept(request, trace.clone())));
         let response =
             response.unwrap_or_else(|_| ready(Ok(status(ServiceError::Internal).into_http())).boxed());
         Followed::new(trace, response)
     }
 }
 
-impl Dispatcher {
-    fn accept(&mut self, request: Request<Body>, trace: Trace) -> ResponseFuture {
+impl Parts {
+    fn accept(self: &Arc<Self>, request: Request<Body>, trace: Trace) -> ResponseFuture {
         let slot = match self.slots.acquire() {
             Ok(slot) => slot,
             Err(status) => return self.reject(&request, status),
@@ -194,7 +200,7 @@ impl Dispatcher {
             Some(RequestToken::Unchecked(token)) => {
                 let client = request.extensions().get::<ClientInfo>();
                 let address = self.gate.address(client, request.headers());
-                let mut dispatcher = self.clone();
+                let dispatcher = Arc::clone(self);
                 async move {
                     let token = dispatcher.gate.check(token, address).await;
                     dispatcher.serve(request, slot, Some(token), trace).await
@@ -205,7 +211,7 @@ impl Dispatcher {
     }
 
     fn serve(
-        &mut self,
+        &self,
         mut request: Request<Body>,
         slot: RequestSlot,
         token: Option<CheckedToken>,
@@ -271,7 +277,7 @@ impl Dispatcher {
     /// Opens a client stream. Only the client's deadline applies to it. It reserves memory only for messages that are
     /// being processed, and it is never reported as slow. Its handler ends it.
     fn open_stream(
-        &mut self,
+        &self,
         mut request: Request<Body>,
         slot: RequestSlot,
         mut lapse: Option<Lapse>,

@@ -15,7 +15,7 @@ use tonic::Code;
 use tower::{Layer, Service};
 use zephyrfs_runtime::clock;
 
-use super::labels::{Api, HEARTBEAT_STREAM, Rpcs};
+use super::labels::{Api, HEARTBEAT_STREAM, Rpc, Rpcs};
 use super::{Metrics, MetricsError};
 
 /// Counter for the heartbeats of a stream. The layer attaches it to the request, because only the handler sees the
@@ -82,12 +82,11 @@ where
     }
 
     fn call(&mut self, mut request: Request<A>) -> Self::Future {
-        let rpc = self.layer.rpcs.name(request.uri().path()).to_owned();
-        if rpc == HEARTBEAT_STREAM {
+        let Rpc { name: rpc, is_stream } = self.layer.rpcs.find(request.uri().path()).clone();
+        if &*rpc == HEARTBEAT_STREAM {
             let beats = HeartbeatStreamCounter(self.layer.metrics.clone());
             request.extensions_mut().insert(beats);
         }
-        let is_stream = self.layer.rpcs.is_stream(request.uri().path());
         let count = RequestRecord {
             metrics: self.layer.metrics.clone(),
             rpc,
@@ -186,7 +185,7 @@ fn status_in(headers: &HeaderMap) -> Option<Code> {
 /// Request data that is needed when the response is complete.
 struct RequestRecord {
     metrics: Metrics,
-    rpc: String,
+    rpc: Arc<str>,
     /// `None` for streams, whose duration is not measured.
     start: Option<Instant>,
 }
@@ -198,7 +197,10 @@ impl PendingRequest {
     fn finish(&mut self, code: Code) {
         if let Some(RequestRecord { metrics, rpc, start }) = self.0.take() {
             let took = start.map(clock::since);
-            metrics.request(Api::Grpc, &rpc, &format!("{code:?}"), took);
+            match code {
+                Code::Ok => metrics.request(Api::Grpc, &rpc, "Ok", took),
+                _ => metrics.request(Api::Grpc, &rpc, &format!("{code:?}"), took),
+            }
         }
     }
 }

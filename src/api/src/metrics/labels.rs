@@ -1,6 +1,7 @@
 //! Values of the labels `api` and `method`.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
+use std::sync::Arc;
 
 use axum::http::Method;
 use prost::Message as _;
@@ -66,9 +67,20 @@ pub(super) fn rest_method(method: &Method, route: Option<&str>) -> String {
     format!("{method} {route}")
 }
 
-/// RPCs of the public API by path; the value is true for streaming RPCs.
+/// RPCs of the public API by path.
 #[derive(Debug)]
-pub(super) struct Rpcs(BTreeMap<String, bool>);
+pub(super) struct Rpcs {
+    by_path: HashMap<String, Rpc>,
+    other: Rpc,
+}
+
+/// An RPC.
+#[derive(Debug, Clone)]
+pub(super) struct Rpc {
+    pub(super) name: Arc<str>,
+    /// The duration of a stream depends on the client and is not measured.
+    pub(super) is_stream: bool,
+}
 
 impl Rpcs {
     /// Reads the RPCs from the embedded protobuf descriptors.
@@ -83,23 +95,28 @@ impl Rpcs {
         let rpcs = services.flat_map(|service| {
             service.method.iter().map(|method| {
                 let path = format!("/{PACKAGE}.{}/{}", service.name(), method.name());
-                (path, method.client_streaming() || method.server_streaming())
+                let is_stream = method.client_streaming() || method.server_streaming();
+                (
+                    path,
+                    Rpc {
+                        name: method.name().into(),
+                        is_stream,
+                    },
+                )
             })
         });
-        Ok(Self(rpcs.collect()))
+        Ok(Self {
+            by_path: rpcs.collect(),
+            other: Rpc {
+                name: UNMATCHED.into(),
+                is_stream: false,
+            },
+        })
     }
 
-    /// Returns the name of the RPC with this path. Other RPCs, such as those of the health service, share one label.
-    pub(super) fn name<'a>(&self, path: &'a str) -> &'a str {
-        match path.rsplit_once('/') {
-            Some((_, name)) if self.0.contains_key(path) => name,
-            _ => UNMATCHED,
-        }
-    }
-
-    /// Returns true for streaming RPCs. Their duration depends on the client and is not measured.
-    pub(super) fn is_stream(&self, path: &str) -> bool {
-        self.0.get(path).copied().unwrap_or_default()
+    /// Returns the RPC with this path. Other RPCs, such as those of the health service, share one label.
+    pub(super) fn find(&self, path: &str) -> &Rpc {
+        self.by_path.get(path).unwrap_or(&self.other)
     }
 }
 
@@ -113,10 +130,13 @@ mod tests {
     fn only_public_rpcs_have_own_label() {
         let rpcs = Rpcs::from_descriptors().unwrap();
         let service = "/zephyrfs.coordinator.CoordinatorService";
-        assert_eq!(rpcs.name(&format!("{service}/RegisterNode")), "RegisterNode");
+        assert_eq!(
+            &*rpcs.find(&format!("{service}/RegisterNode")).name,
+            "RegisterNode"
+        );
         assert!(is_heartbeat(
             Api::Grpc,
-            rpcs.name(&format!("{service}/NodeHeartbeat"))
+            &rpcs.find(&format!("{service}/NodeHeartbeat")).name
         ));
         for (name, is_stream) in [
             ("Watch", true),
@@ -124,7 +144,11 @@ mod tests {
             ("ReportInventory", true),
             ("NodeHeartbeat", false),
         ] {
-            assert_eq!(rpcs.is_stream(&format!("{service}/{name}")), is_stream, "{name}");
+            assert_eq!(
+                rpcs.find(&format!("{service}/{name}")).is_stream,
+                is_stream,
+                "{name}"
+            );
         }
         for path in [
             "",
@@ -134,7 +158,7 @@ mod tests {
             "/other.Service/RegisterNode",
             "RegisterNode",
         ] {
-            assert_eq!(rpcs.name(path), UNMATCHED, "{path}");
+            assert_eq!(&*rpcs.find(path).name, UNMATCHED, "{path}");
         }
     }
 
