@@ -90,6 +90,7 @@ pub struct RegisterFilesRequest {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct RegisterFilesResponse {
     /// One result for each file, in the order of the request.
+    #[schema(value_type = Vec<FlatFileResult>)]
     pub results: Vec<RegisterFileResult>,
 }
 
@@ -101,6 +102,27 @@ pub struct RegisterFileResult {
     pub status: u16,
     #[serde(flatten)]
     pub body: RegisterFileBody,
+}
+
+// Generators of clients understand a union of objects, but no object that contains a union.
+/// Result of one file of a request. `status` is the HTTP status that a request with only this file would have.
+#[derive(Serialize, ToSchema)]
+#[serde(untagged)]
+#[schema(as = RegisterFileResult)]
+#[expect(dead_code, reason = "describes `RegisterFileResult`")]
+enum FlatFileResult {
+    Response {
+        #[schema(minimum = 200, maximum = 599)]
+        status: u16,
+        #[serde(flatten)]
+        body: RegisterFileResponse,
+    },
+    Error {
+        #[schema(minimum = 200, maximum = 599)]
+        status: u16,
+        #[serde(flatten)]
+        body: ErrorBody,
+    },
 }
 
 /// Response to the registration of one file.
