@@ -9,23 +9,27 @@ const MAX_STALL: Millis = Millis::from_seconds(120);
 #[derive(Debug, Default)]
 pub struct Forecast {
     left: ByteSize,
-    copied: ByteSize,
-    began: Timestamp,
+    /// Time of the first progress, and the bytes since. The first copies start at once, whatever the bandwidth.
+    measured: Option<(Timestamp, ByteSize)>,
     advanced_at: Timestamp,
 }
 
 impl Forecast {
     /// Records the bytes that are left to copy. Returns the time that they take at the average rate so far.
     pub fn update(&mut self, left: ByteSize, now: Timestamp) -> Option<Millis> {
-        if self.left == ByteSize::ZERO || now.since(self.advanced_at) > MAX_STALL {
-            (self.copied, self.began, self.advanced_at) = (ByteSize::ZERO, now, now);
-        } else if left < self.left {
-            (self.copied, self.advanced_at) = (self.copied.plus(self.left.minus(left)), now);
+        let progress = std::mem::replace(&mut self.left, left).minus(left);
+        if left == ByteSize::ZERO || now.since(self.advanced_at) > MAX_STALL {
+            self.measured = None;
         }
-        self.left = left;
-        let work = u128::from(left.get()) * u128::from(now.since(self.began).get());
-        let millis = work.checked_div(self.copied.get().into())?;
-        (left > ByteSize::ZERO).then(|| Millis::new(u64::try_from(millis).unwrap_or(u64::MAX)))
+        if progress > ByteSize::ZERO && left > ByteSize::ZERO {
+            let more = |(began, copied): (Timestamp, ByteSize)| (began, copied.plus(progress));
+            self.measured = Some(self.measured.map_or((now, ByteSize::ZERO), more));
+            self.advanced_at = now;
+        }
+        let (began, copied) = self.measured?;
+        let work = u128::from(left.get()) * u128::from(now.since(began).get());
+        let millis = work.checked_div(copied.get().into())?;
+        Some(Millis::new(u64::try_from(millis).unwrap_or(u64::MAX)))
     }
 }
 
@@ -37,13 +41,15 @@ mod tests {
     fn estimate_follows_the_progress_and_ends_with_it() {
         let mut forecast = Forecast::default();
         for (second, left, expected) in [
+            (999, 5_000, None),
             (1_000, 900, None),
             (1_010, 800, Some(80)),
             // Another node has failed.
             (1_020, 1_000, Some(200)),
             (1_030, 500, Some(25)),
             (1_200, 500, None),
-            (1_210, 250, Some(10)),
+            (1_201, 400, None),
+            (1_211, 200, Some(10)),
             (1_220, 0, None),
         ] {
             let estimate = forecast.update(ByteSize::new(left), Timestamp::from_millis(second * 1_000));
