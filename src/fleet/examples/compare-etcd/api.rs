@@ -21,11 +21,16 @@ const SHAPE: FileShape = FileShape {
     chunk_size: ByteSize::mib(4),
 };
 
+/// Files in one RegisterFiles.
+pub(crate) const BATCH: usize = 100;
+
 /// An operation of the coordinator and its counterpart in etcd.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Operation {
     /// RegisterFile; in etcd a transaction of one comparison and nine puts.
     Write,
+    /// RegisterFiles with [`BATCH`] files. Its rate counts files. etcd has no counterpart with a result for each.
+    WriteBatch,
     /// FindChunkLocations; in etcd the range of one key. Both are linearizable.
     Read,
     /// The same read, answered from the local state of the member.

@@ -11,10 +11,11 @@ use tonic::transport::Channel;
 use tonic::{Request, Status};
 use zephyrfs_proto::coordinator::coordinator_service_client::CoordinatorServiceClient;
 use zephyrfs_proto::coordinator::{
-    FindChunkLocationsRequest, GetClusterStatusRequest, NodeHeartbeatRequest, NodeStats, RegisterNodeRequest,
+    FindChunkLocationsRequest, GetClusterStatusRequest, NodeHeartbeatRequest, NodeStats,
+    RegisterFilesRequest, RegisterNodeRequest,
 };
 
-use crate::api::{Api, Content, MemberStatus, Operation, Timers};
+use crate::api::{Api, BATCH, Content, MemberStatus, Operation, Timers};
 use crate::error::CompareError;
 use crate::process::Launch;
 
@@ -209,6 +210,20 @@ impl Api for Coordinator {
                 let file = content.files.file(&node_id(0));
                 let reply = self.client.clone().register_file(file).await?.into_inner();
                 accepted(reply.success, reply.message)
+            }
+            Operation::WriteBatch => {
+                let files = (0..BATCH).map(|_| content.files.file(&node_id(0))).collect();
+                let reply = self
+                    .client
+                    .clone()
+                    .register_files(RegisterFilesRequest { files })
+                    .await?;
+                let failed = reply
+                    .into_inner()
+                    .results
+                    .into_iter()
+                    .find(|result| result.code != 0);
+                accepted(failed.is_none(), format!("{failed:?}"))
             }
             Operation::Read => {
                 self.find(&chunks[content.pick(0..chunks.len())], "linearizable")

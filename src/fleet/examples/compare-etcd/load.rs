@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 use zephyrfs_fleet::measure::latency::Latencies;
 
-use crate::api::{Api, Content, Operation};
+use crate::api::{Api, BATCH, Content, Operation};
 use crate::cluster::Cluster;
 use crate::error::CompareError;
 
@@ -115,11 +115,17 @@ pub(crate) async fn run<A: Api>(
     }
     let (_, term_after) = cluster.leader().await?;
     let summary = total.latencies.summary();
+    let count = summary.count
+        * if load.operation == Operation::WriteBatch {
+            BATCH as u64
+        } else {
+            1
+        };
     Ok(LoadResult {
-        per_second: summary.count as f64 / timing.window.as_secs_f64(),
+        per_second: count as f64 / timing.window.as_secs_f64(),
         p50_ms: summary.p50_ms,
         p99_ms: summary.p99_ms,
-        cpu_micros: cpu.as_secs_f64() * 1e6 / summary.count.max(1) as f64,
+        cpu_micros: cpu.as_secs_f64() * 1e6 / count.max(1) as f64,
         errors: total.errors,
         last_error: total.last_error,
         elections: term_after.saturating_sub(term),

@@ -48,7 +48,7 @@ struct Options {
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
     /// Number of repetitions of all loads, each with new data; 0 skips them
-    #[arg(long, value_name = "N", default_value = "2")]
+    #[arg(long, value_name = "N", default_value = "5")]
     rounds: usize,
     /// Length of the measurement of each load
     #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = humantime::parse_duration)]

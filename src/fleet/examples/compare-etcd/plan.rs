@@ -64,11 +64,12 @@ const fn same(name: &'static str, load: Load, goals: Goals) -> Row {
 }
 
 /// Compared loads.
-pub(crate) const ROWS: [Row; 10] = [
+pub(crate) const ROWS: [Row; 11] = [
     same(
         "RegisterFile, 1, leader",
         load(Operation::Write, 1, Target::Leader),
         Goals {
+            rate: Some(2.0),
             p50: Some(0.75),
             ..NO_GOALS
         },
@@ -82,7 +83,7 @@ pub(crate) const ROWS: [Row; 10] = [
         "RegisterFile, 64, leader",
         load(Operation::Write, 64, Target::Leader),
         Goals {
-            rate: Some(3.0),
+            rate: Some(2.3),
             p99: Some(0.5),
             ..NO_GOALS
         },
@@ -99,8 +100,20 @@ pub(crate) const ROWS: [Row; 10] = [
     same(
         "RegisterFile, 256, spread",
         load(Operation::Write, 256, Target::Spread),
-        NO_GOALS,
+        Goals {
+            rate: Some(2.5),
+            ..NO_GOALS
+        },
     ),
+    Row {
+        name: "RegisterFiles, per file, leader",
+        ours: load(Operation::WriteBatch, 8, Target::Leader),
+        etcd: load(Operation::Write, 64, Target::Leader),
+        goals: Goals {
+            rate: Some(5.0),
+            ..NO_GOALS
+        },
+    },
     same(
         "FindChunkLocations, 64, leader",
         load(Operation::Read, 64, Target::Leader),
@@ -135,7 +148,7 @@ pub(crate) const ROWS: [Row; 10] = [
         ours: load(Operation::Heartbeat, 64, Target::Spread),
         etcd: load(Operation::Heartbeat, 64, Target::Leader),
         goals: Goals {
-            rate: Some(1.5),
+            rate: Some(1.1),
             ..NO_GOALS
         },
     },

@@ -26,6 +26,9 @@ use crate::operation::Operation;
 use crate::runner::pacer::Pacer;
 use crate::verify::ChunkSample;
 
+/// Chunks of a file that are confirmed at the same time while filling.
+const FILL_UPLOADS: usize = 8;
+
 /// State shared by the file clients.
 #[derive(Debug)]
 pub struct FileLoad {
@@ -125,15 +128,24 @@ impl FileLoad {
     }
 
     async fn upload_all(&self, chunks: &[ChunkMetadata], placements: &[ChunkPlacement]) {
-        let mut complete = true;
-        for (chunk, placement) in chunks.iter().zip(placements) {
+        let upload = async |(chunk, placement): (&ChunkMetadata, &ChunkPlacement)| {
             let size = ByteSize::b(u64::try_from(chunk.size).unwrap_or_default());
             let id = ChunkId::from(chunk.chunk_id.as_str());
-            if self.upload(&id, size, &placement.target_nodes).await {
+            let is_stored = self.upload(&id, size, &placement.target_nodes).await;
+            if is_stored {
                 self.sample.offer(&id);
-            } else {
-                complete = false;
             }
+            is_stored
+        };
+        let mut complete = true;
+        let at_once = match self.confirmation {
+            ConfirmedBy::EachNode => 1,
+            ConfirmedBy::Client => FILL_UPLOADS,
+        };
+        for (chunks, placements) in chunks.chunks(at_once).zip(placements.chunks(at_once)) {
+            complete &= !join_all(chunks.iter().zip(placements).map(upload))
+                .await
+                .contains(&false);
         }
         if complete {
             self.counters.files_confirmed.increment();
@@ -165,10 +177,11 @@ impl FileLoad {
             operation: "add".to_owned(),
             hash: String::new(),
         };
-        let key = IdempotencyKey::random();
+        // The coordinator would keep a key for each of millions of chunks, and a repeated confirmation does no harm.
+        let key = (self.confirmation == ConfirmedBy::EachNode).then(IdempotencyKey::random);
         match self
             .coordinator
-            .write(request, Some(&key), self.retry_timeout, &self.stop)
+            .write(request, key.as_ref(), self.retry_timeout, &self.stop)
             .await
         {
             Ok(_) => true,

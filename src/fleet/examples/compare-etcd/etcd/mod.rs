@@ -215,6 +215,7 @@ impl Api for Etcd {
                 let value_bytes = content.registration_bytes.saturating_sub(PUTS * KEY_BYTES);
                 self.put_new(new_rows(content, PUTS, value_bytes)).await
             }
+            Operation::WriteBatch => Err(Status::unimplemented("etcd has no batches")),
             Operation::Read => self.range(keys[content.pick(0..keys.len())].clone(), false).await,
             Operation::ReadLocal => self.range(keys[content.pick(0..keys.len())].clone(), true).await,
             Operation::Heartbeat => self.keep_lease(content.rng.random_range(1..=LEASES)).await,
