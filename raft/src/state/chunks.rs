@@ -143,7 +143,7 @@ impl SegmentChanges {
     pub(super) fn new(version: Version) -> Self {
         Self {
             segments: BTreeMap::new(),
-            homes_move: version >= Version(10),
+            homes_move: version >= Version::STAGES,
         }
     }
 

@@ -22,9 +22,6 @@ use crate::scope::Scope;
 use crate::state::Service;
 use crate::validate;
 
-/// First data version with uploads, deleted versions and policies.
-const FIRST_VERSION: Version = Version(10);
-
 /// An upload or a deleted version in a list.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StagedFile {
@@ -51,7 +48,7 @@ impl Service {
     /// Returns true if the data version has uploads, deleted versions and policies.
     pub(crate) fn has_stages(&self) -> bool {
         // The version never falls, and the status is too costly for each write.
-        if !self.has_stages.load(Ordering::Relaxed) && self.rules_context().version >= FIRST_VERSION {
+        if !self.has_stages.load(Ordering::Relaxed) && self.rules_context().version >= Version::STAGES {
             self.has_stages.store(true, Ordering::Relaxed);
         }
         self.has_stages.load(Ordering::Relaxed)
@@ -66,7 +63,7 @@ impl Service {
             // The replica may not know the version yet.
             Some(reason) => ServiceError::Unavailable { reason },
             None => translate(
-                EngineError::unsupported(FIRST_VERSION, status.version.current),
+                EngineError::unsupported(Version::STAGES, status.version.current),
                 false,
             ),
         })

@@ -59,7 +59,11 @@ impl<I> MaintenanceState<I> {
         for member in &members.all {
             let replica = &member.peer.name;
             if member.in_contact && self.unreachable.remove(&member.id) {
-                tracing::info!(replica, address = member.peer.address, "A replica is responding again");
+                tracing::info!(
+                    replica,
+                    address = member.peer.address,
+                    "A replica is responding again"
+                );
             } else if !member.in_contact && self.unreachable.insert(member.id) {
                 tracing::warn!(
                     replica,

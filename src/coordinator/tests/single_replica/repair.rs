@@ -145,7 +145,8 @@ async fn drain_reason_differs_for_silent_node() {
     let delete_copy = "enough copies are stored elsewhere; the node will be told to delete its copy";
     assert_eq!(reason().await, delete_copy);
     replica.expire("n0").await;
-    let forget_copy = "enough copies are stored elsewhere; the node is inactive, so its copy will be forgotten";
+    let forget_copy =
+        "enough copies are stored elsewhere; the node is inactive, so its copy will be forgotten";
     assert_eq!(reason().await, forget_copy);
 }
 

@@ -10,6 +10,9 @@ use serde::{Deserialize, Serialize};
 pub struct Version(pub u32);
 
 impl Version {
+    /// First version with uploads, deleted versions and policies.
+    pub const STAGES: Self = Self(10);
+
     /// The first version, from before versions were counted.
     pub const FIRST: Self = Self(1);
     /// The newest version that this program supports.

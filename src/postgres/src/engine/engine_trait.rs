@@ -267,9 +267,7 @@ impl Engine for PostgresEngine {
 
     async fn change_cluster(&self, change: ClusterChange, _within: Duration) -> Result<String, ClusterError> {
         let instead = match change {
-            ClusterChange::TransferLeader { .. } => {
-                "stop the leader instance, and another one takes over"
-            }
+            ClusterChange::TransferLeader { .. } => "stop the leader instance, and another one takes over",
             ClusterChange::RemoveMember { .. } => "stop the instance; it is removed automatically",
             ClusterChange::Resize { .. } => "start or stop instances",
             ClusterChange::Verify => {
