@@ -216,3 +216,53 @@ async fn files_of_a_bbolt_database_are_found_after_their_node_restarts() {
     register(&coordinator, "restarted", "node-0.invalid:4001", json!({})).await;
     assert_eq!(named(&coordinator, "chunk-110-2").await[0], "restarted");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_with_last_copies_under_an_earlier_id_is_not_released() {
+    let coordinator = TestNode::start_with(&[], &["--set=coordinator.heartbeat_flush=50ms"]).await;
+    let rest = coordinator.rest();
+    for id in ["before", "b", "c", "d"] {
+        register(&coordinator, id, &format!("{id}:1"), json!({})).await;
+    }
+    // The second chunk is confirmed on the new id and on another node, so the number that the node reports shows nothing.
+    let add_file = async |id: &str, owner: &str| {
+        let file = json!({
+            "file_id": id, "file_name": "f", "file_size": 1, "file_hash": "h", "owner_node_id": owner,
+            "chunks": [{"chunk_id": id, "hash": "h", "size": 1}],
+        });
+        assert_eq!(rest.post("/api/v1/files/register", &file).await.status, 201);
+    };
+    add_file("only", "before").await;
+    unregister(&coordinator, "before").await;
+    register(&coordinator, "after", "before:1", json!({})).await;
+    add_file("other", "b").await;
+    let update = async |operation| {
+        let change = json!({"operation": operation, "node_ids": ["after"]});
+        assert_eq!(
+            rest.request("PUT", "/api/v1/chunks/other/locations", Some(&change))
+                .await
+                .status,
+            200
+        );
+    };
+    update("add").await;
+    let stats = json!({"stats": {"chunks_stored": 1, "storage_available": 1 << 30}});
+    rest.post("/api/v1/nodes/after/heartbeat", &stats).await;
+    let check = rest.get("/api/v1/ok-to-stop?node_ids=after").await.body;
+    assert!(
+        check["ok"] == false && check["reasons"].to_string().contains("earlier id"),
+        "{check}"
+    );
+
+    update("remove").await;
+    assert_eq!(
+        rest.post("/api/v1/nodes/after/drain", &json!({})).await.status,
+        200
+    );
+    until("the drain is blocked", async || {
+        let drain = rest.get("/api/v1/nodes/after/drain").await.body.to_string();
+        drain.contains("may have the chunks of before").then_some(())
+    })
+    .await;
+    assert_eq!(named(&coordinator, "only").await[0], "after");
+}

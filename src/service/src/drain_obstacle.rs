@@ -5,7 +5,9 @@ use std::time::Instant;
 
 use zephyrfs_core::command::PAGE;
 use zephyrfs_core::id::{ChunkId, NodeId};
-use zephyrfs_core::repair::{HiddenCopies, Hold, NodeLiveness, NodeLookup, hidden_copies, hold};
+use zephyrfs_core::repair::{
+    HiddenCopies, Hold, NodeLiveness, NodeLookup, Outage, earlier_ids, hidden_copies, hold,
+};
 use zephyrfs_core::{ReadSet, Usage};
 
 use crate::engine::local;
@@ -19,6 +21,7 @@ pub(crate) enum Obstacle {
     Inventory { was_asked: bool },
     Unlisted { reported: u64, known: u64 },
     Hidden(HiddenCopies),
+    EarlierId(NodeId),
     Stopped,
     NoVerifier,
 }
@@ -51,6 +54,11 @@ impl fmt::Display for Obstacle {
             Self::Hidden(HiddenCopies::Undeleted) => f.write_str(
                 "files are unreadable, and the node may have their chunks, because it was inactive during \
                  its drain; start it, or deal with the files in `coordinator fsck --unhealthy`",
+            ),
+            Self::EarlierId(id) => write!(
+                f,
+                "the node may have the chunks of {id}, which had its address, and no other node has confirmed them; \
+                 store their files again or delete them, or unregister the node to give them up"
             ),
             Self::Stopped => f.write_str("repair is paused or stopped; see `coordinator repair status`"),
             Self::NoVerifier => f.write_str(
@@ -99,6 +107,39 @@ impl Service {
         };
         let (cluster, timeout) = (self.cluster_state.get(), self.policy().node_timeout.into());
         hidden_copies(node, cluster.as_ref(), timeout, has_unreadable_chunks).map(Obstacle::Hidden)
+    }
+
+    /// Returns an id that a node may have had before a restart, and whose chunks may be unreadable after the outage.
+    pub(crate) async fn needed_earlier_id(
+        &self,
+        id: &NodeId,
+        outage: &Outage<'_, NodeMap>,
+        node_map: &NodeMap,
+        deadline: Option<Instant>,
+    ) -> Result<Option<NodeId>, ServiceError> {
+        let Some(row) = node_map.node(id) else {
+            return Ok(None);
+        };
+        let node = NodeLiveness::new(id, row, node_map.last_beat(id).as_ref());
+        for earlier in earlier_ids(node, node_map.nodes()) {
+            let mut cursor = None;
+            loop {
+                let page = self.engine.chunks_on(earlier.id, cursor, PAGE);
+                let page = self.read("the chunks of a node", deadline, page).await?;
+                if page
+                    .items
+                    .iter()
+                    .any(|(_, chunk)| outage.risk(chunk, earlier.id, earlier.row).is_some())
+                {
+                    return Ok(Some(earlier.id.clone()));
+                }
+                cursor = page.next;
+                if cursor.is_none() {
+                    break;
+                }
+            }
+        }
+        Ok(None)
     }
 
     /// Returns the reason why no drain makes progress.
@@ -167,6 +208,15 @@ impl Service {
         // The last number of a silent node includes the copies that were replaced since.
         if is_listed || !node.serves_reads() || drain.done_at.is_some() {
             return Ok(None);
+        }
+        let outage = Outage::new(
+            node_map,
+            cluster.as_ref(),
+            [(id, node)].into(),
+            self.rules_context().tracks_copies(),
+        );
+        if let Some(earlier) = self.needed_earlier_id(id, &outage, node_map, deadline).await? {
+            return Ok(Some(Obstacle::EarlierId(earlier)));
         }
         let can_be_asked = node.exchanges_over_http() && self.rules_context().tracks_copies();
         Ok(if can_be_asked && (node.verifies() || reported > known) {

@@ -48,6 +48,8 @@ pub fn brake<'a>(
     policy: &BrakePolicy,
 ) -> Option<Brake> {
     let mut expected: Vec<NodeLiveness<'a>> = nodes.into_iter().collect();
+    // The usual case needs no index of all addresses.
+    expected.iter().find(|node| node.outage(policy).is_some())?;
     let successors = Successors::of(expected.iter().copied());
     expected.retain(|node| node.is_expected(now, policy) && !successors.include_one_for(node));
     let silent = silent_nodes(&expected, now, policy);

@@ -55,7 +55,7 @@ pub use outage::{Outage, UNLISTED_SINCE_RESTORE, blind_spot};
 pub use pace::CongestionWindow;
 pub use plan::{Finding, RepairPlan, RepairRound, awaits_upload, has_lost_disk, is_settled, plan};
 pub use rebalance::Imbalance;
-pub use successors::Successors;
+pub use successors::{Successors, earlier_ids};
 pub use verification::{address_sharers, choose_verifier, holders_to_verify};
 pub use workload::{TaskLimits, Workload};
 

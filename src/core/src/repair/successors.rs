@@ -6,7 +6,7 @@ use super::NodeLiveness;
 use crate::id::NodeId;
 use crate::units::Timestamp;
 
-/// The active node that registered last at each address, with the time of its registration.
+/// The running node that registered last at each address, with the time of its registration.
 ///
 /// Some programs choose a new id at every start, so their old ids fall silent together although no machine is lost.
 pub struct Successors(BTreeMap<String, (Timestamp, NodeId)>);
@@ -18,7 +18,7 @@ impl Successors {
         for NodeLiveness { id, row, .. } in nodes {
             let address = row.first_address();
             let is_latest = latest.get(address).is_none_or(|(at, _)| *at < row.registered_at);
-            if row.accepts_replicas() && !address.is_empty() && is_latest {
+            if row.serves_reads() && !address.is_empty() && is_latest {
                 latest.insert(address.to_owned(), (row.registered_at, id.clone()));
             }
         }
@@ -38,6 +38,25 @@ impl Successors {
         let (at, id) = self.0.get(silent.row.first_address())?;
         (silent.row.may_change_id() && *at >= last_sign(silent) && id != silent.id).then_some(id)
     }
+}
+
+/// Returns the ids under which a node may have stored its chunks before it restarted. Many nodes report the same address, so some may
+/// be those of other machines.
+pub fn earlier_ids<'a>(
+    node: NodeLiveness<'a>,
+    all: impl Iterator<Item = NodeLiveness<'a>>,
+) -> Vec<NodeLiveness<'a>> {
+    let address = node.row.first_address();
+    if !node.row.may_change_id() || address.is_empty() || node.has_chunks == Some(false) {
+        return Vec::new();
+    }
+    let is_earlier = |other: &NodeLiveness<'_>| {
+        other.id != node.id
+            && other.row.first_address() == address
+            && other.row.may_change_id()
+            && last_sign(other) <= node.row.registered_at
+    };
+    all.filter(is_earlier).collect()
 }
 
 fn last_sign(node: &NodeLiveness<'_>) -> Timestamp {

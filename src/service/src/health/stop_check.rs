@@ -183,7 +183,10 @@ impl Service {
             let forgotten = self
                 .hidden_copies(id, node_map)
                 .map(|_| "nodes that may have the chunks that are unreadable now, on a faulty disk or after a drain");
-            if let Some(reason) = blind_spot(node, reported, known).or(forgotten) {
+            let earlier = self.needed_earlier_id(id, outage, node_map, deadline).await?;
+            let renamed =
+                earlier.map(|_| "nodes that may have last copies under an earlier id at their address");
+            if let Some(reason) = blind_spot(node, reported, known).or(forgotten).or(renamed) {
                 findings.blind_spots.entry(reason).or_default().insert(id.clone());
             }
         }
