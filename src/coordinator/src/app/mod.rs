@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use zephyrfs_server::logging;
 
-use crate::config::{self, ConfigArgs, DatabaseEngine, Loaded, Sources};
+use crate::config::{self, ConfigArgs, IGNORED_URL, Loaded, Sources};
 use crate::signals::StopSignals;
 use error::AppError;
 
@@ -58,11 +58,8 @@ fn run_logged(loaded: &Loaded, signals: StopSignals) -> Result<(), AppError> {
         config_file = config_file.as_deref().unwrap_or("none, using defaults"),
         "Coordinator starting"
     );
-    let database = &loaded.config.database;
-    if database.url.is_some() && database.engine == DatabaseEngine::Redb {
-        tracing::warn!(
-            "DATABASE_URL (database.url) is ignored, because database.type selects the embedded database; set it to postgres to use the URL"
-        );
+    if loaded.config.database.is_url_ignored() {
+        tracing::warn!("{IGNORED_URL}");
     }
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     if std::env::var_os("TOKIO_WORKER_THREADS").is_none() {

@@ -33,5 +33,5 @@ pub(crate) use error::ConfigError;
 pub(crate) use load::{Loaded, Sources, load};
 pub(crate) use print::{effective_yaml, markdown_table};
 pub(crate) use secret::PasswordFileError;
-pub(crate) use sections::{AuthMode, Config, Database, DatabaseEngine, TlsMode};
+pub(crate) use sections::{AuthMode, Config, Database, DatabaseEngine, IGNORED_URL, TlsMode};
 pub(crate) use single_dash::add_missing_dashes;

@@ -122,6 +122,16 @@ pub(crate) struct Database {
     pub(crate) cache_size: Option<usize>,
 }
 
+/// Warning if [`Database::is_url_ignored`].
+pub(crate) const IGNORED_URL: &str = "DATABASE_URL (database.url) is ignored, because database.type selects the embedded database; set it to postgres to use the URL";
+
+impl Database {
+    /// Returns true if there is a URL although the engine is the embedded one.
+    pub(crate) fn is_url_ignored(&self) -> bool {
+        self.url.is_some() && self.engine == DatabaseEngine::Redb
+    }
+}
+
 /// Storage engine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]

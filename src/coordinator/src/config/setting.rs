@@ -145,6 +145,9 @@ impl Setting {
             Json::Bool(_) | Json::Number(_) | Json::String(_) if self.kind.is_secret() => {
                 "something else (not shown because it may contain a password)".to_owned()
             }
+            Json::String(text) if text.contains('@') || text.contains("://") && text.contains('?') => {
+                "a value with credentials or a query (not shown because it may contain a password)".to_owned()
+            }
             Json::Bool(on) => format!("`{on}`"),
             Json::Number(number) => format!("the number `{number}`"),
             Json::String(text) => format!("`{}`", excerpt(text)),

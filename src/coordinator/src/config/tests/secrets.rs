@@ -51,3 +51,18 @@ fn errors_never_contain_password() {
         assert!(!shown.contains("hunter2"), "{shown}");
     }
 }
+
+#[test]
+fn invalid_urls_of_other_servers_are_not_shown() {
+    for url in ["http://u:hunter2@h/", "u:hunter2@h", "http://h/?key=hunter2"] {
+        let error = setup()
+            .env("OTEL_EXPORTER_OTLP_ENDPOINT", url)
+            .load()
+            .unwrap_err()
+            .to_string();
+        assert!(
+            error.contains("credentials") && !error.contains("hunter2"),
+            "{error}"
+        );
+    }
+}

@@ -59,7 +59,7 @@ pub(super) struct Content {
 pub(super) fn read(path: &Path) -> Result<Content, BboltError> {
     // Opening a pipe would block.
     if !path.metadata()?.is_file() {
-        return Err(BboltError::NoCommit);
+        return Err(io::Error::other("it is not a regular file").into());
     }
     let file = File::open(path)?;
     // The previous server holds an exclusive lock. Where locks fail, it cannot have run.

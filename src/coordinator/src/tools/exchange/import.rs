@@ -18,7 +18,7 @@ use zephyrfs_service::dump_file::{DumpEntry, DumpReadError, DumpReader, DumpSumm
 
 use super::bbolt::{self, BboltError};
 use super::{bar, database_access, is_pipe, previous, rejected, rejected_at};
-use crate::config::{Config, ConfigArgs, DatabaseEngine};
+use crate::config::{Config, ConfigArgs, DatabaseEngine, IGNORED_URL};
 use crate::tools::settings;
 
 /// Create a new service from a dump file of `coordinator export` or a backup, or from the previous server
@@ -65,6 +65,9 @@ pub(crate) async fn import_rows(
     source: Source,
     output: &mut Output<'_>,
 ) -> Result<(), CliError> {
+    if config.database.is_url_ignored() {
+        output.note(IGNORED_URL);
+    }
     let Imported {
         summary: DumpSummary { rows, digest, .. },
         location,
@@ -254,5 +257,11 @@ fn import_failed(location: &str) -> impl Fn(ExchangeError) -> CliError {
 }
 
 fn read_failed(error: &DumpReadError) -> CliError {
-    CliError::Local(error.to_string())
+    let hint = match error {
+        DumpReadError::NotADump {
+            is_compressed: false, ..
+        } => "; for a file of the previous server, use --previous-server",
+        _ => "",
+    };
+    CliError::Local(format!("{error}{hint}"))
 }
