@@ -104,25 +104,35 @@ pub struct RegisterFileResult {
     pub body: RegisterFileBody,
 }
 
-// Generators of clients understand a union of objects, but no object that contains a union.
-/// Result of one file of a request. `status` is the HTTP status that a request with only this file would have.
+// Generators of clients understand a union of named objects, but no object that contains a union.
+/// Result of one file of a request.
 #[derive(Serialize, ToSchema)]
 #[serde(untagged)]
 #[schema(as = RegisterFileResult)]
 #[expect(dead_code, reason = "describes `RegisterFileResult`")]
 enum FlatFileResult {
-    Response {
-        #[schema(minimum = 200, maximum = 599)]
-        status: u16,
-        #[serde(flatten)]
-        body: RegisterFileResponse,
-    },
-    Error {
-        #[schema(minimum = 200, maximum = 599)]
-        status: u16,
-        #[serde(flatten)]
-        body: ErrorBody,
-    },
+    Response(FileResponseResult),
+    Error(FileErrorResult),
+}
+
+/// The file is registered, or no storage node has enough space.
+#[derive(Serialize, ToSchema)]
+struct FileResponseResult {
+    /// HTTP status that a request with only this file would have: 201 if it is registered.
+    #[schema(minimum = 200, maximum = 599)]
+    status: u16,
+    #[serde(flatten)]
+    body: RegisterFileResponse,
+}
+
+/// The file was rejected.
+#[derive(Serialize, ToSchema)]
+struct FileErrorResult {
+    /// HTTP status that a request with only this file would have.
+    #[schema(minimum = 200, maximum = 599)]
+    status: u16,
+    #[serde(flatten)]
+    body: ErrorBody,
 }
 
 /// Response to the registration of one file.
