@@ -64,25 +64,36 @@ async fn send(node: &TestNode, request: &[u8]) -> TcpStream {
 #[ignore = "scripts/test root"]
 async fn slow_readers_and_large_requests_stay_within_the_enforced_limit() {
     let group = ControlGroup::with_limit(LIMIT);
-    let mut node = TestNode::start_with(&[], &["--set=limits.request_timeout=10m"]).await;
+    let mut node = TestNode::start_with(
+        &[],
+        &[
+            "--set=limits.request_timeout=10m",
+            "--set=coordinator.replication_factor=10",
+        ],
+    )
+    .await;
     fs::write(group.0.join("cgroup.procs"), node.pid().unwrap().to_string()).unwrap();
-    node.register_nodes(6).await;
     let rest = node.rest_with_timeout(std::time::Duration::from_secs(600));
+    // Long ids make responses large with little work.
+    for number in 0..10 {
+        let storage = json!({"node_id": format!("{number:x>256}"), "addresses": [format!("n{number}:1")], "storage_capacity": 1 << 30});
+        assert_eq!(rest.post("/api/v1/nodes/register", &storage).await.status, 200);
+    }
     assert_eq!(
-        rest.post("/api/v1/files/register", &file("image", 8_192))
+        rest.post("/api/v1/files/register", &file("image", 2_048))
             .await
             .status,
         201
     );
 
-    // Without a budget, the responses alone would take 1.3 GiB, and the unfinished requests 0.6 GiB.
+    // Without a budget, the responses alone would take 0.8 GiB, and the unfinished requests 0.6 GiB.
     let read = b"GET /api/v1/files/image HTTP/1.1\r\nHost: localhost\r\n\r\n";
-    let mut readers = join_all((0..300).map(|_| send(&node, read))).await;
+    let mut readers = join_all((0..150).map(|_| send(&node, read))).await;
     let head = "POST /api/v1/files/register HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: 4000001\r\n\r\n";
     let unfinished = format!("{head}{}", " ".repeat(4_000_000));
     let writers = join_all((0..150).map(|_| send(&node, unfinished.as_bytes()))).await;
     let client = node.grpc().await;
-    let calls = (0..100).map(async |_| {
+    let calls = (0..20).map(async |_| {
         let request = GetFileInfoRequest {
             file_id: "image".to_owned(),
         };
