@@ -266,3 +266,62 @@ async fn node_with_last_copies_under_an_earlier_id_is_not_released() {
     .await;
     assert_eq!(named(&coordinator, "only").await[0], "after");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn chunk_that_a_node_reports_blocks_its_release_despite_tasks_and_restarts() {
+    let settings = [
+        "--set=coordinator.heartbeat_interval=200ms",
+        "--set=coordinator.heartbeat_flush=50ms",
+        "--set=coordinator.node_inactive_after=5s",
+    ];
+    let coordinator = TestNode::start_with(&[], &settings).await;
+    let rest = coordinator.rest();
+    let beat_all = async |ids: [&str; 2]| {
+        for id in ids {
+            let stats = json!({"stats": {"chunks_stored": 1, "storage_available": 1 << 30}});
+            rest.post(&format!("/api/v1/nodes/{id}/heartbeat"), &stats).await;
+        }
+    };
+    register(&coordinator, "other", "other:1", json!({})).await;
+    let file = json!({
+        "file_id": "f", "file_name": "f", "file_size": 1, "file_hash": "h", "owner_node_id": "other",
+        "chunks": [{"chunk_id": "c", "hash": "h", "size": 1}],
+    });
+    assert_eq!(rest.post("/api/v1/files/register", &file).await.status, 201);
+    let stored = json!({"operation": "add", "node_ids": ["other"]});
+    rest.request("PUT", "/api/v1/chunks/c/locations", Some(&stored))
+        .await;
+    // It has a chunk that it stored under an id at another address.
+    register(&coordinator, "moved", "moved:1", json!({})).await;
+    until("repair has given it a task", async || {
+        beat_all(["other", "moved"]).await;
+        rest.get("/api/v1/tasks?node=moved").await.body["items"]
+            .get(0)
+            .map(drop)
+    })
+    .await;
+    until("its report forbids the stop", async || {
+        beat_all(["other", "moved"]).await;
+        let check = rest.get("/api/v1/ok-to-stop?node_ids=moved").await.body;
+        check["reasons"]
+            .to_string()
+            .contains("report more chunks")
+            .then_some(())
+    })
+    .await;
+
+    assert_eq!(
+        rest.post("/api/v1/nodes/moved/drain", &json!({})).await.status,
+        200
+    );
+    let drain = until("the old id is inactive", async || {
+        // A new id each time, so that the last one has registered after the last heartbeat of the old one.
+        let id = format!("{:x}", rand::random::<u64>());
+        register(&coordinator, &id, "moved:1", json!({})).await;
+        beat_all(["other", &id]).await;
+        let drain = rest.get("/api/v1/nodes/moved/drain").await.body;
+        (drain["status"] == "inactive").then_some(drain)
+    })
+    .await;
+    assert!(drain.to_string().contains("reports 1 chunks"), "{drain}");
+}

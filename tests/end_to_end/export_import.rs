@@ -187,7 +187,7 @@ async fn failed_export_or_import_explains_the_reason() {
 async fn data_of_the_previous_server_is_imported() {
     let database = PostgresServer::start(&["fsync=off"]);
     let url = database.url("old");
-    let table = "CREATE TABLE coordinator_data (bucket varchar(255) NOT NULL, key varchar(255) NOT NULL, value bytea NOT NULL, \
+    let table = "CREATE TABLE coordinator_data (bucket varchar(255) NOT NULL, key varchar(255) NOT NULL, value bytea, \
         created_at timestamp DEFAULT now(), updated_at timestamp DEFAULT now(), PRIMARY KEY (bucket, key))";
     database.sql("old", table).unwrap();
     let chunk =
@@ -207,6 +207,8 @@ async fn data_of_the_previous_server_is_imported() {
         );
         database.sql("old", &insert).unwrap();
     }
+    let null = "INSERT INTO coordinator_data (bucket, key) VALUES ('files', 'null')";
+    database.sql("old", null).unwrap();
     // The server warns if it starts without the import.
     let empty = TestNode::start_with(&[("DATABASE_URL", &url)], &[]).await;
     let warning = "The database has data of the previous server";
@@ -225,7 +227,12 @@ async fn data_of_the_previous_server_is_imported() {
     )
     .await;
     assert_eq!(imported.code, Some(0), "{imported:?}");
-    assert!(imported.stderr.contains("left out files/bad"), "{imported:?}");
+    for key in ["bad", "null"] {
+        assert!(
+            imported.stderr.contains(&format!("left out files/{key}")),
+            "{imported:?}"
+        );
+    }
     let coordinator = TestNode::start_at(data.path()).await;
     let file = coordinator.rest().get("/api/v1/files/f").await.body;
     assert_eq!(

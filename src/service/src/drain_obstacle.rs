@@ -6,7 +6,7 @@ use std::time::Instant;
 use zephyrfs_core::command::PAGE;
 use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::repair::{
-    HiddenCopies, Hold, NodeLiveness, NodeLookup, Outage, earlier_ids, hidden_copies, hold,
+    HiddenCopies, Hold, NodeLiveness, NodeLookup, Outage, earlier_ids, explains_report, hidden_copies, hold,
 };
 use zephyrfs_core::{ReadSet, Usage};
 
@@ -188,8 +188,8 @@ impl Service {
                     self.engine.chunks_on(id, cursor, PAGE),
                 )
                 .await?;
-            known += page.items.len() as u64;
             for (chunk, row) in page.items {
+                known += u64::from(explains_report(&row, id, node));
                 match hold(&row, id, node_map, cluster.as_ref(), wanted) {
                     Some(Hold::Unconfirmed) if is_listed || is_empty && !node.exchanges_over_http() => {}
                     Some(hold) => return Ok(Some(Obstacle::Chunk(chunk.public(), hold))),
@@ -205,8 +205,7 @@ impl Service {
             return Ok(Some(obstacle));
         }
         let reported = beat.map_or(0, |beat| beat.stats.chunks_stored);
-        // The last number of a silent node includes the copies that were replaced since.
-        if is_listed || !node.serves_reads() || drain.done_at.is_some() {
+        if is_listed || drain.done_at.is_some() {
             return Ok(None);
         }
         let outage = Outage::new(
@@ -217,6 +216,15 @@ impl Service {
         );
         if let Some(earlier) = self.needed_earlier_id(id, &outage, node_map, deadline).await? {
             return Ok(Some(Obstacle::EarlierId(earlier)));
+        }
+        // The last number of a silent node includes the copies that were replaced since. But its machine may run under a new id.
+        if !node.serves_reads()
+            && node_map
+                .successors()
+                .hint_for(&NodeLiveness::new(id, node, beat.as_ref()))
+                .is_none()
+        {
+            return Ok(None);
         }
         let can_be_asked = node.exchanges_over_http() && self.rules_context().tracks_copies();
         Ok(if can_be_asked && (node.verifies() || reported > known) {

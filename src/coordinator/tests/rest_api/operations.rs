@@ -68,6 +68,10 @@ async fn repair_brake_is_reported_explained_and_released() {
     let expected = json!({
         "brake": null, "report": {"last_pass": null, "running_pass": null, "rebalancing": false},
         "paused": false, "throttle_bytes_per_second": 0, "problems": [idle["problems"][0]],
+        "summary": {
+            "files": 1, "files_by_health": {}, "repair_starts_in_seconds": null, "repair_ends_in_seconds": null,
+            "usable_bytes": 899_999_000, "backup_interval_seconds": 0, "last_backup_at": null,
+        },
     });
     assert_eq!(idle, expected);
     assert_eq!(idle["problems"][0]["kind"], "health_unknown");

@@ -51,7 +51,7 @@ pub(crate) use judge::drains_verifiable_copy;
 pub use judge::{ChunkHealth, RepairPolicy, judge};
 pub use memory::RepairMemory;
 pub use node_liveness::NodeLiveness;
-pub use outage::{Outage, UNLISTED_SINCE_RESTORE, blind_spot};
+pub use outage::{Outage, UNLISTED_SINCE_RESTORE, blind_spot, explains_report};
 pub use pace::CongestionWindow;
 pub use plan::{Finding, RepairPlan, RepairRound, awaits_upload, has_lost_disk, is_settled, plan};
 pub use rebalance::Imbalance;

@@ -107,6 +107,16 @@ impl<'a, N: NodeLookup> Outage<'a, N> {
     }
 }
 
+/// Returns true if a chunk's row accounts for one of the chunks that a node reports. Old nodes ignore tasks, so a copy that they
+/// were only told to fetch would hide an unknown one.
+pub fn explains_report(chunk: &ChunkRow, id: &NodeId, node: &NodeRow) -> bool {
+    node.exchanges_over_http()
+        || !matches!(
+            chunk.state_on(id),
+            Some(ReplicaState::Fetching | ReplicaState::Missing)
+        )
+}
+
 /// Returns the reason why a node that reports `reported` chunks may have others than the `known` ones.
 pub fn blind_spot(node: &NodeRow, reported: u64, known: u64) -> Option<&'static str> {
     let disk = &node.disk;

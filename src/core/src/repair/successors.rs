@@ -47,7 +47,7 @@ pub fn earlier_ids<'a>(
     all: impl Iterator<Item = NodeLiveness<'a>>,
 ) -> Vec<NodeLiveness<'a>> {
     let address = node.row.first_address();
-    if !node.row.may_change_id() || address.is_empty() || node.has_chunks == Some(false) {
+    if !node.row.may_change_id() || address.is_empty() {
         return Vec::new();
     }
     let is_earlier = |other: &NodeLiveness<'_>| {

@@ -27,7 +27,7 @@ impl Access {
             return Err(ExchangeError::NoPreviousData);
         }
         let values: Vec<(String, String, Vec<u8>)> = query_as(
-            "SELECT bucket::text, key::text, value FROM coordinator_data WHERE bucket IN ('nodes', 'files', 'chunks') \
+            "SELECT bucket::text, key::text, coalesce(value, '') FROM coordinator_data WHERE bucket IN ('nodes', 'files', 'chunks') \
              ORDER BY bucket, key",
         )
         .fetch_all(&mut connection)

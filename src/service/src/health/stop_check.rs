@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use zephyrfs_core::Rejection;
 use zephyrfs_core::engine::{At, ChunkScan};
 use zephyrfs_core::id::{ChunkId, FileId, NodeId};
-use zephyrfs_core::repair::{NodeLookup, Outage, UNLISTED_SINCE_RESTORE, blind_spot};
+use zephyrfs_core::repair::{NodeLookup, Outage, UNLISTED_SINCE_RESTORE, blind_spot, explains_report};
 use zephyrfs_runtime::clock;
 
 use super::first_names;
@@ -159,8 +159,8 @@ impl Service {
             loop {
                 let scan = self.engine.chunks_on(id, cursor, PAGE);
                 let ChunkScan { items, next } = self.read("the node's chunks", deadline, scan).await?;
-                known += items.len() as u64;
                 for (chunk, row) in items {
+                    known += u64::from(explains_report(&row, id, node));
                     let Some(risk) = outage.risk(&row, id, node) else {
                         continue;
                     };

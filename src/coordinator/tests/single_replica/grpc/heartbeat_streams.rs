@@ -178,6 +178,8 @@ async fn inactive_node_is_active_after_acknowledgement() {
         replica.replica.expire(id).await;
         assert_eq!(node(&replica, id).await.status, "inactive");
     }
+    // Otherwise a heartbeat that waits for a moment would be older than the registration.
+    replica.replica.advance_clock(Duration::from_secs(10));
     let mut stream = Stream::open(&replica).await;
     assert_eq!(stream.beat(vec![beat("a", 1), beat("b", 1)]).await, []);
     for (id, status) in [("a", "active"), ("b", "active"), ("c", "inactive")] {
