@@ -231,7 +231,7 @@ async fn store_with_broken_disk(prometheus: &mut Prometheus) -> (TestNode, TestS
     assert_eq!(http.put(&url).body(content).send().await.unwrap().status(), 201);
     let path: PathBuf = directory.path().join("chunks").join(&id[..2]).join(&id);
     fs::write(&path, "damaged").unwrap();
-    let read = async { http.get(&url).send().await?.bytes().await }.await;
+    let read = async { http.get(&url).send().await?.error_for_status()?.bytes().await }.await;
     assert!(read.is_err(), "{read:?}");
     prometheus.until_fired(&["StoreChunksDamaged"]).await;
     assert_eq!(http.put(&url).body(content).send().await.unwrap().status(), 201);

@@ -325,3 +325,35 @@ async fn chunk_that_a_node_reports_blocks_its_release_despite_tasks_and_restarts
     .await;
     assert!(drain.to_string().contains("reports 1 chunks"), "{drain}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn owner_that_reports_no_chunks_is_not_drained_but_another_target_is() {
+    let coordinator = TestNode::start_with(&[], &["--set=coordinator.heartbeat_flush=50ms"]).await;
+    let rest = coordinator.rest();
+    for id in ["owner", "target", "third"] {
+        register(&coordinator, id, &format!("{id}:1"), json!({})).await;
+    }
+    let file = json!({
+        "file_id": "f", "file_name": "f", "file_size": 1, "file_hash": "h", "owner_node_id": "owner",
+        "chunks": [{"chunk_id": "c", "hash": "h", "size": 1}],
+    });
+    assert_eq!(rest.post("/api/v1/files/register", &file).await.status, 201);
+    for id in ["owner", "target"] {
+        assert_eq!(
+            rest.post(&format!("/api/v1/nodes/{id}/drain"), &json!({}))
+                .await
+                .status,
+            200
+        );
+    }
+    until("the target is drained", async || {
+        for id in ["owner", "target"] {
+            let stats = json!({"stats": {"storage_available": 1 << 30}});
+            rest.post(&format!("/api/v1/nodes/{id}/heartbeat"), &stats).await;
+        }
+        (rest.get("/api/v1/nodes/target").await.body["drained"] == true).then_some(())
+    })
+    .await;
+    let drain = rest.get("/api/v1/nodes/owner/drain").await.body;
+    assert!(drain.to_string().contains("may have chunk c"), "{drain}");
+}

@@ -213,6 +213,8 @@ async fn full_disk_refuses_new_files_until_there_is_space() {
     let beat = rest.post("/api/v1/nodes/n1/heartbeat", &json!({})).await;
     assert_eq!(beat.status, 200, "{beat:?}");
     until("the problem is reported", async || {
+        // The state may have shrunk before the next check of the disk.
+        register(&format!("{:x}", rand::random::<u64>())).await;
         node.log()
             .iter()
             .any(|line| line.contains("The disk is nearly full"))

@@ -8,6 +8,7 @@ use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::repair::{
     HiddenCopies, Hold, NodeLiveness, NodeLookup, Outage, earlier_ids, explains_report, hidden_copies, hold,
 };
+use zephyrfs_core::row::ChunkRow;
 use zephyrfs_core::{ReadSet, Usage};
 
 use crate::engine::local;
@@ -142,6 +143,27 @@ impl Service {
         Ok(None)
     }
 
+    /// Returns true if a node has registered the file of a chunk as its owner. Then it has the chunk, whatever number it reports.
+    async fn owns(
+        &self,
+        id: &NodeId,
+        chunk: &ChunkRow,
+        deadline: Option<Instant>,
+    ) -> Result<bool, ServiceError> {
+        let reads = ReadSet {
+            files: chunk.home.iter().cloned().collect(),
+            ..ReadSet::default()
+        };
+        let view = self
+            .read("the file of a chunk", deadline, self.engine.view(reads, local()))
+            .await?;
+        Ok(view
+            .value
+            .files
+            .values()
+            .any(|file| file.owner.as_ref() == Some(id)))
+    }
+
     /// Returns the reason why no drain makes progress.
     pub(crate) fn repair_obstacle(&self, node_map: &NodeMap) -> Option<Obstacle> {
         if node_map.brake.is_some()
@@ -191,7 +213,11 @@ impl Service {
             for (chunk, row) in page.items {
                 known += u64::from(explains_report(&row, id, node));
                 match hold(&row, id, node_map, cluster.as_ref(), wanted) {
-                    Some(Hold::Unconfirmed) if is_listed || is_empty && !node.exchanges_over_http() => {}
+                    Some(Hold::Unconfirmed) if is_listed => {}
+                    Some(Hold::Unconfirmed)
+                        if is_empty
+                            && !node.exchanges_over_http()
+                            && !self.owns(id, &row, deadline).await? => {}
                     Some(hold) => return Ok(Some(Obstacle::Chunk(chunk.public(), hold))),
                     None => {}
                 }
