@@ -356,4 +356,18 @@ async fn owner_that_reports_no_chunks_is_not_drained_but_another_target_is() {
     .await;
     let drain = rest.get("/api/v1/nodes/owner/drain").await.body;
     assert!(drain.to_string().contains("may have chunk c"), "{drain}");
+
+    until(
+        "the drained node has stored chunks of its own, and is needed again",
+        async || {
+            rest.post(
+                "/api/v1/nodes/target/heartbeat",
+                &json!({"stats": {"chunks_stored": 5}}),
+            )
+            .await;
+            let drain = rest.get("/api/v1/nodes/target/drain").await.body;
+            (drain["drained"] == false).then_some(())
+        },
+    )
+    .await;
 }

@@ -231,7 +231,8 @@ impl Service {
             return Ok(Some(obstacle));
         }
         let reported = beat.map_or(0, |beat| beat.stats.chunks_stored);
-        if is_listed || drain.done_at.is_some() {
+        // An old node can register files of its own after its drain.
+        if is_listed || drain.done_at.is_some() && !(node.may_change_id() && node.serves_reads()) {
             return Ok(None);
         }
         let outage = Outage::new(
