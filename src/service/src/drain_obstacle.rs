@@ -231,8 +231,7 @@ impl Service {
             return Ok(Some(obstacle));
         }
         let reported = beat.map_or(0, |beat| beat.stats.chunks_stored);
-        // An old node can register files of its own after its drain.
-        if is_listed || drain.done_at.is_some() && !(node.may_change_id() && node.serves_reads()) {
+        if is_listed || drain.done_at.is_some() && !node.may_refill_after_drain() {
             return Ok(None);
         }
         let outage = Outage::new(

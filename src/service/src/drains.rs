@@ -130,7 +130,7 @@ impl Service {
         };
         let node_map = self.cached_node_map(context.deadline).await?;
         let obstacle = match self.repair_obstacle(&node_map) {
-            _ if drain.done_at.is_some() && row.may_change_id() && row.serves_reads() => {
+            _ if drain.done_at.is_some() && row.may_refill_after_drain() => {
                 self.drain_obstacle(&node, &node_map, context.deadline).await?
             }
             _ if drain.done_at.is_some() => self.hidden_copies(&node, &node_map),

@@ -10,11 +10,10 @@ use serde::{Deserialize, Serialize};
 pub struct Version(pub u32);
 
 impl Version {
-    /// First version with uploads, deleted versions and policies.
-    pub const STAGES: Self = Self(10);
-
     /// The first version, from before versions were counted.
     pub const FIRST: Self = Self(1);
+    /// First version with uploads, deleted versions and policies.
+    pub const STAGES: Self = Self(10);
     /// The newest version that this program supports.
     pub const NEWEST: Self = Self(11);
     /// The next version, which only tests support.

@@ -102,14 +102,15 @@ impl Census {
 
     /// The worse a chunk is, the more memory it may fill, so that harmless ones cannot displace it.
     fn has_room(&self, summary: &ChunkSummary) -> bool {
-        let tenths = match summary.condition {
-            Condition::Healthy => 4,
-            Condition::Unconfirmed => 7,
-            Condition::Degraded => 9,
-            Condition::Unavailable | Condition::Lost => 10,
+        let percent = match summary.condition {
+            Condition::Healthy => 40,
+            Condition::Unconfirmed => 70,
+            Condition::Degraded => 90,
+            Condition::Unavailable => 95,
+            Condition::Lost => 100,
         };
         let used = self.unconfirmed.len() * UNCONFIRMED_BYTES + self.records.len() * RECORD_BYTES;
-        used < self.max_bytes / 10 * tenths
+        used < self.max_bytes / 100 * percent
     }
 
     /// Records that a chunk is healthy, or belongs to no file.
@@ -244,6 +245,16 @@ mod tests {
             }
             assert_eq!(census.records.len(), records);
         }
+    }
+
+    #[test]
+    fn lost_chunk_is_counted_at_once_when_unavailable_ones_have_filled_their_room() {
+        let mut census = Census::new(3, 100 * RECORD_BYTES);
+        for number in 0..200 {
+            record(&mut census, &number.to_string(), Condition::Unavailable, false);
+        }
+        record(&mut census, "lost", Lost, false);
+        assert_eq!(census.counts(201).by_condition.get(&Lost), Some(&1));
     }
 
     #[test]

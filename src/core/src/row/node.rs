@@ -192,6 +192,11 @@ impl NodeRow {
         !self.exchanges_over_http()
     }
 
+    /// Returns true if a finished drain does not prove that the node is empty: a running old node can register files of its own.
+    pub fn may_refill_after_drain(&self) -> bool {
+        !self.exchanges_over_http() && self.serves_reads()
+    }
+
     /// Returns true if the node can verify copies on other nodes.
     pub fn verifies(&self) -> bool {
         self.exchanges_over_http() && self.capabilities.contains_key(VERIFIES)
