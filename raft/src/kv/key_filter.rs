@@ -24,7 +24,7 @@ impl KeyHash {
 pub(super) const BITS_PER_KEY: usize = 10;
 
 /// Capacity for new keys.
-const MIN_NEW_KEYS: usize = if cfg!(test) { 20 } else { 100_000 };
+const MIN_NEW_KEYS: usize = if cfg!(test) { 20 } else { 1_000_000 };
 
 /// Contains all keys of some tables, and deleted ones. Keys are added concurrently.
 pub(super) struct KeyFilter {
@@ -39,7 +39,7 @@ impl KeyFilter {
     /// Creates a filter for tables with a number of keys, which are to be added before it is complete. At `max_bytes`, it lets
     /// more missing keys pass instead of growing.
     pub(super) fn for_existing(keys: usize, max_bytes: usize) -> Self {
-        let room = MIN_NEW_KEYS.max(keys / 2);
+        let room = MIN_NEW_KEYS.max(keys);
         let bits = ((keys + room) * BITS_PER_KEY)
             .min(max_bytes.saturating_mul(8))
             .max(64);

@@ -1,5 +1,7 @@
 //! A layer of writes in memory.
 
+use std::borrow::Borrow;
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -98,7 +100,38 @@ pub(crate) type Change<'a> = (&'a [u8], Option<&'a [u8]>);
 pub(crate) type Entries = BTreeMap<Key, Option<Arc<[u8]>>>;
 
 /// Keys of segments and of the chunk index, which are the most frequent, are stored inline. This makes lookups faster.
-pub(crate) type Key = SmallVec<[u8; 16]>;
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Key(SmallVec<[u8; 16]>);
+
+impl Key {
+    pub(super) fn as_slice(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+impl Borrow<[u8]> for Key {
+    fn borrow(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+impl Ord for Key {
+    /// The order of the bytes. Most keys differ in their first word, which saves a call of `memcmp`.
+    fn cmp(&self, other: &Self) -> Ordering {
+        match (self.0.first_chunk(), other.0.first_chunk()) {
+            (Some(&own), Some(&others)) if own != others => {
+                u64::from_be_bytes(own).cmp(&u64::from_be_bytes(others))
+            }
+            _ => self.as_slice().cmp(other.as_slice()),
+        }
+    }
+}
+
+impl PartialOrd for Key {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
 
 #[derive(Debug, Default)]
 pub(crate) struct Layer {
@@ -160,7 +193,7 @@ impl Layer {
             self.random_keys.get_or_insert_with(empty).insert_hash(hash);
         }
         let added = value.as_ref().map_or(0, |value| value.len());
-        match self.tables[table as usize].insert(key.into(), value) {
+        match self.tables[table as usize].insert(Key(SmallVec::from_slice(key)), value) {
             Some(replaced) => {
                 self.bytes = (self.bytes + added).saturating_sub(replaced.map_or(0, |value| value.len()));
             }

@@ -87,26 +87,31 @@ impl IndexEntry {
     }
 }
 
-/// Returns the segment that contains a chunk's record.
-pub(super) fn find(
-    tables: &LayeredTables,
-    id: &ChunkId,
-) -> Result<Option<(SegmentKey, Segment)>, StoreError> {
-    IndexEntry::load(tables, id)?.find(tables, id)
+/// Reads chunks by id. Those of a file mostly share a segment, so it looks in the last one before it asks the index.
+pub(super) struct ChunkReader<'a> {
+    tables: &'a LayeredTables,
+    registry: &'a Registry,
+    last: Option<Segment>,
 }
 
-pub(super) fn load(
-    tables: &LayeredTables,
-    registry: &Registry,
-    id: &ChunkId,
-) -> Result<Option<ChunkRow>, StoreError> {
-    let Some((_, segment)) = find(tables, id)? else {
-        return Ok(None);
-    };
-    segment
-        .record(id)
-        .map(|record| segment.to_row(record, registry))
-        .transpose()
+impl<'a> ChunkReader<'a> {
+    pub(super) const fn new(tables: &'a LayeredTables, registry: &'a Registry) -> Self {
+        Self {
+            tables,
+            registry,
+            last: None,
+        }
+    }
+
+    pub(super) fn load(&mut self, id: &ChunkId) -> Result<Option<ChunkRow>, StoreError> {
+        if self.last.as_ref().is_none_or(|last| last.record(id).is_none()) {
+            self.last = IndexEntry::load(self.tables, id)?
+                .find(self.tables, id)?
+                .map(|(_, segment)| segment);
+        }
+        let row = |segment: &Segment| Some(segment.to_row(segment.record(id)?, self.registry));
+        self.last.as_ref().and_then(row).transpose()
+    }
 }
 
 /// Appends the chunks whose records are in an encoded segment.
@@ -132,9 +137,25 @@ pub(super) fn read_segment(
     bytes.map(|bytes| decode(Table::Segments, &bytes)).transpose()
 }
 
+/// A segment with the changes so far.
+struct Changed {
+    segment: Segment,
+    /// Its nodes as they are stored.
+    nodes_before: Vec<u32>,
+}
+
+impl Changed {
+    fn of(segment: Segment) -> Self {
+        Self {
+            nodes_before: segment.nodes(),
+            segment,
+        }
+    }
+}
+
 /// Changed segments. Each one is decoded and encoded once per batch.
 pub(super) struct SegmentChanges {
-    segments: BTreeMap<SegmentKey, Segment>,
+    segments: BTreeMap<SegmentKey, Changed>,
     /// A chunk can get another home while its first file still lists it. Uploads and deleted versions allow that.
     homes_move: bool,
 }
@@ -153,16 +174,49 @@ impl SegmentChanges {
         tables: &LayeredTables,
         segment_key: SegmentKey,
     ) -> Result<Option<&mut Segment>, StoreError> {
-        Ok(match self.segments.entry(segment_key) {
+        let changed = match self.segments.entry(segment_key) {
             MapEntry::Occupied(open) => Some(open.into_mut()),
             MapEntry::Vacant(vacant) => {
-                read_segment(tables, segment_key)?.map(|segment| vacant.insert(segment))
+                read_segment(tables, segment_key)?.map(|segment| vacant.insert(Changed::of(segment)))
             }
-        })
+        };
+        Ok(changed.map(|changed| &mut changed.segment))
     }
 
+    /// Adds a new segment.
     pub(super) fn insert(&mut self, segment_key: SegmentKey, segment: Segment) {
-        self.segments.insert(segment_key, segment);
+        let nodes_before = Vec::new();
+        self.segments.insert(
+            segment_key,
+            Changed {
+                segment,
+                nodes_before,
+            },
+        );
+    }
+
+    /// Returns the segment that contains a chunk's record, with the changes so far.
+    fn find(
+        &mut self,
+        tables: &LayeredTables,
+        (id, entry): (&ChunkId, &IndexEntry),
+    ) -> Result<Option<(SegmentKey, &mut Segment)>, StoreError> {
+        let has_record = |key: &SegmentKey| {
+            self.segments
+                .get(key)
+                .is_some_and(|open| open.segment.record(id).is_some())
+        };
+        let key = match SegmentKey::from_bytes(entry.segment_keys()).filter(has_record) {
+            Some(key) => key,
+            None => {
+                let Some((key, found)) = entry.find(tables, id)? else {
+                    return Ok(None);
+                };
+                self.segments.entry(key).or_insert_with(|| Changed::of(found));
+                key
+            }
+        };
+        Ok(self.segments.get_mut(&key).map(|open| (key, &mut open.segment)))
     }
 
     /// Updates an existing chunk. Returns false if the chunk does not exist.
@@ -174,10 +228,10 @@ impl SegmentChanges {
         id: &ChunkId,
         row: &ChunkRow,
     ) -> Result<bool, StoreError> {
-        let Some((segment_key, found)) = find(tables, id)? else {
+        let homes_move = self.homes_move;
+        let Some((_, segment)) = self.find(tables, (id, &IndexEntry::load(tables, id)?))? else {
             return Ok(false);
         };
-        let segment = self.segments.entry(segment_key).or_insert(found);
         let missing = || {
             StoreError::corrupt(
                 Table::Segments.name(),
@@ -187,7 +241,7 @@ impl SegmentChanges {
         let old = segment.record(id).ok_or_else(missing)?;
         let before = segment.to_row(old, registry)?;
         let mut record = segment.to_record(id, row, registry)?;
-        if self.homes_move {
+        if homes_move {
             record.list_at(old.listed_index());
         }
         counts.usages.remove(old);
@@ -211,10 +265,9 @@ impl SegmentChanges {
         id: &ChunkId,
     ) -> Result<(), StoreError> {
         let index_entry = IndexEntry::load(tables, id)?;
-        let Some((segment_key, found)) = index_entry.find(tables, id)? else {
+        let Some((segment_key, segment)) = self.find(tables, (id, &index_entry))? else {
             return Ok(());
         };
-        let segment = self.segments.entry(segment_key).or_insert(found);
         if let Some(record) = segment.record(id) {
             let before = segment.to_row(record, registry)?;
             counts.usages.remove(record);
@@ -232,9 +285,16 @@ impl SegmentChanges {
 
     /// Writes all changed segments, and deletes the empty ones.
     pub(super) fn write(self, tables: &mut LayeredTables, index: &NodeIndex) -> Result<(), StoreError> {
-        for (segment_key, mut segment) in self.segments {
+        for (
+            segment_key,
+            Changed {
+                mut segment,
+                nodes_before,
+            },
+        ) in self.segments
+        {
             segment.follow_commit();
-            index.update(tables, segment_key, &segment)?;
+            index.update(tables, segment_key, &nodes_before, &segment)?;
             if segment.entries.is_empty() {
                 tables.delete(Table::Segments, &segment_key.to_bytes());
             } else {

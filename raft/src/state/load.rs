@@ -6,9 +6,10 @@ use zephyrfs_core::id::{ChunkId, FileId, NodeId};
 use zephyrfs_core::row::ReleaseRow;
 use zephyrfs_core::{ReadSet, View};
 
+use super::chunks::ChunkReader;
 use super::registry::Registry;
 use super::usages::Usages;
-use super::{chunks, decode, decode_expiry, files, sharers, tasks};
+use super::{decode, decode_expiry, files, sharers, tasks};
 use crate::error::StoreError;
 use crate::kv::{LayeredTables, Table};
 
@@ -16,6 +17,7 @@ pub(super) struct Loader<'a> {
     pub(super) tables: &'a LayeredTables,
     pub(super) registry: &'a Registry,
     pub(super) usages: &'a Usages,
+    pub(super) chunks: ChunkReader<'a>,
 }
 
 /// Rows to load together with each chunk.
@@ -27,7 +29,7 @@ struct RelatedRows<'a> {
 
 impl Loader<'_> {
     /// Loads the requested rows that exist.
-    pub(super) fn view(&self, reads: &ReadSet) -> Result<View, StoreError> {
+    pub(super) fn view(&mut self, reads: &ReadSet) -> Result<View, StoreError> {
         let ReadSet {
             nodes,
             files,
@@ -138,11 +140,16 @@ impl Loader<'_> {
         }
     }
 
-    fn load_chunk(&self, id: &ChunkId, related: &RelatedRows<'_>, view: &mut View) -> Result<(), StoreError> {
+    fn load_chunk(
+        &mut self,
+        id: &ChunkId,
+        related: &RelatedRows<'_>,
+        view: &mut View,
+    ) -> Result<(), StoreError> {
         if view.chunks.contains_key(id) {
             return Ok(());
         }
-        let Some(row) = chunks::load(self.tables, self.registry, id)? else {
+        let Some(row) = self.chunks.load(id)? else {
             return Ok(());
         };
         if related.replica_nodes {

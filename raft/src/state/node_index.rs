@@ -73,22 +73,19 @@ impl NodeIndex {
         Ok(true)
     }
 
-    /// Updates the entries of a segment. Call it before the segment is written.
+    /// Updates the entries of a segment that had the `old` nodes.
     pub(super) fn update(
         &self,
         tables: &mut LayeredTables,
         key: SegmentKey,
+        old: &[u32],
         segment: &Segment,
     ) -> Result<(), StoreError> {
         if Some(key) > self.until {
             return Ok(());
         }
-        let old = tables.get(Table::Segments, &key.to_bytes())?;
-        let old = old
-            .map(|old| decode::<Segment>(Table::Segments, &old))
-            .transpose()?;
-        let (old, new) = (old.map(|old| old.nodes()).unwrap_or_default(), segment.nodes());
-        for (nodes, others, is_present) in [(&old, &new, false), (&new, &old, true)] {
+        let new = &*segment.nodes();
+        for (nodes, others, is_present) in [(old, new, false), (new, old, true)] {
             for node in nodes.iter().filter(|node| !others.contains(node)) {
                 set(tables, (key, *node), is_present)?;
             }

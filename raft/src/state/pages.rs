@@ -7,6 +7,7 @@ use zephyrfs_core::id::{ChunkId, FileId, NodeId, RequestId};
 use zephyrfs_core::row::{ChunkRow, FileRow, TaskRow, TokenRow};
 use zephyrfs_core::units::Timestamp;
 
+use super::chunks::ChunkReader;
 use super::node_index::{self, NodeIndex};
 use super::registry::Registry;
 use super::segment::{Segment, SegmentKey};
@@ -55,14 +56,14 @@ impl Pages<'_> {
         after: Option<&ChunkId>,
         limit: usize,
     ) -> Result<Vec<(ChunkId, ChunkRow)>, StoreError> {
-        let mut orphans = Vec::new();
+        let (mut orphans, mut reader) = (Vec::new(), ChunkReader::new(self.tables, self.registry));
         for pair in self
             .tables
             .range(Table::Orphans, after_text(after.map(ChunkId::as_str)))?
             .take(limit)
         {
             let id = ChunkId::from(text_key(Table::Orphans, &pair?.0)?);
-            let row = chunks::load(self.tables, self.registry, &id)?.ok_or_else(|| {
+            let row = reader.load(&id)?.ok_or_else(|| {
                 StoreError::corrupt(Table::Orphans.name(), format!("chunk {id} does not exist"))
             })?;
             orphans.push((id, row));

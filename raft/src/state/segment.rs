@@ -255,7 +255,7 @@ impl Segment {
         } = record;
         let mut other_states = other_states.iter().copied();
         Ok(ChunkRow {
-            hash: hash.clone().unwrap_or_else(|| ContentHash::from(id.as_str())),
+            hash: hash.clone().unwrap_or_else(|| ContentHash::from(id)),
             size: *size,
             created_at: created_at.unwrap_or(self.created_at),
             home: match home {

@@ -7,7 +7,7 @@ use zephyrfs_core::row::{ClusterRow, Policies, Row};
 use zephyrfs_core::store::RowStore;
 use zephyrfs_core::{Dumper, Mutation, ReadSet, View};
 
-use super::chunks::SegmentChanges;
+use super::chunks::{ChunkReader, SegmentChanges};
 use super::dump;
 use super::files::{self, PendingChunks};
 use super::header::{Header, LogIdRecord};
@@ -193,7 +193,8 @@ impl RowStore for State {
     type Error = StoreError;
 
     fn load(&self, reads: &ReadSet) -> Result<View, StoreError> {
-        let loader = Loader {
+        let mut loader = Loader {
+            chunks: ChunkReader::new(&self.tables, &self.registry),
             tables: &self.tables,
             registry: &self.registry,
             usages: &self.usages,

@@ -30,7 +30,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
     pub(in crate::engine) fn has_quorum(&self) -> bool {
         let metrics = self.raft.data_metrics();
         let acknowledged = metrics.borrow_watched().last_quorum_acked;
-        self.voters() == 1 || acknowledged.is_some_and(|at| at.elapsed() < self.timing.election.1)
+        acknowledged.is_some_and(|at| at.elapsed() < self.timing.election.1) || self.voters() == 1
     }
 
     /// Number of voters of the cluster.

@@ -97,6 +97,13 @@ text_id!(
     ContentHash
 );
 
+impl From<&ChunkId> for ContentHash {
+    /// Shares the text of an id that is a hash.
+    fn from(id: &ChunkId) -> Self {
+        Self(Arc::clone(&id.0))
+    }
+}
+
 /// Declares a 128-bit id that the proposer of a command generates. Its text has 32 hex digits.
 macro_rules! generated_id {
     ($(#[$doc:meta])* $name:ident) => {

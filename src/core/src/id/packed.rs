@@ -3,7 +3,6 @@
 //! Most ids are hashes or UUIDs in hex. Packing stores two digits per byte, which halves the largest part of a chunk's
 //! row. Other text is stored unchanged. Every text has exactly one packed form and unpacks to itself.
 
-use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;
 
@@ -17,6 +16,9 @@ const UUID: u8 = 2;
 
 /// Positions of the hyphens in the 36 characters of a UUID.
 const UUID_HYPHENS: [usize; 4] = [8, 13, 18, 23];
+
+/// Length of the most common hashes.
+const HASH_BYTES: usize = 32;
 
 /// The bytes are not a packed id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -71,26 +73,28 @@ fn pack_digits(tag: u8, digits: &[u8]) -> Option<Vec<u8>> {
 /// [`PackError`] if the first byte is no known encoding or the rest does not match it.
 pub fn unpack(packed: &[u8]) -> Result<Arc<str>, PackError> {
     let (&tag, rest) = packed.split_first().ok_or(PackError)?;
-    let text: Cow<'_, [u8]> = match tag {
-        TEXT => rest.into(),
-        HEX => unpack_digits(rest).into(),
-        UUID if rest.len() == 16 => {
-            let mut digits = unpack_digits(rest);
-            UUID_HYPHENS.into_iter().for_each(|at| digits.insert(at, b'-'));
-            digits.into()
-        }
-        _ => return Err(PackError),
-    };
-    Ok(str::from_utf8(&text).map_err(|_| PackError)?.into())
-}
-
-fn unpack_digits(bytes: &[u8]) -> Vec<u8> {
+    let text = |bytes: &[u8]| Ok(str::from_utf8(bytes).map_err(|_| PackError)?.into());
     let digit = |value: u8| value + if value < 10 { b'0' } else { b'a' - 10 };
-    let pairs: Vec<_> = bytes
-        .iter()
-        .map(|byte| [digit(byte >> 4), digit(byte & 15)])
-        .collect();
-    pairs.into_flattened()
+    let pairs = || rest.iter().map(|byte| [digit(byte >> 4), digit(byte & 15)]);
+    match tag {
+        TEXT => text(rest),
+        // The usual hashes need no temporary allocation.
+        HEX if rest.len() <= HASH_BYTES => {
+            let mut digits = [[0; 2]; HASH_BYTES];
+            digits
+                .iter_mut()
+                .zip(pairs())
+                .for_each(|(place, pair)| *place = pair);
+            text(digits[..rest.len()].as_flattened())
+        }
+        HEX => text(pairs().collect::<Vec<_>>().as_flattened()),
+        UUID if rest.len() == 16 => {
+            let mut digits: Vec<u8> = pairs().flatten().collect();
+            UUID_HYPHENS.into_iter().for_each(|at| digits.insert(at, b'-'));
+            text(&digits)
+        }
+        _ => Err(PackError),
+    }
 }
 
 pub(super) fn serialize<S: Serializer>(text: &str, serializer: S) -> Result<S::Ok, S::Error> {
