@@ -23,6 +23,14 @@ pub struct Memory {
 }
 
 impl Memory {
+    /// Returns true if no database is open. Unlike files, these have no locks, and a database writes when it is closed.
+    #[cfg(test)]
+    pub(crate) fn is_closed(&self) -> bool {
+        self.named()
+            .values()
+            .all(|backend| Arc::strong_count(&backend.0) == 1)
+    }
+
     fn named(&self) -> MutexGuard<'_, BTreeMap<DatabaseKind, SharedBackend>> {
         self.named.lock()
     }

@@ -150,7 +150,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         self.raft
             .wait_for_recovery(None)
             .await
-            .map_err(|error| StartError::Raft(error.to_string()))?;
+            .map_err(|error| StartError::Raft(self.failure().unwrap_or_else(|| error.to_string())))?;
         // A new replica without peers starts at the newest data version. Larger clusters exchange their versions first.
         self.maintain_version(&self.members()).await;
         self.recovered.store(true, Ordering::Release);

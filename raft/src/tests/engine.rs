@@ -325,5 +325,10 @@ async fn log_is_purged_although_the_replica_restarts_before_each_snapshot() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         engine.stop().await.unwrap();
+        drop(engine);
+        while !disk.is_closed() {
+            assert!(began.elapsed() < TIMEOUT, "the databases stay open");
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
     }
 }
