@@ -224,3 +224,18 @@ async fn small_files_share_their_lookups() {
         [1, 4]
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn concurrent_commands_read_a_folder_into_the_same_place() {
+    let network = StorageNetwork::start(2).await;
+    for number in 0..100 {
+        fs::create_dir_all(network.path(&format!("d/{}", number % 10))).unwrap();
+        network.create(&format!("d/{}/{number}", number % 10), 100);
+    }
+    symlink("0/0", network.path("d/link")).unwrap();
+    network.put("d", &[]).await;
+    let get = || network.get_to("d", "copy", &[], 0);
+    tokio::join!(get(), get(), get());
+    assert_eq!(describe(&network.path("copy")), describe(&network.path("d")));
+    network.end().await;
+}

@@ -19,6 +19,11 @@ use crate::files::names::unescape;
 /// Mode that lets this program fill a folder.
 const WRITABLE: u32 = 0o700;
 
+/// Returns true if another command may have created an entry just now. It may be the wanted one, so a second look is due.
+pub(super) fn is_race(error: &io::Error) -> bool {
+    error.kind() == ErrorKind::AlreadyExists
+}
+
 /// The local place of a file.
 #[derive(Debug, Clone)]
 pub(super) struct Destination {
@@ -155,7 +160,7 @@ impl Destination {
             }
             Ok(())
         };
-        match create() {
+        match create().or_else(|error| if is_race(&error) { create() } else { Err(error) }) {
             Ok(()) => Ok(self),
             Err(error) if error.kind() == ErrorKind::AlreadyExists && !self.below.is_empty() => {
                 Err(TransferError::Exists(path))
@@ -205,7 +210,8 @@ impl Destination {
             }
             attributes::restore_link(&path, stored).map(|()| true)
         };
-        let is_created = create().map_err(|error| cannot_write(&path, error))?;
+        let created = create().or_else(|error| if is_race(&error) { create() } else { Err(error) });
+        let is_created = created.map_err(|error| cannot_write(&path, error))?;
         if is_created {
             Ok(())
         } else {

@@ -9,9 +9,11 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use zephyrfs_proto::coordinator::FileRecord;
 use zephyrfs_runtime::panics::blocking;
 
+use zephyrfs_proto::coordinator::FileAttributes;
+
 use super::Downloads;
 use super::content::{Chunk, Content, read_part};
-use super::destination::{Destination, Target};
+use super::destination::{Destination, Target, is_race};
 use super::partial::cannot_write;
 use super::place::Place;
 use crate::TransferError;
@@ -31,13 +33,30 @@ impl Downloads {
         mut file: FileRecord,
         destination: Destination,
     ) -> Result<(), TransferError> {
+        let attributes = file.attributes.take();
+        let content = Arc::new(Content::of(file, self.options.opaque_id)?);
+        match self
+            .write(Arc::clone(&content), attributes.clone(), destination.clone())
+            .await
+        {
+            Err(TransferError::Io { source, .. }) if is_race(&source) => {
+                self.write(content, attributes, destination).await
+            }
+            written => written,
+        }
+    }
+
+    async fn write(
+        &self,
+        content: Arc<Content>,
+        attributes: Option<FileAttributes>,
+        destination: Destination,
+    ) -> Result<(), TransferError> {
         let (path, may_replace, takes_mode) = (
             destination.path(),
             destination.may_replace,
             destination.takes_mode,
         );
-        let attributes = file.attributes.take();
-        let content = Arc::new(Content::of(file, self.options.opaque_id)?);
         let (shared, has_mode) = (Arc::clone(&content), attributes.is_some());
         match blocking(move || destination.open(&shared, has_mode)).await?? {
             Target::Unchanged(file) => {
