@@ -123,6 +123,17 @@ async fn unreachable_collector_is_reported_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn malformed_header_is_reported_without_its_value() {
+    for (headers, is_reported) in [("a=1, key=hunter2,", false), ("a=1,Authorization: hunter2", true)] {
+        let environment = [("OTEL_EXPORTER_OTLP_HEADERS", headers)];
+        let node = TestNode::start_with(&environment, &["--set", "spans.collector=http://127.0.0.1:1"]).await;
+        let log = node.log().concat();
+        assert_eq!(log.contains("must be a list of name=value"), is_reported, "{log}");
+        assert!(!log.contains("hunter2"), "{log}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn huge_queue_is_limited() {
     let size = usize::MAX.to_string();
     let environment = [

@@ -32,6 +32,12 @@ impl ClusterState {
         self.0.read().row.clone()
     }
 
+    /// Returns the settings of the cluster; `None` until a leader has stored them. The row can exist before.
+    pub(crate) fn settings(&self) -> Option<DataSettings> {
+        let settings = self.0.read().row.as_ref()?.settings;
+        (settings != DataSettings::default()).then_some(settings)
+    }
+
     pub(crate) fn is_old(&self) -> bool {
         let known = self.0.read();
         known
@@ -62,5 +68,23 @@ impl ClusterState {
         let is_new = differs && !known.has_logged_difference;
         known.has_logged_difference = differs;
         is_new
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use zephyrfs_core::row::ClusterRow;
+
+    use super::ClusterState;
+    use crate::policy::Policy;
+
+    #[test]
+    fn row_without_settings_has_none_to_show() {
+        let (state, policy, mut row) = (ClusterState::default(), Policy::default(), ClusterRow::default());
+        state.set(Some(row.clone()), &policy);
+        assert_eq!(state.settings(), None);
+        row.settings = policy.data_settings();
+        state.set(Some(row), &policy);
+        assert_eq!(state.settings(), Some(policy.data_settings()));
     }
 }

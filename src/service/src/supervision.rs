@@ -29,9 +29,9 @@ impl Service {
 
     /// Returns the status of the cluster, with its settings.
     pub(crate) fn status_with_settings(&self) -> EngineStatus {
-        let row = self.cluster_state.get();
+        let settings = self.cluster_state.settings();
         EngineStatus {
-            settings: row.map_or_else(String::new, |row| Policy::describe(&row.settings)),
+            settings: settings.map_or_else(String::new, |settings| Policy::describe(&settings)),
             ..self.engine.status()
         }
     }

@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use axum::http::Uri;
+use axum::http::{HeaderName, HeaderValue, Uri};
 use zephyrfs_tls::ClientFiles;
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -53,7 +53,20 @@ pub(super) fn traces_url(collector: Option<&str>) -> Option<String> {
             "Spans are sent as http/protobuf; name the collector's HTTP port, usually 4318"
         );
     }
+    if option("HEADERS").is_some_and(|headers| !headers.split_terminator(',').all(is_header)) {
+        // The values are secrets.
+        tracing::warn!(
+            "Some headers for the collector are ignored: OTEL_EXPORTER_OTLP_HEADERS must be a list of name=value"
+        );
+    }
     Some(url)
+}
+
+fn is_header(entry: &str) -> bool {
+    entry.split_once('=').is_some_and(|(name, value)| {
+        let value = value.trim();
+        name.trim().parse::<HeaderName>().is_ok() && !value.is_empty() && value.parse::<HeaderValue>().is_ok()
+    })
 }
 
 fn is_http(url: &str) -> bool {

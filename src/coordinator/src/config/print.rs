@@ -23,7 +23,7 @@ pub(crate) fn effective_yaml(effective: &EffectiveSettings) -> String {
             yaml.push_str(&format!("{section}:\n"));
         }
         let indent = if section.is_empty() { "" } else { "  " };
-        yaml.push_str(&format!("{indent}{}\n", line(name, sourced)));
+        yaml.push_str(&format!("{indent}{}\n", line(name, setting, sourced)));
     }
     yaml
 }
@@ -38,14 +38,15 @@ pub(crate) fn markdown_table() -> String {
     table
 }
 
-fn line(name: &str, sourced: &SourcedValue) -> String {
+fn line(name: &str, setting: &Setting, sourced: &SourcedValue) -> String {
     let comment = match &sourced.origin {
         Origin::Default => String::new(),
         origin => format!("  # {origin}"),
     };
-    match scalar(&sourced.value) {
-        Some(scalar) => format!("{name}: {scalar}{comment}"),
-        None => format!("# {name} is not set{comment}"),
+    match (scalar(&sourced.value), setting.default) {
+        (Some(scalar), _) => format!("{name}: {scalar}{comment}"),
+        (None, DefaultValue::Derived(how)) => format!("# {name} is not set (default: {how}){comment}"),
+        (None, _) => format!("# {name} is not set{comment}"),
     }
 }
 

@@ -32,6 +32,7 @@ fn printed_configuration_shows_origins() {
         "data_path: \"./data\"\n",
         "database:\n  type: \"redb\"\n",
         "  # url is not set\n",
+        "  # cache_size is not set (default: an eighth of the memory limit)\n",
         "  port: 1  # config.yaml\n",
         "  port: 2  # environment variable GRPC_PORT\n",
         "  metrics_port: 3  # --metrics-port\n",
