@@ -215,6 +215,15 @@ async fn files_of_a_bbolt_database_are_found_after_their_node_restarts() {
     unregister(&coordinator, "node-0").await;
     register(&coordinator, "restarted", "node-0.invalid:4001", json!({})).await;
     assert_eq!(named(&coordinator, "chunk-110-2").await[0], "restarted");
+
+    // No node has confirmed a copy.
+    for verb in ["delete", "restore"] {
+        let endpoint = [("COORDINATOR_ENDPOINT", rest.base())];
+        let ended = run_to_end("coordinator", &["file", verb, "file-110"], &endpoint).await;
+        assert_eq!(ended.code, Some(0), "{ended:?}");
+    }
+    assert_eq!(rest.get("/api/v1/files/file-110").await.status, 200);
+    assert_eq!(named(&coordinator, "chunk-110-2").await[0], "restarted");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -370,4 +379,74 @@ async fn owner_that_reports_no_chunks_is_not_drained_but_another_target_is() {
         },
     )
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn drained_node_that_registers_a_file_is_needed_again_whatever_it_reports() {
+    let coordinator = TestNode::start_with(&[], &["--set=coordinator.heartbeat_flush=50ms"]).await;
+    let rest = coordinator.rest();
+    for id in ["owner", "b", "c", "d"] {
+        register(&coordinator, id, &format!("{id}:1"), json!({})).await;
+    }
+    assert_eq!(
+        rest.post("/api/v1/nodes/owner/drain", &json!({})).await.status,
+        200
+    );
+    let drain = async || {
+        let stats = json!({"stats": {"storage_available": 1 << 30}});
+        rest.post("/api/v1/nodes/owner/heartbeat", &stats).await;
+        rest.get("/api/v1/nodes/owner/drain").await.body
+    };
+    until("the node is drained", async || {
+        (drain().await["drained"] == true).then_some(())
+    })
+    .await;
+
+    let file = json!({
+        "file_id": "f", "file_name": "f", "file_size": 1, "file_hash": "h", "owner_node_id": "owner",
+        "chunks": [{"chunk_id": "c", "hash": "h", "size": 1}],
+    });
+    let registered = rest.post("/api/v1/files/register", &file).await.body;
+    let targets = registered["chunk_placements"][0]["target_nodes"]
+        .as_array()
+        .unwrap();
+    assert!(
+        targets.len() == 3 && !targets.contains(&json!("owner")),
+        "{registered}"
+    );
+    assert_eq!(rest.get("/api/v1/nodes/owner").await.body["drained"], false);
+    let status = drain().await;
+    assert!(status.to_string().contains("may have chunk c"), "{status}");
+    assert!(
+        named(&coordinator, "c")
+            .await
+            .as_array()
+            .unwrap()
+            .contains(&json!("owner"))
+    );
+    assert_eq!(
+        rest.get("/api/v1/ok-to-stop?node_ids=owner").await.body["ok"],
+        false
+    );
+
+    // The same file again, and the same chunk in another file.
+    for (owner, id, change, body) in [
+        ("resting", "f", "maintenance", json!({"for": "10m"})),
+        ("gone", "g", "unregister", json!({})),
+    ] {
+        register(&coordinator, owner, &format!("{owner}:1"), json!({})).await;
+        let changed = rest.post(&format!("/api/v1/nodes/{owner}/{change}"), &body).await;
+        assert_eq!(changed.status, 200, "{changed:?}");
+        let mut file = file.clone();
+        (file["file_id"], file["owner_node_id"]) = (id.into(), owner.into());
+        assert_eq!(rest.post("/api/v1/files/register", &file).await.status, 201);
+        let check = rest
+            .get(&format!("/api/v1/ok-to-stop?node_ids={owner}"))
+            .await
+            .body;
+        assert_eq!(check["ok"], false, "{check}");
+    }
+    register(&coordinator, "back", "gone:1", json!({})).await;
+    let named = named(&coordinator, "c").await.to_string();
+    assert!(named.contains("resting") && named.contains("back"), "{named}");
 }

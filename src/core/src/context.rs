@@ -51,6 +51,12 @@ impl Context {
         self.version >= Version(11)
     }
 
+    /// Returns true if copies that no node has confirmed are protected: their file can be restored after a deletion, and an owner
+    /// that is out of service is recorded as their holder.
+    pub fn protects_unconfirmed_copies(&self) -> bool {
+        self.version >= Version(12)
+    }
+
     /// Returns true if a file with this hash meets the condition of a request. An empty `expected` means that the file must
     /// not exist. Before version 6, it also matched a file without a hash.
     pub(crate) fn is_expected_hash(&self, hash: &ContentHash, expected: &ContentHash) -> bool {

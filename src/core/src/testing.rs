@@ -8,6 +8,7 @@ use crate::command::{
     UnregisterNode, UpdateChunkLocations, UpdateCluster,
 };
 use crate::conformance::invariants;
+use crate::encoding::Version;
 use crate::envelope::{Envelope, Idempotency, Proposal};
 use crate::event::Change;
 use crate::id::{ChunkId, ContentHash, FileId, NodeId, RequestId};
@@ -149,6 +150,10 @@ impl World {
     /// Turns the clock back.
     pub(crate) fn rewind(&mut self, span: Millis) {
         self.now = self.now.minus(span);
+    }
+
+    pub(crate) const fn set_version(&mut self, version: Version) {
+        self.model.set_version(version);
     }
 
     pub(crate) const fn now(&self) -> Timestamp {

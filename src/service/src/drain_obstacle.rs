@@ -59,7 +59,7 @@ impl fmt::Display for Obstacle {
             Self::EarlierId(id) => write!(
                 f,
                 "the node may have the chunks of {id}, which had its address, and no other node has confirmed them; \
-                 store their files again or delete them, or unregister the node to give them up"
+                 store their files again, or delete them and wait until they expire, or unregister the node to give them up"
             ),
             Self::Stopped => f.write_str("repair is paused or stopped; see `coordinator repair status`"),
             Self::NoVerifier => f.write_str(

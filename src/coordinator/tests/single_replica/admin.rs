@@ -100,7 +100,7 @@ async fn cleanup_removes_only_expired_requests() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cleanup_finishes_release_of_a_large_file() {
-    let replica = Replica::start().await;
+    let replica = Replica::start_without_undelete().await;
     let service = &replica.service;
     replica.register_nodes(&["a"]).await;
     let names: Vec<String> = (0..2_500).map(|n| format!("c{n}")).collect();

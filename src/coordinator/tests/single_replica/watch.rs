@@ -76,7 +76,7 @@ async fn history(replica: &Replica) -> (u64, u64) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn resumed_watch_has_no_gaps_or_duplicates() {
-    let replica = Replica::start().await;
+    let replica = Replica::start_without_undelete().await;
     let (started, last) = history(&replica).await;
     let all = changes_until(&replica, query(started, &[], &[]), last).await;
     assert_eq!(
@@ -112,7 +112,7 @@ async fn resumed_watch_has_no_gaps_or_duplicates() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn watch_filters_by_kind_and_id() {
-    let replica = Replica::start().await;
+    let replica = Replica::start_without_undelete().await;
     let (started, last) = history(&replica).await;
     for (kinds, ids, expected) in [
         (

@@ -5,7 +5,9 @@ use crate::context::Context;
 use crate::effects::Mutation;
 use crate::id::{ChunkId, NodeId, RequestId, TaskId};
 use crate::repair::drains_verifiable_copy;
-use crate::row::{ChunkRow, FileRow, NodeRow, Replica, ReplicaState, TaskKind, TaskReason, TaskRow};
+use crate::row::{
+    ChunkRow, DiskEvidence, FileRow, NodeRow, Replica, ReplicaState, TaskKind, TaskReason, TaskRow,
+};
 use crate::units::{ByteSize, Millis};
 use crate::view::View;
 
@@ -39,6 +41,24 @@ pub(super) fn count(
         .filter(|replica| states.contains(&replica.state))
         .filter(|replica| view.nodes.get(&replica.node).is_some_and(|node| filter(node)))
         .count()
+}
+
+/// Returns true if a node may have a chunk although no current confirmation says so: it confirms nothing or may run under a new id,
+/// or it has not listed its disks since the state was imported or restored.
+pub(super) fn may_exist_unconfirmed(row: &ChunkRow, view: &View, context: &Context) -> bool {
+    let may_exist = |replica: &&Replica| match replica.state {
+        ReplicaState::Assigned | ReplicaState::Stored => true,
+        // The task may only ask for a confirmation.
+        ReplicaState::Fetching => !row.was_stored(),
+        ReplicaState::Missing | ReplicaState::Deleting => false,
+    };
+    let mut nodes = row
+        .replicas
+        .iter()
+        .filter(may_exist)
+        .filter_map(|replica| view.nodes.get(&replica.node));
+    context.protects_unconfirmed_copies()
+        && nodes.any(|node| node.may_change_id() || node.disk.evidence == DiskEvidence::Restored)
 }
 
 /// Makes room for one more copy. Returns false if `limit` copies are on registered nodes. Copies on unregistered nodes

@@ -28,6 +28,7 @@ impl DeleteFile {
             files: vec![self.file.clone()],
             file_chunks: vec![(self.file.clone(), usize::MAX)],
             policies: true,
+            replica_nodes: true,
             sharers: Some(vec![self.file.clone()]),
             ..ReadSet::default()
         }
@@ -40,7 +41,7 @@ impl DeleteFile {
             .ok_or_else(|| Rejection::FileNotFound {
                 file: self.file.clone(),
             })?;
-        if is_kept(&self.file, file, self.keep_for, view) {
+        if is_kept(&self.file, file, self.keep_for, (view, context)) {
             let mut draft = Draft::new(view, context);
             draft.keep_version(id, &self.file, file);
             draft.delete_file(&self.file, context.now);

@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::copies::may_exist_unconfirmed;
 use super::release;
 use crate::context::Context;
 use crate::effects::{Effects, Mutation};
@@ -179,10 +180,18 @@ impl<'v> Draft<'v> {
     }
 }
 
-/// Returns true if a file that is deleted or replaced is kept: the policy says so, and it once had all its content.
-pub(super) fn is_kept(file: &FileId, row: &FileRow, default: Millis, view: &View) -> bool {
-    let was_stored = |chunk: &FileChunk| view.chunks.get(&chunk.id).is_some_and(ChunkRow::was_stored);
-    view.policies.keep_deleted(file, default).get() > 0 && row.chunks.iter().all(was_stored)
+/// Returns true if a file that is deleted or replaced is kept: the policy says so, and it may once have had all its content.
+pub(super) fn is_kept(
+    file: &FileId,
+    row: &FileRow,
+    default: Millis,
+    (view, context): (&View, &Context),
+) -> bool {
+    let had_content = |chunk: &FileChunk| {
+        let row = view.chunks.get(&chunk.id);
+        row.is_some_and(|row| row.was_stored() || may_exist_unconfirmed(row, view, context))
+    };
+    view.policies.keep_deleted(file, default).get() > 0 && row.chunks.iter().all(had_content)
 }
 
 /// Lets a chunk refer to a file that has it at an index. The file becomes the home if its stage is earlier.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::Author;
-use super::copies::is_confirmed_on;
+use super::copies::{is_confirmed_on, may_exist_unconfirmed};
 use super::draft::{Draft, is_kept};
 use super::register_file::check_replaced;
 use crate::context::Context;
@@ -61,10 +61,12 @@ impl PromoteFile {
         self.author.check(&file, Some(source))?;
         self.author.check(&file, known)?;
         check_replaced(&file, self.replaces.as_ref(), known, context)?;
-        self.check_copies(source, view)?;
+        self.check_copies(source, view, context)?;
         let same = known.filter(|known| known.has_same_content(source) && known.kind() == source.kind());
         let mut draft = Draft::new(view, context);
-        if let Some(old) = known.filter(|old| same.is_none() && is_kept(&file, old, self.keep_for, view)) {
+        if let Some(old) =
+            known.filter(|old| same.is_none() && is_kept(&file, old, self.keep_for, (view, context)))
+        {
             draft.keep_version(id, &file, old);
         }
         // A restored file keeps its age, which tells a repeated restore that nothing is left to undo.
@@ -96,12 +98,15 @@ impl PromoteFile {
         draft.finish(Response::FilePromoted { outcome })
     }
 
-    fn check_copies(&self, source: &FileRow, view: &View) -> Result<(), Rejection> {
+    fn check_copies(&self, source: &FileRow, view: &View, context: &Context) -> Result<(), Rejection> {
         let needed = Self::copies_for(self.copies, view.policies.copies(&self.source));
         for chunk in source.chunks.iter() {
             let row = view.chunks.get(&chunk.id);
             let confirmed = row.map_or(0, |row| self.count_confirmed(row, view));
-            if confirmed < needed {
+            // Such a chunk is as safe after the restore as it was before the deletion.
+            let is_unchanged = self.source.stage() == Stage::Deleted
+                && row.is_some_and(|row| may_exist_unconfirmed(row, view, context));
+            if confirmed < needed && !is_unchanged {
                 return Err(Rejection::TooFewCopies {
                     chunk: chunk.id.clone(),
                     confirmed,
@@ -122,5 +127,68 @@ impl PromoteFile {
         let nodes = nodes.filter(|node| is_confirmed_on(node, row) || is_restore && node.serves_reads());
         let addresses: BTreeSet<&str> = nodes.map(|node| node.first_address()).collect();
         u32::try_from(addresses.len()).unwrap_or(u32::MAX)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::PromoteFile;
+    use crate::command::{Author, Command, DeleteFile, LocationChange};
+    use crate::encoding::Version;
+    use crate::row::CHUNKS_HTTP;
+    use crate::testing::{NewFile, World, locations, register, unregister};
+    use crate::units::Millis;
+
+    /// Returns true if a file whose only copy is unconfirmed comes back after its deletion.
+    fn is_restorable(version: u32, node_confirms: bool) -> bool {
+        let (mut world, keep_for) = (World::with_nodes([]), Millis::new(30_000));
+        world.set_version(Version(version));
+        let mut registration = register("n1");
+        if node_confirms && let Command::RegisterNode(node) = &mut registration {
+            node.capabilities.insert(CHUNKS_HTTP.to_owned(), "1".to_owned());
+        }
+        world.apply(registration).unwrap();
+        world.apply(NewFile::new("f", ["a"]).on(["n1"])).unwrap();
+        comes_back(&mut world, keep_for)
+    }
+
+    /// Deletes the file, and restores it if it was kept.
+    fn comes_back(world: &mut World, keep_for: Millis) -> bool {
+        let (before, file) = (world.chunk("a"), "f".into());
+        world
+            .apply(Command::DeleteFile(DeleteFile { file, keep_for }))
+            .unwrap();
+        let Some(source) = world.model().files().keys().next().cloned() else {
+            return false;
+        };
+        let restore = PromoteFile {
+            source,
+            copies: 1,
+            replaces: None,
+            keep_for,
+            author: Author::Trusted,
+        };
+        world.apply(Command::PromoteFile(restore)).unwrap();
+        assert_eq!(world.chunk("a"), before);
+        world.file("f").is_some()
+    }
+
+    #[test]
+    fn file_can_be_restored_after_its_node_has_changed_its_id() {
+        let (mut world, keep_for) = (World::with_nodes(["n1"]), Millis::new(30_000));
+        world.apply(NewFile::new("f", ["a"]).on(["n1"])).unwrap();
+        world.apply(locations("a", LocationChange::Add, ["n1"])).unwrap();
+        world.apply(unregister("n1")).unwrap();
+        assert!(comes_back(&mut world, keep_for));
+    }
+
+    #[test]
+    fn unconfirmed_file_can_be_restored_if_a_node_may_have_it() {
+        assert!(is_restorable(12, false));
+        assert!(!is_restorable(12, true), "the upload never arrived");
+        assert!(
+            !is_restorable(11, false),
+            "older replicas must reach the same decision"
+        );
     }
 }

@@ -192,7 +192,7 @@ impl NodeRow {
         !self.exchanges_over_http()
     }
 
-    /// Returns true if a finished drain does not prove that the node is empty: a running old node can register files of its own.
+    /// Returns true if a finished drain does not prove that the node is empty: a running old node can store chunks on its own.
     pub fn may_refill_after_drain(&self) -> bool {
         !self.exchanges_over_http() && self.serves_reads()
     }

@@ -43,6 +43,15 @@ impl Replica {
         Self::start_with(|_, policy| policy.heartbeat_flush = Duration::from_secs(3_600)).await
     }
 
+    /// Starts a replica that releases the chunks of a deleted file at once.
+    pub(crate) async fn start_without_undelete() -> Self {
+        Self::start_with(|_, policy| {
+            policy.heartbeat_flush = Duration::from_secs(3_600);
+            policy.gc_grace = Duration::ZERO;
+        })
+        .await
+    }
+
     /// Starts a replica with changed limits or settings.
     pub(crate) async fn start_with(change: impl FnOnce(&mut Limits, &mut Policy)) -> Self {
         let clock = Arc::new(AtomicU64::new(START));

@@ -32,7 +32,7 @@ const MAX_REPLICAS_PER_CHUNK: usize = 64;
 impl RegisterFile {
     pub(super) fn reads(&self) -> ReadSet {
         ReadSet {
-            nodes: self.nodes.clone(),
+            nodes: self.nodes.iter().chain(&self.owner).cloned().collect(),
             files: vec![self.file.clone()],
             file_chunks: vec![(self.file.clone(), usize::MAX)],
             policies: true,
@@ -52,13 +52,14 @@ impl RegisterFile {
     }
 
     pub(super) fn decide(&self, id: RequestId, view: &View, context: &Context) -> Result<Effects, Rejection> {
-        let effects = self.decide_content(id, view, context)?;
+        let mut effects = self.decide_content(id, view, context)?;
+        replicas::add_absent_owner(self, view, context, &mut effects.mutations);
         let replaced = view.files.get(&self.file).filter(|old| {
             let is_other = |mutation: &Mutation| {
                 matches!(mutation, Mutation::PutFile(_, new) if new.chunks != old.chunks || new.kind() != old.kind())
             };
             // Nodes keep only one content under the id of a chunk.
-            !self.overwrites && effects.mutations.iter().any(is_other) && draft::is_kept(&self.file, old, self.keep_for, view)
+            !self.overwrites && effects.mutations.iter().any(is_other) && draft::is_kept(&self.file, old, self.keep_for, (view, context))
         });
         if replaced.is_none() && !Draft::is_needed(&self.file, view) {
             return Ok(effects);

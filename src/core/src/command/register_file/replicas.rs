@@ -1,10 +1,13 @@
 //! Assigns the replicas of a new file's chunk to the chosen nodes that are still valid.
 
-use super::{ChunkPlan, RegisterFile};
+use std::collections::BTreeSet;
+
+use super::{ChunkPlan, MAX_REPLICAS_PER_CHUNK, RegisterFile};
+use crate::command::Author;
 use crate::command::copies::{COUNTED_STATES, count, is_readable, make_room};
 use crate::context::Context;
 use crate::effects::Mutation;
-use crate::id::NodeId;
+use crate::id::{ChunkId, NodeId};
 use crate::rejection::Rejection;
 use crate::response::Placement;
 use crate::row::{ChunkRow, NodeRow, Replica, ReplicaState};
@@ -92,6 +95,56 @@ pub(super) fn assign_up_to(
             chunk: plan.id.clone(),
         }
     })
+}
+
+/// Records the owner as a holder of the chunks if it is out of service or unregistered, and opens its drain again. A node that confirms
+/// nothing stores a file before it registers it, and may keep the only copy. Clients are not sent to it.
+pub(super) fn add_absent_owner(
+    command: &RegisterFile,
+    view: &View,
+    context: &Context,
+    mutations: &mut Vec<Mutation>,
+) {
+    let Some((id, owner)) = command.owner.as_ref().and_then(|id| view.nodes.get_key_value(id)) else {
+        return;
+    };
+    if !context.protects_unconfirmed_copies() || owner.accepts_replicas() || owner.exchanges_over_http() {
+        return;
+    }
+    let add = |row: &mut ChunkRow| {
+        // As a holder, a node could read any chunk that it names.
+        let may_claim = !matches!(command.author, Author::Node(..))
+            || row.nodes_in(ReplicaState::Stored).next().is_none();
+        let is_new = row
+            .state_on(id)
+            .is_none_or(|state| state == ReplicaState::Missing);
+        let is_added = may_claim && is_new && row.replicas.len() < MAX_REPLICAS_PER_CHUNK;
+        if is_added {
+            row.set_state(id, ReplicaState::Assigned);
+        }
+        is_added
+    };
+    let mut unwritten: BTreeSet<&ChunkId> = command.chunks.iter().map(|plan| &plan.id).collect();
+    let mut is_holder = false;
+    for mutation in mutations.iter_mut() {
+        if let Mutation::PutChunk(chunk, row) = mutation
+            && unwritten.remove(&*chunk)
+        {
+            is_holder |= add(row);
+        }
+    }
+    for (chunk, row) in unwritten
+        .into_iter()
+        .filter_map(|chunk| view.chunks.get_key_value(chunk))
+    {
+        let mut row = row.clone();
+        if add(&mut row) {
+            mutations.push(Mutation::PutChunk(chunk.clone(), row));
+            is_holder = true;
+        }
+    }
+    let reopened = owner.with_open_drain().filter(|_| is_holder);
+    mutations.extend(reopened.map(|row| Mutation::PutNode(id.clone(), Box::new(row))));
 }
 
 /// Returns the chosen nodes, those without a copy of the `old` content first. If the others would overwrite all stored
