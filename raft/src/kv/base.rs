@@ -18,7 +18,7 @@ use crate::error::{Doing, StoreError};
 type OpenTables = Vec<ReadOnlyTable<&'static [u8], &'static [u8]>>;
 
 /// Limit of the key filter in a state that serves no requests.
-const TOOL_FILTER_BYTES: usize = 8 << 20;
+const TOOL_FILTER_BYTES: usize = 16 << 20;
 
 /// A durable state as of one commit. Later commits do not change it.
 pub(crate) struct Base {
@@ -76,8 +76,10 @@ impl Base {
     pub(crate) fn last_with(
         database: &Database,
         retired: &RetiredDatabase,
-        max_filter_bytes: usize,
+        filter_budget: usize,
     ) -> Result<Self, StoreError> {
+        // There are two filters while one is rebuilt.
+        let max_filter_bytes = filter_budget / 2;
         let transaction = database.begin_read().doing("begin a read transaction")?;
         let tables = open_tables(&transaction)?;
         let delayed = DelayedChanges::load(&transaction)?;
