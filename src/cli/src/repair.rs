@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand};
 use serde_json::json;
 use zephyrfs_client::RetrySafety;
-use zephyrfs_proto::rest::{ReleaseRepairResponse, RepairRecord, RunningPassRecord, Success};
+use zephyrfs_proto::rest::{DataSummary, ReleaseRepairResponse, RepairRecord, RunningPassRecord, Success};
 
 use crate::arguments::ClientArgs;
 use crate::display::{self, EMPTY};
@@ -93,6 +93,35 @@ fn add_status_command(error: CliError) -> CliError {
     }
 }
 
+/// Returns the parts of the summary that say something: nothing while all files are healthy.
+fn summary_fields(summary: &DataSummary) -> Vec<(&'static str, String)> {
+    let files = ["lost", "unavailable", "degraded"]
+        .into_iter()
+        .filter_map(|state| {
+            let count = summary.files_by_health.get(state)?;
+            Some(format!("{count} {state}"))
+        });
+    let files: Vec<String> = files.collect();
+    let later = |seconds: u64| {
+        format!(
+            "in {}",
+            display::duration(i64::try_from(seconds).unwrap_or(i64::MAX))
+        )
+    };
+    let fields = [
+        (
+            "Affected files",
+            (!files.is_empty()).then(|| format!("at least {}", files.join(", "))),
+        ),
+        ("Repair starts", summary.repair_starts_in_seconds.map(later)),
+        ("Repair ends", summary.repair_ends_in_seconds.map(later)),
+    ];
+    fields
+        .into_iter()
+        .filter_map(|(name, value)| Some((name, value?)))
+        .collect()
+}
+
 fn render(status: &RepairRecord) -> String {
     let mut fields = match &status.brake {
         None => vec![("Stopped", "no".to_owned())],
@@ -114,6 +143,7 @@ fn render(status: &RepairRecord) -> String {
             ),
         ],
     };
+    fields.extend(status.summary.iter().flat_map(summary_fields));
     if status.paused {
         fields.push(("Paused", "yes, until `coordinator repair resume`".to_owned()));
     }

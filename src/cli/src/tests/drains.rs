@@ -228,12 +228,18 @@ fn stopped_repair_is_shown_and_released() {
             },
             "running_pass": null, "rebalancing": false,
         },
+        "summary": {
+            "files": 9, "files_by_health": {"degraded": 5, "lost": 1}, "repair_starts_in_seconds": 60,
+            "repair_ends_in_seconds": null, "usable_bytes": 0, "backup_interval_seconds": 0, "last_backup_at": null,
+        },
     });
     let server = FakeServer::start([Reaction::reply(200, status.to_string())]);
     let shown = run_against(&server, "table", "repair status");
     for expected in [
         "2 of the 3 that were active: a, b",
         "zone z",
+        "at least 1 lost, 5 degraded",
+        "Repair starts",
         "2: 7",
         "last_copy",
         "2.0 KiB",
