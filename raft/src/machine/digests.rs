@@ -75,7 +75,7 @@ impl StateStore {
                 latest.rows = digest.map(|digest| StateDigest { index, digest });
             }
         };
-        if let Err(error) = self.workers().start("digest", Box::pin(work)) {
+        if let Err(error) = self.workers().start_in_background("digest", Box::pin(work)) {
             tracing::warn!(%error, "Cannot start a thread; this replica misses a comparison with the others");
             self.digests().latest.lock().is_scanning = false;
         }
