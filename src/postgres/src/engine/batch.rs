@@ -198,8 +198,9 @@ impl PostgresEngine {
                 self.roll_back(transaction).await?;
                 return Err(StoreError::Conflict("a command was cancelled".to_owned()));
             }
-            match self.confirmed(async { Ok(transaction.commit().await?) }).await {
-                Ok(()) => self.record_written(decided.iter().map(|one| one.id).zip(&written)),
+            let commit = async { Ok(transaction.commit().await.map(|()| written)?) };
+            match self.commit(&decided, commit).await {
+                Ok(()) => {}
                 // The server may have committed. The events of the transaction will show it.
                 Err(error) if error.is_connection_lost() => lost = true,
                 Err(error) => {
@@ -230,11 +231,8 @@ impl PostgresEngine {
                 .for_each(|queued| queued.cancellation.commit_failed());
             return Err(StoreError::Conflict("a command was cancelled".to_owned()));
         }
-        match self.confirmed(insert.write(connection)).await {
-            Ok(written) => {
-                self.record_written(decided.iter().map(|one| one.id).zip(&written));
-                Ok(false)
-            }
+        match self.commit(decided, insert.write(connection)).await {
+            Ok(()) => Ok(false),
             // The server may have committed. The events of the transaction will show it.
             Err(error) if error.is_connection_lost() => Ok(true),
             Err(error) => {

@@ -236,19 +236,19 @@ impl PostgresEngine {
                 return self.block_proposal(connection, proposal.id).await;
             }
         };
-        let decided = ProposalMutations {
+        let decided = [ProposalMutations {
             id: proposal.id,
             mutations: &effects.mutations,
-        };
+        }];
         let written = self
-            .with_timeout(write(&mut transaction, &[decided], &loaded))
+            .with_timeout(write(&mut transaction, &decided, &loaded))
             .await?;
         if !cancellation.start_commit() {
             self.roll_back(transaction).await?;
             return Err(StoreError::Conflict("the command was cancelled".to_owned()));
         }
-        let committed = self.confirmed(async { Ok(transaction.commit().await?) }).await;
-        if let Err(error) = committed {
+        let commit = async { Ok(transaction.commit().await.map(|()| written)?) };
+        if let Err(error) = self.commit(&decided, commit).await {
             if error.is_connection_lost() {
                 // The server may have committed. The event of the transaction will show it.
                 attempts.unconfirmed = Some(At {
@@ -260,7 +260,6 @@ impl PostgresEngine {
             }
             return Err(error);
         }
-        self.record_written(std::iter::once(proposal.id).zip(&written));
         Ok(AttemptResult::Decided(Ok(effects.response), index))
     }
 }
@@ -318,32 +317,28 @@ impl PostgresEngine {
         result.unwrap_or_else(|_| Err(StoreError::no_response(timeout)))
     }
 
-    /// Waits for a commit. While the database confirms none, the connection is given up, so that reads can use others.
-    pub(super) async fn confirmed<T>(
+    /// Commits proposals, and updates the local state. While the database confirms no commit, the connection is given up,
+    /// so that reads can use others.
+    pub(super) async fn commit(
         &self,
-        commit: impl Future<Output = Result<T, StoreError>>,
-    ) -> Result<T, StoreError> {
-        tokio::select! {
+        decided: &[ProposalMutations<'_>],
+        commit: impl Future<Output = Result<Vec<ChangeRecord>, StoreError>>,
+    ) -> Result<(), StoreError> {
+        let ids = decided.iter().map(|one| Uuid(*one.id.as_bytes()));
+        let committing = self.own_writes.begin(ids.collect());
+        let written = tokio::select! {
             biased;
             result = self.with_timeout(commit) => result,
             () = self.writes.closed() => {
                 Err(StoreError::ConnectionLost(StoreError::Unconfirmed.to_string()))
             }
+        }?;
+        committing.confirm(written.iter().map(|written| &written.delta));
+        let mut changes = written.iter().flat_map(|written| &written.changes);
+        if changes.any(|change| change.kind() == ChangeKind::Node) {
+            self.registry_version.fetch_add(1, Ordering::Relaxed);
         }
-    }
-
-    /// Updates the local state after proposals were committed.
-    pub(super) fn record_written<'w>(&self, written: impl Iterator<Item = (RequestId, &'w ChangeRecord)>) {
-        for (id, written) in written {
-            self.own_writes.add(Uuid(*id.as_bytes()), &written.delta);
-            if written
-                .changes
-                .iter()
-                .any(|change| change.kind() == ChangeKind::Node)
-            {
-                self.registry_version.fetch_add(1, Ordering::Relaxed);
-            }
-        }
+        Ok(())
     }
 }
 

@@ -9,7 +9,7 @@ use zephyrfs_core::encoding::Version;
 
 use super::lease::IS_LED;
 use super::poller::PollerState;
-use super::sequencing::uncounted_totals;
+use super::sequencing::{newly_counted_events, uncounted_totals};
 use super::service_state::{PollResult, totals_of};
 use super::start::PostgresEngine;
 use crate::columns::{Uuid, from_bigint, to_bigint};
@@ -39,7 +39,7 @@ struct CoordinatorRow {
 impl PostgresEngine {
     pub(super) async fn refresh_status(&self, state: &mut PollerState) -> Result<(), StoreError> {
         let previous = self.last_poll.borrow().clone();
-        let own = self.own_writes.ids();
+        let mut counted = self.own_writes.confirmed();
         let mut found = self.read_coordinator_row(state, &previous).await?;
         if has_lost_changes(&found, &previous) {
             self.stop_leading(state);
@@ -73,6 +73,8 @@ impl PostgresEngine {
             .iter_mut()
             .zip(uncounted)
             .for_each(|(total, more)| *total += more);
+        // Writes that were committed during this poll must not count twice.
+        counted.extend(row.try_get::<Vec<Uuid>, _>("newly_counted")?);
         let leads_here = |epoch| epoch == found.epoch && leader.as_ref() == Some(&self.options.name);
         if self.shared.leader_epoch().is_some_and(|epoch| !leads_here(epoch)) {
             self.stop_leading(state);
@@ -99,7 +101,7 @@ impl PostgresEngine {
         self.update_common_version(&seen);
         let mut was = PollResult::default();
         self.own_writes
-            .replace_totals(&own, || was = self.last_poll.send_replace(seen));
+            .replace_totals(&counted, || was = self.last_poll.send_replace(seen));
         if was.outage.is_some() && was.last_success.is_some() {
             tracing::info!("The database is responding again");
         }
@@ -119,11 +121,13 @@ impl PostgresEngine {
              (SELECT event_id FROM events WHERE place = last_place) AS last_event, \
              (SELECT event_id FROM events WHERE place = $1) AS event_before, \
              EXISTS (SELECT 1 FROM imports) AS is_imported, \
-             (SELECT version FROM schema_version WHERE only_row) AS data_version, {} AS uncounted FROM coordinator",
+             (SELECT version FROM schema_version WHERE only_row) AS data_version, {} AS uncounted, \
+             {} AS newly_counted FROM coordinator",
             clock::NOW,
             clock::COLUMNS,
             IS_LED,
-            uncounted_totals()
+            uncounted_totals(),
+            newly_counted_events()
         );
         let found = query(AssertSqlSafe(sql))
             .bind(to_bigint(previous.last_sequence))

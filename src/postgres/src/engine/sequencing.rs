@@ -33,10 +33,22 @@ pub(super) fn uncounted_totals() -> String {
     let sums: Vec<String> = (1..=Totals::COUNTS)
         .map(|number| format!("coalesce(sum(totals_delta[{number}]), 0)::bigint"))
         .collect();
+    format!("(SELECT ARRAY[{}] FROM {})", sums.join(", "), first_unnumbered())
+}
+
+/// SQL expression for the ids of the events in [`uncounted_totals`], and of the latest ones after the sequence number `$1`.
+pub(super) fn newly_counted_events() -> String {
     format!(
-        "(SELECT ARRAY[{}] FROM (SELECT totals_delta FROM events WHERE place IS NULL AND {IS_RECENT} \
-         ORDER BY written_at, event_id LIMIT {MAX_COUNTED}) AS first)",
-        sums.join(", ")
+        "ARRAY(SELECT event_id FROM {} UNION ALL \
+         SELECT event_id FROM events WHERE place > greatest($1, last_place - {MAX_COUNTED}) AND place <= last_place)",
+        first_unnumbered()
+    )
+}
+
+fn first_unnumbered() -> String {
+    format!(
+        "(SELECT event_id, totals_delta FROM events WHERE place IS NULL AND {IS_RECENT} \
+         ORDER BY written_at, event_id LIMIT {MAX_COUNTED}) AS first"
     )
 }
 

@@ -14,7 +14,10 @@ use zephyrfs_core::row::{Replica, Row};
 use zephyrfs_core::units::AppliedIndex;
 use zephyrfs_core::{Proposal, Totals};
 
-use super::support::{MAX_WAIT, database, leader, proposal, sql, start, wait_until};
+use super::support::{
+    MAX_WAIT, database, file, leader, options_with_counts, proposal, register_nodes, sql, start, start_with,
+    wait_until,
+};
 use super::usage::USAGE_DIFFERENCES;
 use crate::PostgresEngine;
 
@@ -194,4 +197,22 @@ async fn concurrent_writes_keep_rows_events_and_totals_consistent() {
     for engine in &engines {
         engine.stop().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
+async fn writes_during_polls_are_counted_once() {
+    let (options, counts) = options_with_counts(&database("counted_once"), "one");
+    let engine = start_with(options).await;
+    register_nodes(&engine).await;
+    let (last_poll, mut files) = (counts.polls() + 50, 0);
+    while counts.polls() < last_poll {
+        files += 1;
+        engine
+            .execute(file(&format!("f{files}"), 1), MAX_WAIT)
+            .await
+            .unwrap();
+        assert_eq!(engine.totals().value.files, files);
+    }
+    engine.stop().await;
 }
