@@ -32,8 +32,13 @@ async fn summary_follows_files_from_healthy_to_lost() {
     let mut node = TestNode::start_with(&[], &settings).await;
     let apis = [node.rest()];
     let nodes = StorageNodes::start(apis.to_vec(), 4, 4, 3).await;
-    nodes.put_file(&apis, "report", 1).await;
     let page = Browser::open(&format!("{}/", apis[0].base())).await;
+    let chunk = json!({"chunk_id": "report-0", "hash": "report-0", "size": 1_000, "index": 0});
+    let body = json!({"file_id": "report", "file_name": "report", "file_size": 1_000, "file_hash": "report", "chunks": [chunk]});
+    assert_eq!(apis[0].post("/api/v1/files/register", &body).await.status, 201);
+    until_summary(&page, &["Some files are unconfirmed"]).await;
+
+    nodes.put_file(&apis, "report", 1).await;
     let healthy = [
         "All files are healthy",
         "not needed",
@@ -41,12 +46,6 @@ async fn summary_follows_files_from_healthy_to_lost() {
         "not scheduled",
     ];
     until_summary(&page, &healthy).await;
-
-    let chunk = json!({"chunk_id": "draft-0", "hash": "h", "size": 1, "index": 0});
-    let body = json!({"file_id": "draft", "file_name": "draft", "file_size": 1, "file_hash": "h", "chunks": [chunk]});
-    assert_eq!(apis[0].post("/api/v1/files/register", &body).await.status, 201);
-    until_summary(&page, &["Some files are unconfirmed"]).await;
-    nodes.delete_file(&apis, "draft").await;
 
     let mut holders = nodes.alive();
     holders.retain(|id| nodes.chunk_count(id) > 0);
