@@ -36,11 +36,11 @@ pub(super) fn uncounted_totals() -> String {
     format!("(SELECT ARRAY[{}] FROM {})", sums.join(", "), first_unnumbered())
 }
 
-/// SQL expression for the ids of the events in [`uncounted_totals`], and of the latest ones after the sequence number `$1`.
+/// SQL expression for the ids of the events in [`uncounted_totals`], and of the last batch after the sequence number `$1`.
 pub(super) fn newly_counted_events() -> String {
     format!(
         "ARRAY(SELECT event_id FROM {} UNION ALL \
-         SELECT event_id FROM events WHERE place > greatest($1, last_place - {MAX_COUNTED}) AND place <= last_place)",
+         SELECT event_id FROM events WHERE place > greatest($1, last_place - {BATCH}) AND place <= last_place)",
         first_unnumbered()
     )
 }
