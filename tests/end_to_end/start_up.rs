@@ -255,3 +255,27 @@ async fn ignored_database_url_gets_a_warning() {
         "{log}"
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn invalid_number_of_worker_threads_is_named() {
+    let directory = TempDir::new().unwrap();
+    let data = directory.path().display().to_string();
+    let local = "http://127.0.0.1:1";
+    for value in ["0", "abc", "", "99999999"] {
+        let environment = [("TOKIO_WORKER_THREADS", value)];
+        let store = ["--data", &data, "--listen", "127.0.0.1:0", "--coordinator", local];
+        for ended in [
+            start(directory.path(), &environment, &[]).await,
+            run_to_end(
+                "coordinator",
+                &["file", "get", "f", "--endpoint", local],
+                &environment,
+            )
+            .await,
+            run_to_end("store", &store, &environment).await,
+            run_to_end("fleet", &["run", "--endpoint", local], &environment).await,
+        ] {
+            assert_fails(&ended, &["TOKIO_WORKER_THREADS", "a number from 1"]);
+        }
+    }
+}

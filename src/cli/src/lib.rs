@@ -103,7 +103,8 @@ pub fn run(
     // They read and write files. Each keeps some memory.
     runtime.max_blocking_threads(8);
     zephyrfs_runtime::memory::avoid_huge_pages();
-    let result = match runtime.enable_all().build() {
+    let built = zephyrfs_runtime::threads::chosen_workers().and_then(|_| runtime.enable_all().build());
+    let result = match built {
         Ok(runtime) => {
             let result = runtime.block_on(command(reborrowed));
             // Do not wait for a pending DNS lookup.

@@ -23,7 +23,9 @@ struct Failure {
 
 fn main() -> ExitCode {
     let Cli { command, run } = Cli::parse();
-    let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
+    let built = zephyrfs_runtime::threads::chosen_workers()
+        .and_then(|_| tokio::runtime::Builder::new_multi_thread().enable_all().build());
+    let runtime = match built {
         Ok(runtime) => runtime,
         Err(error) => {
             return fail(&Failure::new(

@@ -8,6 +8,7 @@ pub mod memory;
 pub mod panics;
 mod random;
 pub mod text;
+pub mod threads;
 mod throttle;
 
 pub use random::Random;

@@ -182,10 +182,12 @@ pub fn main() -> ExitCode {
     }
     zephyrfs_runtime::memory::avoid_huge_pages();
     zephyrfs_runtime::files::keep_private();
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .max_blocking_threads(DISK_THREADS)
-        .enable_all()
-        .build();
+    let runtime = zephyrfs_runtime::threads::chosen_workers().and_then(|_| {
+        tokio::runtime::Builder::new_multi_thread()
+            .max_blocking_threads(DISK_THREADS)
+            .enable_all()
+            .build()
+    });
     let ended = runtime.map_err(StartError::Runtime).and_then(|runtime| {
         let ended = runtime.block_on(run(args));
         runtime.shutdown_timeout(Duration::from_secs(1));

@@ -17,6 +17,7 @@ use std::num::NonZero;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use zephyrfs_runtime::threads::chosen_workers;
 use zephyrfs_server::logging;
 
 use crate::config::{self, ConfigArgs, IGNORED_URL, Loaded, Sources};
@@ -61,11 +62,12 @@ fn run_logged(loaded: &Loaded, signals: StopSignals) -> Result<(), AppError> {
     if loaded.config.database.is_url_ignored() {
         tracing::warn!("{IGNORED_URL}");
     }
-    let mut runtime = tokio::runtime::Builder::new_multi_thread();
-    if std::env::var_os("TOKIO_WORKER_THREADS").is_none() {
-        runtime.worker_threads(worker_threads());
-    }
-    let runtime = runtime.enable_all().build().map_err(AppError::Runtime)?;
+    let workers = chosen_workers().map_err(AppError::Runtime)?;
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(workers.unwrap_or_else(worker_threads))
+        .enable_all()
+        .build()
+        .map_err(AppError::Runtime)?;
     let result = runtime.block_on(server::run(&loaded.config, signals));
     // Remaining tasks, such as a connection that its client keeps open, still have references to the databases, which
     // are closed only when these tasks are gone.
