@@ -17,8 +17,11 @@ async fn summary_with(network: &StorageNetwork, field: &str) -> Value {
 async fn summary_shows_degraded_files_the_repair_delay_and_the_last_backup() {
     let settings = ["--set=coordinator.repair_delay=1h", "--set=backup.interval=1d"];
     let mut network = StorageNetwork::start_with(3, &settings).await;
-    network.create("file", 1_000);
-    network.put("file", &["--durability", "3"]).await;
+    // The replaced versions are kept, but they are not files.
+    for size in [1_000, 2_000, 3_000] {
+        network.create("file", size);
+        network.put("file", &["--durability", "3"]).await;
+    }
     let summary = summary_with(&network, "last_backup_at").await;
     assert_eq!(
         (&summary["files"], &summary["backup_interval_seconds"]),
@@ -30,6 +33,12 @@ async fn summary_shows_degraded_files_the_repair_delay_and_the_last_backup() {
     );
 
     network.stores[0].kill().await;
+    until("the chunks of all versions are degraded", async || {
+        let problems = network.rest().get("/api/v1/repair").await.body["problems"].take();
+        let is_counted = |problem: &Value| problem["kind"] == "files_degraded" && problem["count"] == 3;
+        problems.as_array()?.iter().any(is_counted).then_some(())
+    })
+    .await;
     let summary = summary_with(&network, "repair_starts_in_seconds").await;
     assert_eq!(summary["files_by_health"], json!({"degraded": 1}));
     assert!(

@@ -6,10 +6,11 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::num::NonZeroU64;
 
 use super::chunk_counts::adjust;
 use super::{ChunkCounts, ChunkSummary, Condition, TaskClass};
-use crate::id::{ChunkId, FileId};
+use crate::id::{ChunkId, FileId, Stage};
 use crate::units::Timestamp;
 
 /// Memory of a chunk that only waits for its first confirmation, and of any other.
@@ -36,7 +37,8 @@ pub struct Census {
 #[derive(Debug, Clone, Copy)]
 struct Record {
     summary: ChunkSummary,
-    file: u64,
+    /// `None` if the chunk counts for no file.
+    file: Option<NonZeroU64>,
     generation: u32,
 }
 
@@ -86,9 +88,11 @@ impl Census {
         if has_room && is_unconfirmed {
             self.unconfirmed.insert(chunk, generation);
         } else if has_room {
+            // Uploads and deleted versions are not among the files, but unreadable data must not be overlooked.
+            let counts = file.stage() == Stage::Current || summary.condition.is_unreadable();
             let record = Record {
                 summary,
-                file: key(file.as_str()),
+                file: NonZeroU64::new(key(file.as_str())).filter(|_| counts),
                 generation,
             };
             self.sums.count(&record, 1);
@@ -188,10 +192,10 @@ impl Sums {
         if let Some((class, since)) = summary.pending.zip(summary.since) {
             adjust(&mut self.by_age, (class, since.as_millis() / 1_000), change);
         }
-        if affects_file(summary.condition) {
-            self.count_file(*file, -1);
-            adjust(&mut self.by_file, (*file, summary.condition), change);
-            self.count_file(*file, 1);
+        if let Some(file) = file.filter(|_| affects_file(summary.condition)) {
+            self.count_file(file.get(), -1);
+            adjust(&mut self.by_file, (file.get(), summary.condition), change);
+            self.count_file(file.get(), 1);
         }
     }
 

@@ -28,7 +28,8 @@ pub struct ChunkCounts {
     pub without_source: u64,
     /// Chunks by condition.
     pub by_condition: BTreeMap<Condition, u64>,
-    /// Degraded, unavailable and lost files, by their worst chunk. A shared chunk counts only for its home.
+    /// Degraded, unavailable and lost files, by their worst chunk. A shared chunk counts only for its home, and a
+    /// degraded one only if that is a current file.
     pub files: BTreeMap<Condition, u64>,
 }
 
