@@ -450,3 +450,23 @@ async fn drained_node_that_registers_a_file_is_needed_again_whatever_it_reports(
     let named = named(&coordinator, "c").await.to_string();
     assert!(named.contains("resting") && named.contains("back"), "{named}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn draining_owner_is_named_before_targets_that_would_have_confirmed_a_copy() {
+    let coordinator = TestNode::start_with(&[], &[]).await;
+    let rest = coordinator.rest();
+    register(&coordinator, "owner", "owner:1", json!({})).await;
+    for id in ["b", "c", "d"] {
+        register(&coordinator, id, &format!("{id}:1"), json!({"chunks-http": "1"})).await;
+    }
+    let drained = rest.post("/api/v1/nodes/owner/drain", &json!({})).await;
+    assert_eq!(drained.status, 200, "{drained:?}");
+    let file = json!({
+        "file_id": "f", "file_name": "f", "file_size": 1, "file_hash": "h", "owner_node_id": "owner",
+        "chunks": [{"chunk_id": "c", "hash": "h", "size": 1}],
+    });
+    let registered = rest.post("/api/v1/files/register", &file).await;
+    assert_eq!(registered.status, 201, "{registered:?}");
+    let named = named(&coordinator, "c").await;
+    assert!(named[0] == "owner" && named[3].is_string(), "{named}");
+}

@@ -118,11 +118,14 @@ impl View {
             node.serves_reads().then_some((id, node.as_ref()))
         };
         let mut nodes: Vec<_> = chunk.nodes_in(ReplicaState::Stored).filter_map(serving).collect();
+        let stored = nodes.len();
         for id in chunk.nodes_stored_first() {
             let successor = || serving(successors.get(id)?).filter(|(_, node)| node.may_change_id());
             let node = serving(id).or_else(successor);
             nodes.extend(node.filter(|(id, _)| nodes.iter().all(|(named, _)| named != id)));
         }
+        // The others confirm each chunk that they receive, so they hardly have this one.
+        nodes[stored..].sort_by_key(|(_, node)| node.exchanges_over_http());
         nodes
     }
 }
