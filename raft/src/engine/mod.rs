@@ -171,11 +171,15 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
     /// Returns the fatal error that stopped this replica, if there is one.
     pub fn failure(&self) -> Option<String> {
         let running = self.raft.metrics().borrow_watched().running_state.clone();
-        let stored = self.lost_data.get().cloned();
-        let stored = stored
-            .or_else(|| self.log.failure())
-            .or_else(|| self.store.failure());
-        stored.or_else(|| running.err().map(|fatal| format!("the Raft task ended: {fatal}")))
+        self.storage_failure()
+            .or_else(|| running.err().map(|fatal| format!("the Raft task ended: {fatal}")))
+    }
+
+    /// Like [`Self::failure`], but only for faults of the disk or the data.
+    fn storage_failure(&self) -> Option<String> {
+        let lost = self.lost_data.get().cloned();
+        lost.or_else(|| self.log.failure())
+            .or_else(|| self.store.failure())
     }
 
     fn bytes_on_disk(&self) -> Vec<(&'static str, u64)> {

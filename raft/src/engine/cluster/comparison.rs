@@ -255,8 +255,13 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         let members = self.members();
         loop {
             R::sleep(POLL_INTERVAL).await;
-            if let Some(reason) = self.failure() {
+            // A refusal tells the operator that the data is wrong.
+            if let Some(reason) = self.storage_failure() {
                 return Err(ClusterError::Refused { reason });
+            }
+            if self.failure().is_some() {
+                let reason = "the leader stopped during the comparison; try again".to_owned();
+                return Err(ClusterError::Unavailable { reason });
             }
             let current = self.members();
             if let Some(rows) = self
@@ -276,10 +281,12 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
                     // So that the status shows the result at once.
                     self.record_verdict(verdict.clone());
                     let reason = verdict.describe();
-                    return if verdict.has_majority && verdict.different.is_empty() {
+                    return if !verdict.different.is_empty() {
+                        Err(ClusterError::Refused { reason })
+                    } else if verdict.has_majority {
                         Ok(reason)
                     } else {
-                        Err(ClusterError::Refused { reason })
+                        Err(ClusterError::Unavailable { reason })
                     };
                 }
             }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use zephyrfs_core::Mutation;
-use zephyrfs_core::engine::{ClusterChange, ClusterError};
+use zephyrfs_core::engine::{ClusterChange, ClusterError, Engine as _};
 use zephyrfs_core::store::RowStore as _;
 
 use super::each_seed;
@@ -96,5 +96,33 @@ fn without_a_majority_no_replica_stops_until_the_missing_one_decides() {
             !sim.status(&leader).is_disputed()
         })
         .await;
+    });
+}
+
+#[test]
+fn interrupted_check_does_not_report_a_difference() {
+    each_seed(0..2, |seed| async move {
+        let (sim, leader) = compared(seed).await;
+        for other in sim.names().iter().filter(|name| **name != leader) {
+            sim.halt(other);
+        }
+        let result = sim.call(&leader, |engine| {
+            Box::pin(async move {
+                let stop = async {
+                    if seed == 0 {
+                        engine.stop().await.unwrap();
+                    }
+                };
+                futures::join!(engine.change_cluster(ClusterChange::Verify, MINUTE), stop).0
+            })
+        });
+        let result = result.await.unwrap();
+        assert!(
+            matches!(
+                result,
+                Err(ClusterError::Unavailable { .. } | ClusterError::UnknownOutcome { .. })
+            ),
+            "{result:?}"
+        );
     });
 }
