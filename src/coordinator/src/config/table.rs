@@ -31,7 +31,7 @@ pub(crate) static SETTINGS: &[Setting] = &[
     Setting::new("database.lease", "5s", duration(ms(500), MINUTE))
         .meaning("with PostgreSQL, another instance takes over if the leader has not renewed its lease for this long"),
     Setting::optional("database.cache_size", bytes(MIB, TIB)).derived("an eighth of the memory limit")
-        .meaning("page cache of the embedded database, in bytes; its id filter may grow to the same size"),
+        .meaning("page cache of the embedded database, in bytes, at least 1 MiB; its id filter may grow to the same size"),
 
     Setting::new("grpc.port", "8080", Kind::Port).env("GRPC_PORT").flag("grpc-port")
         .meaning("port of the gRPC API; 0 picks a free port (for tests)"),
