@@ -268,7 +268,7 @@ async fn invalid_number_of_worker_threads_is_named() {
             start(directory.path(), &environment, &[]).await,
             run_to_end(
                 "coordinator",
-                &["file", "get", "f", "--endpoint", local],
+                &["file", "get", "f", "--to", "-", "--endpoint", local],
                 &environment,
             )
             .await,

@@ -15,7 +15,11 @@ async fn summary_with(network: &StorageNetwork, field: &str) -> Value {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn summary_shows_degraded_files_the_repair_delay_and_the_last_backup() {
-    let settings = ["--set=coordinator.repair_delay=1h", "--set=backup.interval=1d"];
+    let settings = [
+        "--set=coordinator.repair_delay=1h",
+        "--set=backup.interval=1d",
+        "--set=coordinator.gc_grace=1h",
+    ];
     let mut network = StorageNetwork::start_with(3, &settings).await;
     // The replaced versions are kept, but they are not files.
     for size in [1_000, 2_000, 3_000] {
