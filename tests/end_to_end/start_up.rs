@@ -279,3 +279,15 @@ async fn invalid_number_of_worker_threads_is_named() {
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commands_with_one_thread_ignore_the_number_of_worker_threads() {
+    let coordinator = TestNode::start_with(&[], &[]).await;
+    let rest = coordinator.rest();
+    let environment = [
+        ("TOKIO_WORKER_THREADS", ""),
+        ("COORDINATOR_ENDPOINT", rest.base()),
+    ];
+    let ended = run_to_end("coordinator", &["status"], &environment).await;
+    assert_eq!(ended.code, Some(0), "{ended:?}");
+}

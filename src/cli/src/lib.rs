@@ -76,11 +76,16 @@ impl Command {
     /// Runs the command and returns its exit code.
     pub fn run(self, streams: Streams<'_>) -> u8 {
         // Other commands have too little to do for several threads.
-        let runtime = match &self {
-            Self::File(command) if command.action.is_transfer() => Builder::new_multi_thread(),
-            _ => Builder::new_current_thread(),
+        let is_transfer = matches!(&self, Self::File(command) if command.action.is_transfer());
+        let workers = is_transfer.then(zephyrfs_runtime::threads::chosen_workers);
+        let runtime = match workers {
+            Some(Ok(_)) => Builder::new_multi_thread(),
+            Some(Err(_)) | None => Builder::new_current_thread(),
         };
-        run(runtime, streams, async |streams| execute(self, streams).await)
+        run(runtime, streams, async |streams| match workers {
+            Some(Err(error)) => Err(CliError::Local(error.to_string())),
+            Some(Ok(_)) | None => execute(self, streams).await,
+        })
     }
 }
 
@@ -103,8 +108,7 @@ pub fn run(
     // They read and write files. Each keeps some memory.
     runtime.max_blocking_threads(8);
     zephyrfs_runtime::memory::avoid_huge_pages();
-    let built = zephyrfs_runtime::threads::chosen_workers().and_then(|_| runtime.enable_all().build());
-    let result = match built {
+    let result = match runtime.enable_all().build() {
         Ok(runtime) => {
             let result = runtime.block_on(command(reborrowed));
             // Do not wait for a pending DNS lookup.
