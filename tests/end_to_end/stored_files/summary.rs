@@ -51,3 +51,28 @@ async fn summary_shows_degraded_files_the_repair_delay_and_the_last_backup() {
     );
     network.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn shared_chunks_count_for_the_file_that_remains_after_deletions() {
+    let mut network = StorageNetwork::start_with(1, &[]).await;
+    let (names, options) = (["a", "b", "c"], ["--durability", "1", "--chunk-size", "1KiB"]);
+    let parts = names.map(|name| network.create(name, 1_024));
+    std::fs::write(network.path("whole"), parts.concat()).unwrap();
+    for name in names.into_iter().chain(["whole"]) {
+        network.put(name, &options).await;
+    }
+    network.stores[0].kill().await;
+    let until_unavailable = async |files: u64| {
+        until(&format!("{files} files are unavailable"), async || {
+            let summary = summary_with(&network, "files").await;
+            (summary["files_by_health"] == json!({"unavailable": files})).then_some(())
+        })
+        .await;
+    };
+    until_unavailable(3).await;
+    for name in names {
+        assert_eq!(network.run(&["file", "delete", name]).await.code, Some(0));
+    }
+    until_unavailable(1).await;
+    network.end().await;
+}

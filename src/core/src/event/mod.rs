@@ -157,7 +157,7 @@ pub enum ChunkChanged {
     },
     /// The chunk was deleted.
     Deleted,
-    /// Repair has to read the chunk: it has a policy, or the stage of its home has changed. Watchers do not see this.
+    /// Repair has to read the chunk: it has a policy, or its home has changed. Watchers do not see this.
     #[serde(rename = "Reassess@10")]
     Reassess,
 }

@@ -135,7 +135,7 @@ impl<'t> Recorder<'t> {
             });
         }
         let has_policy = old != new && !(old.needs.is_empty() && new.needs.is_empty());
-        if new.is_referenced() && (has_policy || old.is_referenced() && old.stage() != new.stage()) {
+        if new.is_referenced() && (has_policy || old.is_referenced() && old.home != new.home) {
             record(ChunkChanged::Reassess);
         }
     }

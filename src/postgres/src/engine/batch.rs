@@ -171,7 +171,7 @@ impl PostgresEngine {
             && let Some(loaded) = self.with_timeout(load_for_insert(connection, &merged)).await?
         {
             let decisions = decider.decide_all(batch, &reads, &loaded);
-            let decided = to_write(batch, &decisions);
+            let decided = to_write(batch, &decisions, decider.version);
             if let Some(insert) = InsertOnlyWrite::of(&decided, &loaded)? {
                 let lost = self.add(connection, batch, &decided, insert).await?;
                 return Ok(outcomes(batch, decisions, lost, decider.index));
@@ -183,7 +183,7 @@ impl PostgresEngine {
             .await?;
         self.usage_turns.learn(&merged, &loaded.view);
         let decisions = decider.decide_all(batch, &reads, &loaded);
-        let decided = to_write(batch, &decisions);
+        let decided = to_write(batch, &decisions, decider.version);
         let mut lost = false;
         if decided.is_empty() {
             self.roll_back(transaction).await?;
@@ -312,6 +312,7 @@ impl Decider {
 fn to_write<'d>(
     batch: &[QueuedCommand],
     decisions: &'d [Option<Result<Effects, Rejection>>],
+    version: Version,
 ) -> Vec<ProposalMutations<'d>> {
     batch
         .iter()
@@ -320,6 +321,7 @@ fn to_write<'d>(
             Some(Ok(effects)) if !effects.mutations.is_empty() => Some(ProposalMutations {
                 id: queued.proposal.id,
                 mutations: &effects.mutations,
+                version,
             }),
             _ => None,
         })

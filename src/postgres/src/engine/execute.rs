@@ -239,6 +239,7 @@ impl PostgresEngine {
         let decided = [ProposalMutations {
             id: proposal.id,
             mutations: &effects.mutations,
+            version: context.version,
         }];
         let written = self
             .with_timeout(write(&mut transaction, &decided, &loaded))

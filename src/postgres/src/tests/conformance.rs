@@ -93,6 +93,7 @@ impl StoreUnderTest for Tables {
             let decided = ProposalMutations {
                 id: envelope.proposal.id,
                 mutations: &effects.mutations,
+                version: context.version,
             };
             let mut written = write(&mut transaction, &[decided], &loaded).await.unwrap();
             transaction.commit().await.unwrap();

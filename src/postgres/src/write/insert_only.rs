@@ -31,7 +31,7 @@ impl InsertOnlyWrite {
         }
         let written: Vec<ChangeRecord> = decided
             .iter()
-            .map(|one| record(one.mutations, &loaded.view, &BTreeMap::new()))
+            .map(|one| record(one, &loaded.view, &BTreeMap::new()))
             .collect();
         let mut statement = Statement::default();
         chunks::put(&mut statement, &plan.chunks, WriteMode::Insert)?;

@@ -39,7 +39,7 @@ pub(crate) async fn write(
     let more_tasks = tasks_by_key(connection, &more_tasks).await?;
     let written: Vec<ChangeRecord> = decided
         .iter()
-        .map(|one| record(one.mutations, &loaded.view, &more_tasks))
+        .map(|one| record(one, &loaded.view, &more_tasks))
         .collect();
     plan.lock(connection, &loaded.view).await?;
     let copies = plan.copies(loaded);

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::TaskKey;
-use zephyrfs_core::event::{Change, PreviousFile, Recorder};
+use zephyrfs_core::event::{Change, ChunkChanged, PreviousFile, Recorder};
 use zephyrfs_core::row::TaskRow;
 use zephyrfs_core::{Mutation, Totals, View};
 
+use super::ProposalMutations;
 use crate::tables::events::Delta;
 use crate::tables::usage::UsageDelta;
 
@@ -29,7 +31,9 @@ const INITIAL_COUNT: u64 = 1 << 62;
 
 /// Compares mutations with the rows that they replace. `more_tasks` are tasks that are not in the view.
 pub(super) fn record(
-    mutations: &[Mutation],
+    &ProposalMutations {
+        mutations, version, ..
+    }: &ProposalMutations<'_>,
     view: &View,
     more_tasks: &BTreeMap<TaskKey, TaskRow>,
 ) -> ChangeRecord {
@@ -83,7 +87,11 @@ pub(super) fn record(
             | Mutation::DeleteRequest(..) => {}
         }
     }
-    let changes = recorder.into_changes();
+    let mut changes = recorder.into_changes();
+    if version < Version::STAGES {
+        // Instances of older releases read the same events.
+        changes.retain(|change| !matches!(change, Change::Chunk(_, ChunkChanged::Reassess)));
+    }
     let mut delta = [0; Totals::COUNTS];
     for (delta, count) in delta.iter_mut().zip(totals.to_counts()) {
         *delta = count.wrapping_sub(INITIAL_COUNT).cast_signed();
@@ -92,5 +100,46 @@ pub(super) fn record(
         changes,
         delta,
         usage: UsageDelta::from_mutations(mutations, view),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use zephyrfs_core::encoding::{Version, encode};
+    use zephyrfs_core::id::RequestId;
+    use zephyrfs_core::row::ChunkRow;
+    use zephyrfs_core::units::{ByteSize, Timestamp};
+    use zephyrfs_core::{Mutation, View};
+
+    use super::{ProposalMutations, record};
+
+    #[test]
+    fn new_home_of_a_chunk_is_an_event_only_if_all_instances_can_read_it() {
+        let row = |home: &str| ChunkRow {
+            hash: "h".into(),
+            size: ByteSize::new(1),
+            created_at: Timestamp::EPOCH,
+            home: Some(home.into()),
+            index: 0,
+            sharers: 0,
+            unreferenced_since: None,
+            replicas: Vec::new(),
+            is_lost: false,
+            needs: Vec::new(),
+        };
+        let mut view = View::default();
+        view.chunks.insert("c".into(), row("first"));
+        for (version, expected) in [(Version::FIRST, 0), (Version::STAGES, 1)] {
+            let proposal = ProposalMutations {
+                id: RequestId::from_bytes([0; 16]),
+                mutations: &[Mutation::PutChunk("c".into(), row("second"))],
+                version,
+            };
+            let changes = record(&proposal, &view, &BTreeMap::new()).changes;
+            assert_eq!(changes.len(), expected);
+            assert!(encode(&changes).unwrap().version <= version);
+        }
     }
 }
