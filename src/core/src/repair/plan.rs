@@ -377,7 +377,7 @@ impl<N: NodeLookup> Planner<'_, N> {
             }
             return;
         };
-        if health.missing > 0 || under_way.is_some() {
+        if health.missing > 0 || !health.undelivered.is_empty() || under_way.is_some() {
             let copies = (row.wanted(self.round.policy.wanted) - health.sure.len()) as u64;
             let bytes = ByteSize::new(row.size.get().saturating_mul(copies));
             summary.set_pending(health.reason.into(), bytes, Some(since));

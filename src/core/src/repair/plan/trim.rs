@@ -204,10 +204,20 @@ mod tests {
 
     /// Plans a chunk with three copies, of which one is wanted.
     fn plan_with(late: &[&str], foreign: &[&str]) -> RepairPlan {
+        plan_of(NODES, 1, late, foreign)
+    }
+
+    /// Plans a chunk that is assigned to three nodes, and `stored` on some of them.
+    fn plan_of<const N: usize>(
+        stored: [&str; N],
+        wanted: usize,
+        late: &[&str],
+        foreign: &[&str],
+    ) -> RepairPlan {
         let mut world = World::with_nodes(NODES);
         world.advance(Millis::new(1));
         world.apply(NewFile::new("f", ["a"]).on(NODES)).unwrap();
-        world.apply(locations("a", LocationChange::Add, NODES)).unwrap();
+        world.apply(locations("a", LocationChange::Add, stored)).unwrap();
         let chunk = world.chunk("a").unwrap();
         let rows = NODES.map(|id| {
             let mut row = world.node(id);
@@ -225,7 +235,7 @@ mod tests {
                 late,
             },
             policy: &RepairPolicy {
-                wanted: 1,
+                wanted,
                 delay,
                 delay_few: delay,
                 delay_last: delay,
@@ -261,5 +271,11 @@ mod tests {
             trimmed.sort_unstable();
             assert_eq!(trimmed, foreign);
         }
+    }
+
+    #[test]
+    fn copy_that_a_client_never_delivered_is_pending_work() {
+        let summary = plan_of(["n1", "n2"], 3, &[], &[]).findings[0].summary;
+        assert!(summary.pending.unwrap().is_under_replicated() && summary.since.is_some());
     }
 }
