@@ -9,6 +9,7 @@ use crate::arguments::ClientArgs;
 use crate::display::{self, EMPTY};
 use crate::exit::CliError;
 use crate::session::Session;
+use crate::status::render_problems;
 use crate::table::{self, Align};
 use crate::values;
 
@@ -123,6 +124,14 @@ fn summary_fields(summary: &DataSummary) -> Vec<(&'static str, String)> {
 }
 
 fn render(status: &RepairRecord) -> String {
+    let progress = render_progress(status);
+    match status.problems.as_deref() {
+        None | Some([]) => progress,
+        problems => progress + "\n" + &render_problems(problems),
+    }
+}
+
+fn render_progress(status: &RepairRecord) -> String {
     let mut fields = match &status.brake {
         None => vec![("Stopped", "no".to_owned())],
         Some(brake) => vec![
@@ -139,7 +148,7 @@ fn render(status: &RepairRecord) -> String {
             ("Lost domains", display::text(&brake.domains.join(", "))),
             (
                 "To resume",
-                "wait for these nodes to return, or run `coordinator repair release`".to_owned(),
+                "bring these nodes back with their chunks, or run `coordinator repair release`".to_owned(),
             ),
         ],
     };
@@ -193,7 +202,7 @@ fn render(status: &RepairRecord) -> String {
         ("Chunks by copies", display::text(&by_copies.join(", "))),
         ("Waiting for nodes", pass.awaiting_nodes.to_string()),
         ("Without a source", pass.without_source.to_string()),
-        ("Not uploaded yet", pass.unconfirmed.to_string()),
+        ("Unconfirmed", pass.unconfirmed.to_string()),
     ]);
     let mut text = table::fields(fields);
     if !pass.waiting.is_empty() {

@@ -77,7 +77,7 @@ async fn problems(session: &mut Session<'_>) -> Option<Vec<Problem>> {
     }
 }
 
-fn render_problems(problems: Option<&[Problem]>) -> String {
+pub(crate) fn render_problems(problems: Option<&[Problem]>) -> String {
     let render = |problem: &Problem| {
         format!(
             " {:<8}  {}\n{:11}{}\n",

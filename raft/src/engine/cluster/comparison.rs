@@ -286,12 +286,14 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
                     } else if verdict.has_majority {
                         Ok(reason)
                     } else {
+                        let reason = format!("too few replicas answered for a comparison: {reason}");
                         Err(ClusterError::Unavailable { reason })
                     };
                 }
             }
             if !current.leads {
-                let reason = "the leader changed during the comparison; try again".to_owned();
+                let reason =
+                    "the leader changed or lost its quorum during the comparison; try again".to_owned();
                 return Err(ClusterError::Unavailable { reason });
             }
         }

@@ -243,7 +243,7 @@ fn stopped_repair_is_shown_and_released() {
         "2: 7",
         "last_copy",
         "2.0 KiB",
-        "Not uploaded yet",
+        "Unconfirmed",
         "37",
         "from that time",
         "repair release",
@@ -256,6 +256,19 @@ fn stopped_repair_is_shown_and_released() {
     let released = run_against(&server, "table", "repair release");
     assert_eq!(released.table(), "Repair resumed without 2 silent nodes\n");
     assert_eq!(server.lines(), ["POST /api/v1/repair/release"]);
+}
+
+#[test]
+fn repair_status_lists_the_problems_with_their_advice() {
+    let problem = json!({
+        "kind": "under_replicated", "severity": "warning", "count": 1, "summary": "Too few copies", "advice": "Add a node.",
+    });
+    let status = json!({"brake": null, "report": null, "problems": [problem]});
+    let server = FakeServer::start([Reaction::reply(200, status.to_string())]);
+    let shown = run_against(&server, "table", "repair status");
+    for expected in ["WARNING", "Too few copies", "Add a node."] {
+        assert!(shown.table().contains(expected), "{expected}: {shown:?}");
+    }
 }
 
 #[test]
