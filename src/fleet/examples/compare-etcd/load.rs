@@ -1,7 +1,7 @@
 //! Closed loop, the same for both systems: each client sends its next request after the response to the previous one.
 //!
-//! Only calls that start and end within the measurement window count. The calls of a client rotate over a few shared
-//! connections.
+//! The calls that end within the measurement window count, whenever they began: otherwise slow calls would be undercounted. The
+//! calls of a client rotate over a few shared connections.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -149,7 +149,7 @@ async fn drive<A: Api>(
         turn += 1;
         let result = connection.call(operation, &dataset, &mut content).await;
         let end = Instant::now();
-        let counts = begin >= window.from && end <= window.to;
+        let counts = (window.from..=window.to).contains(&end);
         match result {
             Ok(()) if counts => tally.latencies.record(end - begin),
             Ok(()) => {}
