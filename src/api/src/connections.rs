@@ -20,6 +20,8 @@ use zephyrfs_runtime::Throttle;
 use zephyrfs_runtime::clock;
 use zephyrfs_tls::{Acceptor as TlsAcceptor, ClientInfo, ServerStream};
 
+use crate::batched_writes::BatchedWrites;
+
 /// Length of the HTTP/2 connection preface, in bytes.
 const PREFACE_LENGTH: usize = 24;
 
@@ -111,7 +113,7 @@ fn without_delay(stream: TcpStream) -> io::Result<TcpStream> {
 
 /// Open connection that counts towards the limit.
 pub struct Connection {
-    stream: ServerStream,
+    stream: BatchedWrites<ServerStream>,
     /// Number of missing bytes of the preface and its timeout; `None` once it is complete.
     preface: Option<(usize, Pin<Box<Sleep>>)>,
     _permit: Option<OwnedSemaphorePermit>,
@@ -120,7 +122,7 @@ pub struct Connection {
 impl Connection {
     fn new(stream: ServerStream, permit: Option<OwnedSemaphorePermit>, preface_timeout: Duration) -> Self {
         Self {
-            stream,
+            stream: BatchedWrites::new(stream),
             preface: Some((PREFACE_LENGTH, Box::pin(sleep(preface_timeout)))),
             _permit: permit,
         }
@@ -139,7 +141,7 @@ impl Connected for Connection {
     type ConnectInfo = ClientInfo;
 
     fn connect_info(&self) -> ClientInfo {
-        self.stream.client()
+        self.stream.get_ref().client()
     }
 }
 
@@ -181,18 +183,6 @@ impl AsyncWrite for Connection {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.stream).poll_shutdown(context)
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        slices: &[io::IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write_vectored(context, slices)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.stream.is_write_vectored()
     }
 }
 

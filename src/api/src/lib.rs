@@ -2,6 +2,7 @@
 //! the result.
 
 pub mod auth;
+mod batched_writes;
 pub mod connections;
 mod convert;
 pub mod error;
