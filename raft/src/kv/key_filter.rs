@@ -3,7 +3,7 @@
 //! Most ids of chunks and files that are looked up are new. In a large table, each unsuccessful lookup would read a page
 //! that is not in memory.
 
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::hash::BuildHasher as _;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use fastbloom::AtomicBloomFilter;
@@ -14,9 +14,8 @@ pub(super) struct KeyHash(pub(super) u64);
 
 impl KeyHash {
     pub(super) fn of(key: &[u8]) -> Self {
-        let mut hasher = DefaultHasher::new();
-        key.hash(&mut hasher);
-        Self(hasher.finish())
+        // Filters are not stored, and a collision only costs a read.
+        Self(foldhash::quality::FixedState::default().hash_one(key))
     }
 }
 

@@ -116,14 +116,8 @@ impl Borrow<[u8]> for Key {
 }
 
 impl Ord for Key {
-    /// The order of the bytes. Most keys differ in their first word, which saves a call of `memcmp`.
     fn cmp(&self, other: &Self) -> Ordering {
-        match (self.0.first_chunk(), other.0.first_chunk()) {
-            (Some(&own), Some(&others)) if own != others => {
-                u64::from_be_bytes(own).cmp(&u64::from_be_bytes(others))
-            }
-            _ => self.as_slice().cmp(other.as_slice()),
-        }
+        zephyrfs_core::id::compare(&self.0, &other.0)
     }
 }
 
@@ -168,7 +162,7 @@ impl Layer {
         &self.tables[table as usize]
     }
 
-    pub(crate) fn changes(&self, table: Table) -> impl Iterator<Item = Change<'_>> {
+    pub(crate) fn changes(&self, table: Table) -> impl Iterator<Item = Change<'_>> + Clone {
         let changes = self.table(table).iter();
         changes.map(|(key, value)| (key.as_slice(), value.as_deref()))
     }

@@ -61,7 +61,12 @@ impl IndexEntry {
 
     /// Adds the segment of a new chunk.
     pub(super) fn add(self, tables: &mut LayeredTables, segment_key: SegmentKey) {
-        let segment_keys = [self.segment_keys(), &segment_key.to_bytes()].concat();
+        let segment_keys: Arc<[u8]> = self
+            .segment_keys()
+            .iter()
+            .copied()
+            .chain(segment_key.to_bytes())
+            .collect();
         tables.put(Table::ChunkIndex, &self.key, segment_keys);
     }
 

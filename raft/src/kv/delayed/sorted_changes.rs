@@ -22,8 +22,10 @@ const DELETED: u32 = u32::MAX;
 
 impl SortedChanges {
     /// Encodes changes, which must be sorted. Returns `None` if a key or value is longer than 4 GiB.
-    pub(super) fn encode<'a>(changes: impl Iterator<Item = Change<'a>>) -> Option<Self> {
-        let mut encoded = Vec::new();
+    pub(super) fn encode<'a>(changes: impl Iterator<Item = Change<'a>> + Clone) -> Option<Self> {
+        // A run stays in memory for many commits, so it must have no spare capacity.
+        let size = |(key, value): Change<'_>| 2 * size_of::<u32>() + key.len() + value.map_or(0, <[u8]>::len);
+        let mut encoded = Vec::with_capacity(changes.clone().map(size).sum());
         for (key, value) in changes {
             encoded.extend(u32::try_from(key.len()).ok()?.to_le_bytes());
             let length = match value {

@@ -7,6 +7,7 @@ mod packed;
 mod previous;
 mod stage;
 
+use std::cmp::Ordering;
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -16,12 +17,44 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 pub use packed::{PackError, pack, unpack};
 pub use stage::Stage;
 
+/// Compares ids or keys in the order of their bytes. Most are short, differ in their first word or share their memory, so a call
+/// of `memcmp` would cost more than the comparison.
+#[inline]
+pub fn compare(mut one: &[u8], mut other: &[u8]) -> Ordering {
+    if std::ptr::eq(one, other) {
+        return Ordering::Equal;
+    }
+    while let Some(((word, rest), (other_word, other_rest))) =
+        one.split_first_chunk().zip(other.split_first_chunk())
+    {
+        if word != other_word {
+            return u64::from_be_bytes(*word).cmp(&u64::from_be_bytes(*other_word));
+        }
+        (one, other) = (rest, other_rest);
+    }
+    one.iter().cmp(other)
+}
+
 /// Declares a text id with cheap clones. Binary formats contain it packed, JSON contains it as plain text.
 macro_rules! text_id {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
-        #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        #[derive(Clone, PartialEq, Eq, Hash)]
         pub struct $name(Arc<str>);
+
+        impl Ord for $name {
+            #[inline]
+            fn cmp(&self, other: &Self) -> Ordering {
+                compare(self.0.as_bytes(), other.0.as_bytes())
+            }
+        }
+
+        impl PartialOrd for $name {
+            #[inline]
+            fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+                Some(self.cmp(other))
+            }
+        }
 
         impl $name {
             /// Creates an id from text of any length.
@@ -192,5 +225,15 @@ mod tests {
         let json = serde_json::to_string(&id).unwrap();
         assert_eq!(json, "\"deadbeefdeadbeef\"");
         assert_eq!(serde_json::from_str::<ChunkId>(&json).unwrap(), id);
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn ids_are_ordered_like_their_text(start in "[aü]{0,20}", one in "[\0abü]{0,12}", other in "[\0abü]{0,12}") {
+            let (one, other) = (format!("{start}{one}"), format!("{start}{other}"));
+            let id = ChunkId::from(one.as_str());
+            proptest::prop_assert_eq!(id.cmp(&other.as_str().into()), one.cmp(&other));
+            proptest::prop_assert!(id.cmp(&id).is_eq());
+        }
     }
 }

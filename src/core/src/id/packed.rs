@@ -52,6 +52,11 @@ pub fn pack(text: &str) -> Vec<u8> {
 
 /// Packs digits, if all of them are lower-case hex digits and their number is even and not zero.
 fn pack_digits(tag: u8, digits: &[u8]) -> Option<Vec<u8>> {
+    Some(std::iter::once(tag).chain(bytes_of(digits)?).collect())
+}
+
+#[inline]
+fn bytes_of(digits: &[u8]) -> Option<impl Iterator<Item = u8>> {
     let (pairs @ [_, ..], []) = digits.as_chunks::<2>() else {
         return None;
     };
@@ -61,9 +66,21 @@ fn pack_digits(tag: u8, digits: &[u8]) -> Option<Vec<u8>> {
         return None;
     }
     let value = |digit: u8| (digit & 15) + 9 * (digit >> 6);
-    let mut packed = Vec::with_capacity(1 + pairs.len());
-    packed.push(tag);
-    packed.extend(pairs.iter().map(|&[high, low]| value(high) << 4 | value(low)));
+    Some(
+        pairs
+            .iter()
+            .map(move |&[high, low]| value(high) << 4 | value(low)),
+    )
+}
+
+/// Packs the usual hashes without an allocation.
+fn pack_hash(text: &str) -> Option<[u8; 1 + HASH_BYTES]> {
+    let digits: &[u8; 2 * HASH_BYTES] = text.as_bytes().try_into().ok()?;
+    let mut packed = [HEX; 1 + HASH_BYTES];
+    packed[1..]
+        .iter_mut()
+        .zip(bytes_of(digits)?)
+        .for_each(|(place, byte)| *place = byte);
     Some(packed)
 }
 
@@ -100,6 +117,8 @@ pub fn unpack(packed: &[u8]) -> Result<Arc<str>, PackError> {
 pub(super) fn serialize<S: Serializer>(text: &str, serializer: S) -> Result<S::Ok, S::Error> {
     if serializer.is_human_readable() {
         serializer.serialize_str(text)
+    } else if let Some(packed) = pack_hash(text) {
+        serializer.serialize_bytes(&packed)
     } else {
         serializer.serialize_bytes(&pack(text))
     }
@@ -168,6 +187,12 @@ mod tests {
         #[test]
         fn any_text_round_trips(text in any::<String>()) {
             prop_assert_eq!(&*unpack(&pack(&text)).unwrap(), text.as_str());
+        }
+
+        #[test]
+        fn hashes_are_packed_like_other_text(text in "[0-9a-f]{63}[0-9a-gA]") {
+            let packed = Some(pack(&text)).filter(|packed| packed.len() == 33);
+            prop_assert_eq!(super::pack_hash(&text).map(Vec::from), packed);
         }
 
         #[test]
