@@ -17,6 +17,8 @@ use super::TransferError;
 /// The highest limit that a coordinator can be configured with (`limits.max_chunks_per_file`).
 const MAX_CHUNKS: u64 = 1 << 20;
 const BUFFER_BYTES: usize = 128 << 10;
+/// Clearing the full buffer would take longer than hashing a small file.
+const FIRST_BUFFER_BYTES: usize = 8 << 10;
 /// Key derivation context. It prevents collisions between ids of repeated chunks and hashes of other content.
 const REPEATED_CHUNK_CONTEXT: &str =
     "zephyrfs-coordinator: id of a chunk whose content repeats within its file";
@@ -129,17 +131,21 @@ fn difference(before: &Metadata, after: &Metadata, read: u64) -> Option<String> 
 }
 
 fn split(mut reader: impl Read, chunk_size: u64, mut progress: impl FnMut(u64)) -> io::Result<ChunkedFile> {
-    let mut buffer = vec![0; BUFFER_BYTES];
+    let mut buffer = Vec::new();
     let mut file_hasher = Hasher::new();
     let mut chunks = Vec::new();
     let mut occurrences = HashMap::new();
-    let mut size = 0;
+    let mut size = 0_u64;
     loop {
         let mut hasher = Hasher::new();
         let mut filled = 0;
         while filled < chunk_size {
-            let room =
-                usize::try_from(chunk_size - filled).map_or(BUFFER_BYTES, |room| room.min(BUFFER_BYTES));
+            // Doubling keeps the parts aligned, which BLAKE3 needs for its full speed.
+            buffer.resize(
+                size.clamp(FIRST_BUFFER_BYTES as u64, BUFFER_BYTES as u64) as usize,
+                0,
+            );
+            let room = (chunk_size - filled).min(buffer.len() as u64) as usize;
             let read = match reader.read(&mut buffer[..room]) {
                 Ok(0) => break,
                 Ok(read) => read,
@@ -147,10 +153,16 @@ fn split(mut reader: impl Read, chunk_size: u64, mut progress: impl FnMut(u64)) 
                 Err(error) => return Err(error),
             };
             hasher.update(&buffer[..read]);
-            file_hasher.update(&buffer[..read]);
+            if !chunks.is_empty() {
+                file_hasher.update(&buffer[..read]);
+            }
             filled += read as u64;
             size += read as u64;
             progress(size);
+        }
+        if chunks.is_empty() {
+            // The first chunk is the start of the file, so it is hashed only once.
+            file_hasher = hasher.clone();
         }
         if filled > 0 {
             let hash = hasher.finalize();

@@ -261,9 +261,15 @@ impl Destination {
             return self.base.parent().map_or(Ok(()), fs::create_dir_all);
         };
         let mut path = self.base.clone();
-        fs::create_dir_all(&path)?;
+        // Even a futile attempt to create a folder locks its parent.
+        if !path.is_dir() {
+            fs::create_dir_all(&path)?;
+        }
         for name in names {
             path.push(name);
+            if path.symlink_metadata().is_ok_and(|found| found.is_dir()) {
+                continue;
+            }
             match fs::create_dir(&path) {
                 Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(error),
                 Err(_) if !path.symlink_metadata()?.is_dir() => {

@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::{self, Write as _};
+use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -14,7 +15,8 @@ use zephyrfs_proto::coordinator::FileAttributes;
 use super::Downloads;
 use super::content::{Chunk, Content, read_part};
 use super::destination::{Destination, Target, is_race};
-use super::partial::cannot_write;
+use super::fetch::SMALL_CHUNK;
+use super::partial::{Partial, cannot_write};
 use super::place::Place;
 use crate::TransferError;
 use crate::files::attributes;
@@ -72,17 +74,29 @@ impl Downloads {
             Target::Occupied => Err(TransferError::Exists(path)),
             Target::Stream(file) => self.write_in_order(&content, file, &path).await,
             Target::Partial(partial, old) => {
-                if let Err(error) = self
-                    .fill(&content, &partial.file, old, path.as_path().into())
-                    .await
-                {
-                    // After a local error, the disk may be full.
-                    if !matches!(error, TransferError::Io { .. } | TransferError::Aborted) {
-                        partial.keep();
+                let filled = match content.chunks.as_slice() {
+                    [only] if only.size <= SMALL_CHUNK && partial.resumed == 0 && old.is_none() => {
+                        self.fetch_small(only).await
                     }
-                    return Err(error);
-                }
+                    _ => self
+                        .fill(&content, &partial, old, path.as_path().into())
+                        .await
+                        .map(|()| Vec::new()),
+                };
+                let unwritten = match filled {
+                    Ok(unwritten) => unwritten,
+                    // After a local error, the disk may be full.
+                    Err(error @ (TransferError::Io { .. } | TransferError::Aborted)) => return Err(error),
+                    Err(error) => {
+                        partial.keep();
+                        return Err(error);
+                    }
+                };
                 blocking(move || {
+                    partial
+                        .file
+                        .write_all_at(&unwritten, 0)
+                        .map_err(|error| cannot_write(&path, error))?;
                     content.check_id(&partial.file)?;
                     let finished = partial.finish(
                         may_replace,
@@ -95,11 +109,21 @@ impl Downloads {
         }
     }
 
+    /// Returns the content of a small file, so that one thread can write, sync and rename it.
+    async fn fetch_small(&self, chunk: &Chunk) -> Result<Vec<u8>, TransferError> {
+        let _slot = self.transfer.window.slot().await?;
+        let share = self.transfer.window.share(chunk.size).await?;
+        let bytes = self.fetch(chunk, None).await?;
+        share.finish();
+        self.transfer.advance(chunk.size);
+        Ok(bytes)
+    }
+
     /// Writes the chunks that a file does not have yet, in any order. `old` is the file that it will replace.
     async fn fill(
         &self,
         content: &Arc<Content>,
-        file: &File,
+        Partial { file, resumed, .. }: &Partial,
         old: Option<File>,
         path: Arc<Path>,
     ) -> Result<(), TransferError> {
@@ -109,7 +133,6 @@ impl Downloads {
             &old.map(Arc::new),
             &path,
         );
-        let resumed = file.metadata().map_err(failed)?.len();
         let zeros = content.zeros().await?;
         let fill_chunk = |at: usize| async move {
             let (chunk, _slot) = (&content.chunks[at], self.transfer.window.slot().await?);

@@ -28,6 +28,9 @@ const MAX_UNLISTED: usize = 64;
 /// Time without an answer after which the next node is asked too.
 const HEDGE_AFTER: Duration = Duration::from_secs(2);
 
+/// Up to this size, hashing a chunk costs less than changing threads.
+pub(super) const SMALL_CHUNK: u64 = 16 << 10;
+
 /// Reasons why nodes did not deliver a chunk, by their id.
 type Failures = BTreeMap<String, String>;
 
@@ -178,6 +181,9 @@ impl Downloads {
                 break false;
             }
             let is_last = part.is_none();
+            if is_last && place.is_none() && chunk.size <= SMALL_CHUNK {
+                break length as u64 == chunk.size && blake3::hash(&bytes) == expected;
+            }
             if is_last || length > held {
                 let mut target = place.take();
                 // Only a large chunk is written before it is verified. Its file is incomplete until then.

@@ -34,6 +34,8 @@ pub(super) struct Partial {
     replaced: Option<Box<Metadata>>,
     /// The next command would find it.
     is_resumable: bool,
+    /// Length of the content that an interrupted command has left.
+    pub(super) resumed: u64,
 }
 
 impl Partial {
@@ -70,12 +72,13 @@ impl Partial {
                 options.create_new(true).open(&temporary)?
             }
         };
-        let partial = Self {
+        let mut partial = Self {
             temporary: TempPath::try_from_path(temporary)?,
             file,
             path,
             replaced: replaced.map(Box::new),
             is_resumable,
+            resumed: 0,
         };
         let found = partial.file.metadata()?;
         if let Some(replaced) = partial.replaced.as_ref().filter(|_| is_private)
@@ -86,6 +89,7 @@ impl Partial {
         if found.len() > size {
             partial.file.set_len(size)?;
         }
+        partial.resumed = found.len().min(size);
         Ok(partial)
     }
 

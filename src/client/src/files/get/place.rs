@@ -39,7 +39,23 @@ impl Place {
                 start = from + BLOCK;
             }
         }
-        write(start, bytes.len())
+        write(start, bytes.len())?;
+        #[cfg(target_os = "linux")]
+        start_writeback(&self.file, self.offset + at, bytes.len() as u64);
+        Ok(())
+    }
+}
+
+/// Lets the disk work during the transfer, instead of only at the final sync. Linux starts writing dirty pages on this advice.
+#[cfg(target_os = "linux")]
+fn start_writeback(file: &File, offset: u64, length: u64) {
+    use rustix::fs::{Advice, fadvise};
+
+    const MIN_LENGTH: u64 = 1 << 20;
+    if length >= MIN_LENGTH
+        && let Err(error) = fadvise(file, offset, std::num::NonZero::new(length), Advice::DontNeed)
+    {
+        tracing::debug!(%error, "Cannot start writing a chunk to the disk early");
     }
 }
 

@@ -11,13 +11,14 @@ mod registration;
 mod upload;
 
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::sync::mpsc;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, timeout_at};
 use tokio_stream::wrappers::ReceiverStream;
 use zephyrfs_proto::coordinator::UploadLimits;
 use zephyrfs_runtime::panics::blocking;
@@ -36,6 +37,9 @@ const HASHED: usize = 4;
 
 /// Files that wait between two steps. Those that wait are begun or committed together.
 const BATCH: usize = 128;
+
+/// Time for which complete files wait for others, to share a request and a sync of the coordinator's log.
+const COMMIT_DELAY: Duration = Duration::from_millis(50);
 
 /// Files that are uploaded at the same time.
 const UPLOADS: usize = 64;
@@ -356,6 +360,7 @@ impl Uploads {
     async fn commit_all(&self, mut sent: mpsc::Receiver<(HashedFile, String)>) {
         let mut waiting: Vec<(HashedFile, String)> = Vec::new();
         while !waiting.is_empty() || sent.recv_many(&mut waiting, BATCH).await > 0 {
+            fill_batch(&mut sent, &mut waiting).await;
             let count = self.fitting(waiting.iter().map(|(file, _)| file));
             let files: Vec<_> = waiting.drain(..count).collect();
             let uploads: Vec<_> = files.iter().map(|(file, id)| (file, id.as_str())).collect();
@@ -428,4 +433,14 @@ impl Uploads {
 async fn pass_on<T>(next: &mpsc::Sender<T>, item: T) {
     // Each step reads until the previous one has ended.
     let _never_closed = next.send(item).await;
+}
+
+/// Adds items until the batch is full, the previous step has ended, or [`COMMIT_DELAY`] has passed.
+async fn fill_batch<T>(items: &mut mpsc::Receiver<T>, batch: &mut Vec<T>) {
+    let deadline = Instant::now() + COMMIT_DELAY;
+    while batch.len() < BATCH
+        && let Ok(Some(item)) = timeout_at(deadline, items.recv()).await
+    {
+        batch.push(item);
+    }
 }
