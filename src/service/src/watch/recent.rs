@@ -21,8 +21,9 @@ const MAX_SEARCHED: usize = 100_000;
 /// Indexes in the first step of the search. Each later step has twice as many.
 const FIRST_STEP: u64 = 16;
 
-/// Changes per read.
-const BATCH: usize = 1_000;
+/// Changes per read. It grows with the search, because each read can be a database query.
+const MIN_BATCH: usize = 1_000;
+const MAX_BATCH: usize = 8_000;
 
 /// Maximum number of changes to return.
 const MAX_CHANGES: usize = 20;
@@ -52,7 +53,7 @@ impl Service {
         let (mut after, mut step, mut searched) = (end, FIRST_STEP, 0);
         let mut changes = VecDeque::new();
         // Backwards, because it is not known how many indexes the limit allows.
-        while after > first {
+        while after > first && changes.len() < MAX_CHANGES {
             let from = after.saturating_sub(step).max(first);
             match self.search(&filter, (from, after), &mut searched).await {
                 Ok(Some(mut earlier)) => {
@@ -85,7 +86,11 @@ impl Service {
             }
             let Events { groups, through } = self
                 .engine
-                .events(AppliedIndex::new(after), BATCH, Duration::ZERO)
+                .events(
+                    AppliedIndex::new(after),
+                    (*searched / 4).clamp(MIN_BATCH, MAX_BATCH),
+                    Duration::ZERO,
+                )
                 .await?;
             for group in groups.iter().take_while(|group| group.index.get() <= end) {
                 *searched += group.changes.len();
