@@ -12,7 +12,7 @@ use tonic::{Request, Status};
 use zephyrfs_proto::coordinator::coordinator_service_client::CoordinatorServiceClient;
 use zephyrfs_proto::coordinator::{
     FindChunkLocationsRequest, GetClusterStatusRequest, NodeHeartbeatRequest, NodeStats,
-    RegisterFilesRequest, RegisterNodeRequest,
+    RegisterFilesRequest, RegisterNodeRequest, VerifyClusterRequest,
 };
 
 use crate::api::{Api, BATCH, Content, MemberStatus, Operation, Timers};
@@ -70,6 +70,19 @@ impl Coordinator {
         };
         let reply = self.client.clone().node_heartbeat(request).await?.into_inner();
         accepted(reply.success, reply.message)
+    }
+
+    /// Replicas compare all rows 10 s after their start, and then every ten minutes. Unless that is done first, it always
+    /// falls into the same loads.
+    async fn compare_replicas(&self) -> Result<(), Status> {
+        match self.client.clone().verify_cluster(VerifyClusterRequest {}).await {
+            // Older releases do not compare.
+            Err(status) if status.code() == tonic::Code::Unimplemented => Ok(()),
+            reply => {
+                let reply = reply?.into_inner();
+                accepted(reply.success, reply.message)
+            }
+        }
     }
 
     async fn find(&self, chunk_id: &str, consistency: &'static str) -> Result<(), Status> {
@@ -188,6 +201,7 @@ impl Api for Coordinator {
             .buffer_unordered(MAX_CONCURRENT_CALLS)
             .try_collect::<()>()
             .await?;
+        self.compare_replicas().await?;
         Ok(chunks)
     }
 
