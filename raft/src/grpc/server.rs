@@ -46,6 +46,8 @@ where
         .max_encoding_message_size(MAX_MESSAGE);
     Server::builder()
         .max_concurrent_streams(MAX_STREAMS)
+        // Requests that time out during a pause must not end the connection.
+        .http2_max_pending_accept_reset_streams(Some(MAX_STREAMS as usize))
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
         .http2_keepalive_interval(Some(KEEPALIVE))

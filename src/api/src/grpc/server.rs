@@ -137,6 +137,8 @@ where
     let server = Server::builder()
         .max_connection_age(options.max_connection_age)
         .max_concurrent_streams(options.max_streams_per_connection)
+        // All calls can time out during a pause. By default, 21 of them would end the connection with its other calls.
+        .http2_max_pending_accept_reset_streams(Some(options.max_streams_per_connection as usize))
         .http2_keepalive_interval(Some(options.keepalive_interval))
         .http2_keepalive_timeout(Some(options.keepalive_timeout))
         .serve_with_incoming_shutdown(

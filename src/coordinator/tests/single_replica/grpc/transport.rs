@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use prost::Message;
-use tokio::io::AsyncReadExt as _;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tonic::codec::CompressionEncoding;
 use tonic::codegen::http::uri::PathAndQuery;
@@ -357,4 +357,49 @@ async fn messages_can_be_compressed() {
     let plain = server.client().get_file_info(request).await.unwrap();
     assert_eq!(plain.metadata().get("grpc-encoding"), None);
     server.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn burst_of_cancelled_calls_leaves_the_connection_open() {
+    const HEADERS: u8 = 1;
+    const RESET: u8 = 3;
+    const SETTINGS: u8 = 4;
+    const GO_AWAY: u8 = 7;
+    const END_OF_HEADERS_AND_STREAM: u8 = 5;
+    const CANCEL: u32 = 8;
+    /// `POST`, `http` and `/` in HPACK.
+    const REQUEST: [u8; 3] = [0x83, 0x86, 0x84];
+    const LAST_STREAM: u32 = 1_001;
+
+    let frame = |kind, flags, stream: u32, payload: &[u8]| {
+        [
+            &[0, 0, payload.len() as u8, kind, flags][..],
+            &stream.to_be_bytes(),
+            payload,
+        ]
+        .concat()
+    };
+    // One write, as a paused server would find it. A client library cannot be made to do that.
+    let mut burst = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
+    burst.extend(frame(SETTINGS, 0, 0, &[]));
+    for stream in (1..=LAST_STREAM).step_by(2) {
+        burst.extend(frame(HEADERS, END_OF_HEADERS_AND_STREAM, stream, &REQUEST));
+        if stream != LAST_STREAM {
+            burst.extend(frame(RESET, 0, stream, &CANCEL.to_be_bytes()));
+        }
+    }
+    let replica = GrpcReplica::start().await;
+    let mut connection = TcpStream::connect(replica.address).await.unwrap();
+    connection.write_all(&burst).await.unwrap();
+    loop {
+        let [_, high, low, kind] = connection.read_u32().await.unwrap().to_be_bytes();
+        let _flags = connection.read_u8().await.unwrap();
+        let stream = connection.read_u32().await.unwrap();
+        let mut payload = vec![0; u16::from_be_bytes([high, low]).into()];
+        connection.read_exact(&mut payload).await.unwrap();
+        assert_ne!(kind, GO_AWAY, "{}", payload.escape_ascii());
+        if (kind, stream) == (HEADERS, LAST_STREAM) {
+            break;
+        }
+    }
 }
