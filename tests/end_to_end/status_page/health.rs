@@ -36,7 +36,7 @@ async fn summary_follows_files_from_healthy_to_lost() {
     let chunk = json!({"chunk_id": "report-0", "hash": "report-0", "size": 1_000, "index": 0});
     let body = json!({"file_id": "report", "file_name": "report", "file_size": 1_000, "file_hash": "report", "chunks": [chunk]});
     assert_eq!(apis[0].post("/api/v1/files/register", &body).await.status, 201);
-    until_summary(&page, &["Some files are unconfirmed"]).await;
+    until_summary(&page, &["Some chunks are unconfirmed"]).await;
 
     nodes.put_file(&apis, "report", 1).await;
     let healthy = [
@@ -51,6 +51,11 @@ async fn summary_follows_files_from_healthy_to_lost() {
     holders.retain(|id| nodes.chunk_count(id) > 0);
     nodes.set_alive(&holders[..1], false);
     until_summary(&page, &["At least 1 file is degraded", "starts in"]).await;
+
+    let chunk = json!({"chunk_id": "draft-0", "hash": "draft-0", "size": 1_000, "index": 0});
+    let body = json!({"file_id": "draft", "file_name": "draft", "file_size": 1_000, "file_hash": "draft", "chunks": [chunk]});
+    assert_eq!(apis[0].post("/api/v1/files/register", &body).await.status, 201);
+    until_summary(&page, &["At least 1 file is degraded", "some"]).await;
 
     let body = json!({"node_ids": holders, "operation": "remove"});
     let path = "/api/v1/chunks/report-0/locations";

@@ -6,8 +6,7 @@ import { isStalled, OLD, state } from "./state.js";
 export const HEALTH = {
   lost: "A chunk has no copy, and none is expected back.",
   unavailable: "A chunk cannot be read until its node or disk returns.",
-  unconfirmed:
-    "A chunk has no confirmed copy, for example during an upload. It may also belong to a deleted file, which is not listed.",
+  unconfirmed: "A chunk has no confirmed copy.",
   degraded: "A chunk has too few copies, but can be read.",
   healthy: "Each chunk has the desired number of confirmed copies.",
 };

@@ -160,7 +160,8 @@ function nodeDetails(id, state) {
 function chunkDetails(chunk) {
   return html`
     ${facts([
-      ["Copies", `${chunk.copies_sure} of ${chunk.copies_wanted} available, ${chunk.copies_missing} not yet scheduled`],
+      ["Copies", `${chunk.copies_sure} of ${chunk.copies_wanted} available`],
+      ["Not yet scheduled", chunk.copies_missing || ""],
       [
         "File",
         chunk.home

@@ -36,10 +36,12 @@ export function summary() {
  * @returns {[health: string, title: string, note: string]}
  */
 function answer(affected, doubt, total) {
-  const [worst, files] = [...affected][0] ?? [];
+  // Every upload has unconfirmed chunks, so they must not hide degraded files.
+  const [worst, files] = [...affected].find(([health]) => health !== "unconfirmed" || !affected.get("degraded")) ?? [];
   if (worst && (!doubt || worst === "lost" || worst === "unavailable")) {
-    const subject = files ? `At least ${counted(files, "file is", "files are")}` : "Some files are";
-    return [worst, `${subject} ${worst}`, doubt ? `These counts may be old. ${doubt}` : (HEALTH[worst] ?? "")];
+    const subject = files ? `At least ${counted(files, "file is", "files are")}` : "Some chunks are";
+    const meaning = `${HEALTH[worst]}${files ? "" : " It may belong to an upload or a deleted file, which are not listed."}`;
+    return [worst, `${subject} ${worst}`, doubt ? `These counts may be old. ${doubt}` : meaning];
   }
   if (doubt || total === undefined) return ["unknown", "The health of the files is unknown", doubt];
   if (total === 0) return ["unknown", "No files yet", "Store one with `coordinator file put`."];
@@ -57,7 +59,7 @@ function tile(health, affected, total) {
     const rest = [...affected.values()].reduce((left, some) => left - some, total);
     [bound, files] = [affected.size > 0 ? "at most" : "", rest > 0 ? rest : undefined];
   }
-  const number = files ? html`<small>${bound}</small> ${count(files)}` : "some";
+  const number = files ? html`<small>${bound}</small> ${count(files)}` : html`some <small>chunks</small>`;
   const none = total === undefined ? "?" : "0";
   return html`<li><a href="#/files/${health}" class=${files === undefined ? "none" : ""} title=${HEALTH[health]}>
     ${badge(health)} <strong>${files === undefined ? none : number}</strong></a></li>`;
