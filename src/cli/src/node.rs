@@ -250,7 +250,10 @@ fn render_stop_check(check: &CheckStopResponse) -> String {
     };
     let mut text = format!("Reasons:\n{}", lines(&check.reasons));
     if !check.files.is_empty() {
-        text += &format!("Files at risk:\n{}", lines(&check.files));
+        text += &format!(
+            "Files at risk, including uploads and deleted versions:\n{}",
+            lines(&check.files)
+        );
     }
     if !check.complete {
         text += "The search ended early; more files may be at risk.\n";

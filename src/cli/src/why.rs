@@ -123,10 +123,13 @@ fn render_chunk(chunk: WhyChunk) -> String {
     let mut text = table::fields([
         (
             "Copies",
-            format!(
-                "{} of {} available, {} not yet scheduled",
-                chunk.copies_sure, chunk.copies_wanted, chunk.copies_missing
-            ),
+            match chunk.copies_missing {
+                0 => format!("{} of {} available", chunk.copies_sure, chunk.copies_wanted),
+                missing => format!(
+                    "{} of {} available, {missing} not yet scheduled",
+                    chunk.copies_sure, chunk.copies_wanted
+                ),
+            },
         ),
         ("Class", display::optional(chunk.class.as_deref())),
         ("Missing since", display::optional(chunk.lacking_since.as_deref())),
