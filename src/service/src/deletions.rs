@@ -175,8 +175,8 @@ impl Service {
             )
         } else if status.is_complete {
             let mut message = format!(
-                "{chunks} unknown chunks will be deleted after their quarantine, and {} nodes no longer need to send an \
-                 inventory",
+                "{chunks} unknown chunks will be deleted after their quarantine; nodes that no longer need to send an \
+                 inventory: {}",
                 status.unconfirmed.len()
             );
             if !status.foreign.is_empty() {

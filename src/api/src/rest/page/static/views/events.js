@@ -37,7 +37,9 @@ function list(title, isOfFiles) {
 
 /** @param {Change} change */
 export function eventRow(change) {
-  return html`<li><time datetime=${change.at} title=${change.at}>${change.at.slice(11, 19)}</time>
+  // Events before the cluster's first command have no time.
+  const time = Date.parse(change.at) === 0 ? "at start" : change.at.slice(11, 19);
+  return html`<li><time datetime=${change.at} title=${change.at}>${time}</time>
     <span>${sentence(change)}</span></li>`;
 }
 
