@@ -21,7 +21,7 @@ use super::listeners::Listeners;
 use super::memory;
 use super::opened::Observed;
 use super::tls::Tls;
-use crate::config::{self, Config, TlsMode};
+use crate::config::{self, Config, DatabaseEngine, TlsMode};
 
 /// Interval at which applied rows are written to disk. After a crash, later changes are replayed from the log.
 const STATE_FLUSH_INTERVAL: Duration = Duration::from_secs(1);
@@ -153,6 +153,11 @@ pub(super) fn limits(config: &Config) -> Limits {
         max_pending_writes: limits.max_pending_writes,
         max_watchers: limits.max_watchers,
         max_census_bytes: memory::for_repair(config.health.memory_limit),
+        max_searched_changes: match config.database.engine {
+            DatabaseEngine::Redb => Limits::default().max_searched_changes,
+            // These fit in the engine's cache. Each older one has to be fetched and decoded.
+            DatabaseEngine::Postgres => 15_000,
+        },
         ..Limits::default()
     }
 }

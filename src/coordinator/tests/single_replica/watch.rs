@@ -220,3 +220,24 @@ async fn slow_watcher_is_disconnected_when_its_events_are_discarded() {
     let rest = changes_until(&replica, query(oldest.get(), &["file"], &[]), last).await;
     assert_eq!(rest.len() as u64, last - oldest.get(), "each index has one file");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn explanation_searches_recent_changes_up_to_its_limit() {
+    let replica = Replica::start_with(|limits, _| limits.max_searched_changes = 60).await;
+    replica.register_nodes(&["n1"]).await;
+    // Each registration changes a file and a chunk.
+    for number in 0..40 {
+        let id = number.to_string();
+        replica
+            .service
+            .register_file(file(&id, &[&id]), RequestContext::default())
+            .await
+            .unwrap();
+    }
+    for (id, events) in [("39", 1), ("15", 1), ("5", 0)] {
+        let why = replica
+            .service
+            .why("file", id.to_owned(), RequestContext::default());
+        assert_eq!(why.await.unwrap().value.events.len(), events, "{id}");
+    }
+}

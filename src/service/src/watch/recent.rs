@@ -15,15 +15,11 @@ use crate::state::Service;
 /// Maximum number of indexes to search.
 const MAX_INDEXES: u64 = 100_000;
 
-/// Maximum number of changes to search. One index can have thousands.
-const MAX_SEARCHED: usize = 100_000;
-
-/// Indexes in the first step of the search. Each later step has twice as many.
+/// Indexes in the first step of the search. Each later step has up to twice as many.
 const FIRST_STEP: u64 = 16;
 
-/// Changes per read. It grows with the search, because each read can be a database query.
-const MIN_BATCH: usize = 1_000;
-const MAX_BATCH: usize = 8_000;
+/// Changes per read.
+const BATCH: usize = 1_000;
 
 /// Maximum number of changes to return.
 const MAX_CHANGES: usize = 20;
@@ -53,13 +49,16 @@ impl Service {
         let (mut after, mut step, mut searched) = (end, FIRST_STEP, 0);
         let mut changes = VecDeque::new();
         // Backwards, because it is not known how many indexes the limit allows.
-        while after > first && changes.len() < MAX_CHANGES {
+        while after > first && step > 0 && changes.len() < MAX_CHANGES {
             let from = after.saturating_sub(step).max(first);
             match self.search(&filter, (from, after), &mut searched).await {
                 Ok(Some(mut earlier)) => {
                     earlier.append(&mut changes);
                     keep_last(&mut earlier);
-                    (changes, after, step) = (earlier, from, step * 2);
+                    // A step beyond the limit is wasted, so the next one assumes as many changes per index as so far.
+                    let left = self.limits.max_searched_changes.saturating_sub(searched) as u64;
+                    let fitting = left.saturating_mul(end - from) / searched.max(1) as u64;
+                    (changes, after, step) = (earlier, from, fitting.min(step * 2));
                 }
                 Ok(None) => break,
                 Err(EventsError::TooOld { oldest }) => first = oldest.get().max(from + 1),
@@ -81,16 +80,12 @@ impl Service {
     ) -> Result<Option<VecDeque<ChangeDetails>>, EventsError> {
         let mut found = VecDeque::new();
         while after < end {
-            if *searched > MAX_SEARCHED {
+            if *searched > self.limits.max_searched_changes {
                 return Ok(None);
             }
             let Events { groups, through } = self
                 .engine
-                .events(
-                    AppliedIndex::new(after),
-                    (*searched / 4).clamp(MIN_BATCH, MAX_BATCH),
-                    Duration::ZERO,
-                )
+                .events(AppliedIndex::new(after), BATCH, Duration::ZERO)
                 .await?;
             for group in groups.iter().take_while(|group| group.index.get() <= end) {
                 *searched += group.changes.len();
