@@ -298,8 +298,13 @@ async fn next_leader_continues_scheduled_backups() {
     .await;
     cluster.replica_mut(&leader).kill().await;
     let before = names(shared.path()).await;
+    // The leader may have died between a dump and its description. The schedule keeps a dump of unknown origin.
+    let interrupted = before
+        .first()
+        .filter(|name| !shared.path().join(format!("{name}.json")).exists());
     until("the next leader writes backups", async || {
-        let now = names(shared.path()).await;
+        let mut now = names(shared.path()).await;
+        now.retain(|name| Some(name) != interrupted);
         (now.len() == 3 && now[0] > before[0]).then_some(())
     })
     .await;
