@@ -155,8 +155,8 @@ pub(super) fn limits(config: &Config) -> Limits {
         max_census_bytes: memory::for_repair(config.health.memory_limit),
         max_searched_changes: match config.database.engine {
             DatabaseEngine::Redb => Limits::default().max_searched_changes,
-            // These fit in the engine's cache. Each older one has to be fetched and decoded.
-            DatabaseEngine::Postgres => 15_000,
+            // Most of these are in the engine's cache. Each older one has to be fetched and decoded.
+            DatabaseEngine::Postgres => 25_000,
         },
         ..Limits::default()
     }
