@@ -4,14 +4,32 @@ use std::ffi::OsString;
 use std::fmt::Debug;
 use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt as _};
 use std::path::Path;
 
 use rustix::fs::Mode;
+use rustix::process::{Resource, getrlimit, setrlimit};
 
 /// Makes the files and directories that this process creates from now on private to its user.
 pub fn keep_private() {
     rustix::process::umask(Mode::RWXG | Mode::RWXO);
+}
+
+/// Returns the number of files and connections that this process may have open.
+pub fn descriptor_limit() -> usize {
+    let limit = getrlimit(Resource::Nofile).current;
+    limit
+        .and_then(|limit| limit.try_into().ok())
+        .unwrap_or(usize::MAX)
+}
+
+/// Raises [`descriptor_limit`] as far as allowed. Many systems have a low default for compatibility with old programs.
+pub fn raise_descriptor_limit() {
+    let mut limit = getrlimit(Resource::Nofile);
+    limit.current = limit.maximum;
+    if let Err(error) = setrlimit(Resource::Nofile, limit) {
+        tracing::debug!(%error, "Cannot raise the file descriptor limit");
+    }
 }
 
 /// The mounted file systems. Content and names are durable only after their sync.
@@ -45,6 +63,23 @@ pub trait OpenFile: Debug + Send {
     fn size(&self) -> io::Result<u64>;
     fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()>;
     fn write_all_at(&self, content: &[u8], offset: u64) -> io::Result<()>;
+    fn sync(&self) -> io::Result<()>;
+    /// Identifies the file system.
+    fn file_system(&self) -> Option<u64> {
+        None
+    }
+    /// Returns a handle to sync the whole file system; `None` if that is unsafe or slow now.
+    fn sync_all_handle(&self) -> Option<Box<dyn SyncAll>> {
+        None
+    }
+}
+
+/// Syncs a whole file system.
+pub trait SyncAll: Debug {
+    /// Makes all content and names durable.
+    ///
+    /// # Errors
+    /// If any write to the file system has failed since the handle was created or last used.
     fn sync(&self) -> io::Result<()>;
 }
 
@@ -80,5 +115,14 @@ impl OpenFile for File {
 
     fn sync(&self) -> io::Result<()> {
         self.sync_data()
+    }
+
+    fn file_system(&self) -> Option<u64> {
+        Some(self.metadata().ok()?.dev())
+    }
+
+    #[cfg(target_os = "linux")]
+    fn sync_all_handle(&self) -> Option<Box<dyn SyncAll>> {
+        crate::syncfs::handle(self)
     }
 }

@@ -7,6 +7,9 @@ pub mod json_field;
 pub mod memory;
 pub mod panics;
 mod random;
+pub mod shared_syncs;
+#[cfg(target_os = "linux")]
+mod syncfs;
 pub mod text;
 pub mod threads;
 mod throttle;

@@ -4,10 +4,14 @@ use std::collections::{BTreeMap, HashSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
+use bytes::Bytes;
 use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 use zephyrfs_client::agent::SeenState;
 use zephyrfs_runtime::Random;
+use zephyrfs_runtime::files::OpenFile;
+use zephyrfs_runtime::panics::Panicked;
+use zephyrfs_runtime::shared_syncs::{Batches, NewFile, SharedSync, Syncs, finish_alone};
 
 use crate::chunk_id::ChunkId;
 use crate::disk::{ChunkReader, Directory, DiskError, FileSystem, Finding, Incoming, Mounts, StoredChunk};
@@ -16,6 +20,8 @@ use crate::disk::{ChunkReader, Directory, DiskError, FileSystem, Finding, Incomi
 #[derive(Debug)]
 pub(crate) struct Disks {
     directories: Vec<Arc<Directory>>,
+    /// One for each directory.
+    batches: Vec<Arc<Batches<ReceivedChunk>>>,
     /// Set before the first disk can be used.
     node_id: OnceLock<String>,
     /// Limit for the size of all chunks, in bytes.
@@ -33,6 +39,14 @@ pub(crate) struct NewChunk {
     directory: Arc<Directory>,
     incoming: Incoming,
     reservation: Reservation,
+}
+
+/// A new chunk, and the rest of its content.
+#[derive(Debug)]
+pub(crate) struct ReceivedChunk {
+    pub(crate) id: ChunkId,
+    pub(crate) chunk: NewChunk,
+    pub(crate) rest: Vec<Bytes>,
 }
 
 /// A part of the maximum size, held until it is dropped.
@@ -70,6 +84,7 @@ impl Disks {
                 .iter()
                 .map(|root| Arc::new(Directory::new(Arc::clone(files), root.clone(), random.clone())))
                 .collect(),
+            batches: roots.iter().map(|_| Arc::default()).collect(),
             node_id: id.map_or_else(OnceLock::new, |id| id.to_owned().into()),
             max_size,
             reserved: parking_lot::Mutex::default(),
@@ -237,6 +252,15 @@ impl Disks {
         }
     }
 
+    /// Stores a chunk durably, and returns its size. Small ones may share their syncs.
+    pub(crate) async fn finish(&self, received: ReceivedChunk) -> Result<Result<u64, DiskError>, Panicked> {
+        let mut all = self.directories.iter().zip(&self.batches);
+        match all.find(|(directory, _)| Arc::ptr_eq(directory, &received.chunk.directory)) {
+            Some((_, batches)) if received.chunk.incoming.size() == 0 => batches.finish(received).await,
+            _ => finish_alone(received).await,
+        }
+    }
+
     /// Opens a chunk; `None` if no disk has it. Disks that cannot be used are the last resort: the content is checked anyway.
     pub(crate) fn read(&self, id: ChunkId) -> Result<Option<ChunkReader>, DiskError> {
         let mut directories: Vec<_> = self.directories.iter().collect();
@@ -283,7 +307,7 @@ impl Disks {
     pub(crate) fn sync(&self, id: ChunkId) -> Result<(), DiskError> {
         self.current()
             .filter(|directory| directory.size_of(id).is_some())
-            .try_for_each(|directory| directory.sync_name(id))
+            .try_for_each(|directory| directory.sync_name(id, &SharedSync::default()))
     }
 
     /// Deletes all copies of a chunk that count. Returns false if there is none.
@@ -367,12 +391,57 @@ impl NewChunk {
 
     /// Stores the chunk durably, and returns its size.
     pub(crate) fn finish(self, id: ChunkId) -> Result<u64, DiskError> {
-        let size = self.incoming.size();
-        self.incoming.complete(id)?;
-        self.reservation
-            .release_after(|| self.directory.place(id, self.incoming))?;
-        self.directory.sync_name(id)?;
-        Ok(size)
+        let none = SharedSync::default();
+        self.place(id, &none)?.finish(&none)
+    }
+
+    fn place(self, id: ChunkId, shared: &SharedSync) -> Result<PlacedChunk, DiskError> {
+        let Self {
+            directory,
+            incoming,
+            reservation,
+        } = self;
+        let size = incoming.size();
+        incoming.complete(id, shared)?;
+        reservation.release_after(|| directory.place(id, incoming))?;
+        Ok(PlacedChunk { directory, id, size })
+    }
+}
+
+/// A chunk whose name is not durable yet.
+struct PlacedChunk {
+    directory: Arc<Directory>,
+    id: ChunkId,
+    size: u64,
+}
+
+impl PlacedChunk {
+    fn finish(self, shared: &SharedSync) -> Result<u64, DiskError> {
+        self.directory.sync_name(self.id, shared)?;
+        Ok(self.size)
+    }
+}
+
+impl NewFile for ReceivedChunk {
+    type Output = Result<u64, DiskError>;
+
+    fn file(&self) -> &dyn OpenFile {
+        self.chunk.incoming.file()
+    }
+
+    fn finish_all(chunks: Vec<Self>, syncs: &Syncs) -> Vec<Self::Output> {
+        let write = |Self { id, mut chunk, rest }| {
+            rest.iter().try_for_each(|part| chunk.write(part))?;
+            Ok((id, chunk))
+        };
+        let written: Vec<_> = chunks.into_iter().map(write).collect();
+        let content = syncs.sync();
+        let placed: Vec<_> = written
+            .into_iter()
+            .map(|written| written.and_then(|(id, chunk)| chunk.place(id, &content)))
+            .collect();
+        let names = syncs.sync();
+        placed.into_iter().map(|placed| placed?.finish(&names)).collect()
     }
 }
 

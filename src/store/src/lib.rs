@@ -181,6 +181,7 @@ pub fn main() -> ExitCode {
         return ExitCode::FAILURE;
     }
     zephyrfs_runtime::memory::avoid_huge_pages();
+    zephyrfs_runtime::files::raise_descriptor_limit();
     zephyrfs_runtime::files::keep_private();
     let runtime = zephyrfs_runtime::threads::chosen_workers().and_then(|_| {
         tokio::runtime::Builder::new_multi_thread()

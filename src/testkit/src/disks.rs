@@ -10,7 +10,7 @@ use std::sync::Arc;
 use parking_lot::{Mutex, MutexGuard};
 use rand::{Rng, RngExt as _};
 use rustix::io::Errno;
-use zephyrfs_runtime::files::{FileSystem, Lock, OpenFile, Space};
+use zephyrfs_runtime::files::{FileSystem, Lock, OpenFile, Space, SyncAll};
 
 /// Size of each disk in bytes.
 pub const SIZE: u64 = 100_000;
@@ -38,6 +38,8 @@ pub struct DiskState {
     pub is_full: bool,
     /// All changes fail.
     pub is_read_only: bool,
+    /// It cannot be synced as a whole.
+    pub syncs_only_files: bool,
     /// Reading content fails with this error.
     pub read_error: Option<Errno>,
     /// Listing a directory fails with this error.
@@ -333,10 +335,33 @@ impl OpenFile for Handle {
     }
 
     fn sync(&self) -> io::Result<()> {
-        let inode = &mut self.disk.change(false)?.inodes[self.inode];
-        inode.synced_content.clone_from(&inode.content);
-        inode.synced_names.clone_from(&inode.names);
+        self.disk.change(false)?.inodes[self.inode].sync();
         Ok(())
+    }
+
+    fn file_system(&self) -> Option<u64> {
+        Some(Arc::as_ptr(&self.disk.0).addr() as u64)
+    }
+
+    fn sync_all_handle(&self) -> Option<Box<dyn SyncAll>> {
+        if self.disk.state().syncs_only_files {
+            return None;
+        }
+        Some(Box::new(self.disk.clone()))
+    }
+}
+
+impl SyncAll for Disk {
+    fn sync(&self) -> io::Result<()> {
+        self.change(false)?.inodes.iter_mut().for_each(Inode::sync);
+        Ok(())
+    }
+}
+
+impl Inode {
+    fn sync(&mut self) {
+        self.synced_content.clone_from(&self.content);
+        self.synced_names.clone_from(&self.names);
     }
 }
 

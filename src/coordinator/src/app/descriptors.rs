@@ -1,7 +1,7 @@
 //! Distribution of file descriptors among the listeners, so that many connections to one port cannot exhaust those of
 //! the databases, the other ports, and in particular the health checks.
 
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use zephyrfs_runtime::files::{descriptor_limit, raise_descriptor_limit};
 
 /// Descriptors reserved for everything except connections: databases, backups, listeners, the runtime.
 const RESERVED_DESCRIPTORS: usize = 128;
@@ -30,7 +30,8 @@ pub(super) struct ConnectionLimits {
 /// Raises the limit of file descriptors and distributes them: `configured` connections for each of `apis` APIs, or
 /// fewer, with a warning, if there are too few descriptors. Some are reserved for other replicas, if there are any.
 pub(super) fn connection_limits(configured: usize, apis: usize, is_single_replica: bool) -> ConnectionLimits {
-    let descriptors = raise_descriptor_limit();
+    raise_descriptor_limit();
+    let descriptors = descriptor_limit();
     let peers = if is_single_replica {
         0
     } else {
@@ -46,24 +47,6 @@ pub(super) fn connection_limits(configured: usize, apis: usize, is_single_replic
         );
     }
     limits
-}
-
-/// Raises the soft limit of file descriptors to the hard limit and returns it. Many systems have a low soft limit for
-/// compatibility with old programs.
-fn raise_descriptor_limit() -> usize {
-    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
-    let raised = Rlimit {
-        current: maximum,
-        maximum,
-    };
-    let limit = match setrlimit(Resource::Nofile, raised) {
-        Ok(()) => maximum,
-        Err(error) => {
-            tracing::debug!(%error, "Cannot raise the file descriptor limit");
-            current
-        }
-    };
-    limit.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX))
 }
 
 impl ConnectionLimits {

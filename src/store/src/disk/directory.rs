@@ -9,6 +9,7 @@ use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, MutexGuard};
 use zephyrfs_runtime::Random;
+use zephyrfs_runtime::shared_syncs::SharedSync;
 
 use super::error::DiskError;
 use super::file_system::{FileSystem, OpenFile, Space, optional};
@@ -307,10 +308,10 @@ impl Directory {
     }
 
     /// Makes the name of a chunk durable.
-    pub(crate) fn sync_name(&self, id: ChunkId) -> Result<(), DiskError> {
+    pub(crate) fn sync_name(&self, id: ChunkId, shared: &SharedSync) -> Result<(), DiskError> {
         let directory = self.volume.directory_of(id.prefix());
-        self.files()
-            .sync_directory(&directory)
+        shared
+            .or_own(|| self.files().sync_directory(&directory))
             .map_err(DiskError::at(&directory))?;
         if self.volume.is_present() {
             Ok(())
@@ -451,7 +452,7 @@ impl Directory {
 
     /// Deletes a chunk that was just verified in `kept`.
     pub(crate) fn delete_duplicate(&self, id: ChunkId, kept: &Self) -> Result<(), DiskError> {
-        kept.sync_name(id)?;
+        kept.sync_name(id, &SharedSync::default())?;
         // A union mount can make both paths lead to one file. So the other copy must survive a move of this one.
         let path = self.path_of(id);
         let moved = path.with_extension("duplicate");
@@ -463,7 +464,7 @@ impl Directory {
             }
         });
         deleted.map_err(DiskError::at(&path))?;
-        self.sync_name(id)
+        self.sync_name(id, &SharedSync::default())
     }
 
     /// Changes a chunk, and keeps the totals correct.

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use blake3::Hasher;
+use zephyrfs_runtime::shared_syncs::SharedSync;
 
 use super::error::DiskError;
 use super::file_system::{FileSystem, OpenFile};
@@ -49,13 +50,19 @@ impl Incoming {
         self.hasher.count()
     }
 
+    pub(crate) fn file(&self) -> &dyn OpenFile {
+        &*self.file
+    }
+
     /// Makes the content durable if it is that of this chunk.
-    pub(crate) fn complete(&self, id: ChunkId) -> Result<(), DiskError> {
+    pub(crate) fn complete(&self, id: ChunkId, shared: &SharedSync) -> Result<(), DiskError> {
         let found = self.hasher.finalize();
         if !id.is_hash(&found) {
             return Err(DiskError::WrongContent { chunk: id, found });
         }
-        self.sync()
+        shared
+            .or_own(|| self.file.sync())
+            .map_err(DiskError::at(&self.path))
     }
 
     /// Makes the content durable. The file does not have its final name yet.

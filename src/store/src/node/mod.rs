@@ -25,7 +25,7 @@ use zephyrfs_runtime::panics::{self, Panicked};
 
 use crate::chunk_id::ChunkId;
 use crate::disk::{ChunkReader, DiskError, Finding};
-use crate::disks::{Disks, NewChunk};
+use crate::disks::{Disks, NewChunk, ReceivedChunk};
 use crate::metrics::Metrics;
 
 pub(crate) use membership::{Registration, announce_stop, take_part};
@@ -168,8 +168,17 @@ impl Node {
         }
         // A task to delete the chunk must not come between.
         let _lock = self.locks.lock(id).await;
+        let chunk = match chunk {
+            Some(chunk) => chunk,
+            None => self.on_disks(move |disks| disks.begin(id, size)).await??,
+        };
         let size = self
-            .on_disks(move |disks| write(disks, id, size, chunk, &parts)?.finish(id))
+            .disks
+            .finish(ReceivedChunk {
+                id,
+                chunk,
+                rest: parts,
+            })
             .await??;
         self.metrics.received(size);
         self.report(id, size).await

@@ -1,5 +1,6 @@
 //! Tests of the disks, on real files and on simulated disks with faults.
 
+mod batches;
 mod faults;
 mod files;
 mod mounts;
