@@ -329,3 +329,21 @@ async fn inventory_is_repeated_until_nothing_is_missing() {
     .await;
     network.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn failed_read_names_the_damage() {
+    let network = StorageNetwork::start(2).await;
+    let chunk = chunk_ids(&network.create("f", 100), 4 << 20).remove(0);
+    network.put("f", &[]).await;
+    for store in &network.stores {
+        flip_bit(&store.chunks()[&chunk]);
+    }
+    let copy = network.path("copy");
+    let read = network
+        .run(&["file", "get", "f", "--to", copy.to_str().unwrap()])
+        .await;
+    assert!(
+        read.stderr.contains("the content is damaged") && !copy.exists(),
+        "{read:?}"
+    );
+}

@@ -56,7 +56,7 @@ pub enum TransferError {
     #[error("cannot {action}: {source}")]
     Io { action: String, source: io::Error },
     /// The path is a directory, a device, a pipe or a socket.
-    #[error("{} is {kind}; only regular files can be added", path.display())]
+    #[error("{} is {kind}; name a regular file, or use `file put` with a folder or with `-` for standard input", path.display())]
     NotARegularFile { path: PathBuf, kind: &'static str },
     /// Another process modified the local file.
     #[error("{} changed while it was {step} ({change}); retry when no process writes to it", path.display())]

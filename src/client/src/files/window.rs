@@ -5,11 +5,16 @@ use std::time::Duration;
 
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;
+use zephyrfs_runtime::files::descriptor_limit;
 
 use super::TransferError;
 
-/// Chunks that are sent, read or confirmed at the same time.
-const CHUNKS: usize = 48;
+/// Limits of [`Window::width`]. Small files share their syncs only if many are in transit.
+const MIN_WIDTH: usize = 32;
+const MAX_WIDTH: usize = 128;
+
+/// File descriptors to allow for each chunk in transit. It needs one for each copy, and idle connections stay open.
+const DESCRIPTORS: usize = 16;
 
 /// Bytes in transit at first, and at most. The maximum limits the memory.
 const FIRST_BYTES: u32 = 1 << 20;
@@ -22,6 +27,8 @@ pub(super) const IN_MEMORY: u32 = 8 << 20;
 /// other, and an interruption would waste them all.
 #[derive(Debug)]
 pub(super) struct Window {
+    /// Number of files, and of chunks, that are worked on at the same time.
+    pub(super) width: usize,
     chunks: Semaphore,
     bytes: Semaphore,
     size: AtomicU32,
@@ -35,9 +42,11 @@ pub(super) struct Share<'w> {
 }
 
 impl Window {
-    pub(super) const fn new() -> Self {
+    pub(super) fn new() -> Self {
+        let width = (descriptor_limit() / DESCRIPTORS).clamp(MIN_WIDTH, MAX_WIDTH);
         Self {
-            chunks: Semaphore::const_new(CHUNKS),
+            width,
+            chunks: Semaphore::const_new(width),
             bytes: Semaphore::const_new(FIRST_BYTES as usize),
             size: AtomicU32::new(FIRST_BYTES),
         }

@@ -2,15 +2,13 @@
 
 use std::fs::File;
 use std::io::{self, Write as _};
-use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::sync::Arc;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use zephyrfs_proto::coordinator::FileRecord;
+use zephyrfs_proto::coordinator::{FileAttributes, FileRecord};
 use zephyrfs_runtime::panics::blocking;
-
-use zephyrfs_proto::coordinator::FileAttributes;
+use zephyrfs_runtime::shared_syncs::finish_alone;
 
 use super::Downloads;
 use super::content::{Chunk, Content, read_part};
@@ -18,6 +16,7 @@ use super::destination::{Destination, Target, is_race};
 use super::fetch::SMALL_CHUNK;
 use super::partial::{Partial, cannot_write};
 use super::place::Place;
+use super::received::ReceivedFile;
 use crate::TransferError;
 use crate::files::attributes;
 use crate::files::window::IN_MEMORY;
@@ -92,19 +91,21 @@ impl Downloads {
                         return Err(error);
                     }
                 };
-                blocking(move || {
-                    partial
-                        .file
-                        .write_all_at(&unwritten, 0)
-                        .map_err(|error| cannot_write(&path, error))?;
-                    content.check_id(&partial.file)?;
-                    let finished = partial.finish(
-                        may_replace,
-                        attributes.as_ref().map(|stored| (stored, takes_mode)),
-                    );
-                    finished.map_err(|error| cannot_write(&path, error))
-                })
-                .await?
+                let is_in_memory = unwritten.len() as u64 == content.size;
+                let file = ReceivedFile {
+                    partial,
+                    content,
+                    unwritten,
+                    attributes,
+                    path,
+                    may_replace,
+                    takes_mode,
+                };
+                if is_in_memory {
+                    self.batches.finish(file).await?
+                } else {
+                    finish_alone(file).await?
+                }
             }
         }
     }
@@ -142,6 +143,7 @@ impl Downloads {
                 path: Arc::clone(path),
                 offset: chunk.offset,
                 used,
+                is_spool: false,
             });
             if used == 0 && zeros == Some(chunk.hash) {
                 missing = None;
@@ -215,6 +217,7 @@ impl Downloads {
             path: std::env::temp_dir().into(),
             offset: 0,
             used: 0,
+            is_spool: true,
         };
         self.fetch(chunk, Some(place)).await?;
         Ok((Vec::new(), Some(file), chunk.size))

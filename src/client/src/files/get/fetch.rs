@@ -123,7 +123,10 @@ impl Downloads {
                     if !matches!(&error, NodeError::Refused { status, .. } if status.is_client_error()) {
                         suspects.blame_for(&node.id, &error);
                     }
-                    failures.insert(node.id.clone(), error.to_string());
+                    // A node that finds its copy damaged sets it aside, so its first answer says more.
+                    failures
+                        .entry(node.id.clone())
+                        .or_insert_with(|| error.to_string());
                 }
             }
         }

@@ -14,9 +14,6 @@ use crate::TransferError;
 use crate::files::attributes::Kind;
 use crate::files::folders::{all_below, prefix_of};
 
-/// Files that are read at the same time.
-const DOWNLOADS: usize = 32;
-
 /// Failures with the ids of their entries.
 type Failures = Vec<(String, TransferError)>;
 
@@ -96,7 +93,7 @@ impl Downloads {
         });
         failures.extend(
             reading
-                .buffer_unordered(DOWNLOADS)
+                .buffer_unordered(self.transfer.window.width)
                 .filter_map(future::ready)
                 .collect::<Failures>()
                 .await,

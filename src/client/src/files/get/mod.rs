@@ -8,17 +8,21 @@ mod folder;
 mod listed;
 mod partial;
 mod place;
+mod received;
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use futures::future;
 use zephyrfs_runtime::panics::blocking;
+use zephyrfs_runtime::shared_syncs::Batches;
 
 use super::attributes::Kind;
 use super::{Files, Transfer, TransferError, no_file};
 use content::Content;
 use destination::Destination;
 pub(super) use partial::is_partial;
+use received::ReceivedFile;
 
 /// Options for reading files.
 #[derive(Debug, Clone, Copy, Default)]
@@ -47,6 +51,7 @@ pub struct ReadFiles {
 struct Downloads {
     transfer: Transfer,
     options: GetOptions,
+    batches: Arc<Batches<ReceivedFile>>,
 }
 
 impl Files {
@@ -119,6 +124,7 @@ impl Downloads {
         Self {
             transfer: Transfer::new(files),
             options,
+            batches: Arc::default(),
         }
     }
 }

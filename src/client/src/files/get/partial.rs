@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::OFlags;
 use tempfile::TempPath;
 use zephyrfs_proto::coordinator::FileAttributes;
+use zephyrfs_runtime::shared_syncs::SharedSync;
 
 use crate::TransferError;
 use crate::files::attributes::{self, safe_mode, set_mode};
@@ -99,9 +100,9 @@ impl Partial {
         self.temporary.disable_cleanup(self.is_resumable && has_content);
     }
 
-    /// Gives the complete file its name. Fails if another file has appeared there, unless `may_replace`. `stored` has its
-    /// attributes, and true if their mode also applies instead of that of a replaced file.
-    pub(super) fn finish(self, may_replace: bool, stored: Option<(&FileAttributes, bool)>) -> io::Result<()> {
+    /// Gives the complete file its owner, mode and time. `stored` has its attributes, and true if their mode also applies
+    /// instead of that of a replaced file.
+    pub(super) fn set_attributes(&self, stored: Option<(&FileAttributes, bool)>) -> io::Result<()> {
         let replaced = self.replaced.as_ref().filter(|replaced| replaced.is_file());
         if let Some(replaced) = replaced {
             let mode = stored
@@ -124,7 +125,12 @@ impl Partial {
         if let Some((stored, _)) = stored {
             attributes::restore(&self.file, stored, replaced.is_none())?;
         }
-        self.file.sync_all()?;
+        Ok(())
+    }
+
+    /// Gives the complete file its name. Fails if another file has appeared there, unless `may_replace`.
+    pub(super) fn finish(self, may_replace: bool, shared: &SharedSync) -> io::Result<()> {
+        shared.or_own(|| self.file.sync_all())?;
         let renamed = if may_replace {
             self.temporary.persist(&self.path)
         } else {
@@ -197,7 +203,7 @@ mod tests {
     use std::io::Write as _;
     use std::path::Path;
 
-    use super::Partial;
+    use super::{Partial, SharedSync};
 
     fn written(path: &Path, content: &str) -> Partial {
         let mut partial = Partial::open(path, content.len() as u64, None, true, false).unwrap();
@@ -212,7 +218,7 @@ mod tests {
         written(&path, "abcdef").keep();
         Partial::open(&path, 4, None, true, false)
             .unwrap()
-            .finish(false, None)
+            .finish(false, &SharedSync::default())
             .unwrap();
         assert_eq!(fs::read(&path).unwrap(), b"abcd");
         assert_eq!(folder.path().read_dir().unwrap().count(), 1);
@@ -223,8 +229,8 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("file");
         let (first, second) = (written(&path, "first"), written(&path, "2nd"));
-        first.finish(false, None).unwrap();
-        second.finish(false, None).unwrap_err();
+        first.finish(false, &SharedSync::default()).unwrap();
+        second.finish(false, &SharedSync::default()).unwrap_err();
         assert_eq!(fs::read(&path).unwrap(), b"first");
         assert_eq!(folder.path().read_dir().unwrap().count(), 1);
     }
@@ -242,7 +248,9 @@ mod tests {
                 std::os::unix::fs::symlink
             };
             link(&own, &name).unwrap();
-            written(&path, "other").finish(false, None).unwrap();
+            written(&path, "other")
+                .finish(false, &SharedSync::default())
+                .unwrap();
             assert_eq!(fs::read(&name).unwrap(), b"mine");
             assert_eq!(fs::read(&path).unwrap(), b"other");
         }

@@ -20,12 +20,15 @@ pub(super) struct Place {
     pub(super) offset: u64,
     /// Bytes from the offset on that may have other content than zeros.
     pub(super) used: u64,
+    /// The file is read again at once, and need not reach the disk.
+    pub(super) is_spool: bool,
 }
 
 impl Place {
     /// Writes a part of the chunk.
     pub(super) fn write(&mut self, at: u64, bytes: &[u8]) -> Result<(), TransferError> {
-        let (is_fresh, mut start) = (at >= self.used, 0);
+        let is_fresh = at >= self.used || punch_hole(&self.file, self.offset + at, bytes.len() as u64);
+        let mut start = 0;
         self.used = self.used.max(at + bytes.len() as u64);
         let write = |from: usize, to: usize| {
             let written = self
@@ -40,10 +43,31 @@ impl Place {
             }
         }
         write(start, bytes.len())?;
-        #[cfg(target_os = "linux")]
-        start_writeback(&self.file, self.offset + at, bytes.len() as u64);
+        if !self.is_spool {
+            #[cfg(target_os = "linux")]
+            start_writeback(&self.file, self.offset + at, bytes.len() as u64);
+        }
         Ok(())
     }
+}
+
+/// Replaces old content with a hole. Returns false if the file system cannot.
+#[cfg(target_os = "linux")]
+fn punch_hole(file: &File, offset: u64, length: u64) -> bool {
+    use rustix::fs::{FallocateFlags, fallocate};
+
+    fallocate(
+        file,
+        FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE,
+        offset,
+        length,
+    )
+    .is_ok()
+}
+
+#[cfg(not(target_os = "linux"))]
+const fn punch_hole(_: &File, _: u64, _: u64) -> bool {
+    false
 }
 
 /// Lets the disk work during the transfer, instead of only at the final sync. Linux starts writing dirty pages on this advice.
@@ -67,13 +91,14 @@ mod tests {
     use super::{BLOCK, Place};
 
     #[test]
-    fn zeros_are_holes_unless_they_overwrite_a_bad_attempt() {
+    fn zeros_are_holes_and_replace_a_bad_attempt() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let mut place = Place {
             file: Arc::new(file.reopen().unwrap()),
             path: file.path().into(),
             offset: 0,
             used: 0,
+            is_spool: false,
         };
         let content = [vec![1], vec![0; 100 * BLOCK], vec![2]].concat();
         place.write(0, &content).unwrap();
@@ -81,5 +106,7 @@ mod tests {
         assert!(std::fs::read(file.path()).unwrap() == content);
         place.write(0, &vec![0; content.len()]).unwrap();
         assert!(std::fs::read(file.path()).unwrap() == vec![0; content.len()]);
+        #[cfg(target_os = "linux")]
+        assert!(file.path().metadata().unwrap().blocks() * 512 < 10 * BLOCK as u64);
     }
 }

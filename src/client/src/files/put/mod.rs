@@ -41,9 +41,6 @@ const BATCH: usize = 128;
 /// Time for which complete files wait for others, to share a request and a sync of the coordinator's log.
 const COMMIT_DELAY: Duration = Duration::from_millis(50);
 
-/// Files that are uploaded at the same time.
-const UPLOADS: usize = 64;
-
 /// Further commits of a file, if the coordinator does not count the copies that nodes have confirmed.
 const COMMITS: usize = 4;
 
@@ -249,7 +246,7 @@ impl Uploads {
             self.record(file, result);
         };
         ReceiverStream::new(hashed)
-            .for_each_concurrent(UPLOADS, store)
+            .for_each_concurrent(self.transfer.window.width, store)
             .await;
     }
 
@@ -353,7 +350,7 @@ impl Uploads {
             }
         };
         ReceiverStream::new(begun)
-            .for_each_concurrent(UPLOADS, send)
+            .for_each_concurrent(self.transfer.window.width, send)
             .await;
     }
 
@@ -370,7 +367,7 @@ impl Uploads {
                 self.record(file, result);
             };
             stream::iter(files.into_iter().zip(commits))
-                .for_each_concurrent(UPLOADS, finish)
+                .for_each_concurrent(self.transfer.window.width, finish)
                 .await;
         }
     }
