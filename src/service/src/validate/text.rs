@@ -46,6 +46,13 @@ pub(crate) fn plain_text(
     max_length: usize,
 ) -> Result<String, ServiceError> {
     check_length(&field, &text, max_length)?;
+    // Without branches, this compiles to vector instructions.
+    if text
+        .bytes()
+        .fold(true, |all, byte| all & matches!(byte, b' '..=b'~'))
+    {
+        return Ok(text);
+    }
     match text.char_indices().find(|(_, character)| character.is_control()) {
         Some((at, character)) => invalid(
             field,
