@@ -15,6 +15,7 @@ use zephyrfs_core::{ReadSet, Rejection, View};
 use crate::deadline::{wait_until, with_margin};
 use crate::engine::{local, local_at};
 use crate::error::{InvalidField, ServiceError};
+use crate::missing_copies::NO_TARGET;
 use crate::node_map::NodeMap;
 use crate::request::RequestContext;
 use crate::state::Service;
@@ -148,7 +149,7 @@ impl Service {
             drain,
             left,
         };
-        if value.obstacle.is_some() {
+        if value.obstacle.is_some() || value.left.iter().any(|left| left.reason.starts_with(NO_TARGET)) {
             (value.progress.eta, value.progress.done_permille) =
                 (None, value.progress.done_permille.min(999));
         }

@@ -15,6 +15,9 @@ use crate::health::first_names;
 use crate::node_map::NodeMap;
 use crate::state::Service;
 
+/// Start of the reason if a copy needs other nodes or another policy.
+pub(crate) const NO_TARGET: &str = "no node can take a copy";
+
 /// Describes the brake that stops repair of all chunks.
 pub(crate) fn brake_summary(brake: &Brake) -> String {
     format!(
@@ -102,10 +105,7 @@ impl Service {
         let counted = reasons
             .chunk_by(|one, other| one == other)
             .map(|group| format!("{} x {}", group.len(), group.first().map_or("", String::as_str)));
-        Ok(format!(
-            "no node can take a copy: {}",
-            counted.collect::<Vec<_>>().join("; ")
-        ))
+        Ok(format!("{NO_TARGET}: {}", counted.collect::<Vec<_>>().join("; ")))
     }
 }
 

@@ -3,7 +3,7 @@
 use serde_json::json;
 use zephyrfs_coordinator::service::Repair;
 
-use crate::operations::{add, repair_until, text, with_nodes};
+use crate::operations::{add, repair_until, store, text, with_nodes};
 use crate::server::Server;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -296,5 +296,21 @@ async fn drain_warns_if_the_other_nodes_speak_another_protocol() {
     let started = server.post_nothing("/api/v1/nodes/new/drain").await;
     let warning = "WARNING: only 0 other nodes in service have the capability chunks-http";
     assert!(text(&started.body["message"]).contains(warning), "{started:?}");
+    server.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn drain_has_no_remaining_time_if_no_node_can_take_a_chunk() {
+    let (server, _) = with_nodes(3).await;
+    server.register_file("g", &["d"]).await;
+    store(&server, "d").await;
+    server
+        .post("/api/v1/nodes/n1/drain", json!({"force": true}))
+        .await;
+    let removal = json!({"node_ids": ["n1"], "operation": "remove"});
+    server.put("/api/v1/chunks/d/locations", removal).await;
+    let status = server.get("/api/v1/nodes/n1/drain?chunks=5").await.body;
+    assert_eq!(status["progress_percent"], 50.0, "{status}");
+    assert_eq!(status["eta_seconds"], json!(null));
     server.end().await;
 }

@@ -10,7 +10,7 @@ use zephyrfs_coordinator::service::Repair;
 use crate::server::{Server, TIMEOUT};
 
 /// Reports a chunk as stored by all nodes that it was placed on, and returns them.
-async fn store(server: &Server, chunk: &str) -> Vec<String> {
+pub(crate) async fn store(server: &Server, chunk: &str) -> Vec<String> {
     let found = server.get(&format!("/api/v1/chunks/{chunk}/locations")).await;
     let nodes: Vec<String> = serde_json::from_value(found.body["node_ids"].clone()).unwrap();
     add(server, chunk, &nodes).await;
