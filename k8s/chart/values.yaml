@@ -9,7 +9,7 @@ image:
   pullPolicy: null
   pullSecrets: []
 # Content of config.yaml, see docs/configuration.md. The chart sets the data path, the cluster and TLS in environment variables,
-# which take precedence. Keep the default ports.
+# which take precedence. The ports cannot be changed.
 config: {}
 # Environment variables of the coordinators. They replace those of the chart with the same name.
 env: []

@@ -19,10 +19,21 @@ README = "k8s/README.md"
 PART_OF = {"app.kubernetes.io/part-of": "zephyrfs"}
 # Name -> service and volume size of the StatefulSets in installed releases.
 RELEASED = {"coordinator": ("coordinator-peers", "10Gi"), "store": ("store", "100Gi")}
+# Values with which the pods would not work, by the key that the error must name.
+INVALID: dict[str, dict[str, Any]] = {
+    "value": {"env": [{"name": "REPLICATION_FACTOR", "value": 3}]},
+    "grpc": {"config": {"grpc": {"port": 9000}}},
+    "http": {"config": {"http": {"port": 9000}}},
+    "metrics_port": {"config": {"health": {"metrics_port": 9000}}},
+    "peer_port": {"config": {"cluster": {"peer_port": 9000}}},
+}
 
 
 def check(root: Path, facts: Facts) -> Iterator[str]:
     """Yields the problems."""
+    for key, invalid in INVALID.items():
+        if key not in (rendered(root, invalid)[1] or ""):
+            yield f"the chart does not refuse {invalid}"
     config = (root / "config/config.yaml").read_text(encoding="utf-8")
     values = STORES | MONITORING | {"tls": {"enabled": True, "certManager": True}}
     labels = {"team": "a", "app.kubernetes.io/name": "other"}
