@@ -6,7 +6,7 @@ use std::process::Stdio;
 
 use tempfile::TempDir;
 
-use crate::binary::command;
+use crate::binary::{binary, wrapped_command};
 use crate::process::Process;
 use crate::wait::until;
 
@@ -44,7 +44,7 @@ impl TestStore {
             all.extend(["--data".to_owned(), path]);
         }
         all.extend(arguments.iter().map(|argument| (*argument).to_owned()));
-        let process = spawn(&all);
+        let process = spawn(&[], &all);
         let mut node = Self {
             data,
             arguments: all,
@@ -146,7 +146,15 @@ impl TestStore {
 
     /// Starts the node again without waiting for it.
     pub fn launch(&mut self) {
-        self.process = spawn(&self.arguments);
+        self.process = spawn(&[], &self.arguments);
+    }
+
+    /// Restarts the node with a hard limit of open files.
+    pub async fn limit_descriptors(&mut self, limit: usize) {
+        self.kill().await;
+        let wrapper = ["sh", "-c", &format!(r#"ulimit -n {limit} && exec "$0" "$@""#)].map(str::to_owned);
+        self.process = spawn(&wrapper, &self.arguments);
+        self.ready().await;
     }
 }
 
@@ -154,8 +162,8 @@ fn disk_path(data: &Path, number: usize) -> PathBuf {
     data.join(format!("disk-{number}"))
 }
 
-fn spawn(arguments: &[String]) -> Process {
-    let mut command = command("store");
+fn spawn(wrapper: &[String], arguments: &[String]) -> Process {
+    let mut command = wrapped_command(wrapper, &binary("store"));
     command.args(arguments).stdout(Stdio::null());
     Process::spawn(command)
 }

@@ -56,8 +56,12 @@ const CERTIFICATE_INTERVAL: Duration = Duration::from_secs(5);
 /// Threads that wait for disks. Each keeps some memory, and disks become hardly faster with more.
 const DISK_THREADS: usize = 32;
 
-/// Maximum number of open connections.
+/// Range of the limit on open connections.
 const MAX_CONNECTIONS: usize = 1_024;
+const MIN_CONNECTIONS: usize = 8;
+
+/// File descriptors for disk threads, tasks and the connections to coordinators.
+const RESERVED_DESCRIPTORS: usize = 128;
 
 /// Size of the buffers of a connection in bytes. Larger ones save time with large chunks.
 const BUFFER_SIZE: usize = 128 << 10;
@@ -203,6 +207,12 @@ pub fn main() -> ExitCode {
     }
 }
 
+/// Each connection needs a descriptor for itself, and one for its chunk.
+fn connection_limit() -> usize {
+    let descriptors = zephyrfs_runtime::files::descriptor_limit();
+    (descriptors.saturating_sub(RESERVED_DESCRIPTORS) / 2).clamp(MIN_CONNECTIONS, MAX_CONNECTIONS)
+}
+
 async fn run(args: Args) -> Result<(), StartError> {
     let signals = [SignalKind::terminate(), SignalKind::interrupt()].map(signal);
     let [mut terminate, mut interrupt] = match signals {
@@ -237,7 +247,7 @@ async fn run(args: Args) -> Result<(), StartError> {
     };
     let options = ServerOptions {
         tls,
-        max_connections: MAX_CONNECTIONS,
+        max_connections: connection_limit(),
         buffer_size: BUFFER_SIZE,
         ..ServerOptions::named("chunks")
     };

@@ -27,7 +27,7 @@ pub(super) const IN_MEMORY: u32 = 8 << 20;
 /// other, and an interruption would waste them all.
 #[derive(Debug)]
 pub(super) struct Window {
-    /// Number of files, and of chunks, that are worked on at the same time.
+    /// Number of chunks that are sent, read or confirmed at the same time.
     pub(super) width: usize,
     chunks: Semaphore,
     bytes: Semaphore,

@@ -294,3 +294,21 @@ async fn response_reaches_a_client_that_is_still_sending() {
     }
     server.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn busy_connection_makes_room_for_a_new_client() {
+    let server = Server::start_with(|settings| settings.rest.server.max_connections = 1).await;
+    let (mut busy, mut other) = (server.connect().await, server.connect().await);
+    let began = Instant::now();
+    loop {
+        busy.write_all(GET).await.unwrap();
+        if read_response(&mut busy).await.contains("connection: close") {
+            break;
+        }
+        assert!(began.elapsed() < TIMEOUT, "the other client gets no turn");
+    }
+    drop(busy);
+    other.write_all(GET).await.unwrap();
+    read_response(&mut other).await;
+    server.end().await;
+}

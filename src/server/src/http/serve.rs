@@ -13,6 +13,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
+use tower::util::MapResponseLayer;
 
 use super::ServerOptions;
 use super::connection::{self, StopSignals};
@@ -32,7 +33,9 @@ const LOG_INTERVAL: Duration = Duration::from_secs(30);
 pub async fn serve(listener: TcpListener, app: Router, options: ServerOptions, shutdown: CancellationToken) {
     let app = app.layer(from_fn(answer_panic)).layer(from_fn(read_rest));
     let options = Arc::new(options);
-    let slots = Slots::new(options.name, options.max_connections);
+    let slots = Arc::new(Slots::new(options.name, options.max_connections));
+    let shared = Arc::clone(&slots);
+    let app = app.layer(MapResponseLayer::new(move |response| shared.take_turns(response)));
     let connections = TaskTracker::new();
     let log_throttle = Throttle::new(LOG_INTERVAL);
     let stop = StopSignals {

@@ -4,8 +4,11 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use axum::http::{HeaderValue, header};
+use axum::response::Response;
 use futures::FutureExt as _;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
@@ -21,6 +24,7 @@ pub(super) struct Slots {
     free: Arc<Semaphore>,
     /// Wakes the connection that has been idle for the longest time. It closes itself.
     needed: Arc<Notify>,
+    is_anyone_waiting: AtomicBool,
     log_throttle: Throttle,
 }
 
@@ -31,6 +35,7 @@ impl Slots {
             listener,
             free: Arc::new(Semaphore::new(count)),
             needed: Arc::new(Notify::new()),
+            is_anyone_waiting: AtomicBool::new(false),
             log_throttle: Throttle::new(LOG_INTERVAL),
         }
     }
@@ -38,6 +43,16 @@ impl Slots {
     /// Returns the signal for idle connections.
     pub(super) fn needed(&self) -> Arc<Notify> {
         Arc::clone(&self.needed)
+    }
+
+    /// Makes a response the last of its connection if another client waits. A busy connection is never idle for long.
+    pub(super) fn take_turns(&self, mut response: Response) -> Response {
+        if self.is_anyone_waiting.load(Ordering::Relaxed) {
+            response
+                .headers_mut()
+                .insert(header::CONNECTION, HeaderValue::from_static("close"));
+        }
+        response
     }
 
     /// Waits for a free slot. If there is none, the connection that has been idle for the longest time is closed.
@@ -51,11 +66,13 @@ impl Slots {
         if self.log_throttle.allows(Instant::now()) {
             tracing::warn!(
                 listener = self.listener,
-                "limits.max_connections is reached; new clients wait until others disconnect or are idle"
+                "All connections are in use; clients take turns"
             );
         }
         self.needed.notify_one();
+        self.is_anyone_waiting.store(true, Ordering::Relaxed);
         let slot = Arc::clone(&self.free).acquire_owned().await;
+        self.is_anyone_waiting.store(false, Ordering::Relaxed);
         // If another connection ended first, no idle one needs to close later.
         let _withdrawn = self.needed.notified().now_or_never();
         slot.map_err(io::Error::other)

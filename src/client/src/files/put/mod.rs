@@ -41,6 +41,9 @@ const BATCH: usize = 128;
 /// Time for which complete files wait for others, to share a request and a sync of the coordinator's log.
 const COMMIT_DELAY: Duration = Duration::from_millis(50);
 
+/// Files that are uploaded at the same time. More would be faster, but a few clients would take all connections of a node.
+const UPLOADS: usize = 64;
+
 /// Further commits of a file, if the coordinator does not count the copies that nodes have confirmed.
 const COMMITS: usize = 4;
 
@@ -246,7 +249,7 @@ impl Uploads {
             self.record(file, result);
         };
         ReceiverStream::new(hashed)
-            .for_each_concurrent(self.transfer.window.width, store)
+            .for_each_concurrent(UPLOADS, store)
             .await;
     }
 
@@ -350,7 +353,7 @@ impl Uploads {
             }
         };
         ReceiverStream::new(begun)
-            .for_each_concurrent(self.transfer.window.width, send)
+            .for_each_concurrent(UPLOADS, send)
             .await;
     }
 
@@ -367,7 +370,7 @@ impl Uploads {
                 self.record(file, result);
             };
             stream::iter(files.into_iter().zip(commits))
-                .for_each_concurrent(self.transfer.window.width, finish)
+                .for_each_concurrent(UPLOADS, finish)
                 .await;
         }
     }
