@@ -347,3 +347,45 @@ async fn failed_read_names_the_damage() {
         "{read:?}"
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_with_few_descriptors_takes_all_uploads() {
+    let mut network = StorageNetwork::start(1).await;
+    network.stores[0].limit_descriptors(70).await;
+    fs::create_dir(network.path("many")).unwrap();
+    for size in 100..250 {
+        network.create(&format!("many/{size}"), size);
+    }
+    network.put("many", &["--durability", "1"]).await;
+    assert_eq!(network.stores[0].chunks().len(), 150);
+    let log = network.stores[0].log().join("\n");
+    assert!(!log.contains("Too many open files"), "{log}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "manual: needs root, loop devices and e2fsprogs"]
+async fn downloaded_folder_survives_a_power_cut() {
+    let network = StorageNetwork::start(2).await;
+    let shell = |script: &str| {
+        let status = Command::new("sh")
+            .args(["-ec", script])
+            .current_dir(network.path(""))
+            .status();
+        assert!(status.unwrap().success(), "{script}");
+    };
+    shell("mkdir -p many/below disk");
+    for size in 100..400 {
+        network.create(&format!("many/below/{size}"), size);
+    }
+    network.put("many", &[]).await;
+    shell("truncate -s 64M image; mkfs.ext4 -q image; mount -o loop,commit=600 image disk");
+    let copy = network.path("disk/copy");
+    let read = network
+        .run(&["file", "get", "many", "--to", copy.to_str().unwrap()])
+        .await;
+    // The image has only what has reached the device.
+    shell(
+        "cp image cut; umount disk; mount -o loop cut disk; trap 'umount disk' EXIT; diff -r many disk/copy",
+    );
+    assert_eq!(read.code, Some(0), "{read:?}");
+}

@@ -176,7 +176,13 @@ impl Downloads {
                 Ok(part) => part,
                 Err(error) => {
                     suspects.blame_for(&node.id, &error);
-                    return Ok(Err(error.to_string()));
+                    // A node closes the connection instead of sending the end of a damaged chunk.
+                    let hint = if error.is_stall() {
+                        ""
+                    } else {
+                        " (its copy may be damaged)"
+                    };
+                    return Ok(Err(format!("{error}{hint}")));
                 }
             };
             let length = bytes.len() + part.as_ref().map_or(0, bytes::Bytes::len);

@@ -8,6 +8,7 @@ use zephyrfs_proto::coordinator::{FileAttributes, FileRecord, FileSummary};
 use zephyrfs_runtime::panics::blocking;
 
 use super::destination::Destination;
+use super::durable_names::Parents;
 use super::listed::{LOOKUPS, ListedFile};
 use super::{Downloads, ReadFiles, partial};
 use crate::TransferError;
@@ -70,6 +71,18 @@ impl Downloads {
             folder: folder.to_owned(),
             overwrite: self.options.overwrite,
         });
+        let mut parents = Parents::default();
+        let places = files
+            .iter()
+            .map(|file| target.of(&file.id, file.attributes.is_some()));
+        let places = places.chain(links.iter().map(|(id, _)| target.of(id, true)));
+        // Invalid ids are reported below.
+        for place in places
+            .chain(folders.iter().map(|(id, _)| target.of_folder(id)))
+            .flatten()
+        {
+            parents.add(&place.path());
+        }
         let shared = Arc::clone(&target);
         let (folders, mut failures) = blocking(move || create_folders(&shared, folders)).await?;
         // A stored file could have the name of an incomplete one. Random names cannot collide.
@@ -105,6 +118,7 @@ impl Downloads {
                 failures,
             });
         }
+        blocking(move || parents.sync()).await??;
         Ok(ReadFiles {
             path: to.to_owned(),
             files: total,

@@ -3,6 +3,7 @@
 mod content;
 mod destination;
 mod download;
+mod durable_names;
 mod fetch;
 mod folder;
 mod listed;
@@ -21,6 +22,7 @@ use super::attributes::Kind;
 use super::{Files, Transfer, TransferError, no_file};
 use content::Content;
 use destination::Destination;
+use durable_names::Parents;
 pub(super) use partial::is_partial;
 use received::ReceivedFile;
 
@@ -92,6 +94,22 @@ impl Files {
             }
             _ => downloads.read(file, destination).await?,
         }
+        if read.is_stdout {
+            return Ok(read);
+        }
+        let path = read.path.clone();
+        blocking(move || {
+            let mut parents = Parents::default();
+            parents.add(&path);
+            // The user may have named a link to the file.
+            if kind == Kind::File
+                && let Ok(target) = path.canonicalize()
+            {
+                parents.add(&target);
+            }
+            parents.sync()
+        })
+        .await??;
         Ok(read)
     }
 

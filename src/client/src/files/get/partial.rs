@@ -11,6 +11,7 @@ use tempfile::TempPath;
 use zephyrfs_proto::coordinator::FileAttributes;
 use zephyrfs_runtime::shared_syncs::SharedSync;
 
+use super::durable_names::sync_folder;
 use crate::TransferError;
 use crate::files::attributes::{self, safe_mode, set_mode};
 
@@ -131,12 +132,19 @@ impl Partial {
     /// Gives the complete file its name. Fails if another file has appeared there, unless `may_replace`.
     pub(super) fn finish(self, may_replace: bool, shared: &SharedSync) -> io::Result<()> {
         shared.or_own(|| self.file.sync_all())?;
-        let renamed = if may_replace {
-            self.temporary.persist(&self.path)
-        } else {
-            self.temporary.persist_noclobber(&self.path)
-        };
-        Ok(renamed?)
+        if !may_replace {
+            return Ok(self.temporary.persist_noclobber(&self.path)?);
+        }
+        // Without a journal, the disk may still have the old entry when another file gets its inode. An open file keeps it.
+        let old = self
+            .replaced
+            .filter(|replaced| replaced.is_file())
+            .map(|_| open_without_following(File::options().read(true), &self.path));
+        self.temporary.persist(&self.path)?;
+        if old.is_some() {
+            sync_folder(&self.path.with_file_name(""))?;
+        }
+        Ok(())
     }
 }
 
