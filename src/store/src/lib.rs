@@ -256,6 +256,7 @@ async fn run(args: Args) -> Result<(), StartError> {
         assemble(settings, &files, links.clone(), Random::default(), access, true)?;
     // Uploads need confirmations while the node stops.
     tokio::spawn(confirming);
+    let app = api::complete_changes(app, options.max_connections);
     let serving = http::serve(listener, app, options, stop.clone());
     tracing::info!(address = %listening, "Storage node ready");
     zephyrfs_server::report_started();

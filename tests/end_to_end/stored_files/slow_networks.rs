@@ -7,7 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
-use zephyrfs_tests::{TestStore, until};
+use zephyrfs_tests::{TestStore, until, until_ok};
 
 use super::{StorageNetwork, chunk_ids, random};
 
@@ -100,5 +100,41 @@ async fn slow_uploads_block_no_other_client() {
     let content = network.create("f", 1 << 20);
     network.put("f", &["--durability", "1"]).await;
     assert!(network.get("f").await == content);
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn uploads_count_although_their_clients_do_not_wait() {
+    let network = StorageNetwork::start_with(1, &["--set", "coordinator.replication_factor=1"]).await;
+    let (content, path) = (network.create("f", 16 << 10), network.path("f"));
+    let add = ["file", "add", path.to_str().unwrap(), "--chunk-size", "1KiB"];
+    let added = network.run(&add).await;
+    assert_eq!(added.code, Some(0), "{added:?}");
+    let socket = network.stores[0].listening().await;
+    for chunk in content.chunks(1024) {
+        let (id, mut connection) = (blake3::hash(chunk), TcpStream::connect(&socket).await.unwrap());
+        let head = format!(
+            "PUT /chunks/{id} HTTP/1.1\r\nHost: node\r\nExpect: 100-continue\r\nContent-Length: 1024\r\n\r\n"
+        );
+        connection.write_all(head.as_bytes()).await.unwrap();
+        let mut answer = [0; 25];
+        connection.read_exact(&mut answer).await.unwrap();
+        assert_eq!(&answer, b"HTTP/1.1 100 Continue\r\n\r\n");
+        connection.write_all(chunk).await.unwrap();
+    }
+    for id in chunk_ids(&content, 1024) {
+        until_ok("the copy is confirmed", async || {
+            let found = network
+                .rest()
+                .get(&format!("/api/v1/chunks/{id}/explain"))
+                .await
+                .body;
+            (found["replicas"][0]["state"] == "stored")
+                .then_some(())
+                .ok_or(found.to_string())
+        })
+        .await;
+    }
+    assert_eq!(network.stores[0].chunks().len(), 16);
     network.end().await;
 }

@@ -2,6 +2,7 @@
 
 mod access;
 mod chunks;
+mod completion;
 mod error;
 mod state;
 
@@ -24,6 +25,7 @@ use error::ApiError;
 use state::ApiState;
 
 pub(crate) use access::Gate;
+pub(crate) use completion::complete_changes;
 
 /// Returns all routes.
 pub(crate) fn router(node: Arc<Node>, gate: Gate) -> Router {
