@@ -5,7 +5,7 @@ use std::os::unix::fs::{FileTypeExt as _, PermissionsExt as _, symlink};
 use std::process::Command;
 
 use serde_json::json;
-use zephyrfs_tests::ProcessOutput;
+use zephyrfs_tests::{ProcessOutput, binary};
 
 use super::{StorageNetwork, chunk_ids};
 
@@ -17,6 +17,19 @@ impl StorageNetwork {
             .await;
         assert_eq!(read.code, Some(code), "{read:?}");
         read
+    }
+
+    /// Reads the folder `d` into `copy`, after some words for the shell. Returns the error output.
+    fn get_restricted(&self, restriction: &str, code: i32) -> String {
+        let output = Command::new("sh")
+            .args(["-c", &format!(r#"{restriction} "$0" file get d --to copy"#)])
+            .arg(binary("coordinator"))
+            .env("COORDINATOR_ENDPOINT", self.rest().base())
+            .current_dir(self.path(""))
+            .output()
+            .unwrap();
+        assert_eq!(output.status.code(), Some(code), "{output:?}");
+        String::from_utf8(output.stderr).unwrap()
     }
 
     pub(super) fn read(&self, name: &str) -> Vec<u8> {
@@ -230,5 +243,39 @@ async fn existing_target_keeps_its_owner_and_acl() {
         (network.read("target"), kept, found.uid(), found.gid()),
         (content, acl, 7, 8)
     );
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn folder_is_read_with_few_descriptors() {
+    let network = StorageNetwork::start(2).await;
+    fs::create_dir(network.path("d")).unwrap();
+    let files: Vec<_> = (100..200)
+        .map(|size| network.create(&format!("d/{size}"), size))
+        .collect();
+    network.put("d", &[]).await;
+    network.get_restricted("ulimit -n 64 &&", 0);
+    for content in files {
+        assert_eq!(network.read(&format!("copy/{}", content.len())), content);
+    }
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test root"]
+async fn unreadable_folder_is_filled_and_unreadable_file_is_reported() {
+    const UNPRIVILEGED: &str = "setpriv --bounding-set=-all --inh-caps=-all";
+    let network = StorageNetwork::start(2).await;
+    for (folder, mode) in [("d", 0o700), ("copy", 0o333)] {
+        fs::create_dir(network.path(folder)).unwrap();
+        fs::set_permissions(network.path(folder), Permissions::from_mode(mode)).unwrap();
+    }
+    let content = network.create("d/f", 10);
+    network.put("d", &[]).await;
+    network.get_restricted(UNPRIVILEGED, 0);
+    assert_eq!(network.read("copy/f"), content);
+    fs::set_permissions(network.path("copy/f"), Permissions::from_mode(0o200)).unwrap();
+    let errors = network.get_restricted(UNPRIVILEGED, 1);
+    assert!(errors.contains("Permission denied"), "{errors}");
     network.end().await;
 }

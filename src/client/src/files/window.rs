@@ -10,7 +10,7 @@ use zephyrfs_runtime::files::descriptor_limit;
 use super::TransferError;
 
 /// Limits of [`Window::width`]. Small files share their syncs only if many are in transit.
-const MIN_WIDTH: usize = 32;
+const MIN_WIDTH: usize = 4;
 const MAX_WIDTH: usize = 128;
 
 /// File descriptors to allow for each chunk in transit. It needs one for each copy, and idle connections stay open.

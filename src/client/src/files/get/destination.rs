@@ -151,7 +151,8 @@ impl Destination {
             // A folder with other content, or a more private one, belongs to the user. One with this mode is from an earlier command.
             self.takes_mode = self.takes_mode
                 || found.mode() & 0o3777 | WRITABLE == mode | WRITABLE
-                || mode & !found.mode() & 0o077 == 0 && path.read_dir()?.next().is_none();
+                || mode & !found.mode() & 0o077 == 0
+                    && path.read_dir().is_ok_and(|mut entries| entries.next().is_none());
             if self.takes_mode {
                 if_possible(fs::set_permissions(
                     &path,
@@ -173,7 +174,7 @@ impl Destination {
         let restored = self
             .open_folder()
             .and_then(|folder| attributes::restore(&folder, stored, self.takes_mode));
-        restored.map_err(|error| cannot_write(&self.path(), error))
+        if_possible(restored).map_err(|error| cannot_write(&self.path(), error))
     }
 
     fn open_folder(&self) -> io::Result<File> {
@@ -288,7 +289,10 @@ impl Destination {
         let (found, mut old) = (existing(path)?, None);
         if let Some(found) = &found {
             self.make_way(path, found)?;
-            old = open_without_following(File::options().read(true), path).ok();
+            old = match open_without_following(File::options().read(true), path) {
+                Err(error) if found.is_file() && !self.may_replace => return Err(error),
+                opened => opened.ok(),
+            };
             if let Some(file) = old.take_if(|file| content.is_in(file)) {
                 return Ok(Target::Unchanged(file));
             }
