@@ -118,7 +118,8 @@ fn awaited_copy(row: &ChunkRow, health: &ChunkHealth, now: Timestamp) -> String 
     let is_expected =
         |replica: &Replica| replica.state == ReplicaState::Assigned && health.kept.contains(&replica.node);
     if row.replicas.iter().any(is_expected) {
-        "waiting for a client to upload a copy".to_owned()
+        "waiting for a client to upload a copy; otherwise repair begins within `coordinator.repair_delay`"
+            .to_owned()
     } else {
         "waiting for a node with a copy to return".to_owned()
     }

@@ -111,7 +111,7 @@ problem_kinds! {
     BackupsFailing, "backups_failing", Warning, "Scheduled backups fail",
         "The leader's log shows the reason.";
     FilesDegraded, "files_degraded", Notice, "Chunks of files have too few copies",
-        "The files can be read. `coordinator repair status` shows the progress.";
+        "The files can be read. Repair may wait for `coordinator.repair_delay`; `coordinator repair status` shows the progress.";
     FilesUnconfirmed, "files_unconfirmed", Notice, "Chunks of files have no confirmed copy",
         "Uploads are incomplete, or the nodes do not confirm them.";
 }
