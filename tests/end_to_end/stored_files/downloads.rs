@@ -250,7 +250,7 @@ async fn existing_target_keeps_its_owner_and_acl() {
 async fn folder_is_read_with_few_descriptors() {
     let network = StorageNetwork::start(2).await;
     fs::create_dir(network.path("d")).unwrap();
-    let files: Vec<_> = (100..200)
+    let files: Vec<_> = (20_000..20_200)
         .map(|size| network.create(&format!("d/{size}"), size))
         .collect();
     network.put("d", &[]).await;
