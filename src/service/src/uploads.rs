@@ -120,24 +120,44 @@ impl Service {
         let proven = self.proven_chunks(&file.id, &context).await?;
         let upload_id = upload_id(&file, attributes.as_ref(), context.scope.owner().as_ref());
         file.id = file.id.staged(Stage::Upload, &upload_id);
-        let placing = Placing {
-            file: &file,
-            upload_copies: Some(copies),
-            avoid,
-            author: &author,
-            scope: &context.scope,
-        };
-        let command = |registration: RegisterFile| {
-            Command::BeginUpload(BeginUpload {
-                registration,
-                attributes: attributes.clone(),
-                avoid: avoid.to_vec(),
-            })
-        };
-        let begun = self.place_file(placing, command, None, context.deadline).await;
-        let (At { index, value }, placed) = begun.inspect_err(|error| context.scope.note_rejection(error))?;
-        let Response::UploadBegun { chunks } = value else {
-            return Err(unexpected_response("begin_upload"));
+        let mut avoid = avoid.to_vec();
+        let (index, chunks, placed) = loop {
+            let placing = Placing {
+                file: &file,
+                upload_copies: Some(copies),
+                avoid: &avoid,
+                author: &author,
+                scope: &context.scope,
+            };
+            let command = |registration: RegisterFile| {
+                Command::BeginUpload(BeginUpload {
+                    registration,
+                    attributes: attributes.clone(),
+                    avoid: avoid.clone(),
+                })
+            };
+            let begun = self.place_file(placing, command, None, context.deadline).await;
+            let (At { index, value }, placed) =
+                begun.inspect_err(|error| context.scope.note_rejection(error))?;
+            let Response::UploadBegun { chunks } = value else {
+                return Err(unexpected_response("begin_upload"));
+            };
+            // The command keeps earlier assignments, even to nodes that have begun to drain since.
+            let is_draining = |id: &&NodeId| {
+                placed
+                    .node_map
+                    .node(id)
+                    .is_some_and(|node| node.drain().is_some())
+            };
+            let draining: BTreeSet<_> = chunks
+                .iter()
+                .flat_map(|chunk| &chunk.assigned)
+                .filter(is_draining)
+                .collect();
+            if draining.is_empty() {
+                break (index, chunks, placed);
+            }
+            avoid.extend(draining.into_iter().cloned());
         };
         let nodes: BTreeSet<&NodeId> = chunks
             .iter()

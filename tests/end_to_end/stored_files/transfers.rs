@@ -169,3 +169,18 @@ async fn registered_file_without_content_is_reported() {
     assert_eq!(deleted.status, 200);
     network.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn upload_ignores_earlier_assignments_to_a_draining_node() {
+    let network = StorageNetwork::start(3).await;
+    let (content, path) = (network.create("f", 1_000), network.path("f"));
+    let added = network.run(&["file", "add", path.to_str().unwrap()]).await;
+    assert_eq!(added.code, Some(0), "{added:?}");
+    let draining = network
+        .run(&["node", "decommission", network.stores[0].id()])
+        .await;
+    assert_eq!(draining.code, Some(0), "{draining:?}");
+    network.put("f", &[]).await;
+    assert_eq!(network.holders(&blake3::hash(&content).to_string()), [1, 2]);
+    network.end().await;
+}
