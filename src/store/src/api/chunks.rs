@@ -2,16 +2,19 @@
 
 use std::io;
 use std::ops::Range;
+use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use futures::TryStreamExt as _;
 use futures::stream::try_unfold;
+use futures::{Stream, TryStreamExt as _};
 use http_range_header::{EndPosition, StartPosition, parse_range_header};
+use tokio::time::timeout;
 use zephyrfs_client::{RECEIPT, RECEIVED_BYTES};
 use zephyrfs_runtime::panics;
 
@@ -20,6 +23,9 @@ use super::state::{ApiState, Lane, SMALL_PART};
 use crate::chunk_id::ChunkId;
 use crate::disk::{ChunkReader, RangeReader};
 use crate::node::{Node, NodeError};
+
+/// Time without data after which an upload fails. A client that has lost its network never closes its connection.
+const MAX_SILENCE: Duration = Duration::from_secs(120);
 
 /// Stores the body. The response comes when it is durable and the coordinator knows it.
 pub(super) async fn put(
@@ -32,7 +38,7 @@ pub(super) async fn put(
     let size = headers.get(header::CONTENT_LENGTH);
     let size = size.and_then(|size| size.to_str().ok()?.parse().ok());
     let (lane, upload) = (state.lane(size), state.begin_upload(id));
-    let content = body.into_data_stream().inspect_ok(|part| upload.add(part.len()));
+    let content = pin!(until_silent(body).inspect_ok(|part| upload.add(part.len())));
     state.node.store(id, size, lane.part, content).await?;
     let receipt = if headers.contains_key(RECEIPT) {
         Some([(RECEIPT, state.gate.receipt(&headers, &id.to_string()).await?)])
@@ -40,6 +46,15 @@ pub(super) async fn put(
         None
     };
     Ok((StatusCode::CREATED, receipt, "chunk stored\n").into_response())
+}
+
+fn until_silent(body: Body) -> impl Stream<Item = io::Result<Bytes>> {
+    try_unfold(body.into_data_stream(), |mut parts| async move {
+        let part = timeout(MAX_SILENCE, parts.try_next())
+            .await?
+            .map_err(io::Error::other)?;
+        Ok(part.map(|part| (part, parts)))
+    })
 }
 
 /// Stores a chunk that the node has already. Clients ask this before they send a large one.
@@ -255,7 +270,12 @@ fn with_length(body: Body, length: u64) -> Response {
 
 #[cfg(test)]
 mod tests {
-    use super::{Requested, requested_range};
+    use std::io;
+
+    use axum::body::Body;
+    use futures::{StreamExt as _, stream};
+
+    use super::{MAX_SILENCE, Requested, requested_range, until_silent};
 
     #[test]
     fn ranges_follow_the_standard() {
@@ -277,5 +297,18 @@ mod tests {
         }
         assert_eq!(requested_range("bytes=0-", 0), Requested::Nothing);
         assert_eq!(requested_range("bytes=-1", 0), Requested::Whole);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_upload_continues_until_it_is_silent() {
+        let slow = stream::iter([1, 1, 1, 3]).then(|halves| async move {
+            tokio::time::sleep(MAX_SILENCE / 2 * halves).await;
+            io::Result::Ok("x")
+        });
+        let parts = until_silent(Body::from_stream(slow)).map(|part| part.err().map(|error| error.kind()));
+        assert_eq!(
+            parts.collect::<Vec<_>>().await,
+            [None, None, None, Some(io::ErrorKind::TimedOut)]
+        );
     }
 }
