@@ -171,16 +171,50 @@ async fn registered_file_without_content_is_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn upload_ignores_earlier_assignments_to_a_draining_node() {
-    let network = StorageNetwork::start(3).await;
-    let (content, path) = (network.create("f", 1_000), network.path("f"));
-    let added = network.run(&["file", "add", path.to_str().unwrap()]).await;
-    assert_eq!(added.code, Some(0), "{added:?}");
-    let draining = network
-        .run(&["node", "decommission", network.stores[0].id()])
-        .await;
-    assert_eq!(draining.code, Some(0), "{draining:?}");
+async fn upload_ignores_earlier_assignments_to_nodes_out_of_service() {
+    for change in [&["decommission"][..], &["maintenance", "--for", "30m"]] {
+        let network = StorageNetwork::start(3).await;
+        let (content, path) = (network.create("f", 1_000), network.path("f"));
+        let added = network.run(&["file", "add", path.to_str().unwrap()]).await;
+        assert_eq!(added.code, Some(0), "{added:?}");
+        let changed = network
+            .run(&[&["node"], change, &[network.stores[0].id()]].concat())
+            .await;
+        assert_eq!(changed.code, Some(0), "{changed:?}");
+        network.put("f", &[]).await;
+        assert_eq!(network.holders(&blake3::hash(&content).to_string()), [1, 2]);
+        network.end().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn copies_on_draining_nodes_do_not_count_for_a_commit() {
+    let network = StorageNetwork::start(2).await;
+    let hash = blake3::hash(&network.create("f", 5)).to_string();
     network.put("f", &[]).await;
-    assert_eq!(network.holders(&blake3::hash(&content).to_string()), [1, 2]);
+    let post = async |path: &str, upload: serde_json::Value| {
+        let request = network
+            .http()
+            .post(format!("{}/api/v1/{path}", network.rest().base()));
+        let request = request
+            .header("content-type", "application/json")
+            .body(json!({"uploads": [upload]}).to_string());
+        let text = request.send().await.unwrap().text().await.unwrap();
+        serde_json::from_str::<serde_json::Value>(&text).unwrap()["results"][0].take()
+    };
+    let upload = json!({"file_id": "g", "file_name": "g", "file_size": 5, "file_hash": hash, "chunks": [{"hash": hash, "size": 5}]});
+    let begun = post("uploads", upload.clone()).await;
+    let draining = network.run(&["node", "drain", network.stores[0].id()]).await;
+    assert_eq!(draining.code, Some(0), "{draining:?}");
+    let commit = |copies: u32| json!({"file_id": "g", "upload_id": begun["upload_id"], "copies": copies});
+    let refused = post("uploads/commit", commit(2)).await;
+    assert_eq!(refused["refusal"]["error"], "too few copies", "{refused}");
+    let again = post("uploads", upload).await;
+    assert_eq!(
+        again["chunks"][0]["stored"],
+        json!([network.stores[1].id()]),
+        "{again}"
+    );
+    assert_eq!(post("uploads/commit", commit(1)).await["outcome"], "new");
     network.end().await;
 }
