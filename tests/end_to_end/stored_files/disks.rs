@@ -332,12 +332,11 @@ async fn inventory_is_repeated_until_nothing_is_missing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn failed_read_names_the_damage() {
-    let network = StorageNetwork::start(2).await;
+    // A second node could read the copy, and find the damage first.
+    let network = StorageNetwork::start(1).await;
     let chunk = chunk_ids(&network.create("f", 100), 4 << 20).remove(0);
-    network.put("f", &[]).await;
-    for store in &network.stores {
-        flip_bit(&store.chunks()[&chunk]);
-    }
+    network.put("f", &["--durability", "1"]).await;
+    flip_bit(&network.stores[0].chunks()[&chunk]);
     let copy = network.path("copy");
     let read = network
         .run(&["file", "get", "f", "--to", copy.to_str().unwrap()])
