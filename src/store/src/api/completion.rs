@@ -16,7 +16,8 @@ use zephyrfs_runtime::panics::{Panicked, isolate};
 use super::error::ApiError;
 use crate::node::NodeError;
 
-/// Runs each change in a task of its own. These outlive their connections, so they need their own `limit`.
+/// Runs up to `limit` changes in tasks that outlive their connections. Further uploads end with their connections, and
+/// other changes are refused.
 pub(crate) fn complete_changes(app: Router, limit: usize) -> Router {
     app.layer(from_fn_with_state(Arc::new(Semaphore::new(limit)), complete))
 }
