@@ -166,6 +166,7 @@ fn upload_keeps_the_index_of_a_chunk_whose_home_moves_twice() {
         registration: listing(FileId::from("upload").staged(Stage::Upload, "1"), 0),
         attributes: None,
         avoid: Vec::new(),
+        copies: 0,
     };
     let proposals = [
         node("n1"),

@@ -57,6 +57,11 @@ impl Context {
         self.version >= Version(12)
     }
 
+    /// Returns true if uploads do not rely on draining nodes, and send nothing to nodes that are out of service.
+    pub fn uploads_avoid_drains(&self) -> bool {
+        self.version >= Version(13)
+    }
+
     /// Returns true if a file with this hash meets the condition of a request. An empty `expected` means that the file must
     /// not exist. Before version 6, it also matched a file without a hash.
     pub(crate) fn is_expected_hash(&self, hash: &ContentHash, expected: &ContentHash) -> bool {

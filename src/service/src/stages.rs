@@ -175,20 +175,21 @@ impl Service {
                 .finish()
         })?;
         self.refresh_cluster_state().await?;
-        let command = Command::PromoteFile(PromoteFile {
+        let command = PromoteFile {
             source: source.clone(),
             author,
             copies,
             replaces: replaces.map(Into::into),
             keep_for: self.lifetimes().deleted,
-        });
+        };
+        self.check_commit(&command, context.deadline).await?;
         let result_of = |promoted: &At<Response>| match promoted.value {
             Response::FilePromoted {
                 outcome: FileOutcome::Replaced,
             } => Some("replaced"),
             _ => (source.stage() == Stage::Deleted).then_some("restored"),
         };
-        let promoting = self.propose(command, idempotency, context.deadline);
+        let promoting = self.propose(Command::PromoteFile(command), idempotency, context.deadline);
         let At { index, value } = context.scope.audit(&source, promoting, result_of).await?;
         let Response::FilePromoted { outcome } = value else {
             return Err(unexpected_response("promote_file"));

@@ -1,13 +1,14 @@
 //! Uploads: a file appears only when its chunks are stored.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use zephyrfs_core::command::{Author, BeginUpload, DiscardFiles, PromoteFile, RegisterFile};
+use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::{FileId, NodeId, RequestId, Stage};
 use zephyrfs_core::repair::NodeLookup as _;
-use zephyrfs_core::row::{Attributes, FileKind, NodeStatus, ReplicaState};
+use zephyrfs_core::row::{Attributes, FileKind};
 use zephyrfs_core::units::ByteSize;
 use zephyrfs_core::{Command, FileOutcome, ReadSet, Rejection, Response, UploadTargets};
 
@@ -15,7 +16,6 @@ use crate::engine_error::unexpected_response;
 use crate::error::ServiceError;
 use crate::file_batch::FileResults;
 use crate::fingerprint::Fingerprinter;
-use crate::node_map::NodeMap;
 use crate::registration::{Placing, fingerprint_of};
 use crate::request::{NewUpload, RequestContext, UploadCommit};
 use crate::state::Service;
@@ -121,34 +121,26 @@ impl Service {
         let proven = self.proven_chunks(&file.id, &context).await?;
         let upload_id = upload_id(&file, attributes.as_ref(), context.scope.owner().as_ref());
         file.id = file.id.staged(Stage::Upload, &upload_id);
-        let mut avoid = avoid.to_vec();
-        let (index, chunks, placed) = loop {
-            let placing = Placing {
-                file: &file,
-                upload_copies: Some(copies),
-                avoid: &avoid,
-                author: &author,
-                scope: &context.scope,
-            };
-            let command = |registration: RegisterFile| {
-                Command::BeginUpload(BeginUpload {
-                    registration,
-                    attributes: attributes.clone(),
-                    avoid: avoid.clone(),
-                })
-            };
-            let begun = self.place_file(placing, command, None, context.deadline).await;
-            let (At { index, value }, placed) =
-                begun.inspect_err(|error| context.scope.note_rejection(error))?;
-            let Response::UploadBegun { chunks } = value else {
-                return Err(unexpected_response("begin_upload"));
-            };
-            let needed = PromoteFile::copies_for(copies, placed.policy_copies);
-            let leaving = leaving_nodes(&chunks, needed, &placed.node_map);
-            if leaving.is_empty() {
-                break (index, chunks, placed);
-            }
-            avoid.extend(leaving);
+        let placing = Placing {
+            file: &file,
+            upload_copies: Some(copies),
+            avoid,
+            author: &author,
+            scope: &context.scope,
+        };
+        let names_copies = copies > 0 && self.rules_context().uploads_avoid_drains();
+        let command = |registration: RegisterFile| {
+            Command::BeginUpload(BeginUpload {
+                registration,
+                attributes: attributes.clone(),
+                avoid: avoid.to_vec(),
+                copies: if names_copies { copies } else { 0 },
+            })
+        };
+        let begun = self.place_file(placing, command, None, context.deadline).await;
+        let (At { index, value }, placed) = begun.inspect_err(|error| context.scope.note_rejection(error))?;
+        let Response::UploadBegun { chunks } = value else {
+            return Err(unexpected_response("begin_upload"));
         };
         let nodes: BTreeSet<&NodeId> = chunks
             .iter()
@@ -192,8 +184,6 @@ impl Service {
         context: RequestContext,
     ) -> Result<FileResults<FileOutcome>, ServiceError> {
         self.require_stages()?;
-        let node_map = self.cached_node_map(context.deadline).await?;
-        let has_drains = node_map.nodes().any(|node| node.row.drain().is_some());
         let commit = |commit: UploadCommit, context: RequestContext| async move {
             let source = self.staged_id(commit.file_id, Stage::Upload, commit.upload_id)?;
             let copies = validate::copies(self.policy().max_nodes_per_chunk, commit.copies)?;
@@ -205,53 +195,29 @@ impl Service {
             {
                 author = Author::Trusted;
             }
-            if has_drains {
-                self.check_lasting_copies(&source, copies, &context).await?;
-            }
             self.promote((source, author), copies, commit.replaces, context)
                 .await
         };
         self.for_each_file("uploads", uploads, context, commit).await
     }
 
-    /// Refuses an upload that relies on draining nodes. Their operator may have been told that they are empty before its chunks
-    /// arrived. A drain that begins after this check finds the copies.
-    async fn check_lasting_copies(
+    /// Checks a commit by the newest rule while the replicas still count copies on draining nodes. A drain that begins after this
+    /// check finds the copies.
+    pub(crate) async fn check_commit(
         &self,
-        upload: &FileId,
-        copies: u32,
-        context: &RequestContext,
+        commit: &PromoteFile,
+        deadline: Option<Instant>,
     ) -> Result<(), ServiceError> {
-        let reads = ReadSet {
-            file_chunks: vec![(upload.clone(), usize::MAX)],
-            replica_nodes: true,
-            policies: true,
-            ..ReadSet::default()
-        };
-        let view = self.engine.view(reads, Freshness::default());
-        let At { index, value: view } = self.read("the upload", context.deadline, view).await?;
-        let needed = PromoteFile::copies_for(copies, view.policies.copies(upload));
-        let listed = view
-            .files
-            .get(upload)
-            .into_iter()
-            .flat_map(|file| file.chunks.iter());
-        for (chunk, row) in listed.filter_map(|chunk| Some((&chunk.id, view.chunks.get(&chunk.id)?))) {
-            let holders = row
-                .nodes_in(ReplicaState::Stored)
-                .filter_map(|id| view.nodes.get(id));
-            let lasting = holders.filter(|node| node.serves_reads() && node.drain().is_none());
-            let confirmed = u32::try_from(lasting.count()).unwrap_or(u32::MAX);
-            if confirmed < needed {
-                let rejection = Rejection::TooFewCopies {
-                    chunk: chunk.clone(),
-                    confirmed,
-                    needed,
-                };
-                return Err(ServiceError::Rejected { rejection, index });
-            }
+        let mut rules = self.rules_context();
+        if rules.uploads_avoid_drains() || commit.source.stage() != Stage::Upload {
+            return Ok(());
         }
-        Ok(())
+        rules.version = Version::NEWEST;
+        let view = self.engine.view(commit.reads(), Freshness::default());
+        let At { index, value: view } = self.read("the upload", deadline, view).await?;
+        commit
+            .check_copies(&view, &rules)
+            .map_err(|rejection| ServiceError::Rejected { rejection, index })
     }
 
     /// Ends an upload without changing its file.
@@ -283,29 +249,6 @@ impl Service {
             At { index, .. } => Ok(At { index, value: () }),
         }
     }
-}
-
-/// Returns the targets that need a replacement. The command keeps earlier ones, even if they have left service since.
-fn leaving_nodes(chunks: &[UploadTargets], needed: u32, nodes: &NodeMap) -> BTreeSet<NodeId> {
-    let is_draining = |id: &&NodeId| nodes.node(id).is_some_and(|node| node.drain().is_some());
-    let is_in_maintenance = |id: &&NodeId| {
-        nodes
-            .node(id)
-            .is_some_and(|node| node.status() == NodeStatus::Maintenance)
-    };
-    let mut leaving = BTreeSet::new();
-    for UploadTargets { stored, assigned, .. } in chunks {
-        leaving.extend(
-            assigned
-                .iter()
-                .filter(|id| is_draining(id) || is_in_maintenance(id))
-                .cloned(),
-        );
-        if stored.iter().filter(|id| !is_draining(id)).count() < needed as usize {
-            leaving.extend(stored.iter().filter(is_draining).cloned());
-        }
-    }
-    leaving
 }
 
 /// Derives the id of an upload from its file, so that a client that starts again continues it.

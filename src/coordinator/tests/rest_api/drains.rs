@@ -2,6 +2,7 @@
 
 use serde_json::json;
 use zephyrfs_coordinator::service::Repair;
+use zephyrfs_core::encoding::Version;
 
 use crate::operations::{add, repair_until, store, text, with_nodes};
 use crate::server::Server;
@@ -312,5 +313,31 @@ async fn drain_has_no_remaining_time_if_no_node_can_take_a_chunk() {
     let status = server.get("/api/v1/nodes/n1/drain?chunks=5").await.body;
     assert_eq!(status["progress_percent"], 50.0, "{status}");
     assert_eq!(status["eta_seconds"], json!(null));
+    server.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commit_does_not_rely_on_a_draining_node_before_the_data_version_rises() {
+    let server = Server::start_with(|settings| settings.version = Version(12)).await;
+    for node in ["n1", "n2"] {
+        let body = json!({"node_id": node, "addresses": [format!("{node}:1")], "storage_capacity": 1_000_000_000, "capabilities": {"chunks-http": "1"}});
+        server.post("/api/v1/nodes/register", body).await;
+    }
+    let hash = "a".repeat(64);
+    let upload = json!({"file_id": "f", "file_name": "f", "file_size": 5, "file_hash": hash, "chunks": [{"hash": hash, "size": 5}]});
+    let begun = server.post("/api/v1/uploads", json!({"uploads": [upload]})).await;
+    assert_eq!(store(&server, &hash).await.len(), 2, "{begun:?}");
+    assert_eq!(server.post_nothing("/api/v1/nodes/n1/drain").await.status, 200);
+    let commit = async |copies: u32| {
+        let upload =
+            json!({"file_id": "f", "upload_id": begun.body["results"][0]["upload_id"], "copies": copies});
+        server
+            .post("/api/v1/uploads/commit", json!({"uploads": [upload]}))
+            .await
+            .body["results"][0]
+            .take()
+    };
+    assert_eq!(commit(2).await["refusal"]["error"], "too few copies");
+    assert_eq!(commit(1).await["outcome"], "new");
     server.end().await;
 }

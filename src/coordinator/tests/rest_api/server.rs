@@ -47,6 +47,7 @@ pub struct Settings {
     pub limits: Limits,
     pub policy: Policy,
     pub shows_metrics: bool,
+    pub version: Version,
 }
 
 /// Response with a JSON body.
@@ -70,6 +71,7 @@ impl Server {
             limits: Limits::default(),
             policy: Policy::default(),
             shows_metrics: true,
+            version: Version::NEWEST,
         };
         change(&mut settings);
         let Settings {
@@ -77,9 +79,10 @@ impl Server {
             limits,
             policy,
             shows_metrics,
+            version,
         } = settings;
         let directory = TempDir::new().unwrap();
-        let raft = start_engine(&directory).await;
+        let raft = start_engine(&directory, version).await;
         let metrics = Metrics::new().unwrap();
         let engine = Arc::clone(&raft) as Arc<dyn Engine>;
         metrics.observe(&engine).unwrap();
@@ -292,7 +295,7 @@ async fn listener() -> (TcpListener, String) {
     (listener, url)
 }
 
-async fn start_engine(directory: &TempDir) -> Arc<RaftEngine<TokioRuntime, Files>> {
+async fn start_engine(directory: &TempDir, newest_version: Version) -> Arc<RaftEngine<TokioRuntime, Files>> {
     let options = Options {
         peer: Peer {
             name: "alone".to_owned(),
@@ -309,7 +312,7 @@ async fn start_engine(directory: &TempDir) -> Arc<RaftEngine<TokioRuntime, Files
         }),
         cache_size: 16 << 20,
         max_pending_bytes: 64 << 20,
-        newest_version: Version::NEWEST,
+        newest_version,
         settings: String::new(),
         observer: Arc::new(zephyrfs_raft::NoopObserver),
         timing: Timing {

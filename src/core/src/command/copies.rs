@@ -131,11 +131,16 @@ pub(super) fn is_proven_on(node: &NodeRow, row: &ChunkRow, context: &Context) ->
     }
 }
 
-/// Returns true if a stored copy on the node counts for the commit of an upload.
+/// Returns true if a stored copy on the node can be read, and is not in doubt.
 pub(super) fn is_confirmed_on(node: &NodeRow, row: &ChunkRow) -> bool {
     node.serves_reads()
         && !node.disk.has_lost_copy(row.created_at)
         && !node.disk.has_restored_copy(row.created_at)
+}
+
+/// Returns true if an upload must not rely on the node. Its operator may have been told that it is empty before the chunk arrived.
+pub(super) fn is_leaving(node: &NodeRow, context: &Context) -> bool {
+    context.uploads_avoid_drains() && node.drain().is_some()
 }
 
 /// Returns true if every chunk of a file is certainly stored. Chunks after the first page are only checked if they are

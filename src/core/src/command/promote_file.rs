@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::Author;
-use super::copies::{is_confirmed_on, may_exist_unconfirmed};
+use super::copies::{is_confirmed_on, is_leaving, may_exist_unconfirmed};
 use super::draft::{Draft, is_kept};
 use super::register_file::check_replaced;
 use crate::context::Context;
@@ -42,7 +42,8 @@ impl PromoteFile {
         }
     }
 
-    pub(super) fn reads(&self) -> ReadSet {
+    /// Returns the rows that the command needs.
+    pub fn reads(&self) -> ReadSet {
         let files = [self.source.clone(), self.source.public()];
         ReadSet {
             file_chunks: files.iter().map(|file| (file.clone(), usize::MAX)).collect(),
@@ -61,7 +62,7 @@ impl PromoteFile {
         self.author.check(&file, Some(source))?;
         self.author.check(&file, known)?;
         check_replaced(&file, self.replaces.as_ref(), known, context)?;
-        self.check_copies(source, view, context)?;
+        self.check_copies(view, context)?;
         let same = known.filter(|known| known.has_same_content(source) && known.kind() == source.kind());
         let mut draft = Draft::new(view, context);
         if let Some(old) =
@@ -98,11 +99,16 @@ impl PromoteFile {
         draft.finish(Response::FilePromoted { outcome })
     }
 
-    fn check_copies(&self, source: &FileRow, view: &View, context: &Context) -> Result<(), Rejection> {
+    /// Checks that each chunk of the source, if it exists, has enough copies.
+    ///
+    /// # Errors
+    /// [`Rejection::TooFewCopies`].
+    pub fn check_copies(&self, view: &View, context: &Context) -> Result<(), Rejection> {
         let needed = Self::copies_for(self.copies, view.policies.copies(&self.source));
-        for chunk in source.chunks.iter() {
+        let source = view.files.get(&self.source);
+        for chunk in source.into_iter().flat_map(|source| source.chunks.iter()) {
             let row = view.chunks.get(&chunk.id);
-            let confirmed = row.map_or(0, |row| self.count_confirmed(row, view));
+            let confirmed = row.map_or(0, |row| self.count_confirmed(row, view, context));
             // Such a chunk is as safe after the restore as it was before the deletion.
             let is_unchanged = self.source.stage() == Stage::Deleted
                 && row.is_some_and(|row| may_exist_unconfirmed(row, view, context));
@@ -118,13 +124,15 @@ impl PromoteFile {
     }
 
     /// Counts addresses, because two nodes with the same one are one copy for a reader.
-    fn count_confirmed(&self, row: &ChunkRow, view: &View) -> u32 {
+    fn count_confirmed(&self, row: &ChunkRow, view: &View, context: &Context) -> u32 {
         // A restore promises no new copies, and the version must not expire while a doubt is cleared.
         let is_restore = self.source.stage() == Stage::Deleted;
         let nodes = row
             .nodes_in(ReplicaState::Stored)
             .filter_map(|id| view.nodes.get(id));
-        let nodes = nodes.filter(|node| is_confirmed_on(node, row) || is_restore && node.serves_reads());
+        let nodes = nodes.filter(|node| {
+            is_confirmed_on(node, row) && !is_leaving(node, context) || is_restore && node.serves_reads()
+        });
         let addresses: BTreeSet<&str> = nodes.map(|node| node.first_address()).collect();
         u32::try_from(addresses.len()).unwrap_or(u32::MAX)
     }

@@ -188,8 +188,9 @@ fn begin_upload() -> impl Strategy<Value = Action> {
         select(vec!["1", "2"]),
         attributes,
         vec(node(), 0..2),
+        0..3_u32,
     );
-    fields.prop_map(|(registration, token, attributes, avoid)| {
+    fields.prop_map(|(registration, token, attributes, avoid, copies)| {
         Action::Command(Command::BeginUpload(BeginUpload {
             registration: RegisterFile {
                 file: registration.file.staged(Stage::Upload, token),
@@ -197,6 +198,7 @@ fn begin_upload() -> impl Strategy<Value = Action> {
             },
             attributes,
             avoid,
+            copies,
         }))
     })
 }

@@ -190,6 +190,7 @@ golden!(commands, "command", Command {
         registration: RegisterFile { keep_for: Millis::new(300), ..registration() },
         attributes: Some(Attributes { kind: FileKind::Folder, mode: 0o755, modified: (1, 2) }),
         avoid: vec![node("node-3")],
+        copies: 0,
     }),
     Command::PromoteFile(_) => Command::PromoteFile(PromoteFile {
         author: Author::Trusted,

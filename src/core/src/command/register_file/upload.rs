@@ -3,18 +3,21 @@
 use serde::{Deserialize, Serialize};
 
 use super::{ChunkPlan, RegisterFile, check_replaced, conflict, delete_drained_copies, replicas};
-use crate::command::copies::{NewTask, is_confirmed_on};
+use crate::command::PromoteFile;
+use crate::command::copies::{NewTask, is_confirmed_on, is_leaving};
 use crate::command::draft::Draft;
 use crate::context::Context;
 use crate::effects::{Effects, Mutation};
 use crate::id::{NodeId, RequestId, Stage};
 use crate::rejection::Rejection;
 use crate::response::{Response, UploadTargets};
-use crate::row::{AppliedPolicies, Attributes, ChunkRow, FileRow, Replica, ReplicaState, TaskReason};
+use crate::row::{
+    AppliedPolicies, Attributes, ChunkRow, FileRow, NodeRow, Replica, ReplicaState, TaskReason,
+};
 use crate::units::ByteSize;
 use crate::view::{ReadSet, View};
 
-/// Registers a file as an upload, which clients do not see until [`PromoteFile`](crate::command::PromoteFile) commits it.
+/// Registers a file as an upload, which clients do not see until [`PromoteFile`] commits it.
 /// Repeating the command renews the upload, and assigns other nodes instead of those that are gone or avoided.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BeginUpload {
@@ -24,6 +27,9 @@ pub struct BeginUpload {
     pub attributes: Option<Attributes>,
     /// Nodes that the client cannot use.
     pub avoid: Vec<NodeId>,
+    /// As [`PromoteFile::copies`].
+    #[serde(default, rename = "copies@13")]
+    pub copies: u32,
 }
 
 impl BeginUpload {
@@ -108,19 +114,18 @@ impl BeginUpload {
         // Other files may rely on a node that stores chunks without confirming them.
         if row.sharers == 0 {
             row.replicas.retain(|replica| {
-                let confirms = view
-                    .nodes
-                    .get(&replica.node)
-                    .is_some_and(|node| node.exchanges_over_http());
-                let is_given_up =
-                    confirms && replica.state == ReplicaState::Assigned && self.avoid.contains(&replica.node);
+                let is_given_up = replica.state == ReplicaState::Assigned
+                    && view.nodes.get(&replica.node).is_some_and(|node| {
+                        node.exchanges_over_http()
+                            && (self.avoid.contains(&replica.node) || is_out_of_service(node, context))
+                    });
                 if is_given_up {
                     mutations.push(Mutation::DeleteTask(replica.node.clone(), plan.id.clone()));
                 }
                 !is_given_up
             });
         }
-        let (unusable, before) = self.targets(row, view);
+        let (unusable, before) = self.targets(row, view, context);
         let wanted = self.registration.wanted as usize + unusable;
         match replicas::assign_up_to(
             &self.registration,
@@ -134,12 +139,12 @@ impl BeginUpload {
             Err(_) if before.is_waiting || !self.avoid.is_empty() => {}
             assigned => assigned?,
         }
-        Ok(self.targets(row, view).1)
+        Ok(self.targets(row, view, context).1)
     }
 
-    /// Returns the number of copies on readable nodes that the client cannot use, and the others.
-    fn targets(&self, row: &ChunkRow, view: &View) -> (usize, UploadTargets) {
-        let (mut unusable, mut targets) = (0, UploadTargets::default());
+    /// Returns the number of copies on readable nodes that need a replacement, and those that the client can use.
+    fn targets(&self, row: &ChunkRow, view: &View, context: &Context) -> (usize, UploadTargets) {
+        let (mut unusable, mut leaving, mut targets) = (0, 0, UploadTargets::default());
         for Replica { node: id, state } in &row.replicas {
             let Some(node) = view.nodes.get(id).filter(|node| node.serves_reads()) else {
                 continue;
@@ -148,17 +153,146 @@ impl BeginUpload {
                 ReplicaState::Missing => {}
                 ReplicaState::Deleting => targets.is_waiting = true,
                 _ if self.avoid.contains(id) || !node.exchanges_over_http() => unusable += 1,
+                ReplicaState::Stored if is_leaving(node, context) => leaving += 1,
+                ReplicaState::Assigned | ReplicaState::Fetching if is_out_of_service(node, context) => {
+                    unusable += 1
+                }
                 // An inventory will clear the doubt.
                 _ if !is_confirmed_on(node, row) => (unusable, targets.is_waiting) = (unusable + 1, true),
                 ReplicaState::Stored => targets.stored.push(id.clone()),
                 ReplicaState::Assigned | ReplicaState::Fetching => targets.assigned.push(id.clone()),
             }
         }
+        // The drain moves such copies itself. The client sends them again only if its commit needs that.
+        let needed = PromoteFile::copies_for(self.copies, view.policies.copies(&self.registration.file));
+        if targets.stored.len() < needed as usize {
+            unusable += leaving;
+        }
         (unusable, targets)
     }
+}
+
+/// Returns true if a running node is draining or in maintenance, so that it may be stopped at any time.
+fn is_out_of_service(node: &NodeRow, context: &Context) -> bool {
+    context.uploads_avoid_drains() && node.serves_reads() && !node.accepts_replicas()
 }
 
 /// Returns true if only a node has said that the id of a chunk is not its hash.
 fn is_misreported(plan: &ChunkPlan, known: &ChunkRow, context: &Context) -> bool {
     context.records_provenance() && known.is_unknown() && plan.id.as_str() == plan.hash.as_str()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::BeginUpload;
+    use crate::command::{Author, Command, LocationChange, NodeStateChange, PromoteFile};
+    use crate::encoding::Version;
+    use crate::id::{FileId, NodeId, Stage};
+    use crate::rejection::Rejection;
+    use crate::response::Response;
+    use crate::row::{AfterDrain, CHUNKS_HTTP};
+    use crate::testing::{NewFile, World, locations, register, set_state};
+    use crate::units::Millis;
+
+    const DRAIN: NodeStateChange = NodeStateChange::Drain {
+        then: AfterDrain::Stay,
+    };
+
+    fn upload() -> FileId {
+        FileId::from("f").staged(Stage::Upload, "1")
+    }
+
+    /// Returns four nodes, and an upload that is assigned to the first three.
+    fn uploading(version: u32) -> World {
+        let mut world = World::with_nodes([]);
+        world.set_version(Version(version));
+        for id in ["n1", "n2", "n3", "n4"] {
+            let mut registration = register(id);
+            if let Command::RegisterNode(node) = &mut registration {
+                node.capabilities.insert(CHUNKS_HTTP.to_owned(), "1".to_owned());
+            }
+            world.apply(registration).unwrap();
+        }
+        assert_eq!(begin(&mut world, 0), ["", "n1 n2 n3"]);
+        world
+    }
+
+    /// Returns the nodes that have the chunk, and those that should get it.
+    fn begin(world: &mut World, copies: u32) -> [String; 2] {
+        let file = NewFile::new("f", ["a"])
+            .on(["n1", "n2", "n3", "n4"])
+            .with(|command| command.file = upload());
+        let Command::RegisterFile(registration) = file.into() else {
+            unreachable!()
+        };
+        let command = BeginUpload {
+            registration,
+            attributes: None,
+            avoid: Vec::new(),
+            copies,
+        };
+        let Response::UploadBegun { chunks } = world.apply(Command::BeginUpload(command)).unwrap() else {
+            unreachable!()
+        };
+        [&chunks[0].stored, &chunks[0].assigned]
+            .map(|nodes| nodes.iter().map(NodeId::as_str).collect::<Vec<_>>().join(" "))
+    }
+
+    fn commit(world: &mut World, copies: u32) -> Result<Response, Rejection> {
+        world.apply(Command::PromoteFile(PromoteFile {
+            source: upload(),
+            copies,
+            replaces: None,
+            keep_for: Millis::new(0),
+            author: Author::Trusted,
+        }))
+    }
+
+    #[test]
+    fn assignments_to_nodes_out_of_service_are_replaced() {
+        for change in [
+            DRAIN,
+            NodeStateChange::Maintain {
+                span: Millis::new(60_000),
+            },
+        ] {
+            for (version, assigned) in [(12, "n1 n2 n3"), (13, "n2 n3 n4")] {
+                let mut world = uploading(version);
+                world.apply(set_state("n1", change)).unwrap();
+                assert_eq!(begin(&mut world, 0), ["", assigned]);
+                assert_eq!(world.replicas("a").len(), 3);
+            }
+        }
+    }
+
+    #[test]
+    fn draining_copy_is_sent_again_only_if_the_commit_needs_it() {
+        let mut world = uploading(13);
+        world
+            .apply(locations("a", LocationChange::Add, ["n1", "n2", "n3"]))
+            .unwrap();
+        world.apply(set_state("n1", DRAIN)).unwrap();
+        assert_eq!(begin(&mut world, 0), ["n2 n3", ""]);
+        assert_eq!(begin(&mut world, 3), ["n2 n3", "n4"]);
+        let too_few = Rejection::TooFewCopies {
+            chunk: "a".into(),
+            confirmed: 2,
+            needed: 3,
+        };
+        assert_eq!(commit(&mut world, 3), Err(too_few));
+        world.apply(locations("a", LocationChange::Add, ["n4"])).unwrap();
+        commit(&mut world, 3).unwrap();
+    }
+
+    #[test]
+    fn copy_that_arrives_during_a_drain_counts_only_for_older_replicas() {
+        for (version, is_committed) in [(12, true), (13, false)] {
+            let mut world = uploading(version);
+            world.apply(set_state("n1", DRAIN)).unwrap();
+            world
+                .apply(locations("a", LocationChange::Add, ["n1", "n2"]))
+                .unwrap();
+            assert_eq!(commit(&mut world, 0).is_ok(), is_committed);
+        }
+    }
 }
