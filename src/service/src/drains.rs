@@ -58,12 +58,12 @@ pub struct NodeStateSet {
     pub warning: Option<String>,
 }
 
-/// There are fewer other nodes in service than desired copies of each chunk, so some copies must stay on the node.
+/// There are fewer other nodes in service than desired copies of a chunk, so some copies must stay on the node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TooFewNodes {
     /// Other nodes in service.
     pub others: usize,
-    /// Desired copies of each chunk.
+    /// Desired copies of that chunk.
     pub wanted: usize,
 }
 
@@ -200,43 +200,25 @@ impl Service {
         })
     }
 
-    /// Returns the reason if the existing nodes are too few to finish the drain of a node.
-    pub(crate) async fn drain_blocker(
+    /// Returns the highest desired number of copies in the first page of a node's chunks; `None` if no file needs them.
+    /// `drains_blocked` covers all chunks, once the leader has read them.
+    pub(crate) async fn copies_to_drain(
         &self,
         node: &NodeId,
-        node_map: &NodeMap,
         deadline: Option<Instant>,
-    ) -> Result<Option<TooFewNodes>, ServiceError> {
-        let others = node_map.candidates.iter().filter(|other| other.id != *node);
-        let others = others.filter(|other| other.unfit.is_none()).count();
-        let wanted = self.policy().replication_factor as usize;
-        if others >= wanted {
-            return Ok(None);
-        }
-        let reads = ReadSet {
-            usage: vec![node.clone()],
-            ..ReadSet::default()
-        };
-        let view = self.engine.view(reads, local());
-        let view = self.read("the node's usage", deadline, view).await?.value;
-        let has_chunks = view.usage.get(node).is_some_and(|usage| !usage.is_empty());
-        Ok(has_chunks.then_some(TooFewNodes { others, wanted }))
-    }
-
-    /// Returns a warning if too few of the other nodes can fetch chunks from this one.
-    pub(crate) fn protocol_warning(&self, node: &NodeId, node_map: &NodeMap) -> Option<String> {
-        let wanted = self.policy().replication_factor as usize;
-        let others = node_map
-            .candidates
-            .iter()
-            .filter(|other| other.id != *node && other.unfit.is_none() && other.exchanges_over_http)
-            .count();
-        (node_map.node(node)?.exchanges_over_http() && others < wanted).then(|| {
-            format!(
-                "only {others} other nodes in service have the capability {CHUNKS_HTTP}, which they need to \
-                 take over its chunks; the drain may not finish until you add such nodes"
+    ) -> Result<Option<usize>, ServiceError> {
+        let scan = self
+            .read(
+                "the node's chunks",
+                deadline,
+                self.engine.chunks_on(node, None, PAGE),
             )
-        })
+            .await?;
+        let factor = self.policy().replication_factor as usize;
+        let rows = scan.items.iter().map(|(_, row)| row);
+        let held =
+            rows.filter(|row| row.is_referenced() && row.state_on(node).is_some_and(ReplicaState::counts));
+        Ok(held.map(|row| row.wanted(factor)).max())
     }
 
     /// Returns remaining chunks of a node, as far as they are found shortly before the deadline.
@@ -348,4 +330,29 @@ fn draining<'v>(view: &'v View, node: &NodeId) -> Result<(&'v NodeRow, Drain), R
             Err(Rejection::NotDraining { node: node.clone() })
         }
     }
+}
+
+/// Returns the reason if the other nodes are too few for `wanted` copies.
+pub(crate) fn drain_blocker(node: &NodeId, wanted: usize, node_map: &NodeMap) -> Option<TooFewNodes> {
+    let others = node_map
+        .candidates
+        .iter()
+        .filter(|other| other.id != *node && other.unfit.is_none())
+        .count();
+    (others < wanted).then_some(TooFewNodes { others, wanted })
+}
+
+/// Returns a warning if fewer than `wanted` other nodes can fetch chunks from this one.
+pub(crate) fn protocol_warning(node: &NodeId, wanted: usize, node_map: &NodeMap) -> Option<String> {
+    let others = node_map
+        .candidates
+        .iter()
+        .filter(|other| other.id != *node && other.unfit.is_none() && other.exchanges_over_http)
+        .count();
+    (node_map.node(node)?.exchanges_over_http() && others < wanted).then(|| {
+        format!(
+            "only {others} other nodes in service have the capability {CHUNKS_HTTP}, which they need to \
+             take over its chunks; the drain may not finish until you add such nodes"
+        )
+    })
 }

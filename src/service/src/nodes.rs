@@ -15,7 +15,7 @@ use zephyrfs_core::{Command, ReadSet, Rejection, Response, View};
 use zephyrfs_runtime::clock;
 use zephyrfs_runtime::json_field::json;
 
-use crate::drains::NodeStateSet;
+use crate::drains::{NodeStateSet, drain_blocker, protocol_warning};
 use crate::engine_error::unexpected_response;
 use crate::error::ServiceError;
 use crate::fingerprint::Fingerprinter;
@@ -272,9 +272,11 @@ impl Service {
             let node_map = self
                 .fresh_node_map(Freshness::default(), context.deadline)
                 .await?;
-            blocker = self.drain_blocker(&node, &node_map, context.deadline).await?;
+            let wanted = self.copies_to_drain(&node, context.deadline).await?;
+            blocker = wanted.and_then(|wanted| drain_blocker(&node, wanted, &node_map));
             if blocker.is_none() {
-                warnings.extend(self.protocol_warning(&node, &node_map));
+                let wanted = wanted.unwrap_or(self.policy().replication_factor as usize);
+                warnings.extend(protocol_warning(&node, wanted, &node_map));
             }
         }
         let is_maintenance = matches!(change, NodeStateChange::Maintain { .. });

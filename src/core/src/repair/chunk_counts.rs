@@ -31,6 +31,8 @@ pub struct ChunkCounts {
     /// Degraded, unavailable and lost files, by their worst chunk. A shared chunk counts only for its home, and a
     /// degraded one only if that is a current file.
     pub files: BTreeMap<Condition, u64>,
+    /// Chunks on draining nodes that need further copies elsewhere, by their desired number of copies.
+    pub draining_by_wanted: BTreeMap<u8, u64>,
 }
 
 /// Pending work of one class.
@@ -51,6 +53,8 @@ pub struct ChunkSummary {
     copies: u8,
     pub(super) condition: Condition,
     pub(super) awaits_node: bool,
+    /// Desired number of copies, if a drain waits for some of them.
+    pub(super) drain_needs: Option<u8>,
     /// Class, size and start of the pending work.
     pub(super) pending: Option<TaskClass>,
     bytes: ByteSize,
@@ -63,6 +67,7 @@ impl ChunkSummary {
         copies: 0,
         condition: Condition::Unconfirmed,
         awaits_node: false,
+        drain_needs: None,
         pending: None,
         bytes: ByteSize::ZERO,
         since: None,
@@ -103,6 +108,9 @@ impl ChunkCounts {
         }
         adjust(&mut self.by_copies, summary.copies.into(), chunks);
         adjust(&mut self.by_condition, summary.condition, chunks);
+        if let Some(wanted) = summary.drain_needs {
+            adjust(&mut self.draining_by_wanted, wanted, chunks);
+        }
         let Some(class) = summary.pending else { return };
         let waiting = self.waiting.entry(class).or_default();
         let bytes = summary.bytes.to_wire().saturating_mul(chunks);
@@ -125,6 +133,9 @@ impl ChunkCounts {
         }
         for (condition, chunks) in &other.by_condition {
             *self.by_condition.entry(*condition).or_default() += chunks;
+        }
+        for (wanted, chunks) in &other.draining_by_wanted {
+            *self.draining_by_wanted.entry(*wanted).or_default() += chunks;
         }
         for (class, more) in &other.waiting {
             let waiting = self.waiting.entry(*class).or_default();

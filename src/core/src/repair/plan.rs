@@ -366,6 +366,18 @@ impl<N: NodeLookup> Planner<'_, N> {
             condition => condition,
         };
         *summary = ChunkSummary::new(health.sure.len(), condition);
+        let wanted = row.wanted(self.round.policy.wanted);
+        let is_draining = |replica: &Replica| {
+            replica.state.counts()
+                && self
+                    .round
+                    .nodes
+                    .node(&replica.node)
+                    .is_some_and(|node| node.drain().is_some())
+        };
+        if health.sure.len() < wanted && row.replicas.iter().any(is_draining) {
+            summary.drain_needs = Some(u8::try_from(wanted).unwrap_or(u8::MAX));
+        }
         if !row.was_stored() {
             return;
         }
@@ -378,7 +390,7 @@ impl<N: NodeLookup> Planner<'_, N> {
             return;
         };
         if health.missing > 0 || !health.undelivered.is_empty() || under_way.is_some() {
-            let copies = (row.wanted(self.round.policy.wanted) - health.sure.len()) as u64;
+            let copies = (wanted - health.sure.len()) as u64;
             let bytes = ByteSize::new(row.size.get().saturating_mul(copies));
             summary.set_pending(health.reason.into(), bytes, Some(since));
         } else if health.waits_until.is_some() {

@@ -199,7 +199,8 @@ impl Service {
                 in_service().map(|node| &node.id).collect(),
             );
         }
-        if with_space(Purpose::Repair) < self.policy().replication_factor as usize {
+        let wanted = pass.and_then(|pass| pass.tally.draining_by_wanted.keys().next_back());
+        if wanted.is_some_and(|&wanted| with_space(Purpose::Repair) < wanted.into()) {
             let draining = node_map.nodes().filter(|node| {
                 node.row
                     .drain()

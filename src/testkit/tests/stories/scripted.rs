@@ -538,3 +538,28 @@ fn nothing_is_deleted_while_the_replicas_disagree() {
         assert_eq!(scene.copies(), 0);
     });
 }
+
+#[test]
+fn warnings_about_a_drain_follow_policies() {
+    for (factor, copies, is_blocked) in [(3, 1, false), (2, 3, true)] {
+        in_virtual_time(async move {
+            let mut scene = Scene::of(3, factor, false).await;
+            scene
+                .post(&["policies"], json!({"prefix": "f", "copies": copies}))
+                .await;
+            scene.put("f", 1).await;
+            let path = ["nodes", &format!("n{}", scene.holder()), "drain"];
+            let started = scene.post(&path, json!({})).await.to_string();
+            assert_eq!(started.contains("finish until"), is_blocked, "{started}");
+            let mut was_reported = false;
+            for _ in 0..240 {
+                was_reported |= scene.get(&["repair"]).await["problems"]
+                    .to_string()
+                    .contains("drains_blocked");
+                sleep(MINUTE / 60).await;
+            }
+            assert_eq!(was_reported, is_blocked);
+            assert_eq!(scene.get(&path).await["drained"], !is_blocked);
+        });
+    }
+}
