@@ -236,3 +236,26 @@ async fn approval_covers_only_the_chunks_shown() {
     assert_eq!(server.get("/api/v1/deletions").await.body["waiting"]["chunks"], 1);
     server.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn decision_about_unknown_chunks_ends_the_warning() {
+    for decision in ["approve", "keep"] {
+        let (server, _) = with_nodes(3).await;
+        until_problems(&server, &mut Repair::default(), &[]).await;
+        report(&server, "n1", "unknown").await;
+        let mut repair = Repair::default();
+        // After the second pass, the next one is due later than a test waits.
+        for _ in 0..3 {
+            until_problems(&server, &mut repair, &["unknown_chunks"]).await;
+        }
+        assert_eq!(
+            server
+                .post_nothing(&format!("/api/v1/deletions/{decision}"))
+                .await
+                .status,
+            200
+        );
+        until_problems(&server, &mut repair, &[]).await;
+        server.end().await;
+    }
+}

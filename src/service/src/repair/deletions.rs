@@ -28,6 +28,8 @@ const PAGES_PER_ROUND: usize = 10;
 pub(super) struct UnknownChunks {
     /// Start of the pass.
     since: Timestamp,
+    /// Last decision of an operator before the pass.
+    decided_at: Option<Timestamp>,
     found: Usage,
 }
 
@@ -61,12 +63,17 @@ impl Repairer<'_> {
     ) -> Result<(), ServiceError> {
         let pause =
             (self.service.policy().gc_grace / 10).clamp(Duration::from_millis(500), Duration::from_secs(30));
+        let decided_at = self.service.cluster_state.get().map(|cluster| cluster.decided_at);
+        if decided_at != unknown.decided_at {
+            schedule.end_pause();
+        }
         if !schedule.is_due(pause, self.service.engine.registry_version(), clock::now()) {
             return Ok(());
         }
         if schedule.cursor().is_none() {
             *unknown = UnknownChunks {
                 since: self.service.engine.now(),
+                decided_at,
                 ..UnknownChunks::default()
             };
         }

@@ -50,6 +50,11 @@ impl<C: Clone> PassSchedule<C> {
         false
     }
 
+    /// Ends the pause after a pass, if there is one.
+    pub(super) const fn end_pause(&mut self) {
+        self.paused_since = None;
+    }
+
     /// Returns the start of the next part; `None` is the beginning. It does not move until [`Self::advance`] is called.
     pub(super) fn cursor(&self) -> Option<C> {
         self.cursor.clone()
