@@ -216,5 +216,9 @@ async fn copies_on_draining_nodes_do_not_count_for_a_commit() {
         "{again}"
     );
     assert_eq!(post("uploads/commit", commit(1)).await["outcome"], "new");
+    let put = network
+        .run(&["file", "put", network.path("f").to_str().unwrap()])
+        .await;
+    assert!(put.stderr.contains("draining ones do not count"), "{put:?}");
     network.end().await;
 }

@@ -26,7 +26,10 @@ pub enum TransferError {
     /// The durability was not reached. Without `failures`, there are too few nodes.
     #[error(
         "only {copies} of {durability} nodes could store a chunk: {}",
-        reasons(failures, "start more storage nodes")
+        reasons(
+            failures,
+            "no other node with space is in service (draining ones do not count); start more storage nodes"
+        )
     )]
     TooFewCopies {
         copies: usize,

@@ -386,7 +386,9 @@ impl Uploads {
             match commit? {
                 Commit::Done(outcome) => return Ok(outcome),
                 Commit::Lacking(reason) if attempts == COMMITS => {
-                    return Err(TransferError::Rejected(reason));
+                    return Err(TransferError::Rejected(format!(
+                        "{reason}; check for draining or failing nodes, then store the file again"
+                    )));
                 }
                 Commit::Lacking(_) if attempts > 0 => sleep(RETRY_DELAY).await,
                 Commit::Lacking(_) => {}
