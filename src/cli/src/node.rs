@@ -317,6 +317,11 @@ fn state(node: &NodeRecord) -> String {
     }
 }
 
+/// The last heartbeat of an unregistered node may be from before the end of its drain.
+fn current_stats(node: &NodeRecord) -> Option<&NodeStats> {
+    node.stats.as_ref().filter(|_| !node.removed)
+}
+
 fn render_list(nodes: Vec<NodeRecord>) -> String {
     let header = [
         ("NODE", Align::Left),
@@ -329,7 +334,7 @@ fn render_list(nodes: Vec<NodeRecord>) -> String {
         ("LAST HEARTBEAT", Align::Left),
     ];
     let row = |node: NodeRecord| {
-        let number = |number: fn(&NodeStats) -> String| node.stats.as_ref().map_or(EMPTY.to_owned(), number);
+        let number = |number: fn(&NodeStats) -> String| current_stats(&node).map_or(EMPTY.to_owned(), number);
         let zone = node.capabilities.get("zone").map_or("", String::as_str);
         let address = match node.addresses.as_slice() {
             [] => EMPTY.to_owned(),
@@ -383,7 +388,7 @@ fn render_node(node: &NodeRecord) -> String {
             format!("returned {returns} times in a row without staying; avoided until {until}"),
         ));
     }
-    if let Some(stats) = &node.stats {
+    if let Some(stats) = current_stats(node) {
         fields.extend([
             ("Used", display::size(stats.storage_used)),
             ("Available", display::size(stats.storage_available)),

@@ -86,6 +86,20 @@ fn writes_print_the_message_of_the_response() {
 }
 
 #[test]
+fn unregistered_node_shows_no_outdated_usage() {
+    for removed in [false, true] {
+        let node = json!({ "node_id": "n1", "status": "inactive", "removed": removed, "stats": { "chunks_stored": 256 } });
+        for (response, command) in [
+            (&json!({ "items": [node] }), "node list"),
+            (&node, "node show n1"),
+        ] {
+            let shown = run_against(&server(response), "table", command);
+            assert_eq!(shown.table().contains("256"), !removed, "{command}");
+        }
+    }
+}
+
+#[test]
 fn nodes_are_formatted_as_list_and_details() {
     let node = json!({
         "node_id": "n1", "addresses": ["10.0.0.1:7000", "10.0.0.2:7000"], "storage_capacity": 107_374_182_400_i64,
