@@ -222,3 +222,22 @@ async fn copies_on_draining_nodes_do_not_count_for_a_commit() {
     assert!(put.stderr.contains("draining ones do not count"), "{put:?}");
     network.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn failed_folder_is_added_to_the_total_of_a_download() {
+    let network = StorageNetwork::start(2).await;
+    let (from, to) = (network.path("d"), network.path("copy"));
+    std::fs::create_dir_all(from.join("empty")).unwrap();
+    std::fs::create_dir(&to).unwrap();
+    for file in [from.join("a"), from.join("b"), to.join("empty")] {
+        std::fs::write(file, "content").unwrap();
+    }
+    let put = network.run(&["file", "put", from.to_str().unwrap()]).await;
+    assert_eq!(put.code, Some(0), "{put:?}");
+    let got = network
+        .run(&["file", "get", "d", "--to", to.to_str().unwrap()])
+        .await;
+    assert!(got.stderr.contains("1 of 3 files were not written"), "{got:?}");
+    assert!(to.join("a").exists() && to.join("b").exists());
+    network.end().await;
+}

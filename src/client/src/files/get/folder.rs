@@ -85,6 +85,7 @@ impl Downloads {
         }
         let shared = Arc::clone(&target);
         let (folders, mut failures) = blocking(move || create_folders(&shared, folders)).await?;
+        let mut failed_folders = failures.len();
         // A stored file could have the name of an incomplete one. Random names cannot collide.
         let may_resume = !files
             .iter()
@@ -111,10 +112,14 @@ impl Downloads {
                 .collect::<Failures>()
                 .await,
         );
-        failures.extend(blocking(move || finish(&target, links, folders)).await?);
+        failures.extend(blocking(move || create_links(&target, links)).await?);
+        let unfinished = blocking(move || finish_folders(folders)).await?;
+        failed_folders += unfinished.len();
+        failures.extend(unfinished);
         if !failures.is_empty() {
             return Err(TransferError::Incomplete {
-                total: total.max(failures.len()),
+                // As in `put`, a folder counts only if it failed.
+                total: total + failed_folders,
                 failures,
             });
         }
@@ -191,23 +196,22 @@ fn create_folders(
     (created, failures)
 }
 
-fn finish(
-    target: &Target,
-    links: Vec<(String, FileAttributes)>,
-    folders: Vec<(String, Destination, FileAttributes)>,
-) -> Failures {
-    let links = links.into_iter().map(|(id, attributes)| {
-        let created = target
-            .of(&id, true)
-            .and_then(|destination| destination.create_link(&attributes));
-        (id, created)
-    });
-    let folders = folders
+fn create_links(target: &Target, links: Vec<(String, FileAttributes)>) -> Failures {
+    links
+        .into_iter()
+        .filter_map(|(id, attributes)| {
+            let created = target
+                .of(&id, true)
+                .and_then(|destination| destination.create_link(&attributes));
+            Some((id, created.err()?))
+        })
+        .collect()
+}
+
+fn finish_folders(folders: Vec<(String, Destination, FileAttributes)>) -> Failures {
+    folders
         .into_iter()
         .rev()
-        .map(|(id, destination, attributes)| (id, destination.finish_folder(&attributes)));
-    links
-        .chain(folders)
-        .filter_map(|(id, result)| Some((id, result.err()?)))
+        .filter_map(|(id, destination, attributes)| Some((id, destination.finish_folder(&attributes).err()?)))
         .collect()
 }
