@@ -270,12 +270,7 @@ fn with_length(body: Body, length: u64) -> Response {
 
 #[cfg(test)]
 mod tests {
-    use std::io;
-
-    use axum::body::Body;
-    use futures::{StreamExt as _, stream};
-
-    use super::{MAX_SILENCE, Requested, requested_range, until_silent};
+    use super::{Requested, requested_range};
 
     #[test]
     fn ranges_follow_the_standard() {
@@ -297,18 +292,5 @@ mod tests {
         }
         assert_eq!(requested_range("bytes=0-", 0), Requested::Nothing);
         assert_eq!(requested_range("bytes=-1", 0), Requested::Whole);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn slow_upload_continues_until_it_is_silent() {
-        let slow = stream::iter([1, 1, 1, 3]).then(|halves| async move {
-            tokio::time::sleep(MAX_SILENCE / 2 * halves).await;
-            io::Result::Ok("x")
-        });
-        let parts = until_silent(Body::from_stream(slow)).map(|part| part.err().map(|error| error.kind()));
-        assert_eq!(
-            parts.collect::<Vec<_>>().await,
-            [None, None, None, Some(io::ErrorKind::TimedOut)]
-        );
     }
 }

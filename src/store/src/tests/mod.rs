@@ -5,6 +5,7 @@ mod faults;
 mod files;
 mod mounts;
 mod sequences;
+mod uploads;
 
 use std::sync::Arc;
 

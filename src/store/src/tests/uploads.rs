@@ -1,0 +1,68 @@
+//! Uploads from slow clients.
+
+use std::collections::HashMap;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::{Request, Response, StatusCode, Uri};
+use futures::future::{self, BoxFuture};
+use futures::{StreamExt as _, stream};
+use tokio::time::{Instant, sleep, timeout};
+use tonic::body::Body as GrpcBody;
+use tonic::codegen::Service as _;
+use zephyrfs_client::{Transport, TransportError};
+use zephyrfs_runtime::Random;
+use zephyrfs_testkit::disks::Machine;
+
+use super::id_of;
+use crate::{Settings, embed};
+
+const MINUTE: Duration = Duration::from_secs(60);
+
+#[derive(Debug)]
+struct NoNetwork;
+
+impl Transport for NoNetwork {
+    fn send(&self, _: Request<GrpcBody>) -> BoxFuture<'static, Result<Response<GrpcBody>, TransportError>> {
+        Box::pin(future::pending())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_upload_continues_until_it_is_silent_for_two_minutes() {
+    let machine = Machine::new(1);
+    let settings = Settings {
+        id: None,
+        data: machine.roots(),
+        max_size: None,
+        address: "http://node".to_owned(),
+        capabilities: HashMap::new(),
+        heartbeat: None,
+        scrub: MINUTE,
+    };
+    let coordinators = [Uri::from_static("http://coordinator")];
+    let (mut api, _work) = embed(
+        settings,
+        &coordinators,
+        Arc::new(machine),
+        Arc::new(NoNetwork),
+        Random::default(),
+    )
+    .unwrap();
+    let parts = stream::iter(["a", "b", "c"]).then(|part| async move {
+        sleep(MINUTE).await;
+        io::Result::Ok(part)
+    });
+    let body = Body::from_stream(parts.chain(stream::pending()));
+    let request = Request::put(format!("/chunks/{}", id_of(b"abcd")))
+        .body(body)
+        .unwrap();
+    let began = Instant::now();
+    let response = timeout(MINUTE * 60, api.call(request)).await.unwrap().unwrap();
+    assert_eq!(
+        (response.status(), began.elapsed().as_secs()),
+        (StatusCode::BAD_REQUEST, 300)
+    );
+}
