@@ -27,6 +27,9 @@ const MAX_SCANNED: usize = 2_000_000;
 /// Chunks read per scan.
 const PAGE: usize = 1_000;
 
+/// Maximum number of pages that are read before a drain starts.
+const SAMPLED_PAGES: usize = 20;
+
 /// Maximum number of remaining chunks that a client can request.
 pub const MAX_NAMED_CHUNKS: u32 = 100;
 
@@ -200,25 +203,35 @@ impl Service {
         })
     }
 
-    /// Returns the highest desired number of copies in the first page of a node's chunks; `None` if no file needs them.
+    /// Returns the highest desired number of copies in a sample of a node's chunks; `None` if no file needs them.
     /// `drains_blocked` covers all chunks, once the leader has read them.
     pub(crate) async fn copies_to_drain(
         &self,
         node: &NodeId,
         deadline: Option<Instant>,
     ) -> Result<Option<usize>, ServiceError> {
-        let scan = self
-            .read(
-                "the node's chunks",
-                deadline,
-                self.engine.chunks_on(node, None, PAGE),
-            )
-            .await?;
-        let factor = self.policy().replication_factor as usize;
-        let rows = scan.items.iter().map(|(_, row)| row);
-        let held =
-            rows.filter(|row| row.is_referenced() && row.state_on(node).is_some_and(ReplicaState::counts));
-        Ok(held.map(|row| row.wanted(factor)).max())
+        let factor = self.policy().replication_factor;
+        let policies = self.policies(Freshness::default(), deadline).await?.value;
+        let highest = policies
+            .0
+            .values()
+            .filter_map(|row| row.settings.copies)
+            .fold(factor, u32::max);
+        let (mut wanted, mut cursor) = (None, None);
+        for _ in 0..SAMPLED_PAGES {
+            let scan = self.engine.chunks_on(node, cursor, PAGE);
+            let ChunkScan { items, next } = self.read("the node's chunks", deadline, scan).await?;
+            let held = items.iter().filter(|(_, row)| {
+                row.is_referenced() && row.state_on(node).is_some_and(ReplicaState::counts)
+            });
+            wanted = wanted.max(held.map(|(_, row)| row.wanted(factor as usize)).max());
+            if next.is_none() || wanted >= Some(highest as usize) {
+                break;
+            }
+            cursor = next;
+            tokio::task::yield_now().await;
+        }
+        Ok(wanted)
     }
 
     /// Returns remaining chunks of a node, as far as they are found shortly before the deadline.
@@ -349,7 +362,8 @@ pub(crate) fn protocol_warning(node: &NodeId, wanted: usize, node_map: &NodeMap)
         .iter()
         .filter(|other| other.id != *node && other.unfit.is_none() && other.exchanges_over_http)
         .count();
-    (node_map.node(node)?.exchanges_over_http() && others < wanted).then(|| {
+    let row = node_map.node(node)?;
+    (row.exchanges_over_http() && !row.is_drained() && others < wanted).then(|| {
         format!(
             "only {others} other nodes in service have the capability {CHUNKS_HTTP}, which they need to \
              take over its chunks; the drain may not finish until you add such nodes"

@@ -254,12 +254,18 @@ impl Service {
         }
         .finish();
         let idempotency = self.idempotency(&context, || fingerprint)?;
+        let factor = self.policy().replication_factor as usize;
+        let wanted = match change {
+            NodeStateChange::Drain { .. } => self.copies_to_drain(&node, context.deadline).await?,
+            _ => None,
+        };
         // A drain can be cancelled, and existing scripts drain nodes of small networks, so one other node is enough. A
-        // decommission removes the node, so the others must be able to hold all desired copies.
+        // decommission removes the node, so the others must be able to hold the desired copies. A policy that asks for more
+        // than the replication factor only causes a warning.
         let others_needed = match request {
             NodeStateRequest::Drain { force: false } => Some((AfterDrain::Stay, 1)),
             NodeStateRequest::Decommission { force: false } => {
-                Some((AfterDrain::Remove, self.policy().replication_factor as usize))
+                Some((AfterDrain::Remove, wanted.unwrap_or(factor).min(factor)))
             }
             _ => None,
         };
@@ -272,11 +278,9 @@ impl Service {
             let node_map = self
                 .fresh_node_map(Freshness::default(), context.deadline)
                 .await?;
-            let wanted = self.copies_to_drain(&node, context.deadline).await?;
             blocker = wanted.and_then(|wanted| drain_blocker(&node, wanted, &node_map));
             if blocker.is_none() {
-                let wanted = wanted.unwrap_or(self.policy().replication_factor as usize);
-                warnings.extend(protocol_warning(&node, wanted, &node_map));
+                warnings.extend(protocol_warning(&node, wanted.unwrap_or(factor), &node_map));
             }
         }
         let is_maintenance = matches!(change, NodeStateChange::Maintain { .. });

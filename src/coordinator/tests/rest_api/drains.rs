@@ -341,3 +341,34 @@ async fn commit_does_not_rely_on_a_draining_node_before_the_data_version_rises()
     assert_eq!(commit(1).await["outcome"], "new");
     server.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn decommission_needs_only_as_many_nodes_as_the_chunks() {
+    let server = Server::start().await;
+    for node in ["n1", "n2"] {
+        server.register_node(node).await;
+    }
+    server
+        .post("/api/v1/policies", json!({"prefix": "few", "copies": 2}))
+        .await;
+    let chunks: Vec<String> = (0..2_500).map(|number| format!("c{number}")).collect();
+    let chunks: Vec<&str> = chunks.iter().map(String::as_str).collect();
+    assert_eq!(server.register_file("few", &chunks).await.status, 201);
+    server.register_node("n3").await;
+    let started = server.post_nothing("/api/v1/nodes/n1/decommission").await;
+    assert_eq!(started.status, 200, "{started:?}");
+    server.post_nothing("/api/v1/nodes/n1/cancel-drain").await;
+
+    // This chunk is not on the first page.
+    assert_eq!(server.register_file("other", &["z"]).await.status, 201);
+    assert_eq!(
+        server.post_nothing("/api/v1/nodes/n1/decommission").await.status,
+        409
+    );
+    let started = server.post_nothing("/api/v1/nodes/n1/drain").await;
+    assert!(
+        text(&started.body["message"]).contains("needs 3 copies"),
+        "{started:?}"
+    );
+    server.end().await;
+}

@@ -560,6 +560,8 @@ fn warnings_about_a_drain_follow_policies() {
             }
             assert_eq!(was_reported, is_blocked);
             assert_eq!(scene.get(&path).await["drained"], !is_blocked);
+            let repeated = scene.post(&path, json!({})).await.to_string();
+            assert_eq!(repeated.contains("finish until"), is_blocked, "{repeated}");
         });
     }
 }
