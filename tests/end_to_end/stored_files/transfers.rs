@@ -224,7 +224,7 @@ async fn copies_on_draining_nodes_do_not_count_for_a_commit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn failed_folder_is_added_to_the_total_of_a_download() {
+async fn failed_download_reports_its_total_and_the_worst_failure() {
     let network = StorageNetwork::start(2).await;
     let (from, to) = (network.path("d"), network.path("copy"));
     std::fs::create_dir_all(from.join("empty")).unwrap();
@@ -239,5 +239,22 @@ async fn failed_folder_is_added_to_the_total_of_a_download() {
         .await;
     assert!(got.stderr.contains("1 of 3 files were not written"), "{got:?}");
     assert!(to.join("a").exists() && to.join("b").exists());
+    assert_eq!(got.code, Some(1));
+
+    network.create("unsent", 10);
+    network
+        .run(&[
+            "file",
+            "add",
+            network.path("unsent").to_str().unwrap(),
+            "--id",
+            "d/unsent",
+        ])
+        .await;
+    let got = network
+        .run(&["file", "get", "d", "--to", to.to_str().unwrap()])
+        .await;
+    assert!(got.stderr.contains("2 of 4 files were not written"), "{got:?}");
+    assert_eq!(got.code, Some(2));
     network.end().await;
 }

@@ -117,6 +117,8 @@ impl Downloads {
         failed_folders += unfinished.len();
         failures.extend(unfinished);
         if !failures.is_empty() {
+            // Callers report the first ones, and a local conflict must not hide unreadable data.
+            failures.sort_by_key(|(_, error)| !matches!(error, TransferError::ChunkUnavailable { .. }));
             return Err(TransferError::Incomplete {
                 // As in `put`, a folder counts only if it failed.
                 total: total + failed_folders,
