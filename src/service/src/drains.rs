@@ -203,7 +203,7 @@ impl Service {
         })
     }
 
-    /// Returns the highest desired number of copies in a sample of a node's chunks; `None` if no file needs them.
+    /// Returns the highest desired number of copies in a sample of a node's stored chunks; `None` if no file needs them.
     /// `drains_blocked` covers all chunks, once the leader has read them.
     pub(crate) async fn copies_to_drain(
         &self,
@@ -221,9 +221,9 @@ impl Service {
         for _ in 0..SAMPLED_PAGES {
             let scan = self.engine.chunks_on(node, cursor, PAGE);
             let ChunkScan { items, next } = self.read("the node's chunks", deadline, scan).await?;
-            let held = items.iter().filter(|(_, row)| {
-                row.is_referenced() && row.state_on(node).is_some_and(ReplicaState::counts)
-            });
+            let held = items
+                .iter()
+                .filter(|(_, row)| row.is_referenced() && row.state_on(node) == Some(ReplicaState::Stored));
             wanted = wanted.max(held.map(|(_, row)| row.wanted(factor as usize)).max());
             if next.is_none() || wanted >= Some(highest as usize) {
                 break;

@@ -354,13 +354,15 @@ async fn decommission_needs_only_as_many_nodes_as_the_chunks() {
     let chunks: Vec<String> = (0..2_500).map(|number| format!("c{number}")).collect();
     let chunks: Vec<&str> = chunks.iter().map(String::as_str).collect();
     assert_eq!(server.register_file("few", &chunks).await.status, 201);
+    store(&server, "c0").await;
     server.register_node("n3").await;
+    // This chunk is not on the first page. It does not count until it is stored.
+    assert_eq!(server.register_file("other", &["z"]).await.status, 201);
     let started = server.post_nothing("/api/v1/nodes/n1/decommission").await;
     assert_eq!(started.status, 200, "{started:?}");
     server.post_nothing("/api/v1/nodes/n1/cancel-drain").await;
 
-    // This chunk is not on the first page.
-    assert_eq!(server.register_file("other", &["z"]).await.status, 201);
+    store(&server, "z").await;
     assert_eq!(
         server.post_nothing("/api/v1/nodes/n1/decommission").await.status,
         409
