@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use proptest::strategy::{Strategy as _, ValueTree as _};
 use proptest::test_runner::TestRunner;
 use zephyrfs_core::Command;
-use zephyrfs_core::command::DeleteFile;
+use zephyrfs_core::command::{ChangePolicy, DeleteFile};
 use zephyrfs_core::conformance::sequences;
 use zephyrfs_core::engine::{Engine as _, EngineError};
 use zephyrfs_core::id::FileId;
@@ -170,6 +170,17 @@ async fn statements_read_few_rows_of_large_tables() {
     let engine = start_with(options(&url, "one")).await;
     register_nodes(&engine).await;
     random_commands(&engine, &mut runner).await;
+    // The random commands may have left a quota for all files. The copies keep the policy from being empty.
+    let no_quota = ChangePolicy {
+        prefix: String::new(),
+        copies: Some(Some(3)),
+        keep_deleted: None,
+        quota: Some(None),
+    };
+    engine
+        .execute(proposal(Command::ChangePolicy(no_quota)), MAX_WAIT)
+        .await
+        .unwrap();
     // More chunks than one release step processes.
     engine.execute(file("large", 2_000), MAX_WAIT).await.unwrap();
     let large = FileId::from("large");
