@@ -5,6 +5,7 @@ use std::time::Instant;
 
 use zephyrfs_core::engine::{At, ChunkScan, Freshness};
 use zephyrfs_core::id::{ChunkId, NodeId};
+use zephyrfs_core::placement::Candidate;
 use zephyrfs_core::repair::{DrainProgress, NodeLookup as _, check_room, judge, progress};
 use zephyrfs_core::row::{
     AfterDrain, CHUNKS_HTTP, ChunkRow, DesiredState, Drain, NodeRow, NodeStatus, ReplicaState,
@@ -345,23 +346,25 @@ fn draining<'v>(view: &'v View, node: &NodeId) -> Result<(&'v NodeRow, Drain), R
     }
 }
 
-/// Returns the reason if the other nodes are too few for `wanted` copies.
-pub(crate) fn drain_blocker(node: &NodeId, wanted: usize, node_map: &NodeMap) -> Option<TooFewNodes> {
-    let others = node_map
+fn others_in_service<'m>(node: &'m NodeId, node_map: &'m NodeMap) -> impl Iterator<Item = &'m Candidate> {
+    node_map
         .candidates
         .iter()
-        .filter(|other| other.id != *node && other.unfit.is_none())
-        .count();
+        .filter(move |other| other.id != *node && other.unfit.is_none())
+}
+
+/// Returns the reason if the other nodes are too few for `wanted` copies.
+pub(crate) fn drain_blocker(node: &NodeId, wanted: usize, node_map: &NodeMap) -> Option<TooFewNodes> {
+    let others = others_in_service(node, node_map).count();
     (others < wanted).then_some(TooFewNodes { others, wanted })
 }
 
-/// Returns a warning if fewer than `wanted` other nodes can fetch chunks from this one.
+/// Returns a warning if some other nodes cannot fetch chunks from this one, and fewer than `wanted` can.
 pub(crate) fn protocol_warning(node: &NodeId, wanted: usize, node_map: &NodeMap) -> Option<String> {
-    let others = node_map
-        .candidates
-        .iter()
-        .filter(|other| other.id != *node && other.unfit.is_none() && other.exchanges_over_http)
+    let others = others_in_service(node, node_map)
+        .filter(|other| other.exchanges_over_http)
         .count();
+    let wanted = wanted.min(others_in_service(node, node_map).count());
     let row = node_map.node(node)?;
     (row.exchanges_over_http() && !row.is_drained() && others < wanted).then(|| {
         format!(

@@ -259,3 +259,24 @@ async fn decision_about_unknown_chunks_ends_the_warning() {
         server.end().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn drain_of_an_empty_node_is_blocked_once_a_chunk_arrives() {
+    let server = Server::start().await;
+    let nodes = ["n1", "n2", "n3"].map(str::to_owned);
+    for node in &nodes {
+        register(&server, node, &format!("{node}:1"), json!({"chunks-http": "1"})).await;
+    }
+    server.register_file("f", &["c"]).await;
+    let started = server.post_nothing("/api/v1/nodes/n1/drain").await;
+    assert_eq!(
+        started.body["message"],
+        "Drain started; the node's status is draining"
+    );
+    add(&server, "c", &nodes).await;
+    repair_until(&server, &mut Repair::default(), "/api/v1/repair", |_, body| {
+        body["problems"].to_string().contains("drains_blocked")
+    })
+    .await;
+    server.end().await;
+}

@@ -367,15 +367,10 @@ impl<N: NodeLookup> Planner<'_, N> {
         };
         *summary = ChunkSummary::new(health.sure.len(), condition);
         let wanted = row.wanted(self.round.policy.wanted);
-        let is_draining = |replica: &Replica| {
-            replica.state.counts()
-                && self
-                    .round
-                    .nodes
-                    .node(&replica.node)
-                    .is_some_and(|node| node.drain().is_some())
-        };
-        if health.sure.len() < wanted && row.replicas.iter().any(is_draining) {
+        let mut holders = row
+            .nodes_in(ReplicaState::Stored)
+            .filter_map(|id| self.round.nodes.node(id));
+        if health.sure.len() < wanted && holders.any(|node| node.drain().is_some()) {
             summary.drain_needs = Some(u8::try_from(wanted).unwrap_or(u8::MAX));
         }
         if !row.was_stored() {

@@ -201,11 +201,9 @@ impl Service {
         }
         let wanted = pass.and_then(|pass| pass.tally.draining_by_wanted.keys().next_back());
         if wanted.is_some_and(|&wanted| with_space(Purpose::Repair) < wanted.into()) {
-            let draining = node_map.nodes().filter(|node| {
-                node.row
-                    .drain()
-                    .is_some_and(|drain| drain.done_at.is_none() && drain.copies > 0)
-            });
+            let draining = node_map
+                .nodes()
+                .filter(|node| node.row.drain().is_some_and(|drain| drain.done_at.is_none()));
             nodes.insert(ProblemKind::DrainsBlocked, draining.map(|node| node.id).collect());
         }
         if let Some(brake) = &node_map.brake {
