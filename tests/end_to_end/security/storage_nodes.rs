@@ -54,12 +54,7 @@ async fn ticket_is_for_one_operation_on_one_chunk_at_one_node() {
             );
         }
     }
-    for (user, operation) in [
-        ("viewer", "write"),
-        ("client", "delete"),
-        ("s1", "read"),
-        ("s1", "write"),
-    ] {
+    for (user, operation) in [("viewer", "write"), ("client", "delete"), ("s1", "write")] {
         assert_eq!(
             network.ticket(user, operation, "a", (&one, "s0")).await,
             Err(403),
@@ -70,6 +65,11 @@ async fn ticket_is_for_one_operation_on_one_chunk_at_one_node() {
         network.get("operator", "/cluster").await.1["legacy_node_access"],
         false
     );
+
+    until("s1 may not read the chunk between two audits", async || {
+        (network.ticket("s1", "read", "a", (&one, "s0")).await == Err(403)).then_some(())
+    })
+    .await;
 
     // A node reads the chunks of its tasks.
     network.add_store().await;
@@ -229,4 +229,26 @@ async fn released_client_works_until_legacy_access_is_turned_off() {
         }
         network.end().await;
     }
+}
+
+/// With a second node, an audit could give it a task at any time.
+#[tokio::test(flavor = "multi_thread")]
+async fn node_without_a_task_gets_no_ticket_for_a_chunk_that_it_holds() {
+    let network = Network::start(1, &["auth.legacy_node_access=false"]).await;
+    let source = network.local("source");
+    fs::write(&source, "one").unwrap();
+    let stored = network
+        .run(
+            "client",
+            &["file", "put", &source, "--id", "a", "--durability", "1"],
+        )
+        .await;
+    assert_eq!(stored.code, Some(0), "{stored:?}");
+    for node in ["s0", "s1"] {
+        assert_eq!(
+            network.ticket("s0", "read", "a", (&hash("one"), node)).await,
+            Err(403)
+        );
+    }
+    network.end().await;
 }
