@@ -100,7 +100,7 @@ async fn backup_on_s3_is_restored_after_a_dry_run() {
     assert_eq!(node.stop().await, Some(0));
     let data = node.data().display().to_string();
     variables.push(("DATA_PATH", &data));
-    let dry_run = backup(&["restore", name, "--dry-run"], &variables).await;
+    let dry_run = backup(&["restore", &format!("{name}.dump"), "--dry-run"], &variables).await;
     for output in [running, succeeded(&dry_run)] {
         assert_eq!(field(output, "Files lost"), "1: new");
         assert_eq!(field(output, "Files with previous content"), "1: replaced");

@@ -125,7 +125,8 @@ impl RestoreCommand {
 fn find<'b>(backups: &'b [StoredBackup], name: &str) -> Result<&'b StoredBackup, CliError> {
     let is_meant = |backup: &&StoredBackup| match name {
         LATEST => backup.description.is_some(),
-        name => backup.name == name,
+        // `backup create` prints the name of the file.
+        name => backup.name == name || name.strip_suffix(".dump") == Some(&backup.name),
     };
     let backup = backups.iter().find(is_meant).ok_or_else(|| {
         let problem = if name == LATEST && !backups.is_empty() {
