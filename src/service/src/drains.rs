@@ -16,6 +16,7 @@ use zephyrfs_core::{ReadSet, Rejection, View};
 use crate::deadline::{wait_until, with_margin};
 use crate::engine::{local, local_at};
 use crate::error::{InvalidField, ServiceError};
+use crate::health::first_names;
 use crate::missing_copies::NO_TARGET;
 use crate::node_map::NodeMap;
 use crate::request::RequestContext;
@@ -81,7 +82,7 @@ impl fmt::Display for NodeStateSet {
             None => Ok(()),
             Some(TooFewNodes { others, wanted }) => write!(
                 f,
-                "; the drain cannot finish until nodes are added: each chunk needs {wanted} copies on different nodes, \
+                "; the drain cannot finish until nodes are added: it has chunks that need {wanted} copies on different nodes, \
                  and only {others} other nodes are in service"
             ),
         }
@@ -301,22 +302,33 @@ impl Service {
         deadline: Option<Instant>,
     ) -> Result<String, ServiceError> {
         let health = judge(row, node_map, self.engine.now(), &self.policy().repair());
-        let is_enough =
-            health.missing == 0 && health.sure.len() >= row.wanted(self.policy().replication_factor as usize);
+        let wanted = row.wanted(self.policy().replication_factor as usize);
+        let is_enough = health.missing == 0 && health.sure.len() >= wanted;
         if is_enough && health.has_source && node_map.brake.is_none() {
-            // A silent node cannot be given a task.
             let is_foreign = |id| {
                 node_map
                     .node(id)
                     .is_some_and(|node| node.disk.may_be_foreign(row.created_at))
             };
+            let is_in_maintenance = |id: &&NodeId| {
+                node_map
+                    .node(id)
+                    .is_some_and(|node| matches!(node.desired, DesiredState::Maintenance { .. }))
+            };
+            let awaited: Vec<_> = health.sure.iter().filter(is_in_maintenance).collect();
             let next = if is_foreign(node) {
                 "another cluster may need this one, see `coordinator deletions status`"
             } else if health.sure.iter().any(is_foreign) {
                 "some are on nodes from another cluster, see `coordinator deletions status`"
+            } else if health.proven.len() < wanted && !awaited.is_empty() {
+                &format!(
+                    "this one stays until the maintenance of {} ends, see `coordinator node activate`",
+                    first_names(&awaited)
+                )
             } else if !node_map.verifiers().is_empty() {
                 "they have to be read at their addresses before this one is given up"
             } else if health.forgettable.contains(node) {
+                // A silent node cannot be given a task.
                 "the node is inactive, so its copy will be forgotten"
             } else {
                 "the node will be told to delete its copy"

@@ -15,7 +15,9 @@ use zephyrfs_core::{Command, ReadSet, Rejection, Response, View};
 use zephyrfs_runtime::clock;
 use zephyrfs_runtime::json_field::json;
 
+use crate::deadline::with_margin;
 use crate::drains::{NodeStateSet, drain_blocker, protocol_warning};
+use crate::engine::local_at;
 use crate::engine_error::unexpected_response;
 use crate::error::ServiceError;
 use crate::fingerprint::Fingerprinter;
@@ -273,15 +275,12 @@ impl Service {
             self.check_drain(&node, then, others_needed, context.deadline)
                 .await?;
         }
-        let (mut blocker, mut warnings) = (None, Vec::new());
+        let mut warnings = Vec::new();
         if matches!(change, NodeStateChange::Drain { .. }) {
             let node_map = self
                 .fresh_node_map(Freshness::default(), context.deadline)
                 .await?;
-            blocker = wanted.and_then(|wanted| drain_blocker(&node, wanted, &node_map));
-            if blocker.is_none() {
-                warnings.extend(protocol_warning(&node, wanted.unwrap_or(factor), &node_map));
-            }
+            warnings.extend(protocol_warning(&node, wanted.unwrap_or(factor), &node_map));
         }
         let is_maintenance = matches!(change, NodeStateChange::Maintain { .. });
         let ends_drain = is_maintenance && {
@@ -305,7 +304,19 @@ impl Service {
                     .to_owned(),
             );
         }
-        // After the write, so that the later of two concurrent announcements sees the other.
+        // After the write, so that the later of two concurrent requests sees the other.
+        let mut blocker = None;
+        if let Some(wanted) = wanted {
+            match self
+                .fresh_node_map(local_at(index), with_margin(context.deadline))
+                .await
+            {
+                Ok(node_map) => blocker = drain_blocker(&node, wanted, &node_map),
+                Err(error) => warnings.push(format!(
+                    "cannot check if enough nodes remain ({error}); see `coordinator status`"
+                )),
+            }
+        }
         if is_maintenance {
             warnings.extend(self.stop_warning(&node, context.deadline).await);
         }

@@ -21,7 +21,7 @@ async fn impossible_drain_is_rejected_unless_forced() {
         );
         let message = text(&refused.body["message"]);
         assert!(
-            message.contains("each chunk needs 3 copies on different nodes")
+            message.contains("it has chunks that need 3 copies on different nodes")
                 && message.contains("only 2 nodes would be left"),
             "{message}"
         );
@@ -222,7 +222,7 @@ async fn drain_without_enough_nodes_starts_and_reports_the_shortage() {
     let started = server.post_nothing("/api/v1/nodes/n1/drain").await;
     let shortage = |others| {
         format!(
-            "; the drain cannot finish until nodes are added: each chunk needs 3 copies on different nodes, \
+            "; the drain cannot finish until nodes are added: it has chunks that need 3 copies on different nodes, \
              and only {others} other nodes are in service"
         )
     };
@@ -372,5 +372,39 @@ async fn decommission_needs_only_as_many_nodes_as_the_chunks() {
         text(&started.body["message"]).contains("needs 3 copies"),
         "{started:?}"
     );
+    server.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn drain_names_the_node_whose_maintenance_it_waits_for() {
+    let (server, nodes) = with_nodes(4).await;
+    add(&server, "c", &["n1", "n2", "n3", "n4"].map(str::to_owned)).await;
+    let drain = format!("/api/v1/nodes/{}/drain", nodes[0]);
+    assert_eq!(server.post_nothing(&drain).await.status, 200);
+    let maintenance = format!("/api/v1/nodes/{}/maintenance", nodes[1]);
+    assert_eq!(server.post(&maintenance, json!({"for": "1h"})).await.status, 200);
+    let status = server.get(&format!("{drain}?chunks=1")).await.body;
+    let expected = format!("until the maintenance of {} ends", nodes[1]);
+    assert!(
+        text(&status["chunks"][0]["reason"]).contains(&expected),
+        "{status}"
+    );
+    server.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_of_two_simultaneous_drains_reports_the_shortage() {
+    let (server, nodes) = with_nodes(4).await;
+    let both = async |verb: &str| {
+        let [one, other] = [0, 1].map(|at| format!("/api/v1/nodes/{}/{verb}", nodes[at]));
+        let (one, other) = tokio::join!(server.post_nothing(&one), server.post_nothing(&other));
+        assert!(one.status == 200 && other.status == 200, "{one:?} {other:?}");
+        format!("{} {}", one.body, other.body)
+    };
+    for _ in 0..10 {
+        let answers = both("drain").await;
+        assert!(answers.contains("cannot finish"), "{answers}");
+        both("cancel-drain").await;
+    }
     server.end().await;
 }

@@ -59,12 +59,12 @@ pub enum Shortfall {
     NoOtherNode,
     /// Each copy of a chunk needs its own node, and too few nodes would be left.
     #[error(
-        "each chunk needs {needed} copies on different nodes, but only {left} nodes would be left in service"
+        "it has chunks that need {needed} copies on different nodes, but only {left} nodes would be left in service"
     )]
     TooFewNodes {
         /// Nodes that would be left in service.
         left: usize,
-        /// Replication factor.
+        /// Copies that the other nodes must be able to hold.
         needed: usize,
     },
     /// The other nodes have too little space.
@@ -293,7 +293,7 @@ mod tests {
         let nodes = Shortfall::TooFewNodes { left: 3, needed: 4 };
         assert_eq!(check_room(usage(1), &others, ByteSize::ZERO, 4), Err(nodes));
         let message =
-            "each chunk needs 4 copies on different nodes, but only 3 nodes would be left in service";
+            "it has chunks that need 4 copies on different nodes, but only 3 nodes would be left in service";
         assert_eq!(nodes.to_string(), message);
         assert_eq!(
             check_room(usage(0), &others, also_draining, 4),
