@@ -277,20 +277,28 @@ const TABLES: [&str; 9] = [
     "tasks",
 ];
 
-/// Size and row counts. The counts are estimates of the database, because counting takes long.
+/// Size in bytes up to which a table is counted.
+const MAX_COUNTED_SIZE: i64 = 256 << 10;
+
+/// Size and row counts. Those of larger tables are estimates of the database, because counting takes long.
 pub(super) async fn storage(connection: &mut Session) -> Result<StorageReport, StoreError> {
     let size: i64 = query_scalar("SELECT pg_database_size(current_database())")
         .fetch_one(&mut *connection)
         .await?;
     let mut rows = Vec::with_capacity(TABLES.len());
     for table in TABLES {
-        let estimate: f64 = query_scalar(
-            "SELECT greatest(reltuples, 0)::double precision FROM pg_class WHERE oid = to_regclass($1)",
-        )
-        .bind(table)
-        .fetch_one(&mut *connection)
-        .await?;
-        rows.push((table, estimate as u64));
+        // `reltuples` is unknown until the first ANALYZE, and a crash resets the number of live tuples.
+        let statement = format!(
+            "SELECT CASE WHEN pg_relation_size(oid) <= $2 THEN (SELECT count(*) FROM {table}) \
+             ELSE greatest(reltuples::bigint, pg_stat_get_live_tuples(oid)) END \
+             FROM pg_class WHERE oid = to_regclass($1)"
+        );
+        let count: i64 = query_scalar(AssertSqlSafe(statement))
+            .bind(table)
+            .bind(MAX_COUNTED_SIZE)
+            .fetch_one(&mut *connection)
+            .await?;
+        rows.push((table, from_bigint(count)?));
     }
     Ok(StorageReport {
         bytes_on_disk: vec![("database", from_bigint(size)?)],

@@ -336,3 +336,14 @@ async fn import_without_its_lock_fails() {
     assert_eq!(sql("import_unlocked", "SELECT count(*) FROM imports"), "1");
     import(&url, &rows, 1).await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
+async fn new_database_reports_its_rows() {
+    let engine = start(&database("new_rows"), "a").await;
+    register_nodes(&engine).await;
+    engine.execute(file("f", 2), MAX_WAIT).await.unwrap();
+    let rows: BTreeMap<_, _> = engine.storage().await.unwrap().rows.into_iter().collect();
+    assert_eq!((rows["files"], rows["chunks"]), (1, 2));
+    engine.stop().await;
+}
