@@ -138,3 +138,26 @@ async fn node_follows_the_heartbeat_interval_of_the_coordinator() {
     .await;
     network.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reports_and_inventories_fit_a_low_message_limit() {
+    let mut network = StorageNetwork::start_with(1, &["--set", "grpc.max_message_size=2048"]).await;
+    fs::create_dir(network.path("many")).unwrap();
+    for size in 100..200 {
+        network.create(&format!("many/{size}"), size);
+    }
+    network.put("many", &["--durability", "1"]).await;
+    network.stores[0].kill().await;
+    let (_, lost) = network.stores[0].chunks().pop_first().unwrap();
+    fs::remove_file(lost).unwrap();
+    network.stores[0].start_again().await;
+    until_ok("fsck reports the loss", async || {
+        let checked = network.run(&["fsck", "-o", "table"]).await;
+        checked
+            .stdout
+            .contains(" 1 lost")
+            .then_some(())
+            .ok_or(checked.stdout)
+    })
+    .await;
+}

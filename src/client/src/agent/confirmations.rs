@@ -10,6 +10,7 @@ use tonic::Status;
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::panics;
 
+use super::coordinators::is_too_large;
 use super::{Links, Process, SharedLinks};
 
 /// Maximum number of changes in one request, set by the API.
@@ -51,15 +52,16 @@ impl Confirmations {
     ) -> (Self, impl Future<Output = ()>) {
         let (sender, mut receiver) = mpsc::channel(MAX_CHANGES);
         let job = async move {
-            let mut batch = Vec::new();
-            while receiver.recv_many(&mut batch, MAX_CHANGES).await > 0 {
-                let _logged = panics::isolate(answer(
-                    node_id(),
-                    &links.get(),
-                    process.as_deref(),
-                    std::mem::take(&mut batch),
-                ))
-                .await;
+            let (mut waiting, mut limit) = (Vec::new(), MAX_CHANGES);
+            while !waiting.is_empty() || receiver.recv_many(&mut waiting, limit).await > 0 {
+                let batch = waiting.drain(..limit.min(waiting.len())).collect();
+                let answered =
+                    panics::isolate(answer(node_id(), &links.get(), process.as_deref(), batch)).await;
+                // A panic has been logged.
+                if let Some(too_large) = answered.unwrap_or_default() {
+                    limit = too_large.len() / 2;
+                    waiting.splice(..0, too_large);
+                }
                 if let Some(process) = &process {
                     process.end_report();
                 }
@@ -100,7 +102,13 @@ impl Confirmations {
     }
 }
 
-async fn answer(node_id: String, links: &Links, process: Option<&Process>, batch: Vec<Waiting>) {
+/// Reports a batch, or returns it if it has to be split.
+async fn answer(
+    node_id: String,
+    links: &Links,
+    process: Option<&Process>,
+    batch: Vec<Waiting>,
+) -> Option<Vec<Waiting>> {
     let mut report = wire::ReportChunksRequest {
         node_id,
         ..Default::default()
@@ -124,6 +132,9 @@ async fn answer(node_id: String, links: &Links, process: Option<&Process>, batch
         }
     }
     let rejected = send(report, links, process).await;
+    if batch.len() > 1 && rejected.as_ref().is_err_and(is_too_large) {
+        return Some(batch);
+    }
     for (change, result) in batch {
         // The client may be gone.
         let _received = result.send(match (&rejected, change) {
@@ -134,6 +145,7 @@ async fn answer(node_id: String, links: &Links, process: Option<&Process>, batch
             (Err(error), _) => Err(Unconfirmed::Unavailable(error.message().to_owned())),
         });
     }
+    None
 }
 
 /// Returns the chunks that do not count.

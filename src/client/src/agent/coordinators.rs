@@ -111,7 +111,7 @@ impl Coordinators {
                 Ok(response) => return Ok(response.into_inner()),
                 Err(error) => error,
             };
-            if !is_temporary(&error) || Instant::now() + RETRY_DELAY >= deadline {
+            if !is_temporary(&error) || is_too_large(&error) || Instant::now() + RETRY_DELAY >= deadline {
                 return Err(error);
             }
             self.avoid(position);
@@ -164,6 +164,11 @@ pub async fn until_accepted<T, F: Future<Output = Result<T, Status>>>(attempt: i
         }
         sleep(REGISTRATION_DELAY).await;
     }
+}
+
+/// Returns true if a request exceeded `grpc.max_message_size`. Only the text tells this from other limits.
+pub(super) fn is_too_large(error: &Status) -> bool {
+    error.code() == Code::ResourceExhausted && error.message().contains("message length too large")
 }
 
 /// Returns true if another attempt may succeed.

@@ -14,8 +14,9 @@ use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::Random;
 
 use super::Links;
+use super::coordinators::is_too_large;
 
-/// Chunks on one page.
+/// Maximum number of chunks on one page.
 const PAGE: usize = 1_000;
 
 /// Maximum delay before another attempt.
@@ -49,9 +50,10 @@ pub trait Storage: Send + Sync + 'static {
 /// Sends an inventory now, then on demand and at an interval, until the future is dropped.
 pub async fn send_inventories(node: &Arc<impl Storage>, demand: &Notify, random: &Random) {
     let (mut named, mut recheck) = (Vec::new(), RECHECK_DELAY);
+    let mut page_size = PAGE;
     loop {
         let began = Instant::now();
-        match send_inventory(node).await {
+        match send_inventory(node, page_size).await {
             Ok(response) => {
                 let wire::ReportInventoryResponse {
                     chunks,
@@ -79,6 +81,7 @@ pub async fn send_inventories(node: &Arc<impl Storage>, demand: &Notify, random:
                 let pause = if missing > 0 { recheck } else { INTERVAL };
                 let _is_needed = timeout(pause, demand.notified()).await;
             }
+            Err(error) if is_too_large(&error) && page_size > 1 => page_size /= 2,
             // Coordinators take few inventories at a time.
             Err(error) if error.code() == Code::Unavailable => {
                 tracing::debug!(error = error.message(), "Inventory postponed");
@@ -92,7 +95,10 @@ pub async fn send_inventories(node: &Arc<impl Storage>, demand: &Notify, random:
     }
 }
 
-async fn send_inventory(node: &Arc<impl Storage>) -> Result<wire::ReportInventoryResponse, Status> {
+async fn send_inventory(
+    node: &Arc<impl Storage>,
+    page_size: usize,
+) -> Result<wire::ReportInventoryResponse, Status> {
     let links = node.links();
     let (mut request, mut _no_deletions) = (links.coordinators.request(()), None);
     if let Some(process) = node.process() {
@@ -102,7 +108,9 @@ async fn send_inventory(node: &Arc<impl Storage>) -> Result<wire::ReportInventor
     let (pages, to_send) = mpsc::channel(2);
     // The first page comes before the scan: chunks that are stored from now on are not missing.
     let scanned = Arc::clone(node);
-    let scanning = AbortOnDropHandle::new(tokio::spawn(async move { scan(&scanned, &pages).await }));
+    let scanning = AbortOnDropHandle::new(tokio::spawn(
+        async move { scan(&scanned, page_size, &pages).await },
+    ));
     // The end of the stream says that all other chunks are missing, so only a complete scan may end it.
     let end = stream::unfold(scanning, |scanning| async {
         match scanning.await {
@@ -126,7 +134,7 @@ async fn send_inventory(node: &Arc<impl Storage>) -> Result<wire::ReportInventor
 }
 
 /// Lists all chunks. Ends early if nothing receives the pages.
-async fn scan(node: &Arc<impl Storage>, pages: &mpsc::Sender<wire::InventoryPage>) {
+async fn scan(node: &Arc<impl Storage>, page_size: usize, pages: &mpsc::Sender<wire::InventoryPage>) {
     let page = |chunks| wire::InventoryPage {
         node_id: node.id(),
         chunks,
@@ -146,8 +154,8 @@ async fn scan(node: &Arc<impl Storage>, pages: &mpsc::Sender<wire::InventoryPage
                 return;
             }
         }
-        while found.len() >= PAGE || (prefix == u8::MAX && !found.is_empty()) {
-            let rest = found.split_off(found.len().min(PAGE));
+        while found.len() >= page_size || (prefix == u8::MAX && !found.is_empty()) {
+            let rest = found.split_off(found.len().min(page_size));
             if pages.send(page(found)).await.is_err() {
                 return;
             }
