@@ -369,7 +369,7 @@ async fn decommission_needs_only_as_many_nodes_as_the_chunks() {
     );
     let started = server.post_nothing("/api/v1/nodes/n1/drain").await;
     assert!(
-        text(&started.body["message"]).contains("needs 3 copies"),
+        text(&started.body["message"]).contains("need 3 copies"),
         "{started:?}"
     );
     server.end().await;
