@@ -113,7 +113,13 @@ impl Service {
 fn awaited_copy(row: &ChunkRow, health: &ChunkHealth, now: Timestamp) -> String {
     if let Some(until) = health.waits_until {
         let left = until.since(now).get() / 1_000;
-        return format!("waiting {left} s more for an inactive node with a copy to return");
+        let away: Vec<_> = row
+            .nodes_in(ReplicaState::Stored)
+            .chain(row.nodes_in(ReplicaState::Missing))
+            .filter(|node| health.kept.contains(node) && !health.sure.contains(node))
+            .collect();
+        let away = first_names(&away);
+        return format!("waiting {left} s more for a node or disk with a copy to return: {away}");
     }
     let is_expected =
         |replica: &Replica| replica.state == ReplicaState::Assigned && health.kept.contains(&replica.node);

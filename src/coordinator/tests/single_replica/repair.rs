@@ -128,7 +128,7 @@ async fn chunk_waits_for_silent_node_until_maintenance_ends() {
     .await;
     replica.expire("n0").await;
     replica.advance_clock(Duration::from_secs(1_200));
-    let expected = "waiting 6000 s more for an inactive node with a copy to return";
+    let expected = "waiting 6000 s more for a node or disk with a copy to return: n0";
     assert_eq!(obstacles(&replica, "chunk", "x").await, [expected]);
 }
 
