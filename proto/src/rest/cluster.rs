@@ -105,7 +105,7 @@ pub struct DatabaseStatsResponse {
     pub size_bytes: u64,
     /// Size on disk in bytes, by purpose.
     pub bytes_on_disk: BTreeMap<String, u64>,
-    /// Number of rows by table.
+    /// Number of rows by table. On PostgreSQL, it is an estimate for large tables.
     pub rows: BTreeMap<String, u64>,
     /// Number of nodes by status.
     pub nodes: BTreeMap<String, u64>,
