@@ -82,7 +82,7 @@ impl fmt::Display for NodeStateSet {
             None => Ok(()),
             Some(TooFewNodes { others, wanted }) => write!(
                 f,
-                "; the drain cannot finish until nodes are added: it has chunks that need {wanted} copies on different nodes, \
+                "; the drain cannot finish until nodes are added or return to service: it has chunks that need {wanted} copies on different nodes, \
                  and only {others} other nodes are in service"
             ),
         }

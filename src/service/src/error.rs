@@ -157,7 +157,9 @@ pub enum ServiceError {
         reason: String,
     },
     /// The other nodes cannot take over the chunks of a node, so it was not drained.
-    #[error("node {node} is not drained: {shortfall}; add nodes, or use force to drain it anyway")]
+    #[error(
+        "node {node} is not drained: {shortfall}; add nodes or return some to service, or use force to drain it anyway"
+    )]
     DrainRefused {
         /// The node.
         node: NodeId,

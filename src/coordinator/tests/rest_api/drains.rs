@@ -222,7 +222,7 @@ async fn drain_without_enough_nodes_starts_and_reports_the_shortage() {
     let started = server.post_nothing("/api/v1/nodes/n1/drain").await;
     let shortage = |others| {
         format!(
-            "; the drain cannot finish until nodes are added: it has chunks that need 3 copies on different nodes, \
+            "; the drain cannot finish until nodes are added or return to service: it has chunks that need 3 copies on different nodes, \
              and only {others} other nodes are in service"
         )
     };
@@ -247,7 +247,7 @@ async fn drain_without_enough_nodes_starts_and_reports_the_shortage() {
     assert_eq!(refused.status, 409, "{refused:?}");
     assert_eq!(
         text(&refused.body["message"]),
-        "node n3 is not drained: no other node is in service; add nodes, or use force to drain it anyway"
+        "node n3 is not drained: no other node is in service; add nodes or return some to service, or use force to drain it anyway"
     );
 
     // With enough other nodes, the message reports no shortage.

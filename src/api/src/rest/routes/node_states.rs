@@ -32,7 +32,7 @@ pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
 ///
 /// Rejected if the node has chunks and no other node is in service, or the others have too little space. `force` starts
 /// the drain anyway. If fewer nodes than the replication factor would remain in service, the drain starts,
-/// and the message says that it cannot complete until nodes are added.
+/// and the message says that it cannot complete until nodes are added or return to service.
 #[utoipa::path(
     post, path = "/api/v1/nodes/{id}/drain", operation_id = "drain_node", tag = "nodes",
     params(("id" = Id, Path, description = "Id of the node"), IdempotencyParams),

@@ -103,7 +103,7 @@ async fn drain_is_rejected_forced_inspected_and_cancelled() {
     );
     assert!(!client.cancel_drain(cancel()).await.unwrap().into_inner().success);
     let started = client.drain_node(drain(false)).await.unwrap().into_inner();
-    let shortage = "node is draining; the drain cannot finish until nodes are added: it has chunks that need 3 copies on different \
+    let shortage = "node is draining; the drain cannot finish until nodes are added or return to service: it has chunks that need 3 copies on different \
                 nodes, and only 2 other nodes are in service";
     assert_eq!((started.success, started.message.as_str()), (true, shortage));
     let found = client.get_drain_status(status()).await.unwrap().into_inner();
