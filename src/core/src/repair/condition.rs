@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::NodeLookup;
-use crate::row::{ChunkRow, ObservedState, ReplicaState};
+use crate::row::{ChunkRow, ReplicaState};
 
 /// Condition of a chunk, from best to worst. A file has that of its worst chunk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -42,14 +42,7 @@ impl Condition {
                 continue;
             };
             let is_up = node.serves_reads() && !node.is_unreachable();
-            let is_expected = !node.is_removed()
-                && !matches!(
-                    node.observed,
-                    ObservedState::Inactive {
-                        written_off: true,
-                        ..
-                    }
-                );
+            let is_expected = !node.is_removed() && !node.is_written_off();
             match replica.state {
                 ReplicaState::Stored if is_up && node.disk.has_restored_copy(chunk.created_at) => {
                     is_restored = true;

@@ -105,7 +105,10 @@ pub fn judge(
         }
         if let Some(node) = node.filter(|_| replica.state == ReplicaState::Missing) {
             // The disk may only be mounted late.
-            let lost_since = node.disk.lost_since().filter(|_| node.keeps_replicas());
+            let lost_since = node
+                .disk
+                .lost_since()
+                .filter(|_| node.keeps_replicas() && !node.disk.written_off);
             lost.push(node.disk.since.max(node.disk.listed_at).max(chunk.created_at));
             if let Some(until) = lost_since
                 .map(|since| since.plus(delay.min(policy.delay_few)))
@@ -185,9 +188,12 @@ fn away_since(node: &NodeRow) -> Option<Timestamp> {
 fn waits_until(node: &NodeRow, delay: Millis) -> Option<Timestamp> {
     let since = away_since(node)?;
     match node.desired {
+        DesiredState::InService if node.is_written_off() => None,
         DesiredState::InService => Some(since.plus(delay)),
-        // After the end of its maintenance, the normal delay applies.
-        DesiredState::Maintenance { until } => Some(until.max(since.plus(delay))),
+        DesiredState::Maintenance { until } if node.is_written_off() => Some(until),
+        DesiredState::Maintenance { until } if node.is_unreachable() => Some(until.max(since.plus(delay))),
+        // `ExpireNodes` restarts the silence at the end of the maintenance.
+        DesiredState::Maintenance { until } => Some(until.max(since).plus(delay)),
         DesiredState::Draining(_) | DesiredState::Removed { .. } => None,
     }
 }

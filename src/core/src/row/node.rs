@@ -100,6 +100,17 @@ impl NodeRow {
         matches!(self.observed, ObservedState::Active) && !self.is_removed()
     }
 
+    /// Returns true if the node is inactive, and an operator does not expect it back.
+    pub const fn is_written_off(&self) -> bool {
+        matches!(
+            self.observed,
+            ObservedState::Inactive {
+                written_off: true,
+                ..
+            }
+        )
+    }
+
     /// Returns true if new replicas may be placed on the node.
     pub const fn accepts_replicas(&self) -> bool {
         matches!(self.status(), NodeStatus::Active)

@@ -218,14 +218,39 @@ fn waits_until_is_the_end_of_the_repair_delay() {
     let later = NOW.plus(Millis::new(5_000));
     assert_eq!(
         in_maintenance_until(later),
-        Some(later),
-        "until the end of maintenance"
+        Some(later.plus(POLICY.delay)),
+        "the delay begins at the end of maintenance"
     );
-    assert_eq!(
-        in_maintenance_until(NOW),
-        Some(until),
-        "then the normal delay applies"
-    );
+    assert_eq!(in_maintenance_until(NOW), Some(NOW.plus(POLICY.delay)));
+}
+
+#[test]
+fn repair_does_not_wait_for_a_node_or_disk_that_is_written_off() {
+    for written_off in [false, true] {
+        let silent = ObservedState::Inactive {
+            since: NOW,
+            written_off,
+        };
+        let node = health_of(&[
+            active(Stored),
+            active(Stored),
+            (Stored, DesiredState::InService, silent),
+        ]);
+        let disk = DiskState {
+            written_off,
+            ..DiskState::default().emptied(NOW)
+        };
+        let disk = health_on(
+            disk,
+            &[active(Stored), active(Stored), active(ReplicaState::Missing)],
+        );
+        for health in [node, disk] {
+            assert_eq!(
+                (health.missing, health.waits_until.is_none()),
+                (usize::from(written_off), written_off)
+            );
+        }
+    }
 }
 
 #[test]
