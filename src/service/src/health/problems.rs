@@ -114,6 +114,8 @@ problem_kinds! {
         "The files can be read. Repair may wait for `coordinator.repair_delay`; `coordinator repair status` shows the progress.";
     FilesUnconfirmed, "files_unconfirmed", Notice, "Chunks of files have no confirmed copy",
         "Uploads are incomplete, or the nodes do not confirm them.";
+    InventoryDue, "inventory_due", Notice, "Storage nodes have just stopped, or their inventory is due",
+        "Their copies still count, but may be unreadable. If this lasts, start the node or read its log.";
 }
 
 /// A condition that needs an operator.
@@ -139,6 +141,8 @@ impl Problem {
 fn node_problems(node: &NodeRow) -> impl Iterator<Item = ProblemKind> {
     let (disk, is_up) = (&node.disk, node.serves_reads());
     let is_needed = !node.is_removed() && !node.is_drained();
+    let owes_inventory =
+        disk.needs_inventory || node.exchanges_over_http() && disk.evidence == DiskEvidence::Missing;
     [
         (ProblemKind::NodesDead, node.status() == NodeStatus::Inactive),
         (
@@ -154,6 +158,7 @@ fn node_problems(node: &NodeRow) -> impl Iterator<Item = ProblemKind> {
             ProblemKind::StateRestored,
             disk.evidence == DiskEvidence::Restored,
         ),
+        (ProblemKind::InventoryDue, is_up && owes_inventory),
     ]
     .into_iter()
     .filter_map(move |(kind, applies)| (is_needed && applies).then_some(kind))
