@@ -8,7 +8,7 @@ use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::placement::Candidate;
 use zephyrfs_core::repair::{DrainProgress, NodeLookup as _, check_room, judge, progress};
 use zephyrfs_core::row::{
-    AfterDrain, CHUNKS_HTTP, ChunkRow, DesiredState, Drain, NodeRow, NodeStatus, ReplicaState,
+    AfterDrain, CHUNKS_HTTP, ChunkRow, DesiredState, Drain, NodeRow, NodeStatus, ReplicaState, Usage,
 };
 use zephyrfs_core::units::{AppliedIndex, ByteSize};
 use zephyrfs_core::{ReadSet, Rejection, View};
@@ -17,7 +17,7 @@ use crate::deadline::{wait_until, with_margin};
 use crate::engine::{local, local_at};
 use crate::error::{InvalidField, ServiceError};
 use crate::health::first_names;
-use crate::missing_copies::NO_TARGET;
+use crate::missing_copies::{AWAITED, NO_TARGET};
 use crate::node_map::NodeMap;
 use crate::request::RequestContext;
 use crate::state::Service;
@@ -29,8 +29,14 @@ const MAX_SCANNED: usize = 2_000_000;
 /// Chunks read per scan.
 const PAGE: usize = 1_000;
 
-/// Maximum number of pages that are read before a drain starts.
+/// Maximum number of pages that are read for a sample.
 const SAMPLED_PAGES: usize = 20;
+
+/// Minimum number of remaining chunks whose reasons decide whether the end of a drain can be estimated.
+const SAMPLED_CHUNKS: usize = 10;
+
+/// Part of the reason if the other copies justify no deletion yet.
+const IN_MAINTENANCE: &str = "this one stays until the maintenance of";
 
 /// Maximum number of remaining chunks that a client can request.
 pub const MAX_NAMED_CHUNKS: u32 = 100;
@@ -98,6 +104,15 @@ pub struct LeftChunk {
     pub reason: String,
 }
 
+impl LeftChunk {
+    /// Returns true if the speed of the drain says nothing about when this chunk leaves.
+    fn is_held_up(&self) -> bool {
+        [NO_TARGET, AWAITED, IN_MAINTENANCE]
+            .iter()
+            .any(|reason| self.reason.contains(reason))
+    }
+}
+
 impl Service {
     /// Returns the progress of a drain, also if it has finished and the node was unregistered. Names up to `named`
     /// remaining chunks with reasons, as far as they are found before the deadline.
@@ -123,24 +138,38 @@ impl Service {
         };
         let view = self.engine.view(reads, context.freshness);
         let At { index, value: view } = self.read("the node", context.deadline, view).await?;
-        let (row, mut drain) =
+        let (row, drain) =
             draining(&view, &node).map_err(|rejection| ServiceError::Rejected { rejection, index })?;
         // Copies on an unregistered node do not count. Some may exist, of chunks that were added to a file again later.
         let usage = view.usage.get(&node).filter(|_| !row.is_removed());
         let usage = usage.copied().unwrap_or_default();
-        let left = if named > 0 && !usage.is_empty() {
-            self.remaining_chunks(&node, named as usize, index, context.deadline)
-                .await?
-        } else {
+        let value = self
+            .assess_drain(node, (row, drain, usage), named as usize, index, context.deadline)
+            .await?;
+        Ok(At { index, value })
+    }
+
+    /// Returns the status of a drain whose rows were read at `index`.
+    pub(crate) async fn assess_drain(
+        &self,
+        node: NodeId,
+        (row, mut drain, usage): (&NodeRow, Drain, Usage),
+        named: usize,
+        index: AppliedIndex,
+        deadline: Option<Instant>,
+    ) -> Result<DrainStatus, ServiceError> {
+        let left = if usage.is_empty() {
             Vec::new()
+        } else {
+            self.remaining_chunks(&node, named, index, deadline).await?
         };
-        let node_map = self.cached_node_map(context.deadline).await?;
+        let node_map = self.cached_node_map(deadline).await?;
         let obstacle = match self.repair_obstacle(&node_map) {
             _ if drain.done_at.is_some() && row.may_refill_after_drain() => {
-                self.drain_obstacle(&node, &node_map, context.deadline).await?
+                self.drain_obstacle(&node, &node_map, deadline).await?
             }
             _ if drain.done_at.is_some() => self.hidden_copies(&node, &node_map),
-            None if usage.is_empty() => self.drain_obstacle(&node, &node_map, context.deadline).await?,
+            None if usage.is_empty() => self.drain_obstacle(&node, &node_map, deadline).await?,
             obstacle => obstacle,
         };
         // The leader opens such a drain again, but not that of an unregistered node, and not while repair is stopped.
@@ -154,11 +183,12 @@ impl Service {
             drain,
             left,
         };
-        if value.obstacle.is_some() || value.left.iter().any(|left| left.reason.starts_with(NO_TARGET)) {
+        if value.obstacle.is_some() || value.left.iter().any(LeftChunk::is_held_up) {
             (value.progress.eta, value.progress.done_permille) =
                 (None, value.progress.done_permille.min(999));
         }
-        Ok(At { index, value })
+        value.left.truncate(named);
+        Ok(value)
     }
 
     /// Rejects a drain if the other nodes have no space for the chunks, or if fewer than `others_needed` are in
@@ -252,7 +282,7 @@ impl Service {
         Ok(left)
     }
 
-    /// Searches for `named` chunks that remain on a node. `left` keeps the findings if the search is cancelled.
+    /// Searches for `named` chunks that remain on a node, and at least for a sample. `left` keeps the findings if the search is cancelled.
     async fn find_remaining_chunks(
         &self,
         node: &NodeId,
@@ -261,12 +291,17 @@ impl Service {
         deadline: Option<Instant>,
         left: &mut Vec<LeftChunk>,
     ) -> Result<(), ServiceError> {
-        let node_map = self.fresh_node_map(local_at(index), deadline).await?;
+        // Clients poll the progress without names, which has to be cheap.
+        let (node_map, max_scanned) = match named {
+            0 => (self.cached_node_map(deadline).await?, SAMPLED_PAGES * PAGE),
+            _ => (self.fresh_node_map(local_at(index), deadline).await?, MAX_SCANNED),
+        };
+        let named = named.max(SAMPLED_CHUNKS);
         let (mut cursor, mut scanned) = (None, 0);
-        while left.len() < named && scanned < MAX_SCANNED {
+        while left.len() < named && scanned < max_scanned {
             let scan = self.engine.chunks_on(node, cursor, PAGE);
             let ChunkScan { items, next } = self.read("the chunks", deadline, scan).await?;
-            scanned += items.len();
+            scanned += PAGE;
             for (chunk, row) in items {
                 let is_left = row
                     .replica_on(node)
@@ -322,7 +357,7 @@ impl Service {
                 "some are on nodes from another cluster, see `coordinator deletions status`"
             } else if health.proven.len() < wanted && !awaited.is_empty() {
                 &format!(
-                    "this one stays until the maintenance of {} ends, see `coordinator node activate`",
+                    "{IN_MAINTENANCE} {} ends, see `coordinator node activate`",
                     first_names(&awaited)
                 )
             } else if !node_map.verifiers().is_empty() {

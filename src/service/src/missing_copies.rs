@@ -18,6 +18,9 @@ use crate::state::Service;
 /// Start of the reason if a copy needs other nodes or another policy.
 pub(crate) const NO_TARGET: &str = "no node can take a copy";
 
+/// Part of the reason during a repair delay.
+pub(crate) const AWAITED: &str = "for a node or disk with a copy to return";
+
 /// Describes the brake that stops repair of all chunks.
 pub(crate) fn brake_summary(brake: &Brake) -> String {
     format!(
@@ -119,7 +122,7 @@ fn awaited_copy(row: &ChunkRow, health: &ChunkHealth, now: Timestamp) -> String 
             .filter(|node| health.kept.contains(node) && !health.sure.contains(node))
             .collect();
         let away = first_names(&away);
-        return format!("waiting {left} s more for a node or disk with a copy to return: {away}");
+        return format!("waiting {left} s more {AWAITED}: {away}");
     }
     let is_expected =
         |replica: &Replica| replica.state == ReplicaState::Assigned && health.kept.contains(&replica.node);

@@ -317,6 +317,33 @@ async fn drain_has_no_remaining_time_if_no_node_can_take_a_chunk() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn drain_has_no_remaining_time_while_it_waits_for_another_node() {
+    let (server, _) = with_nodes(4).await;
+    server.register_file("g", &["d"]).await;
+    for chunk in ["c", "d"] {
+        crate::operations::add(&server, chunk, &["n1", "n2", "n3", "n4"].map(str::to_owned)).await;
+    }
+    server.post_nothing("/api/v1/nodes/n1/drain").await;
+    let removal = json!({"node_ids": ["n1"], "operation": "remove"});
+    server.put("/api/v1/chunks/d/locations", removal).await;
+    let has_estimate = async || {
+        let named = server.get("/api/v1/nodes/n1/drain?chunks=1").await.body;
+        let plain = server.get("/api/v1/nodes/n1/drain").await.body;
+        let why = server.get("/api/v1/why/node/n1").await.body["node"]["drain"].take();
+        [named, plain, why].map(|status| status["eta_seconds"].is_number())
+    };
+    assert_eq!(has_estimate().await, [true; 3]);
+    let set = server
+        .post("/api/v1/nodes/n2/maintenance", json!({"for": "1h"}))
+        .await;
+    assert_eq!(set.status, 200, "{set:?}");
+    assert_eq!(has_estimate().await, [false; 3], "running, in maintenance");
+    server.expire("n2").await;
+    assert_eq!(has_estimate().await, [false; 3], "stopped");
+    server.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn commit_does_not_rely_on_a_draining_node_before_the_data_version_rises() {
     let server = Server::start_with(|settings| settings.version = Version(12)).await;
     for node in ["n1", "n2"] {

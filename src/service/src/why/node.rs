@@ -7,7 +7,7 @@ use zephyrfs_core::ReadSet;
 use zephyrfs_core::engine::{At, Page, TaskKey};
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::placement::{Exclusion, Purpose};
-use zephyrfs_core::repair::{NodeLookup as _, TaskClass, progress};
+use zephyrfs_core::repair::{NodeLookup as _, TaskClass};
 use zephyrfs_core::row::{
     DesiredState, DiskEvidence, DiskState, NodeRow, NodeStatus, ObservedState, TaskKind, TaskRow, Usage,
 };
@@ -101,10 +101,12 @@ impl Service {
             ObservedState::Active => (None, false),
             ObservedState::Inactive { since, written_off } => (Some(since), written_off),
         };
-        let obstacle = if usage.is_empty() && node.drain().is_some() && !node.is_drained() {
-            self.drain_obstacle(id, node_map, deadline).await?
-        } else {
-            None
+        let drain = match node.drain() {
+            Some(&drain) => Some(
+                self.assess_drain(id.clone(), (node, drain, usage), 0, index, deadline)
+                    .await?,
+            ),
+            None => None,
         };
         let facts = NodeFacts {
             status: details.status(),
@@ -128,14 +130,7 @@ impl Service {
             used_permille: candidate.map_or(0, |candidate| candidate.used_permille()),
             usage,
             tasks,
-            drain: node.drain().map(|drain| DrainStatus {
-                obstacle: obstacle.map(|obstacle| obstacle.to_string()),
-                node: id.clone(),
-                status: details.status(),
-                drain: *drain,
-                progress: progress(drain, usage, self.engine.now()),
-                left: Vec::new(),
-            }),
+            drain,
             in_brake: node_map
                 .brake
                 .as_ref()
@@ -200,6 +195,19 @@ fn disk_doubts(disk: &DiskState) -> Option<String> {
     }
 }
 
+fn drain_summary(status: &DrainStatus) -> String {
+    match (&status.obstacle, status.drain.done_at) {
+        (Some(obstacle), _) => format!("its drain cannot finish: {obstacle}"),
+        (None, Some(at)) => format!("it was drained at {} and can be switched off", rfc3339(at)),
+        (None, None) => format!(
+            "it is draining: {}.{} % done, {} copies are left",
+            status.progress.done_permille / 10,
+            status.progress.done_permille % 10,
+            status.progress.left.copies
+        ),
+    }
+}
+
 fn obstacles(node: &NodeRow, facts: &NodeFacts, node_map: &NodeMap) -> Vec<String> {
     let mut obstacles = Vec::new();
     match &node.desired {
@@ -207,23 +215,7 @@ fn obstacles(node: &NodeRow, facts: &NodeFacts, node_map: &NodeMap) -> Vec<Strin
         DesiredState::Maintenance { until } => {
             obstacles.push(format!("it is in maintenance until {}", rfc3339(*until)))
         }
-        DesiredState::Draining(drain) => obstacles.push(match (drain.done_at, &facts.drain) {
-            (Some(at), _) => format!("it was drained at {} and can be switched off", rfc3339(at)),
-            (
-                None,
-                Some(DrainStatus {
-                    obstacle: Some(obstacle),
-                    ..
-                }),
-            ) => format!("its drain cannot finish: {obstacle}"),
-            (None, Some(DrainStatus { progress, .. })) => format!(
-                "it is draining: {}.{} % done, {} copies are left",
-                progress.done_permille / 10,
-                progress.done_permille % 10,
-                progress.left.copies
-            ),
-            (None, None) => "it is draining".to_owned(),
-        }),
+        DesiredState::Draining(_) => obstacles.extend(facts.drain.as_ref().map(drain_summary)),
         DesiredState::Removed { at, reason, .. } if reason.is_empty() => {
             obstacles.push(format!("it was unregistered at {}", rfc3339(*at)));
         }
