@@ -128,7 +128,8 @@ async fn chunk_waits_for_silent_node_until_maintenance_ends() {
     .await;
     replica.expire("n0").await;
     replica.advance_clock(Duration::from_secs(1_200));
-    let expected = "waiting 6000 s more for a node or disk with a copy to return: n0";
+    // The repair delay follows the remaining 6,000 s.
+    let expected = "waiting 6900 s more for a node or disk with a copy to return: n0";
     assert_eq!(obstacles(&replica, "chunk", "x").await, [expected]);
 }
 
@@ -148,6 +149,18 @@ async fn drain_reason_differs_for_silent_node() {
     let forget_copy =
         "enough copies are stored elsewhere; the node is inactive, so its copy will be forgotten";
     assert_eq!(reason().await, forget_copy);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn summary_mentions_draining_copies_and_an_unknown_time_of_loss() {
+    let replica = with_nodes(3, |_| {}).await;
+    store(&replica, &["n0", "n1"]).await;
+    replica.advance_clock(Duration::from_secs(5));
+    set_state(&replica, "n0", NodeStateRequest::Drain { force: true }).await;
+    let why = replica.service.why("chunk", "x".to_owned(), plain()).await;
+    let summary = why.unwrap().value.summary;
+    let expected = " or later: 1 of 3 copies are available, not counting 1 on draining nodes;";
+    assert!(summary.contains(expected), "{summary}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

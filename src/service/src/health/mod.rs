@@ -45,7 +45,8 @@ impl Service {
 /// Joins the first names, and counts the others.
 pub(crate) fn first_names(names: &[impl ToString]) -> String {
     const SHOWN: usize = 5;
-    let shown: Vec<_> = names.iter().take(SHOWN).map(ToString::to_string).collect();
+    let mut shown: Vec<_> = names.iter().take(SHOWN).map(ToString::to_string).collect();
+    shown.sort();
     match names.len() - shown.len() {
         0 => shown.join(", "),
         more => format!("{} and {more} more", shown.join(", ")),

@@ -178,13 +178,29 @@ fn summary(id: &ChunkId, facts: &ChunkFacts, obstacles: &[String]) -> String {
         0 => format!("of {}", home.describe()),
         sharers => format!("of {} and {sharers} others", home.describe()),
     };
+    let copies = |state| {
+        facts
+            .replicas
+            .iter()
+            .filter(move |replica| replica.state == state)
+    };
+    // The time of a loss is stored for nodes, but not for single copies.
+    let is_exact =
+        copies(ReplicaState::Missing).count() == 0 && facts.lacking_since != Some(facts.created_at);
+    let or_later = if is_exact { "" } else { " or later" };
+    let draining =
+        copies(ReplicaState::Stored).filter(|replica| replica.node_status == Some(NodeStatus::Draining));
+    let draining = match draining.count() {
+        0 => String::new(),
+        count => format!(", not counting {count} on draining nodes"),
+    };
     match facts.lacking_since {
         None => format!(
             "Chunk {id} ({size}, {holders}) has enough copies: {sure} are available, {wanted} are desired."
         ),
         Some(since) => format!(
-            "Chunk {id} ({size}, {holders}) has been under-replicated since {}: {sure} of {wanted} copies are \
-             available; {obstacle}.",
+            "Chunk {id} ({size}, {holders}) has been under-replicated since {}{or_later}: {sure} of {wanted} copies are \
+             available{draining}; {obstacle}.",
             rfc3339(since)
         ),
     }
