@@ -55,16 +55,27 @@ pub struct BrakeRelease {
     pub late: usize,
     /// Set if repair is still stopped.
     pub brake: Option<Brake>,
+    /// An operator has paused repair, which a release does not end.
+    pub is_paused: bool,
 }
 
 impl fmt::Display for BrakeRelease {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { nodes, late, brake } = self;
+        let Self {
+            nodes,
+            late,
+            brake,
+            is_paused,
+        } = self;
         match brake {
             Some(Brake { silent, of, .. }) => write!(
                 f,
                 "Repair is still stopped: {} of {of} nodes became inactive together; {nodes} other nodes were written off",
                 silent.len()
+            )?,
+            None if *is_paused => write!(
+                f,
+                "Repair is paused until `coordinator repair resume`; {nodes} inactive nodes were written off"
             )?,
             None if *nodes == 0 => f.write_str("Repair is not stopped")?,
             None => write!(f, "Repair resumes; {nodes} inactive nodes were written off")?,
@@ -192,6 +203,8 @@ impl Service {
             released.nodes += written_off;
             is_progress = written_off > 0;
         }
+        let (_, cluster) = self.nodes_and_cluster(&context).await?;
+        released.is_paused = cluster.value.is_some_and(|cluster| cluster.repair.is_paused);
         Ok(At {
             index: self.engine.totals().index,
             value: released,
@@ -242,6 +255,7 @@ mod tests {
             nodes: 4,
             late: 0,
             brake: Some(brake),
+            is_paused: false,
         };
         assert_eq!(
             released.to_string(),

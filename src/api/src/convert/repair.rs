@@ -66,7 +66,11 @@ impl ResponseMessage<String> for wire::RepairControlResponse {
 }
 
 impl ResponseMessage<BrakeRelease> for wire::ReleaseRepairResponse {
-    fn success(BrakeRelease { nodes, late, brake }: BrakeRelease) -> Self {
+    fn success(
+        BrakeRelease {
+            nodes, late, brake, ..
+        }: BrakeRelease,
+    ) -> Self {
         Self {
             nodes,
             late: late as u64,
@@ -247,7 +251,9 @@ impl Convert<PassReport> for PassRecord {
 impl Convert<BrakeRelease> for ReleaseRepairResponse {
     fn convert(released: BrakeRelease) -> Self {
         let message = released.to_string();
-        let BrakeRelease { nodes, late, brake } = released;
+        let BrakeRelease {
+            nodes, late, brake, ..
+        } = released;
         Self {
             success: brake.is_none(),
             message,

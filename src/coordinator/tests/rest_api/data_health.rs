@@ -182,6 +182,11 @@ async fn pause_and_disk_fault_are_problems() {
     let mut repair = Repair::default();
     until_problems(&server, &mut repair, &[]).await;
     server.post_nothing("/api/v1/repair/pause").await;
+    let released = server.post_nothing("/api/v1/repair/release").await.body;
+    assert!(
+        text(&released["message"]).starts_with("Repair is paused"),
+        "{released}"
+    );
     register(&server, "n4", "n4:1", json!({"disk-fault": "read-only"})).await;
     until_problems(&server, &mut repair, &["repair_paused", "disk_fault"]).await;
     let why = server.get("/api/v1/why/node/n4").await.body;
