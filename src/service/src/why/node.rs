@@ -200,10 +200,11 @@ fn drain_summary(status: &DrainStatus) -> String {
         (Some(obstacle), _) => format!("its drain cannot finish: {obstacle}"),
         (None, Some(at)) => format!("it was drained at {} and can be switched off", rfc3339(at)),
         (None, None) => format!(
-            "it is draining: {}.{} % done, {} copies are left",
+            "it is draining: {}.{} % done, {} copies are left; `coordinator node drain-status {} --chunks 10` shows why",
             status.progress.done_permille / 10,
             status.progress.done_permille % 10,
-            status.progress.left.copies
+            status.progress.left.copies,
+            status.node
         ),
     }
 }
