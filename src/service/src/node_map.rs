@@ -47,7 +47,7 @@ pub(crate) struct NodeMap {
     /// Set if very many nodes fell silent together.
     pub(crate) brake: Option<Brake>,
     /// Time of creation by the engine's clock; `built_at` is the same by the monotonic clock of this process.
-    now: Timestamp,
+    pub(crate) now: Timestamp,
     built_at: Instant,
     /// Nodes that can verify copies, once the data version allows it.
     verifiers: Vec<NodeId>,

@@ -78,12 +78,12 @@ async fn shared_chunks_count_for_the_file_that_remains_after_deletions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn stopped_node_is_reported_before_it_becomes_inactive() {
+async fn stopped_or_killed_node_is_reported_before_it_becomes_inactive() {
     let mut network = StorageNetwork::start_with(1, &["--set=coordinator.node_inactive_after=1h"]).await;
     let until_reported = async |network: &StorageNetwork, expected: bool| {
-        until(&format!("inventory_due is {expected}"), async || {
+        until(&format!("nodes_in_doubt is {expected}"), async || {
             let problems = network.rest().get("/api/v1/repair").await.body["problems"].to_string();
-            (problems.contains("inventory_due") == expected).then_some(())
+            (problems.contains("nodes_in_doubt") == expected).then_some(())
         })
         .await;
     };
@@ -92,5 +92,7 @@ async fn stopped_node_is_reported_before_it_becomes_inactive() {
     until_reported(&network, true).await;
     network.stores[0].start_again().await;
     until_reported(&network, false).await;
+    network.stores[0].kill().await;
+    until_reported(&network, true).await;
     network.end().await;
 }

@@ -114,7 +114,7 @@ problem_kinds! {
         "The files can be read. Repair may wait for `coordinator.repair_delay`; `coordinator repair status` shows the progress.";
     FilesUnconfirmed, "files_unconfirmed", Notice, "Chunks of files have no confirmed copy",
         "Uploads are incomplete, or the nodes do not confirm them.";
-    InventoryDue, "inventory_due", Notice, "Storage nodes have just stopped, or their inventory is due",
+    NodesInDoubt, "nodes_in_doubt", Notice, "Storage nodes have just stopped, miss heartbeats or owe an inventory",
         "Their copies still count, but may be unreadable. If this lasts, start the node or read its log.";
 }
 
@@ -138,11 +138,11 @@ impl Problem {
 }
 
 /// Returns the problems of a node. A removed or drained node has none: it may be switched off.
-fn node_problems(node: &NodeRow) -> impl Iterator<Item = ProblemKind> {
+fn node_problems(node: &NodeRow, is_quiet: bool) -> impl Iterator<Item = ProblemKind> {
     let (disk, is_up) = (&node.disk, node.serves_reads());
     let is_needed = !node.is_removed() && !node.is_drained();
-    let owes_inventory =
-        disk.needs_inventory || node.exchanges_over_http() && disk.evidence == DiskEvidence::Missing;
+    let is_in_doubt = disk.needs_inventory
+        || node.exchanges_over_http() && (is_quiet || disk.evidence == DiskEvidence::Missing);
     [
         (ProblemKind::NodesDead, node.status() == NodeStatus::Inactive),
         (
@@ -158,7 +158,7 @@ fn node_problems(node: &NodeRow) -> impl Iterator<Item = ProblemKind> {
             ProblemKind::StateRestored,
             disk.evidence == DiskEvidence::Restored,
         ),
-        (ProblemKind::InventoryDue, is_up && owes_inventory),
+        (ProblemKind::NodesInDoubt, is_up && is_in_doubt),
     ]
     .into_iter()
     .filter_map(move |(kind, applies)| (is_needed && applies).then_some(kind))
@@ -187,8 +187,10 @@ impl Service {
             found.push(Problem::new(ProblemKind::HealthUnknown, 1, ""));
         }
         let mut nodes = BTreeMap::<_, Vec<_>>::new();
+        let policy = self.policy();
+        let two_beats = Millis::from((policy.heartbeat_interval + policy.heartbeat_flush) * 2);
         for node in node_map.nodes() {
-            for kind in node_problems(node.row) {
+            for kind in node_problems(node.row, node.is_late(node_map.now, two_beats)) {
                 nodes.entry(kind).or_default().push(node.id);
             }
         }

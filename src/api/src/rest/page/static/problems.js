@@ -16,7 +16,7 @@ import { isStalled, state } from "./state.js";
 /** Section with the details of a kind of problem. @type {Record<string, string>} */
 const SECTIONS = {
   nodes_dead: "#nodes",
-  inventory_due: "#nodes",
+  nodes_in_doubt: "#nodes",
   nodes_unreachable: "#nodes",
   shared_address: "#nodes",
   shared_id: "#nodes",
