@@ -205,7 +205,7 @@ pub struct WhyChunk {
     /// Urgency of the repair, like `class` of a task. Null if no copy is missing.
     #[schema(required)]
     pub class: Option<String>,
-    /// Time at which the chunk became under-replicated; for a damaged copy, the earliest possible time. Null if no copies are missing.
+    /// Time at which the chunk became under-replicated; for a damaged copy, an estimate. Null if no copies are missing.
     #[schema(required, format = DateTime)]
     pub lacking_since: Option<String>,
     /// Time until which repair waits for an inactive node to return. Null if it does not wait.

@@ -32,7 +32,7 @@ const PAGE: usize = 1_000;
 /// Maximum number of pages that are read for a sample.
 const SAMPLED_PAGES: usize = 20;
 
-/// Minimum number of remaining chunks whose reasons decide whether the end of a drain can be estimated.
+/// Number of remaining chunks that are checked before the end of a drain is estimated.
 const SAMPLED_CHUNKS: usize = 10;
 
 /// Part of the reason if the other copies justify no deletion yet.
@@ -282,7 +282,8 @@ impl Service {
         Ok(left)
     }
 
-    /// Searches for `named` chunks that remain on a node, and at least for a sample. `left` keeps the findings if the search is cancelled.
+    /// Searches for `named` chunks that remain on a node, but at least for `SAMPLED_CHUNKS`.
+    /// `left` keeps the findings if the search is cancelled.
     async fn find_remaining_chunks(
         &self,
         node: &NodeId,

@@ -159,7 +159,7 @@ async fn summary_mentions_draining_copies_and_an_unknown_time_of_loss() {
     set_state(&replica, "n0", NodeStateRequest::Drain { force: true }).await;
     let why = replica.service.why("chunk", "x".to_owned(), plain()).await;
     let summary = why.unwrap().value.summary;
-    let expected = " or later: 1 of 3 copies are available, not counting 1 on draining nodes;";
+    let expected = " (estimated): 1 of 3 copies are available, not counting 1 on draining nodes;";
     assert!(summary.contains(expected), "{summary}");
 }
 

@@ -187,7 +187,7 @@ fn summary(id: &ChunkId, facts: &ChunkFacts, obstacles: &[String]) -> String {
     // The time of a loss is stored for nodes, but not for single copies.
     let is_exact =
         copies(ReplicaState::Missing).count() == 0 && facts.lacking_since != Some(facts.created_at);
-    let or_later = if is_exact { "" } else { " or later" };
+    let caveat = if is_exact { "" } else { " (estimated)" };
     let draining =
         copies(ReplicaState::Stored).filter(|replica| replica.node_status == Some(NodeStatus::Draining));
     let draining = match draining.count() {
@@ -199,7 +199,7 @@ fn summary(id: &ChunkId, facts: &ChunkFacts, obstacles: &[String]) -> String {
             "Chunk {id} ({size}, {holders}) has enough copies: {sure} are available, {wanted} are desired."
         ),
         Some(since) => format!(
-            "Chunk {id} ({size}, {holders}) has been under-replicated since {}{or_later}: {sure} of {wanted} copies are \
+            "Chunk {id} ({size}, {holders}) has been under-replicated since {}{caveat}: {sure} of {wanted} copies are \
              available{draining}; {obstacle}.",
             rfc3339(since)
         ),
