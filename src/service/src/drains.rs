@@ -1,6 +1,7 @@
 //! Progress of node drains, and the reasons why chunks remain on a draining node.
 
 use std::fmt;
+use std::ops::ControlFlow;
 use std::time::Instant;
 
 use zephyrfs_core::engine::{At, ChunkScan, Freshness};
@@ -17,7 +18,7 @@ use crate::deadline::{wait_until, with_margin};
 use crate::engine::{local, local_at};
 use crate::error::{InvalidField, ServiceError};
 use crate::health::first_names;
-use crate::missing_copies::{AWAITED, NO_TARGET};
+use crate::missing_copies::Wait;
 use crate::node_map::NodeMap;
 use crate::request::RequestContext;
 use crate::state::Service;
@@ -34,9 +35,6 @@ const SAMPLED_PAGES: usize = 20;
 
 /// Number of remaining chunks that are checked before the end of a drain is estimated.
 const SAMPLED_CHUNKS: usize = 10;
-
-/// Part of the reason if the other copies justify no deletion yet.
-const IN_MAINTENANCE: &str = "this one stays until the maintenance of";
 
 /// Maximum number of remaining chunks that a client can request.
 pub const MAX_NAMED_CHUNKS: u32 = 100;
@@ -104,15 +102,6 @@ pub struct LeftChunk {
     pub reason: String,
 }
 
-impl LeftChunk {
-    /// Returns true if the speed of the drain says nothing about when this chunk leaves.
-    fn is_held_up(&self) -> bool {
-        [NO_TARGET, AWAITED, IN_MAINTENANCE]
-            .iter()
-            .any(|reason| self.reason.contains(reason))
-    }
-}
-
 impl Service {
     /// Returns the progress of a drain, also if it has finished and the node was unregistered. Names up to `named`
     /// remaining chunks with reasons, as far as they are found before the deadline.
@@ -175,20 +164,72 @@ impl Service {
         // The leader opens such a drain again, but not that of an unregistered node, and not while repair is stopped.
         drain.done_at.take_if(|_| obstacle.is_some());
         let throttle = self.cluster_state.get().and_then(|cluster| cluster.repair.rate);
+        let is_held_up = obstacle.is_some() || left.iter().any(|(_, wait)| matches!(wait, Wait::HeldUp(_)));
+        let left = left.into_iter().take(named).map(|(chunk, wait)| LeftChunk {
+            chunk,
+            reason: wait.into_text(),
+        });
+        let has_lost_disk = row.disk_fault().is_some() || row.disk.lost_since().is_some();
+        let usage = if has_lost_disk && drain.done_at.is_none() {
+            self.with_missing_copies(&node, usage, deadline).await?
+        } else {
+            usage
+        };
         let mut value = DrainStatus {
             obstacle: obstacle.map(|obstacle| obstacle.to_string()),
             progress: progress(&drain, usage, self.engine.now()).throttled(throttle.unwrap_or_default()),
             node,
             status: row.status(),
             drain,
-            left,
+            left: left.collect(),
         };
-        if value.obstacle.is_some() || value.left.iter().any(LeftChunk::is_held_up) {
+        if is_held_up {
             (value.progress.eta, value.progress.done_permille) =
                 (None, value.progress.done_permille.min(999));
         }
-        value.left.truncate(named);
         Ok(value)
+    }
+
+    /// Adds the missing copies in a sample of a node's chunks: a disk that disappears is no progress.
+    async fn with_missing_copies(
+        &self,
+        node: &NodeId,
+        mut usage: Usage,
+        deadline: Option<Instant>,
+    ) -> Result<Usage, ServiceError> {
+        self.sample_copies(node, ReplicaState::Missing, deadline, |row| {
+            if row.was_stored() {
+                usage.add(row.size);
+            }
+            ControlFlow::Continue(())
+        })
+        .await?;
+        Ok(usage)
+    }
+
+    /// Visits a bounded number of the referenced chunks whose copy on a node is in this state.
+    async fn sample_copies(
+        &self,
+        node: &NodeId,
+        state: ReplicaState,
+        deadline: Option<Instant>,
+        mut visit: impl FnMut(&ChunkRow) -> ControlFlow<()>,
+    ) -> Result<(), ServiceError> {
+        let mut cursor = None;
+        for _ in 0..SAMPLED_PAGES {
+            let scan = self.engine.chunks_on(node, cursor, PAGE);
+            let ChunkScan { items, next } = self.read("the node's chunks", deadline, scan).await?;
+            let flow = items
+                .iter()
+                .filter(|(_, row)| row.is_referenced() && row.state_on(node) == Some(state))
+                .try_for_each(|(_, row)| visit(row));
+            if next.is_none() || flow.is_break() {
+                break;
+            }
+            cursor = next;
+            tokio::task::yield_now().await;
+        }
+        Ok(())
     }
 
     /// Rejects a drain if the other nodes have no space for the chunks, or if fewer than `others_needed` are in
@@ -249,20 +290,16 @@ impl Service {
             .values()
             .filter_map(|row| row.settings.copies)
             .fold(factor, u32::max);
-        let (mut wanted, mut cursor) = (None, None);
-        for _ in 0..SAMPLED_PAGES {
-            let scan = self.engine.chunks_on(node, cursor, PAGE);
-            let ChunkScan { items, next } = self.read("the node's chunks", deadline, scan).await?;
-            let held = items
-                .iter()
-                .filter(|(_, row)| row.is_referenced() && row.state_on(node) == Some(ReplicaState::Stored));
-            wanted = wanted.max(held.map(|(_, row)| row.wanted(factor as usize)).max());
-            if next.is_none() || wanted >= Some(highest as usize) {
-                break;
+        let mut wanted = None;
+        self.sample_copies(node, ReplicaState::Stored, deadline, |row| {
+            wanted = wanted.max(Some(row.wanted(factor as usize)));
+            if wanted < Some(highest as usize) {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
             }
-            cursor = next;
-            tokio::task::yield_now().await;
-        }
+        })
+        .await?;
         Ok(wanted)
     }
 
@@ -273,7 +310,7 @@ impl Service {
         named: usize,
         index: AppliedIndex,
         deadline: Option<Instant>,
-    ) -> Result<Vec<LeftChunk>, ServiceError> {
+    ) -> Result<Vec<(ChunkId, Wait)>, ServiceError> {
         let mut left = Vec::new();
         let search = self.find_remaining_chunks(node, named, index, deadline, &mut left);
         if let Some(ended) = wait_until(with_margin(deadline), search).await {
@@ -290,7 +327,7 @@ impl Service {
         named: usize,
         index: AppliedIndex,
         deadline: Option<Instant>,
-        left: &mut Vec<LeftChunk>,
+        left: &mut Vec<(ChunkId, Wait)>,
     ) -> Result<(), ServiceError> {
         // Clients poll the progress without names, which has to be cheap.
         let (node_map, max_scanned) = match named {
@@ -311,8 +348,7 @@ impl Service {
                     let reason = self
                         .remaining_reason(node, (&chunk, &row), &node_map, deadline)
                         .await?;
-                    let chunk = chunk.public();
-                    left.push(LeftChunk { chunk, reason });
+                    left.push((chunk.public(), reason));
                     // Explaining a chunk checks all nodes: let other tasks run, and the deadline take effect.
                     tokio::task::yield_now().await;
                 }
@@ -336,7 +372,7 @@ impl Service {
         (id, row): (&ChunkId, &ChunkRow),
         node_map: &NodeMap,
         deadline: Option<Instant>,
-    ) -> Result<String, ServiceError> {
+    ) -> Result<Wait, ServiceError> {
         let health = judge(row, node_map, self.engine.now(), &self.policy().repair());
         let wanted = row.wanted(self.policy().replication_factor as usize);
         let is_enough = health.missing == 0 && health.sure.len() >= wanted;
@@ -358,7 +394,7 @@ impl Service {
                 "some are on nodes from another cluster, see `coordinator deletions status`"
             } else if health.proven.len() < wanted && !awaited.is_empty() {
                 &format!(
-                    "{IN_MAINTENANCE} {} ends, see `coordinator node activate`",
+                    "this one stays until the maintenance of {} ends, see `coordinator node activate`",
                     first_names(&awaited)
                 )
             } else if !node_map.verifiers().is_empty() {
@@ -369,7 +405,13 @@ impl Service {
             } else {
                 "the node will be told to delete its copy"
             };
-            return Ok(format!("enough copies are stored elsewhere; {next}"));
+            let text = format!("enough copies are stored elsewhere; {next}");
+            let is_held_up = health.proven.len() < wanted || is_foreign(node);
+            return Ok(if is_held_up {
+                Wait::HeldUp(text)
+            } else {
+                Wait::InProgress(text)
+            });
         }
         self.missing_copy_reason(id, row, &health, node_map, deadline)
             .await

@@ -15,11 +15,20 @@ use crate::health::first_names;
 use crate::node_map::NodeMap;
 use crate::state::Service;
 
-/// Start of the reason if a copy needs other nodes or another policy.
-pub(crate) const NO_TARGET: &str = "no node can take a copy";
+/// Reason why a chunk is not where it should be.
+pub(crate) enum Wait {
+    /// It is a matter of repair's speed.
+    InProgress(String),
+    /// Something else has to happen first, so that speed says nothing about the end.
+    HeldUp(String),
+}
 
-/// Part of the reason during a repair delay.
-pub(crate) const AWAITED: &str = "for a node or disk with a copy to return";
+impl Wait {
+    pub(crate) fn into_text(self) -> String {
+        let (Self::InProgress(text) | Self::HeldUp(text)) = self;
+        text
+    }
+}
 
 /// Describes the brake that stops repair of all chunks.
 pub(crate) fn brake_summary(brake: &Brake) -> String {
@@ -39,38 +48,42 @@ impl Service {
         health: &ChunkHealth,
         node_map: &NodeMap,
         deadline: Option<Instant>,
-    ) -> Result<String, ServiceError> {
+    ) -> Result<Wait, ServiceError> {
         let condition = Condition::of(row, node_map, self.policy().replication_factor as usize);
         if condition == Condition::Lost {
             let nodes = node_map.nodes().map(|node| node.id);
             let nodes: Vec<_> = nodes
                 .filter(|id| self.hidden_copies(id, node_map).is_some())
                 .collect();
-            return Ok(if nodes.is_empty() {
+            return Ok(Wait::HeldUp(if nodes.is_empty() {
                 "all copies are lost; if `file get` fails, upload the file again, or delete it".to_owned()
             } else {
                 format!(
                     "all known copies are lost, but drained or faulty nodes may have others: {}; start them, and check their disks",
                     first_names(&nodes)
                 )
-            });
+            }));
         }
         if let Some(brake) = &node_map.brake {
-            return Ok(brake_summary(brake));
+            return Ok(Wait::HeldUp(brake_summary(brake)));
         }
         if !health.has_source {
-            return Ok(match condition {
-                Condition::Unconfirmed => "no node has confirmed a copy; the upload is incomplete",
-                _ => "no node with a copy is available",
-            }
-            .to_owned());
+            return Ok(Wait::HeldUp(
+                match condition {
+                    Condition::Unconfirmed => "no node has confirmed a copy; the upload is incomplete",
+                    _ => "no node with a copy is available",
+                }
+                .to_owned(),
+            ));
         }
         if self
             .cluster_state
             .get()
             .is_some_and(|cluster| cluster.repair.is_paused)
         {
-            return Ok("repair is paused until `coordinator repair resume`".to_owned());
+            return Ok(Wait::HeldUp(
+                "repair is paused until `coordinator repair resume`".to_owned(),
+            ));
         }
         let under_way = row.replicas.iter().filter(|replica| replica.state.is_expected());
         let reads = ReadSet {
@@ -82,13 +95,13 @@ impl Service {
         let view = self.engine.view(reads, local());
         let tasks = self.read("the chunk's tasks", deadline, view).await?.value.tasks;
         if let Some(((target, _), task)) = tasks.first_key_value() {
-            return Ok(format!(
+            return Ok(Wait::InProgress(format!(
                 "node {target} is assigned to fetch a copy (attempt {})",
                 task.attempt
-            ));
+            )));
         }
         if health.missing == 0 {
-            return Ok(awaited_copy(row, health, self.engine.now()));
+            return Ok(Wait::HeldUp(awaited_copy(row, health, self.engine.now())));
         }
         let explained = explain(
             row,
@@ -98,7 +111,7 @@ impl Service {
             Purpose::Repair,
         );
         if explained.iter().any(|(_, verdict)| verdict.is_ok()) {
-            return Ok("queued for repair".to_owned());
+            return Ok(Wait::InProgress("queued for repair".to_owned()));
         }
         let mut reasons: Vec<String> = explained
             .into_iter()
@@ -108,7 +121,10 @@ impl Service {
         let counted = reasons
             .chunk_by(|one, other| one == other)
             .map(|group| format!("{} x {}", group.len(), group.first().map_or("", String::as_str)));
-        Ok(format!("{NO_TARGET}: {}", counted.collect::<Vec<_>>().join("; ")))
+        Ok(Wait::HeldUp(format!(
+            "no node can take a copy: {}",
+            counted.collect::<Vec<_>>().join("; ")
+        )))
     }
 }
 
@@ -122,7 +138,7 @@ fn awaited_copy(row: &ChunkRow, health: &ChunkHealth, now: Timestamp) -> String 
             .filter(|node| health.kept.contains(node) && !health.sure.contains(node))
             .collect();
         let away = first_names(&away);
-        return format!("waiting {left} s more {AWAITED}: {away}");
+        return format!("waiting {left} s more for a node or disk with a copy to return: {away}");
     }
     let is_expected =
         |replica: &Replica| replica.state == ReplicaState::Assigned && health.kept.contains(&replica.node);

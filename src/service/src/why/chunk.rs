@@ -105,7 +105,7 @@ impl Service {
             )),
             None if health.sure.len() < wanted => {
                 let waits = self.missing_copy_reason(id, row, &health, node_map, deadline);
-                obstacles.push(waits.await?);
+                obstacles.push(waits.await?.into_text());
             }
             None => {}
         }
