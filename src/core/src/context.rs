@@ -62,6 +62,11 @@ impl Context {
         self.version >= Version(13)
     }
 
+    /// Returns true if a lost disk stays lost when its node registers again, until an inventory shows the chunks.
+    pub fn remembers_lost_disks(&self) -> bool {
+        self.version >= Version(14)
+    }
+
     /// Returns true if a file with this hash meets the condition of a request. An empty `expected` means that the file must
     /// not exist. Before version 6, it also matched a file without a hash.
     pub(crate) fn is_expected_hash(&self, hash: &ContentHash, expected: &ContentHash) -> bool {

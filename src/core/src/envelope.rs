@@ -30,7 +30,7 @@ pub struct Idempotency {
     pub keep_for: Millis,
     /// Text to remember with the response.
     #[cfg(any(test, feature = "next-version"))]
-    #[serde(default, rename = "note@14")]
+    #[serde(default, rename = "note@15")]
     pub note: Option<String>,
 }
 

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use zephyrfs_tests::{SmallDisk, TestStore, until, until_ok};
 
-use super::{StorageNetwork, chunk_ids, flip_bit};
+use super::{LONG_DELAYS, StorageNetwork, chunk_ids, flip_bit};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn damaged_copy_is_never_returned_and_is_replaced() {
@@ -82,6 +82,78 @@ async fn idle_damage_is_found_by_reading_all_chunks() {
     })
     .await;
     assert!(network.stores[2].disk(0).join("damaged").join(&chunk).exists());
+    network.end().await;
+}
+
+async fn until_listed(store: &TestStore) {
+    until("the process has sent an inventory", async || {
+        store
+            .log()
+            .into_iter()
+            .find(|line| line.contains("Inventory sent"))
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lost_disks_still_stop_repair_after_their_nodes_restart() {
+    let settings = [
+        &LONG_DELAYS[..],
+        &[
+            "--set=coordinator.brake_ratio=0.3",
+            "--set=coordinator.node_inactive_after=5m",
+        ],
+    ]
+    .concat();
+    let mut network = StorageNetwork::start_with(3, &settings).await;
+    network.create("f", 20 << 10);
+    network
+        .put("f", &["--chunk-size", "1KiB", "--durability", "3"])
+        .await;
+    for _ in 0..2 {
+        for store in &mut network.stores[..2] {
+            store.kill().await;
+            store
+                .chunks()
+                .values()
+                .for_each(|path| fs::remove_file(path).unwrap());
+            store.start_again().await;
+            until_listed(store).await;
+        }
+        network.until_problem("disk_lost", 2).await;
+        network.until_problem("repair_stopped", 2).await;
+    }
+    assert_eq!(network.run(&["repair", "release"]).await.code, Some(0));
+    network.until_whole("f", |_| true).await;
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn disk_that_disappears_is_no_progress_of_a_drain() {
+    let network = StorageNetwork::start(3).await;
+    network.create("f", 20 << 10);
+    network
+        .put("f", &["--chunk-size", "1KiB", "--durability", "3"])
+        .await;
+    let (id, disk) = (network.stores[0].id(), network.stores[0].disk(0));
+    assert_eq!(network.run(&["node", "drain", id]).await.code, Some(0));
+    fs::rename(&disk, disk.with_extension("away")).unwrap();
+    let drain = until("the drain waits for the disk", async || {
+        let drain = network
+            .rest()
+            .get(&format!("/api/v1/nodes/{id}/drain"))
+            .await
+            .body;
+        drain["obstacle"]
+            .as_str()?
+            .contains("missing or read-only")
+            .then_some(drain)
+    })
+    .await;
+    assert!(
+        drain["copies_left"] == 20 && drain["progress_percent"] == 0.0,
+        "{drain}"
+    );
     network.end().await;
 }
 

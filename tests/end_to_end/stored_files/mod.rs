@@ -26,6 +26,13 @@ const SETTINGS: &str = "coordinator:
    repair_delay_few: 0s, repair_delay_last: 0s, gc_grace: 0s, quarantine: 1s, brake_ratio: 1}
 ";
 
+/// No repair delay ends during a test.
+const LONG_DELAYS: [&str; 3] = [
+    "--set=coordinator.repair_delay=1h",
+    "--set=coordinator.repair_delay_few=1h",
+    "--set=coordinator.repair_delay_last=1h",
+];
+
 /// A coordinator with storage nodes in three zones, and a directory for local files.
 struct StorageNetwork {
     coordinator: TestNode,
@@ -134,6 +141,21 @@ impl StorageNetwork {
             })
             .await;
         }
+    }
+
+    /// Waits until a problem is reported with this count; 0 means that it is not reported.
+    async fn until_problem(&self, kind: &str, count: u64) {
+        until_ok(&format!("{kind} counts {count}"), async || {
+            let problems = self.rest().get("/api/v1/repair").await.body["problems"].take();
+            let found = problems
+                .as_array()
+                .unwrap()
+                .iter()
+                .find(|problem| problem["kind"] == kind);
+            let is_reached = found.map_or(count == 0, |problem| problem["count"] == count);
+            is_reached.then_some(()).ok_or(problems.to_string())
+        })
+        .await;
     }
 
     async fn end(mut self) {

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use zephyrfs_tests::until;
 
-use super::StorageNetwork;
+use super::{LONG_DELAYS, StorageNetwork};
 
 async fn summary_with(network: &StorageNetwork, field: &str) -> Value {
     until(&format!("the summary has {field}"), async || {
@@ -37,18 +37,28 @@ async fn summary_shows_degraded_files_the_repair_delay_and_the_last_backup() {
     );
 
     network.stores[0].kill().await;
-    until("the chunks of all versions are degraded", async || {
-        let problems = network.rest().get("/api/v1/repair").await.body["problems"].take();
-        let is_counted = |problem: &Value| problem["kind"] == "files_degraded" && problem["count"] == 3;
-        problems.as_array()?.iter().any(is_counted).then_some(())
-    })
-    .await;
+    network.until_problem("files_degraded", 3).await;
     let summary = summary_with(&network, "repair_starts_in_seconds").await;
     assert_eq!(summary["files_by_health"], json!({"degraded": 1}));
     assert!(
         (3_400..=3_600).contains(&summary["repair_starts_in_seconds"].as_u64().unwrap()),
         "{summary}"
     );
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_repair_is_announced_for_chunks_without_a_source() {
+    let mut network = StorageNetwork::start_with(1, &LONG_DELAYS).await;
+    network.create("file", 1_000);
+    network.put("file", &["--durability", "1"]).await;
+    network.stores[0].kill().await;
+    let summary = until("the file is unavailable", async || {
+        let summary = summary_with(&network, "files").await;
+        (summary["files_by_health"] == json!({"unavailable": 1})).then_some(summary)
+    })
+    .await;
+    assert!(summary["repair_starts_in_seconds"].is_null(), "{summary}");
     network.end().await;
 }
 
@@ -78,21 +88,26 @@ async fn shared_chunks_count_for_the_file_that_remains_after_deletions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn stopped_or_killed_node_is_reported_before_it_becomes_inactive() {
+async fn killed_node_is_reported_before_it_becomes_inactive() {
     let mut network = StorageNetwork::start_with(1, &["--set=coordinator.node_inactive_after=1h"]).await;
-    let until_reported = async |network: &StorageNetwork, expected: bool| {
-        until(&format!("nodes_in_doubt is {expected}"), async || {
-            let problems = network.rest().get("/api/v1/repair").await.body["problems"].to_string();
-            (problems.contains("nodes_in_doubt") == expected).then_some(())
-        })
-        .await;
-    };
-    until_reported(&network, false).await;
-    network.stores[0].stop().await;
-    until_reported(&network, true).await;
-    network.stores[0].start_again().await;
-    until_reported(&network, false).await;
+    network.until_problem("nodes_in_doubt", 0).await;
     network.stores[0].kill().await;
-    until_reported(&network, true).await;
+    network.until_problem("nodes_in_doubt", 1).await;
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stopped_node_is_reported_before_it_misses_a_heartbeat() {
+    let settings = [
+        "--set=coordinator.heartbeat_interval=5m",
+        "--set=coordinator.node_timeout=30m",
+        "--set=coordinator.node_inactive_after=1h",
+    ];
+    let mut network = StorageNetwork::start_with(1, &settings).await;
+    network.until_problem("nodes_in_doubt", 0).await;
+    network.stores[0].stop().await;
+    network.until_problem("nodes_in_doubt", 1).await;
+    network.stores[0].start_again().await;
+    network.until_problem("nodes_in_doubt", 0).await;
     network.end().await;
 }

@@ -164,7 +164,7 @@ pub enum Command {
     ApplyPolicies(ApplyPolicies),
     /// Deletes a remembered request.
     #[cfg(any(test, feature = "next-version"))]
-    #[serde(rename = "ForgetRequest@14")]
+    #[serde(rename = "ForgetRequest@15")]
     ForgetRequest(ForgetRequest),
 }
 

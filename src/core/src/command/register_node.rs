@@ -87,6 +87,10 @@ impl RegisterNode {
                 |node| self.disk_of(node, view, context),
             ),
         };
+        // Its copies are recorded as missing already, so the next inventory would not reveal the loss again.
+        if let Some(known) = registered.filter(|_| context.remembers_lost_disks() && node.verifies()) {
+            node.disk = node.disk.with_loss_of(&known.disk);
+        }
         let has_new_address =
             known.is_none_or(|known| !known.exchanges_over_http() || known.addresses != node.addresses);
         if has_new_address && node.exchanges_over_http() && context.tests_all_addresses() {
@@ -211,9 +215,11 @@ fn desired_of(before: &DesiredState) -> DesiredState {
 mod tests {
     use super::{DISK, RegisterNode};
     use crate::command::LocationChange::Add;
-    use crate::command::{Command, NodeStateChange};
+    use crate::command::{Command, NodeStateChange, ReviewDisks, WriteOffNodes};
+    use crate::encoding::Version;
+    use crate::repair::has_lost_disk;
     use crate::response::Response;
-    use crate::row::{AfterDrain, DiskEvidence, NodeStats, NodeStatus};
+    use crate::row::{AfterDrain, CHUNKS_HTTP, DiskEvidence, NodeStats, NodeStatus, VERIFIES};
     use crate::testing::{NewFile, World, beats, locations, mark_inactive, register, set_state, unregister};
     use crate::units::{ByteSize, Millis};
 
@@ -290,6 +296,70 @@ mod tests {
         assert_eq!(evidence("a"), DiskEvidence::Confirmed);
         assert_eq!(evidence("a"), DiskEvidence::Confirmed);
         assert_eq!(evidence("b"), DiskEvidence::Lost);
+    }
+
+    fn register_store(world: &mut World) {
+        let Command::RegisterNode(mut command) = register("n1") else {
+            unreachable!()
+        };
+        command.capabilities = [CHUNKS_HTTP, VERIFIES]
+            .map(|name| (name.to_owned(), "1".to_owned()))
+            .into();
+        world.advance(Millis::new(10));
+        world.apply(Command::RegisterNode(command)).unwrap();
+    }
+
+    fn take_inventory(world: &mut World, is_empty: bool) {
+        let review = ReviewDisks {
+            emptied: Vec::from_iter(is_empty.then(|| "n1".into())),
+            compared: Vec::from_iter((!is_empty).then(|| ("n1".into(), world.now()))),
+            by_inventory: true,
+            ..ReviewDisks::default()
+        };
+        world.apply(Command::ReviewDisks(review)).unwrap();
+    }
+
+    fn with_lost_disk() -> World {
+        let mut world = World::with_nodes([]);
+        register_store(&mut world);
+        take_inventory(&mut world, true);
+        world
+    }
+
+    #[test]
+    fn lost_disk_keeps_its_time_and_its_write_off_from_version_14() {
+        for (version, is_kept) in [(13, false), (14, true)] {
+            let mut world = with_lost_disk();
+            world.set_version(Version(version));
+            let lost_at = world.now();
+            let nodes = vec!["n1".into()];
+            world
+                .apply(Command::WriteOffNodes(WriteOffNodes { nodes }))
+                .unwrap();
+            for _ in 0..2 {
+                register_store(&mut world);
+                let disk = world.node("n1").disk;
+                assert_eq!(
+                    (disk.lost_since(), disk.written_off),
+                    (is_kept.then_some(lost_at), is_kept)
+                );
+                assert!(!disk.proves_copy(world.now()), "the disk may have changed again");
+            }
+        }
+    }
+
+    #[test]
+    fn inventory_after_a_restart_decides_whether_the_disk_is_still_lost() {
+        for is_empty in [false, true] {
+            let mut world = with_lost_disk();
+            let is_given_up = |world: &World| has_lost_disk(&world.node("n1"), world.now(), Millis::new(10));
+            register_store(&mut world);
+            assert!(!is_given_up(&world));
+            take_inventory(&mut world, is_empty);
+            assert_eq!(is_given_up(&world), is_empty);
+            take_inventory(&mut world, true);
+            assert_eq!(is_given_up(&world), is_empty, "a new loss has its own delay");
+        }
     }
 
     #[test]

@@ -15,10 +15,10 @@ impl Version {
     /// First version with uploads, deleted versions and policies.
     pub const STAGES: Self = Self(10);
     /// The newest version that this program supports.
-    pub const NEWEST: Self = Self(13);
+    pub const NEWEST: Self = Self(14);
     /// The next version, which only tests support.
     #[cfg(any(test, feature = "next-version"))]
-    pub const NEXT_IN_TESTS: Self = Self(14);
+    pub const NEXT_IN_TESTS: Self = Self(15);
 
     /// The newest version that the code can represent. Programs write and accept it only if they are started with it.
     #[cfg(any(test, feature = "next-version"))]

@@ -109,7 +109,8 @@ pub fn judge(
                 .disk
                 .lost_since()
                 .filter(|_| node.keeps_replicas() && !node.disk.written_off);
-            lost.push(node.disk.since.max(node.disk.listed_at).max(chunk.created_at));
+            let noticed_at = node.disk.since.max(node.disk.listed_at);
+            lost.push(node.disk.lost_since().unwrap_or(noticed_at).max(chunk.created_at));
             if let Some(until) = lost_since
                 .map(|since| since.plus(delay.min(policy.delay_few)))
                 .filter(|until| now < *until)

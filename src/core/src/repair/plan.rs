@@ -119,6 +119,7 @@ pub fn has_lost_disk(node: &NodeRow, now: Timestamp, delay: Millis) -> bool {
     node.disk
         .lost_since()
         .is_some_and(|since| now.since(since) >= delay)
+        && !node.disk.awaits_evidence()
 }
 
 /// A chunk that needs further copies.
@@ -335,7 +336,9 @@ impl<N: NodeLookup> Planner<'_, N> {
         let RepairRound {
             nodes, policy, now, ..
         } = *self.round;
-        self.finding.class = if health.sure.len() < row.wanted(policy.wanted) {
+        // Without a source, the end of a delay starts no repair, so it must not be announced as that.
+        let waits_in_vain = !health.has_source && health.waits_until.is_some();
+        self.finding.class = if health.sure.len() < row.wanted(policy.wanted) && !waits_in_vain {
             queue_class(health.reason)
         } else if health.draining.is_empty() {
             TaskClass::Trim

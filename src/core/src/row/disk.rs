@@ -52,6 +52,9 @@ pub struct DiskState {
     /// Whether others can read from the node.
     #[serde(default, rename = "reach@7")]
     pub reach: Reach,
+    /// Time of a loss that began before the last start. Only meaningful with [`DiskEvidence::Lost`].
+    #[serde(default, rename = "earlier_loss@14")]
+    pub earlier_loss: Option<Timestamp>,
 }
 
 /// Evidence for the copies that a node confirmed before its last start.
@@ -87,7 +90,28 @@ impl DiskState {
             },
             chunks_before,
             written_off: false,
+            earlier_loss: None,
             ..self
+        }
+    }
+
+    /// Returns this state of a restarted node, with the loss that it had `before`, if any.
+    #[must_use]
+    pub(crate) fn with_loss_of(self, before: &Self) -> Self {
+        before.lost_since().map_or(self, |since| Self {
+            evidence: DiskEvidence::Lost,
+            earlier_loss: Some(since),
+            written_off: before.written_off,
+            ..self
+        })
+    }
+
+    /// Returns true if the node has started again, and has not shown since what its disk holds.
+    pub fn awaits_evidence(&self) -> bool {
+        match self.evidence {
+            DiskEvidence::Missing => true,
+            DiskEvidence::Lost => self.earlier_loss.is_some() && self.listed_at < self.since,
+            DiskEvidence::Confirmed | DiskEvidence::Restored => false,
         }
     }
 
@@ -106,6 +130,7 @@ impl DiskState {
         Self {
             since: at,
             evidence: DiskEvidence::Restored,
+            earlier_loss: None,
             ..self
         }
     }
@@ -215,11 +240,12 @@ impl DiskState {
     pub fn has_lost_copy(&self, registered_at: Timestamp) -> bool {
         self.lost_since()
             .is_some_and(|since| registered_at <= since && self.listed_at < since)
+            && !self.awaits_evidence()
     }
 
     /// Returns the time since when the copies on the node are lost; `None` if they are not.
     pub fn lost_since(&self) -> Option<Timestamp> {
-        (self.evidence == DiskEvidence::Lost).then_some(self.since)
+        (self.evidence == DiskEvidence::Lost).then_some(self.earlier_loss.unwrap_or(self.since))
     }
 }
 

@@ -165,6 +165,10 @@ golden!(disk_states, "disk_state", DiskState {
     },
 });
 
+golden!(earlier_losses, "earlier_loss", DiskState {
+    DiskState { .. } => DiskState { earlier_loss: Some(time(1)), ..DiskState::default() },
+});
+
 golden!(cluster_rows, "cluster_row", ClusterRow {
     ClusterRow { .. } => ClusterRow {
         gaps: vec![(time(1), time(2))],

@@ -7,7 +7,7 @@ use zephyrfs_core::command::{AssignVerifications, PAGE, ReviewDisks, Verificatio
 use zephyrfs_core::engine::ScanCursor;
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::repair::{NodeLiveness, NodeLookup, address_sharers, choose_verifier};
-use zephyrfs_core::row::{DiskEvidence, ReplicaState, TaskReason};
+use zephyrfs_core::row::{ReplicaState, TaskReason};
 use zephyrfs_core::units::{Millis, Timestamp};
 use zephyrfs_core::{Command, ReadSet};
 use zephyrfs_runtime::clock;
@@ -208,7 +208,7 @@ fn review_of(node_map: &NodeMap, now: Timestamp) -> ReviewDisks {
             }
             review.sharing.push((id.clone(), shares));
         }
-        let is_stuck = disk.evidence == DiskEvidence::Missing
+        let is_stuck = disk.awaits_evidence()
             && (disk.listed_at >= disk.since || now.since(disk.since) > INVENTORY_TIME);
         if is_stuck && row.verifies() && !disk.needs_inventory && review.to_list.len() < PAGE {
             review.to_list.push(id.clone());

@@ -175,7 +175,7 @@ impl Service {
 
 /// Reasons why the copies on the node do not justify the deletion of others.
 fn disk_doubts(disk: &DiskState) -> Option<String> {
-    let since = rfc3339(disk.since);
+    let since = rfc3339(disk.lost_since().unwrap_or(disk.since));
     if disk.shared_at.is_some() {
         return Some("two machines send heartbeats under its id; give each its own".to_owned());
     }

@@ -225,6 +225,22 @@ fn waits_until_is_the_end_of_the_repair_delay() {
 }
 
 #[test]
+fn no_delay_follows_the_maintenance_of_a_written_off_or_unreachable_node() {
+    let until = NOW.plus(Millis::new(5_000));
+    let waits = |disk, observed| {
+        health_on(disk, &[(Stored, DesiredState::Maintenance { until }, observed)]).waits_until
+    };
+    let written_off = ObservedState::Inactive {
+        since: NOW,
+        written_off: true,
+    };
+    let mut disk = DiskState::default();
+    assert_eq!(waits(disk, written_off), Some(until));
+    disk.reach.unreachable_since = Some(NOW);
+    assert_eq!(waits(disk, ObservedState::Active), Some(until));
+}
+
+#[test]
 fn repair_does_not_wait_for_a_node_or_disk_that_is_written_off() {
     for written_off in [false, true] {
         let silent = ObservedState::Inactive {
