@@ -303,6 +303,7 @@ pub(crate) fn unregister(node: &str) -> Command {
 
 pub(crate) fn set_state(node: &str, change: NodeStateChange) -> Command {
     Command::SetNodeState(SetNodeState {
+        missing: crate::Usage::default(),
         node: node.into(),
         change,
     })

@@ -70,15 +70,15 @@ impl fmt::Display for BrakeRelease {
         match brake {
             Some(Brake { silent, of, .. }) => write!(
                 f,
-                "Repair is still stopped: {} of {of} nodes became inactive together; {nodes} other nodes were written off",
+                "Repair is still stopped: {} of {of} nodes failed together; {nodes} other nodes were written off",
                 silent.len()
             )?,
             None if *is_paused => write!(
                 f,
-                "Repair is paused until `coordinator repair resume`; {nodes} inactive nodes were written off"
+                "Repair is paused until `coordinator repair resume`; {nodes} failed nodes were written off"
             )?,
             None if *nodes == 0 => f.write_str("Repair is not stopped")?,
-            None => write!(f, "Repair resumes; {nodes} inactive nodes were written off")?,
+            None => write!(f, "Repair resumes; {nodes} failed nodes were written off")?,
         }
         if *late > 0 {
             write!(
@@ -259,7 +259,7 @@ mod tests {
         };
         assert_eq!(
             released.to_string(),
-            "Repair is still stopped: 2 of 3 nodes became inactive together; 4 other nodes were written off"
+            "Repair is still stopped: 2 of 3 nodes failed together; 4 other nodes were written off"
         );
     }
 }

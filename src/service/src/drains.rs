@@ -147,12 +147,16 @@ impl Service {
         index: AppliedIndex,
         deadline: Option<Instant>,
     ) -> Result<DrainStatus, ServiceError> {
-        let left = if usage.is_empty() {
+        let node_map = self.cached_node_map(deadline).await?;
+        let remaining = match drain.done_at {
+            None => usage.plus(self.copies_on_missing_disks(&node, Some(row), deadline).await?),
+            Some(_) => usage,
+        };
+        let left = if remaining.is_empty() {
             Vec::new()
         } else {
             self.remaining_chunks(&node, named, index, deadline).await?
         };
-        let node_map = self.cached_node_map(deadline).await?;
         let obstacle = match self.repair_obstacle(&node_map) {
             _ if drain.done_at.is_some() && row.may_refill_after_drain() => {
                 self.drain_obstacle(&node, &node_map, deadline).await?
@@ -169,15 +173,9 @@ impl Service {
             chunk,
             reason: wait.into_text(),
         });
-        let has_lost_disk = row.disk_fault().is_some() || row.disk.lost_since().is_some();
-        let usage = if has_lost_disk && drain.done_at.is_none() {
-            self.with_missing_copies(&node, usage, deadline).await?
-        } else {
-            usage
-        };
         let mut value = DrainStatus {
             obstacle: obstacle.map(|obstacle| obstacle.to_string()),
-            progress: progress(&drain, usage, self.engine.now()).throttled(throttle.unwrap_or_default()),
+            progress: progress(&drain, remaining, self.engine.now()).throttled(throttle.unwrap_or_default()),
             node,
             status: row.status(),
             drain,
@@ -190,13 +188,18 @@ impl Service {
         Ok(value)
     }
 
-    /// Adds the missing copies in a sample of a node's chunks: a disk that disappears is no progress.
-    async fn with_missing_copies(
+    /// Counts the missing copies in a sample of a node's chunks: a disk that disappears is no progress.
+    pub(crate) async fn copies_on_missing_disks(
         &self,
         node: &NodeId,
-        mut usage: Usage,
+        row: Option<&NodeRow>,
         deadline: Option<Instant>,
     ) -> Result<Usage, ServiceError> {
+        let mut usage = Usage::default();
+        let lacks_disk = |row: &NodeRow| row.disk_fault().is_some() || row.disk.lost_since().is_some();
+        if !row.is_some_and(lacks_disk) {
+            return Ok(usage);
+        }
         self.sample_copies(node, ReplicaState::Missing, deadline, |row| {
             if row.was_stored() {
                 usage.add(row.size);
@@ -341,10 +344,11 @@ impl Service {
             let ChunkScan { items, next } = self.read("the chunks", deadline, scan).await?;
             scanned += PAGE;
             for (chunk, row) in items {
-                let is_left = row
-                    .replica_on(node)
-                    .is_some_and(|replica| replica.state == ReplicaState::Stored && row.is_referenced());
-                if is_left {
+                let is_held = matches!(
+                    row.state_on(node),
+                    Some(ReplicaState::Stored | ReplicaState::Missing)
+                );
+                if is_held && row.is_referenced() && row.was_stored() {
                     let reason = self
                         .remaining_reason(node, (&chunk, &row), &node_map, deadline)
                         .await?;

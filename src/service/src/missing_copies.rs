@@ -33,7 +33,7 @@ impl Wait {
 /// Describes the brake that stops repair of all chunks.
 pub(crate) fn brake_summary(brake: &Brake) -> String {
     format!(
-        "repair is stopped: {} of {} nodes became inactive together",
+        "repair is stopped: {} of {} nodes failed together",
         brake.silent.len(),
         brake.of
     )

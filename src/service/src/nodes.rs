@@ -9,9 +9,10 @@ use zephyrfs_core::command::{NodeStateChange, RegisterNode, ReviewDisks, SetNode
 use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{At, Freshness, NodeWithHeartbeat};
 use zephyrfs_core::id::NodeId;
+use zephyrfs_core::repair::NodeLookup as _;
 use zephyrfs_core::row::{AfterDrain, HeartbeatRow, NodeRow, NodeStatus};
 use zephyrfs_core::units::Timestamp;
-use zephyrfs_core::{Command, ReadSet, Rejection, Response, View};
+use zephyrfs_core::{Command, ReadSet, Rejection, Response, Usage, View};
 use zephyrfs_runtime::clock;
 use zephyrfs_runtime::json_field::json;
 
@@ -275,12 +276,17 @@ impl Service {
             self.check_drain(&node, then, others_needed, context.deadline)
                 .await?;
         }
-        let mut warnings = Vec::new();
+        let (mut warnings, mut missing) = (Vec::new(), Usage::default());
         if matches!(change, NodeStateChange::Drain { .. }) {
             let node_map = self
                 .fresh_node_map(Freshness::default(), context.deadline)
                 .await?;
             warnings.extend(protocol_warning(&node, wanted.unwrap_or(factor), &node_map));
+            if self.rules_context().remembers_lost_disks() {
+                missing = self
+                    .copies_on_missing_disks(&node, node_map.node(&node), context.deadline)
+                    .await?;
+            }
         }
         let is_maintenance = matches!(change, NodeStateChange::Maintain { .. });
         let ends_drain = is_maintenance && {
@@ -292,6 +298,7 @@ impl Service {
         let command = Command::SetNodeState(SetNodeState {
             node: node.clone(),
             change,
+            missing,
         });
         let At { index, value } = self.propose(command, idempotency, context.deadline).await?;
         let Response::NodeStateSet { status } = value else {

@@ -154,6 +154,18 @@ async fn disk_that_disappears_is_no_progress_of_a_drain() {
         drain["copies_left"] == 20 && drain["progress_percent"] == 0.0,
         "{drain}"
     );
+    for action in ["cancel-drain", "drain"] {
+        assert_eq!(network.run(&["node", action, id]).await.code, Some(0));
+    }
+    let drain = network
+        .rest()
+        .get(&format!("/api/v1/nodes/{id}/drain?chunks=1"))
+        .await
+        .body;
+    assert!(
+        drain["copies_at_start"] == 20 && drain["chunks"][0].is_object(),
+        "{drain}"
+    );
     network.end().await;
 }
 

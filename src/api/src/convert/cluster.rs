@@ -174,7 +174,7 @@ impl Convert<HousekeepingResult> for CleanupResponse {
             keeps_chunks,
         } = reclaimed;
         let message = if keeps_chunks {
-            "Cleanup done, except for chunks: repair is stopped because many nodes became inactive together; see \
+            "Cleanup done, except for chunks: repair is stopped because many nodes failed together; see \
              /api/v1/repair"
         } else {
             "Cleanup done"

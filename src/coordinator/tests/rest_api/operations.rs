@@ -89,7 +89,7 @@ async fn repair_brake_is_reported_explained_and_released() {
     );
     assert_eq!(text(&stopped["since"]).len(), 24);
     let why = server.get("/api/v1/why/chunk/c").await.body;
-    let reason = "repair is stopped: 2 of 3 nodes became inactive together";
+    let reason = "repair is stopped: 2 of 3 nodes failed together";
     assert_eq!(why["obstacles"], json!([reason]));
     assert!(
         text(&why["summary"]).contains("1 of 3 copies are available; repair is stopped"),

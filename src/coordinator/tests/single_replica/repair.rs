@@ -79,7 +79,7 @@ async fn brake_release_writes_off_all_silent_nodes() {
     assert_eq!((released.nodes, &released.brake), (7, &None));
     assert_eq!(
         released.to_string(),
-        "Repair resumes; 7 inactive nodes were written off"
+        "Repair resumes; 7 failed nodes were written off"
     );
     let status = replica.service.repair_status(plain()).await.unwrap().value;
     assert_eq!(status.brake, None);
@@ -99,7 +99,7 @@ async fn brake_release_warns_about_late_nodes() {
     assert_eq!((released.nodes, released.late, &released.brake), (1, 3, &None));
     assert_eq!(
         released.to_string(),
-        "Repair resumes; 1 inactive nodes were written off. 3 more nodes are about to become inactive, which may stop \
+        "Repair resumes; 1 failed nodes were written off. 3 more nodes are about to become inactive, which may stop \
          repair again; if so, release it again"
     );
     replica.advance_clock(Duration::from_secs(10));

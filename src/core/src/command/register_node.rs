@@ -349,6 +349,16 @@ mod tests {
     }
 
     #[test]
+    fn heartbeat_does_not_end_a_loss_that_an_inventory_showed_from_version_14() {
+        for (version, evidence) in [(13, DiskEvidence::Missing), (14, DiskEvidence::Lost)] {
+            let mut world = with_lost_disk();
+            world.set_version(Version(version));
+            world.report_chunks("n1", 50);
+            assert_eq!(world.node("n1").disk.evidence, evidence);
+        }
+    }
+
+    #[test]
     fn inventory_after_a_restart_decides_whether_the_disk_is_still_lost() {
         for is_empty in [false, true] {
             let mut world = with_lost_disk();

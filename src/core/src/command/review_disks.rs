@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::context::Context;
 use crate::effects::{Effects, Mutation};
 use crate::id::NodeId;
+use crate::repair::is_listed_loss;
 use crate::response::Response;
 use crate::row::{DiskEvidence, DiskState, NodeRow, READ_ONLY};
 use crate::units::Timestamp;
@@ -155,6 +156,9 @@ impl ReviewDisks {
             // The chunks of a read-only disk are not counted, but they are there.
             let is_read_only = context.tracks_copies() && node.disk_fault() == Some(READ_ONLY);
             if !Self::is_due(node, Some(beat.at)) || is_read_only || stays_in_doubt(node, context) {
+                continue;
+            }
+            if context.remembers_lost_disks() && is_listed_loss(node) {
                 continue;
             }
             let recorded = view.usage.get(*id).copied().unwrap_or_default().copies;

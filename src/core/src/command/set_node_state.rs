@@ -7,7 +7,7 @@ use crate::effects::{Effects, Mutation};
 use crate::id::NodeId;
 use crate::rejection::Rejection;
 use crate::response::Response;
-use crate::row::{AfterDrain, DesiredState, Drain, NodeRow};
+use crate::row::{AfterDrain, DesiredState, Drain, NodeRow, Usage};
 use crate::units::Millis;
 use crate::view::{ReadSet, View};
 
@@ -18,6 +18,9 @@ pub struct SetNodeState {
     pub node: NodeId,
     /// Change to make.
     pub change: NodeStateChange,
+    /// Copies on a missing disk. A drain has to replace them too.
+    #[serde(default, rename = "missing@14")]
+    pub missing: Usage,
 }
 
 /// Change of a node's desired state.
@@ -96,7 +99,7 @@ impl SetNodeState {
             return Drain { then, ..*drain };
         }
         let usage = view.usage.get(&self.node).copied().unwrap_or_default();
-        Drain::beginning(context.now, usage, then)
+        Drain::beginning(context.now, usage.plus(self.missing), then)
     }
 }
 

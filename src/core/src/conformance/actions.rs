@@ -412,8 +412,13 @@ fn set_node_state() -> impl Strategy<Value = Action> {
         1 => Just(NodeStateChange::CancelDrain),
         2 => span().prop_map(|span| NodeStateChange::Maintain { span }),
     ];
-    (node(), change)
-        .prop_map(|(node, change)| Action::Command(Command::SetNodeState(SetNodeState { node, change })))
+    (node(), change).prop_map(|(node, change)| {
+        Action::Command(Command::SetNodeState(SetNodeState {
+            missing: crate::Usage::default(),
+            node,
+            change,
+        }))
+    })
 }
 
 fn record_heartbeats() -> impl Strategy<Value = Action> {

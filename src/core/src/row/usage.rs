@@ -18,6 +18,15 @@ pub struct Usage {
 }
 
 impl Usage {
+    /// Returns the sum of two usages.
+    #[must_use]
+    pub fn plus(self, other: Self) -> Self {
+        Self {
+            copies: self.copies.saturating_add(other.copies),
+            bytes: self.bytes.plus(other.bytes),
+        }
+    }
+
     /// Adds a copy.
     pub fn add(&mut self, size: ByteSize) {
         self.copies += 1;

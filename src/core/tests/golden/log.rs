@@ -48,6 +48,7 @@ golden!(commands, "command", Command {
         reason: "sold".to_owned(),
     }),
     Command::SetNodeState(_) => Command::SetNodeState(SetNodeState {
+        missing: zephyrfs_core::Usage::default(),
         node: node("node-1"),
         change: NodeStateChange::Drain { then: AfterDrain::Stay },
     }),

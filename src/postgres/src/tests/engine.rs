@@ -216,6 +216,7 @@ async fn silent_nodes_and_nodes_after_maintenance_are_due() {
     let engine = start(&url, "one").await;
     let maintain = |id: &str| {
         proposal(Command::SetNodeState(SetNodeState {
+            missing: zephyrfs_core::Usage::default(),
             node: NodeId::from(id),
             change: NodeStateChange::Maintain { span: Millis::new(0) },
         }))

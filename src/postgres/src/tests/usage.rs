@@ -75,6 +75,7 @@ async fn usage_is_exact_before_and_after_events_are_numbered() {
     assert_eq!(sql("usage", USAGE_DIFFERENCES), "");
 
     let drain = proposal(Command::SetNodeState(SetNodeState {
+        missing: zephyrfs_core::Usage::default(),
         node: NodeId::from("n1"),
         change: NodeStateChange::Drain {
             then: AfterDrain::Stay,

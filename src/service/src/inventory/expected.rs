@@ -1,9 +1,7 @@
 //! Chunks that a node is expected to report in its inventory.
 
 use zephyrfs_core::id::{ChunkId, digest};
-
-/// With fewer chunks, an inventory does not show that the whole disk is missing.
-const MIN_LOST_CHUNKS: usize = 10;
+use zephyrfs_core::repair::Listed;
 
 /// Maximum number of chunks in an inventory, and of expected chunks. If a node stores more, the next inventory checks
 /// the others.
@@ -40,11 +38,13 @@ impl ExpectedChunks {
         self.digests.len() >= MAX_CHUNKS
     }
 
-    /// Returns the number of missing chunks if the node has lost nearly all: its disk is probably not mounted.
-    pub(super) fn missing_disk(&self) -> Option<u64> {
-        let reported = self.reported.iter().filter(|reported| **reported).count();
-        let is_lost = self.reported.len() >= MIN_LOST_CHUNKS && reported * 10 < self.reported.len();
-        is_lost.then(|| (self.reported.len() - reported) as u64)
+    /// Returns the number of chunks that were reported, and of the others.
+    pub(super) fn tally(&self) -> Listed {
+        let found = self.reported.iter().filter(|reported| **reported).count() as u64;
+        Listed {
+            found,
+            missing: self.reported.len() as u64 - found,
+        }
     }
 
     /// Returns true if a chunk is in the list.

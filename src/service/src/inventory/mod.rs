@@ -20,7 +20,8 @@ use zephyrfs_core::command::{
 };
 use zephyrfs_core::engine::{At, ChunkScan, Freshness, ScanCursor};
 use zephyrfs_core::id::{ChunkId, NodeId, digest};
-use zephyrfs_core::row::{DiskEvidence, NodeRow, READ_ONLY, ReplicaState, TaskKind};
+use zephyrfs_core::repair::missing_disk;
+use zephyrfs_core::row::{DiskEvidence, NodeRow, ReplicaState, TaskKind};
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
 use zephyrfs_core::{Command, ReadSet, Rejection, Response, View};
 
@@ -296,9 +297,6 @@ impl Inventory {
             .nodes
             .into_values()
             .next();
-        let is_read_only = node
-            .as_ref()
-            .is_some_and(|node| node.disk_fault() == Some(READ_ONLY));
         let is_first = by_inventory
             && node
                 .as_ref()
@@ -308,12 +306,8 @@ impl Inventory {
                 && node.drain().is_none()
                 && (node.disk.listed_at > node.disk.since || !node.exchanges_over_http())
         });
-        let was_lost = node.is_some_and(|node| node.disk.lost_since().is_some());
-        let missing_disk = self
-            .expected
-            .missing_disk()
-            .or_else(|| self.absent.missing_disk().filter(|_| was_lost))
-            .filter(|_| !is_read_only);
+        let missing_disk =
+            node.and_then(|node| missing_disk(&node, self.expected.tally(), self.absent.tally()));
         let mut review = ReviewDisks::default();
         if let Some(missing) = missing_disk {
             tracing::warn!(node_id = %self.node(), missing, "Node has lost nearly all of its chunks; is its disk mounted?");

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use zephyrfs_core::command::{PAGE, RecordInventory, ReviewDisks};
 use zephyrfs_core::id::{ChunkId, NodeId};
-use zephyrfs_core::repair::{CopyCount, DiskDoubt, NodeLookup, has_lost_disk};
+use zephyrfs_core::repair::{CopyCount, DiskDoubt, NodeLookup, has_lost_disk, is_listed_loss};
 use zephyrfs_core::row::{DiskEvidence, DiskState, TaskKind};
 use zephyrfs_core::units::Timestamp;
 use zephyrfs_core::{Command, ReadSet, Response, View};
@@ -88,7 +88,9 @@ impl Repairer<'_> {
                 {
                     evidence if evidence == node.disk.evidence => false,
                     DiskEvidence::Lost => doubt.shows_loss(&node.disk, beat, copies, timeout, &context),
-                    DiskEvidence::Missing => !self.has_only_new_chunks(id, &view).await?,
+                    DiskEvidence::Missing => {
+                        !is_listed_loss(node) && !self.has_only_new_chunks(id, &view).await?
+                    }
                     // The usage lacks copies that are being deleted, so it does not prove that none was lost.
                     DiskEvidence::Confirmed | DiskEvidence::Restored => false,
                 };

@@ -205,7 +205,7 @@ fn log_repair_stopped(brake: &Brake) {
         of = brake.of,
         domains = brake.domains.join(", "),
         nodes = named.join(", "),
-        "Repair stopped: too many nodes became inactive together. It resumes when they return; if they are lost, run \
+        "Repair stopped: too many nodes failed together. It resumes when they return; if they are lost, run \
          `coordinator repair release`"
     );
 }

@@ -140,7 +140,7 @@ async fn stopped_repair_is_reported_explained_and_released() {
     let chunk = client.why(why("chunk", "x")).await.unwrap().into_inner();
     assert_eq!(
         chunk.obstacles,
-        ["repair is stopped: 2 of 3 nodes became inactive together"]
+        ["repair is stopped: 2 of 3 nodes failed together"]
     );
     let facts = chunk.chunk.unwrap();
     assert_eq!(

@@ -1,0 +1,92 @@
+//! Decides whether an inventory shows the loss of a whole disk, rather than of single chunks.
+
+use crate::row::{DiskEvidence, NodeRow, READ_ONLY};
+
+/// With fewer chunks, an inventory does not show that the whole disk is missing.
+const MIN_LOST_CHUNKS: u64 = 10;
+
+/// Result of an inventory for the copies that were in one state when it began.
+#[derive(Debug, Clone, Copy)]
+pub struct Listed {
+    /// Copies that the node reported.
+    pub found: u64,
+    /// Copies that it did not report.
+    pub missing: u64,
+}
+
+impl Listed {
+    const fn total(self) -> u64 {
+        self.found + self.missing
+    }
+
+    fn missing_if_most_of(self, all: u64) -> Option<u64> {
+        (all >= MIN_LOST_CHUNKS && self.missing * 10 > all * 9).then_some(self.missing)
+    }
+}
+
+/// Returns the number of missing chunks if the node has lost nearly all: its disk is probably not mounted.
+/// `absent` covers the copies that were already recorded as missing.
+pub fn missing_disk(node: &NodeRow, stored: Listed, absent: Listed) -> Option<u64> {
+    if node.disk_fault() == Some(READ_ONLY) {
+        return None;
+    }
+    let disk = &node.disk;
+    let is_first =
+        matches!(disk.evidence, DiskEvidence::Missing | DiskEvidence::Lost) && disk.listed_at < disk.since;
+    // Uploads since the start must not hide the loss. After a fault, the earlier number may cover only the other disks.
+    let had = if is_first && node.disk_fault().is_none() && disk.chunks_before >= MIN_LOST_CHUNKS {
+        stored.total().min(disk.chunks_before)
+    } else {
+        stored.total()
+    };
+    let still_missing = || disk.lost_since().and(absent.missing_if_most_of(absent.total()));
+    stored
+        .missing_if_most_of(had + absent.found)
+        .or_else(still_missing)
+}
+
+/// Returns true if only another inventory can end the loss of a disk. A number in a heartbeat would end it without
+/// bringing back the copies that are recorded as missing.
+pub fn is_listed_loss(node: &NodeRow) -> bool {
+    node.verifies()
+        && node
+            .disk
+            .lost_since()
+            .is_some_and(|since| since <= node.disk.listed_at)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Listed, missing_disk};
+    use crate::row::{DiskState, NodeRow};
+    use crate::testing::World;
+    use crate::units::Timestamp;
+
+    const START: Timestamp = Timestamp::from_millis(5);
+
+    /// Takes the found and the missing copies of each state.
+    fn lost(disk: DiskState, stored: (u64, u64), absent: (u64, u64)) -> Option<u64> {
+        let node = NodeRow {
+            disk,
+            ..World::with_nodes(["n1"]).node("n1")
+        };
+        let [stored, absent] = [stored, absent].map(|(found, missing)| Listed { found, missing });
+        missing_disk(&node, stored, absent)
+    }
+
+    #[test]
+    fn uploads_since_the_start_do_not_hide_a_loss() {
+        let restarted = DiskState::default().restarted(START, 200);
+        assert_eq!(lost(restarted, (500, 200), (0, 0)), Some(200));
+        assert_eq!(lost(restarted, (500, 180), (0, 0)), None);
+        assert_eq!(lost(DiskState::default(), (500, 200), (0, 0)), None);
+        assert_eq!(lost(restarted, (0, 9), (0, 0)), None);
+    }
+
+    #[test]
+    fn loss_ends_when_the_old_disk_returns_in_place_of_a_new_one() {
+        let emptied = DiskState::default().emptied(START);
+        assert_eq!(lost(emptied, (20, 0), (0, 200)), Some(200));
+        assert_eq!(lost(emptied, (0, 20), (200, 0)), None);
+    }
+}
