@@ -62,7 +62,7 @@ impl Context {
         self.version >= Version(13)
     }
 
-    /// Returns true if a lost disk stays lost when its node registers again, until an inventory shows the chunks.
+    /// Returns true if a lost disk stays lost when its node registers again, and a drain counts the copies on it.
     pub fn remembers_lost_disks(&self) -> bool {
         self.version >= Version(14)
     }

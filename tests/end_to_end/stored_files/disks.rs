@@ -110,7 +110,8 @@ async fn lost_disks_still_stop_repair_after_their_nodes_restart() {
     network
         .put("f", &["--chunk-size", "1KiB", "--durability", "3"])
         .await;
-    for _ in 0..2 {
+    // The second restart continues the first loss, and the third is a new one.
+    for is_released in [false, true, true] {
         for store in &mut network.stores[..2] {
             store.kill().await;
             store
@@ -122,9 +123,12 @@ async fn lost_disks_still_stop_repair_after_their_nodes_restart() {
         }
         network.until_problem("disk_lost", 2).await;
         network.until_problem("repair_stopped", 2).await;
+        if is_released {
+            assert_eq!(network.run(&["repair", "release"]).await.code, Some(0));
+            network.until_whole("f", |_| true).await;
+            network.until_problem("disk_lost", 0).await;
+        }
     }
-    assert_eq!(network.run(&["repair", "release"]).await.code, Some(0));
-    network.until_whole("f", |_| true).await;
     network.end().await;
 }
 

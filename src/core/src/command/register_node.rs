@@ -327,22 +327,15 @@ mod tests {
     }
 
     #[test]
-    fn lost_disk_keeps_its_time_and_its_write_off_from_version_14() {
+    fn lost_disk_keeps_its_time_from_version_14() {
         for (version, is_kept) in [(13, false), (14, true)] {
             let mut world = with_lost_disk();
             world.set_version(Version(version));
             let lost_at = world.now();
-            let nodes = vec!["n1".into()];
-            world
-                .apply(Command::WriteOffNodes(WriteOffNodes { nodes }))
-                .unwrap();
             for _ in 0..2 {
                 register_store(&mut world);
                 let disk = world.node("n1").disk;
-                assert_eq!(
-                    (disk.lost_since(), disk.written_off),
-                    (is_kept.then_some(lost_at), is_kept)
-                );
+                assert_eq!(disk.lost_since(), is_kept.then_some(lost_at));
                 assert!(!disk.proves_copy(world.now()), "the disk may have changed again");
             }
         }
@@ -355,6 +348,22 @@ mod tests {
             world.set_version(Version(version));
             world.report_chunks("n1", 50);
             assert_eq!(world.node("n1").disk.evidence, evidence);
+        }
+    }
+
+    #[test]
+    fn write_off_does_not_cover_a_later_loss() {
+        let refill = |world: &mut World| world.report_chunks("n1", 50);
+        for event in [register_store, refill] {
+            let mut world = with_lost_disk();
+            let nodes = vec!["n1".into()];
+            world
+                .apply(Command::WriteOffNodes(WriteOffNodes { nodes }))
+                .unwrap();
+            event(&mut world);
+            assert_eq!(world.node("n1").disk.evidence, DiskEvidence::Missing);
+            take_inventory(&mut world, true);
+            assert_eq!(world.node("n1").disk.awaited_since(), Some(world.now()));
         }
     }
 

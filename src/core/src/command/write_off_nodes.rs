@@ -51,7 +51,7 @@ impl WriteOffNodes {
                     ..NodeRow::clone(node)
                 };
                 mutations.push(Mutation::PutNode(id.clone(), Box::new(changed)));
-            } else if node.disk.lost_since().is_some() && !node.disk.written_off {
+            } else if node.disk.awaited_since().is_some() {
                 let mut changed = NodeRow::clone(node);
                 changed.disk.written_off = true;
                 mutations.push(Mutation::PutNode(id.clone(), Box::new(changed)));

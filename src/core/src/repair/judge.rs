@@ -105,10 +105,7 @@ pub fn judge(
         }
         if let Some(node) = node.filter(|_| replica.state == ReplicaState::Missing) {
             // The disk may only be mounted late.
-            let lost_since = node
-                .disk
-                .lost_since()
-                .filter(|_| node.keeps_replicas() && !node.disk.written_off);
+            let lost_since = node.disk.awaited_since().filter(|_| node.keeps_replicas());
             let noticed_at = node.disk.since.max(node.disk.listed_at);
             lost.push(node.disk.lost_since().unwrap_or(noticed_at).max(chunk.created_at));
             if let Some(until) = lost_since

@@ -45,13 +45,13 @@ pub fn missing_disk(node: &NodeRow, stored: Listed, absent: Listed) -> Option<u6
         .or_else(still_missing)
 }
 
-/// Returns true if only another inventory can end the loss of a disk. A number in a heartbeat would end it without
+/// Returns true if an inventory showed a loss that is not written off. A number in a heartbeat must not end it without
 /// bringing back the copies that are recorded as missing.
 pub fn is_listed_loss(node: &NodeRow) -> bool {
     node.verifies()
         && node
             .disk
-            .lost_since()
+            .awaited_since()
             .is_some_and(|since| since <= node.disk.listed_at)
 }
 

@@ -95,13 +95,12 @@ impl DiskState {
         }
     }
 
-    /// Returns this state of a restarted node, with the loss that it had `before`, if any.
+    /// Returns this state of a restarted node, with the loss that it had `before`, unless that is written off.
     #[must_use]
     pub(crate) fn with_loss_of(self, before: &Self) -> Self {
-        before.lost_since().map_or(self, |since| Self {
+        before.awaited_since().map_or(self, |since| Self {
             evidence: DiskEvidence::Lost,
             earlier_loss: Some(since),
-            written_off: before.written_off,
             ..self
         })
     }
@@ -241,6 +240,11 @@ impl DiskState {
         self.lost_since()
             .is_some_and(|since| registered_at <= since && self.listed_at < since)
             && !self.awaits_evidence()
+    }
+
+    /// Like [`Self::lost_since`], but `None` once an operator has written the copies off.
+    pub(crate) fn awaited_since(&self) -> Option<Timestamp> {
+        self.lost_since().filter(|_| !self.written_off)
     }
 
     /// Returns the time since when the copies on the node are lost; `None` if they are not.
