@@ -287,7 +287,7 @@ pub struct WhyNode {
     /// Progress of its drain, without the list of chunks. Null if the node is not draining.
     #[schema(required)]
     pub drain: Option<DrainRecord>,
-    /// Repair is stopped because this node and others became inactive together.
+    /// Repair is stopped because this node and others failed together.
     #[serde(default)]
     #[schema(required)]
     pub in_brake: bool,

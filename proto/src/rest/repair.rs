@@ -42,14 +42,14 @@ pub struct ThrottleRepairRequest {
     pub bytes_per_second: WholeNumber,
 }
 
-/// Repair is stopped because many nodes became inactive together.
+/// Repair is stopped because many nodes failed together.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct BrakeRecord {
-    /// Time at which the first of them stopped sending heartbeats.
+    /// Time at which the first of them failed.
     #[schema(required, format = DateTime)]
     #[serde(default)]
     pub since: String,
-    /// Ids of the inactive nodes.
+    /// Ids of the nodes. They are inactive or have lost their disks.
     #[serde(default)]
     #[schema(required)]
     pub silent: Vec<String>,
@@ -153,7 +153,7 @@ pub struct ReleaseRepairResponse {
     #[serde(default)]
     #[schema(required)]
     pub message: String,
-    /// Number of inactive nodes that repair no longer waits for. 0 if repair was not stopped.
+    /// Number of failed nodes that repair no longer waits for. 0 if repair was not stopped.
     #[serde(default)]
     #[schema(required)]
     pub nodes: u64,

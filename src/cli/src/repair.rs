@@ -26,7 +26,7 @@ pub(crate) struct RepairCommand {
 pub(crate) enum RepairAction {
     /// Show whether repair is stopped, and the pending work
     Status,
-    /// Resume stopped repair without waiting for the inactive nodes
+    /// Resume stopped repair without waiting for the failed nodes
     Release,
     /// Stop assigning tasks to nodes until `repair resume`
     Pause,
@@ -137,7 +137,7 @@ fn render_progress(status: &RepairRecord) -> String {
         Some(brake) => vec![
             ("Stopped", format!("since {}", display::text(&brake.since))),
             (
-                "Silent nodes",
+                "Failed nodes",
                 format!(
                     "{} of the {} that were active: {}",
                     brake.silent.len(),

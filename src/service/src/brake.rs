@@ -177,8 +177,7 @@ impl Service {
         self.engine.totals().value.chunks
     }
 
-    /// Releases the brake: repair no longer waits for the nodes that fell silent together. Writing off one group may
-    /// uncover another that fell silent at a different time; all such groups are written off.
+    /// Releases the brake: repair no longer waits for the nodes of the outage, including those that fail during the release.
     ///
     /// # Errors
     /// [`ServiceError`]; nodes that were already written off stay so.
@@ -228,7 +227,7 @@ impl Service {
         if written_off > 0 {
             tracing::warn!(
                 nodes = written_off,
-                "An operator released the repair brake: inactive nodes are written off, their chunks are copied elsewhere"
+                "An operator released the repair brake: failed nodes are written off, their chunks are copied elsewhere"
             );
         }
         Ok(written_off)

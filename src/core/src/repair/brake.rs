@@ -16,6 +16,7 @@ const MIN_SILENT_NODES: usize = 2;
 
 /// Number of failure domains whose complete loss triggers the brake.
 const MIN_LOST_DOMAINS: usize = 2;
+const MIN_NODES_OF_DOMAINS: usize = MIN_LOST_DOMAINS * MIN_SILENT_NODES;
 
 /// Nodes that fail one after another within this many windows count together.
 const CASCADE_WINDOWS: u32 = 60;
@@ -30,7 +31,7 @@ const fn cascade_permille(ratio_permille: u64) -> u64 {
 pub struct Brake {
     /// Time at which the first of the nodes became silent.
     pub since: Timestamp,
-    /// Nodes that became silent together.
+    /// Nodes that became silent together, shortly before that, or since.
     pub silent: BTreeSet<NodeId>,
     /// Number of nodes that were active before.
     pub of: usize,
@@ -55,9 +56,37 @@ pub fn brake<'a>(
     let silent = silent_nodes(&expected, now, policy);
     let together = || {
         let mut sweep = start_sweep(&expected, &silent, policy)?;
-        find_mass_failure(&expected, &silent, &mut sweep, policy)
+        find_mass_failure(&silent, &mut sweep, policy)
     };
-    together().or_else(|| find_cascade(&expected, &silent, policy))
+    let began = together().or_else(|| find_cascade(&expected, &silent, policy))?;
+    describe(began, &expected, &silent, policy)
+}
+
+/// Describes the whole outage around a mass failure. Repair waits for its other nodes too, so a release has to cover them.
+fn describe(
+    began: Timestamp,
+    expected: &[NodeLiveness<'_>],
+    silent: &[(Timestamp, usize)],
+    policy: &BrakePolicy,
+) -> Option<Brake> {
+    let from = began.minus(policy.window.times(CASCADE_WINDOWS));
+    let failed = &silent[silent.partition_point(|(since, _)| *since < from)..];
+    let earlier = failed.partition_point(|(since, _)| *since < began);
+    let mut sweep = OutageSweep::new(expected, policy, failed.len() >= MIN_NODES_OF_DOMAINS);
+    sweep.advance_to(began);
+    for (_, index) in failed {
+        sweep.set_silent(*index, true);
+    }
+    Some(Brake {
+        since: failed.first()?.0,
+        silent: failed
+            .iter()
+            .map(|(_, index)| expected[*index].id.clone())
+            .collect(),
+        // A late node may have registered after the failure.
+        of: (sweep.present() + earlier).max(failed.len()),
+        domains: sweep.lost_domains().collect(),
+    })
 }
 
 /// Checks the nodes that became silent one after another within a longer time: the cause may be the same, and each repair
@@ -66,7 +95,7 @@ fn find_cascade(
     expected: &[NodeLiveness<'_>],
     silent: &[(Timestamp, usize)],
     policy: &BrakePolicy,
-) -> Option<Brake> {
+) -> Option<Timestamp> {
     if silent.len() < MIN_SILENT_NODES {
         return None;
     }
@@ -77,7 +106,7 @@ fn find_cascade(
     };
     // Failure domains do not count: over a longer time, each may lose its nodes for another reason.
     let mut sweep = OutageSweep::new(expected, &policy, false);
-    find_mass_failure(expected, silent, &mut sweep, &policy)
+    find_mass_failure(silent, &mut sweep, &policy)
 }
 
 /// Creates the sweep over the silent nodes; `None` if there are never enough of them in one window.
@@ -88,21 +117,16 @@ fn start_sweep<'a>(
 ) -> Option<OutageSweep<'a>> {
     let fits_window = |some: &[(Timestamp, usize)]| some[some.len() - 1].0.since(some[0].0) <= policy.window;
     let has_event = silent.windows(MIN_SILENT_NODES).any(fits_window);
-    let needs_domains = || {
-        silent
-            .windows(MIN_LOST_DOMAINS * MIN_SILENT_NODES)
-            .any(fits_window)
-    };
+    let needs_domains = || silent.windows(MIN_NODES_OF_DOMAINS).any(fits_window);
     has_event.then(|| OutageSweep::new(expected, policy, needs_domains()))
 }
 
-/// Checks the nodes that became silent within each window, in order of the windows' start.
+/// Returns the start of the first window in which too many nodes became silent.
 fn find_mass_failure(
-    expected: &[NodeLiveness<'_>],
     silent: &[(Timestamp, usize)],
     sweep: &mut OutageSweep<'_>,
     policy: &BrakePolicy,
-) -> Option<Brake> {
+) -> Option<Timestamp> {
     let mut end = 0;
     for (begin, (since, _)) in silent.iter().enumerate() {
         if let Some(previous) = begin.checked_sub(1) {
@@ -119,9 +143,8 @@ fn find_mass_failure(
         }
         // A window that adds no node is part of the one before, which did not trigger the brake.
         let has_new_node = end > before;
-        let brake = has_new_node.then(|| check_window(&silent[begin..end], expected, sweep, policy));
-        if let Some(brake) = brake.flatten() {
-            return Some(brake);
+        if has_new_node && is_mass_failure(end - begin, sweep, policy) {
+            return Some(*since);
         }
     }
     None
@@ -152,27 +175,12 @@ fn silent_nodes(
     silent
 }
 
-/// Returns the brake if these nodes, which became silent together, are too large a share of the nodes present at that
+/// Returns true if this many nodes, which became silent together, are too large a share of the nodes present at that
 /// time, or make up enough whole failure domains.
-fn check_window(
-    together: &[(Timestamp, usize)],
-    expected: &[NodeLiveness<'_>],
-    sweep: &OutageSweep<'_>,
-    policy: &BrakePolicy,
-) -> Option<Brake> {
-    let (began, _) = together.first().filter(|_| together.len() >= MIN_SILENT_NODES)?;
-    let is_too_many = together.len() as u64 * 1_000 > policy.ratio_permille * sweep.present() as u64;
-    let can_include_domains = together.len() >= MIN_LOST_DOMAINS * MIN_SILENT_NODES;
-    let lost_domains = || can_include_domains && sweep.lost_domains().nth(MIN_LOST_DOMAINS - 1).is_some();
-    (is_too_many || lost_domains()).then(|| Brake {
-        since: *began,
-        silent: together
-            .iter()
-            .map(|(_, index)| expected[*index].id.clone())
-            .collect(),
-        of: sweep.present(),
-        domains: sweep.lost_domains().filter(|_| can_include_domains).collect(),
-    })
+fn is_mass_failure(together: usize, sweep: &OutageSweep<'_>, policy: &BrakePolicy) -> bool {
+    let is_too_many = together as u64 * 1_000 > policy.ratio_permille * sweep.present() as u64;
+    together >= MIN_SILENT_NODES && is_too_many
+        || together >= MIN_NODES_OF_DOMAINS && sweep.lost_domains().nth(MIN_LOST_DOMAINS - 1).is_some()
 }
 
 /// Conditions under which repair stops.
@@ -288,6 +296,18 @@ mod tests {
         fleet.change("0-2", |row| row.observed = ObservedState::Active);
         fleet.0.get_mut(&"0-2".into()).unwrap().1 = at(1_000);
         assert_eq!(fleet.brake(1_001), None);
+    }
+
+    #[test]
+    fn outage_includes_failures_of_the_hour_before_and_all_later_ones() {
+        let mut fleet = Fleet::new(5, 2);
+        fleet.silence(&["0-0"], 1_000);
+        fleet.silence(&["0-1"], 9_000);
+        fleet.silence(&["1-0", "1-1", "2-0", "2-1"], 10_000);
+        fleet.silence(&["3-0", "3-1"], 50_000);
+        let brake = fleet.brake(60_000).unwrap();
+        assert_eq!((brake.silent.len(), brake.of, brake.since), (7, 9, at(9_000)));
+        assert_eq!(brake.domains, ["zone 1", "zone 2", "zone 3"]);
     }
 
     #[test]
@@ -448,7 +468,7 @@ mod tests {
         let nodes: Vec<_> = fleet.liveness().collect();
         let silent = silent_nodes(&nodes, at(20_000), &POLICY);
         let mut sweep = start_sweep(&nodes, &silent, &POLICY).unwrap();
-        assert_eq!(find_mass_failure(&nodes, &silent, &mut sweep, &POLICY), None);
+        assert_eq!(find_mass_failure(&silent, &mut sweep, &POLICY), None);
         assert_eq!(silent.len(), 1_000);
         // At most four updates for each node: present, silent, no longer silent, absent.
         assert!(sweep.updates <= 4 * nodes.len(), "{}", sweep.updates);

@@ -31,9 +31,9 @@ pub(in crate::rest) async fn status(
     respond(state.service.repair_status(context).await, RepairRecord::convert)
 }
 
-/// Resume repair after a mass failure, without waiting for the inactive nodes
+/// Resume repair after a mass failure, without waiting for the failed nodes
 ///
-/// Applies to nodes that are inactive now, not to nodes that are only about to become inactive. If those stop repair
+/// Applies to the failed nodes of the outage, not to nodes that are only about to become inactive. If those stop repair
 /// again, send another request. Requests are idempotent without an idempotency key.
 #[utoipa::path(
     post, path = "/api/v1/repair/release", operation_id = "release_repair", tag = "repair",
