@@ -338,6 +338,14 @@ impl Disks {
                     .into_iter()
                     .filter(|chunk| seen.insert(chunk.id)),
             );
+            // A disk that has just disappeared must show as a fault, or its chunks would look deleted.
+            if directory.is_usable()
+                && !directory.is_current()
+                && let Err(error) = self.check(directory)
+                && error.is_overload()
+            {
+                return Err(error);
+            }
         }
         Ok(chunks)
     }

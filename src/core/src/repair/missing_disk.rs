@@ -40,9 +40,13 @@ pub fn missing_disk(node: &NodeRow, stored: Listed, absent: Listed) -> Option<u6
         stored.total()
     };
     let still_missing = || disk.lost_since().and(absent.missing_if_most_of(absent.total()));
+    // An inventory during the loss may have left too few copies to decide by.
+    let all = stored.total() + absent.total();
+    let is_rest = stored.missing > 0 && stored.found + absent.found == 0 && all >= MIN_LOST_CHUNKS;
     stored
         .missing_if_most_of(had + absent.found)
         .or_else(still_missing)
+        .or_else(|| is_rest.then_some(all))
 }
 
 /// Returns true if an inventory showed a loss that is not written off. A number in a heartbeat must not end it without
@@ -81,6 +85,15 @@ mod tests {
         assert_eq!(lost(restarted, (500, 180), (0, 0)), None);
         assert_eq!(lost(DiskState::default(), (500, 200), (0, 0)), None);
         assert_eq!(lost(restarted, (0, 9), (0, 0)), None);
+    }
+
+    #[test]
+    fn loss_over_two_inventories_counts_once_nothing_is_left() {
+        let disk = DiskState::default();
+        assert_eq!(lost(disk, (9, 64), (0, 0)), None);
+        assert_eq!(lost(disk, (8, 1), (0, 64)), None);
+        assert_eq!(lost(disk, (0, 9), (0, 64)), Some(73));
+        assert_eq!(lost(disk, (0, 0), (0, 73)), None);
     }
 
     #[test]

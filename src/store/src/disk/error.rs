@@ -107,7 +107,7 @@ impl DiskError {
     }
 
     /// Returns true if the process lacks descriptors or memory, which says nothing about a disk or a chunk.
-    pub(super) fn is_overload(&self) -> bool {
+    pub(crate) fn is_overload(&self) -> bool {
         matches!(self, Self::Io { source, .. } if matches!(Errno::from_io_error(source), Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM)))
     }
 

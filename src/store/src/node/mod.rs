@@ -353,8 +353,8 @@ impl Storage for Node {
 
     async fn scan(&self, prefix: u8) -> Option<Vec<wire::HeldChunk>> {
         let found = self.on_disks(move |disks| disks.scan(prefix)).await.ok()?.ok()?;
-        // Otherwise the coordinator would take the chunks on a faulty disk for lost, and the node for empty.
-        if self.disks.fault().is_some() && !self.has_registered_fault.load(Ordering::Relaxed) {
+        // Otherwise the coordinator would take the chunks on a faulty disk for lost, or a part of a returned disk for all of it.
+        if self.disks.fault().is_some() != self.has_registered_fault.load(Ordering::Relaxed) {
             return None;
         }
         Some(found.iter().map(|chunk| held(chunk.id, chunk.size)).collect())

@@ -83,3 +83,17 @@ fn disk_of_another_node_is_never_changed_or_counted() {
     assert_eq!(other.disk(0).state().changes, changes);
     assert_eq!(content(&owner, id).unwrap(), b"hello");
 }
+
+#[test]
+fn inventory_notices_a_disk_that_disappeared_since_its_check() {
+    let machine = Machine::new(1);
+    let disks = start(&machine);
+    store(&disks, b"hello");
+    let disk = machine.mount(0, None);
+    assert_eq!((scan(&disks), disks.fault()), (0, Some("missing")));
+    machine.mount(0, disk);
+    assert_eq!(
+        (check(&disks), scan(&disks), disks.fault()),
+        (vec![true], 1, None)
+    );
+}
