@@ -314,6 +314,33 @@ fn chunk_remembers_that_it_was_stored() {
 }
 
 #[test]
+fn chunk_is_not_lost_before_a_returned_disk_is_listed() {
+    let mut world = world_with(|node| {
+        node.capabilities
+            .insert(DISK_FAULT.to_owned(), "missing".to_owned());
+    });
+    let inventory = Command::ReviewDisks(ReviewDisks {
+        compared: vec![("n3".into(), world.now())],
+        by_inventory: true,
+        ..ReviewDisks::default()
+    });
+    for (command, expected) in [
+        (
+            locations("a", LocationChange::Remove, NODES),
+            Condition::Unavailable,
+        ),
+        (process("n3", "1", |_| ()), Condition::Unavailable),
+        (inventory, Condition::Lost),
+    ] {
+        world.apply(command).unwrap();
+        assert_eq!(
+            Condition::of(&world.chunk("a").unwrap(), &view(&world), 3),
+            expected
+        );
+    }
+}
+
+#[test]
 fn state_recognizes_a_time_from_a_lost_future() {
     let mut world = world();
     world.supervise();

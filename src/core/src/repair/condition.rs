@@ -56,7 +56,11 @@ impl Condition {
                     may_be_read |= is_up;
                 }
                 ReplicaState::Missing | ReplicaState::Assigned | ReplicaState::Fetching => {
-                    may_return |= is_expected && node.disk_fault().is_some();
+                    // A node whose disk has returned registers without the fault before it lists the disk.
+                    let owes_inventory = node.verifies()
+                        && node.disk.awaits_evidence()
+                        && node.disk.listed_at < node.disk.since;
+                    may_return |= is_expected && (node.disk_fault().is_some() || owes_inventory);
                 }
                 ReplicaState::Deleting => {}
             }
