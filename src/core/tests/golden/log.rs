@@ -439,3 +439,11 @@ fn commands_with_content_of_version_11() {
         &commands.map(|command| (command.name().to_owned(), command)),
     );
 }
+
+golden!(drains_without_disk, "drain_without_disk", SetNodeState {
+    SetNodeState { .. } => SetNodeState {
+        node: node("node-1"),
+        change: NodeStateChange::Drain { then: AfterDrain::Stay },
+        missing: zephyrfs_core::Usage { copies: 2, bytes: ByteSize::new(3) },
+    },
+});
