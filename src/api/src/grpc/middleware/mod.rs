@@ -6,6 +6,7 @@ mod fields;
 mod inflate;
 mod malformed;
 mod memory;
+mod resets;
 mod slots;
 mod slow;
 
@@ -14,5 +15,6 @@ pub(super) use fields::{CheckedBody, RpcSchemas};
 pub(super) use inflate::inflate;
 pub(super) use malformed::{correct_decoding_errors, decoding_error};
 pub(super) use memory::{MessageMemory, RequestMemory, StreamMemory};
+pub(super) use resets::fail_on_reset;
 pub(super) use slots::{RequestSlot, RequestSlots};
 pub(super) use slow::{Stopwatch, log_unmeasured};
