@@ -153,6 +153,10 @@ impl Directory {
         if checked.as_ref().is_err_and(DiskError::is_overload) {
             return checked;
         }
+        // A disk that disappears during its check would otherwise pass for a read-only one.
+        if checked.as_ref().is_err_and(|error| error.is(ErrorKind::NotFound)) {
+            self.volume.detach_if_absent();
+        }
         self.set_usable(checked.is_ok());
         let disk = self.volume.root.display();
         match &checked {

@@ -129,6 +129,13 @@ impl Volume {
         self.attached().is_some_and(|disk| disk.lock.is_in_place())
     }
 
+    /// Releases the disk if the directory no longer leads to it.
+    pub(super) fn detach_if_absent(&self) {
+        if !self.is_present() {
+            self.state().attached = None;
+        }
+    }
+
     /// Returns true if the directory may have been in use, so that the node may have an id.
     pub(crate) fn may_have_identity(&self) -> bool {
         !matches!(self.examine(), Ok((None, _)))
