@@ -78,7 +78,9 @@ impl fmt::Display for Exclusion {
             Self::Draining => f.write_str("it is draining"),
             Self::Removed => f.write_str("it was unregistered"),
             Self::TooFull { used_permille, free } => {
-                let (percent, tenth) = (used_permille / 10, used_permille % 10);
+                // The space promised to uploads can exceed a capacity that has shrunk.
+                let used = (*used_permille).min(1_000);
+                let (percent, tenth) = (used / 10, used % 10);
                 write!(f, "it is too full: {percent}.{tenth} % used, {free} free")
             }
             Self::AlreadyHolds => f.write_str("it already holds the chunk"),
