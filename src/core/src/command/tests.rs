@@ -331,11 +331,35 @@ fn chunk_is_not_lost_before_a_returned_disk_is_listed() {
         ),
         (process("n3", "1", |_| ()), Condition::Unavailable),
         (inventory, Condition::Lost),
+        (
+            Command::ReviewDisks(ReviewDisks {
+                to_list: vec!["n3".into()],
+                ..ReviewDisks::default()
+            }),
+            Condition::Unavailable,
+        ),
     ] {
         world.apply(command).unwrap();
         assert_eq!(
             Condition::of(&world.chunk("a").unwrap(), &view(&world), 3),
             expected
+        );
+    }
+}
+
+#[test]
+fn registration_does_not_make_a_lost_disk_healthy() {
+    let mut world = world();
+    let loss = Command::ReviewDisks(ReviewDisks {
+        emptied: vec!["n3".into()],
+        ..ReviewDisks::default()
+    });
+    for command in [loss, process("n3", "1", |_| ())] {
+        world.advance(Millis::new(1));
+        world.apply(command).unwrap();
+        assert_eq!(
+            Condition::of(&world.chunk("a").unwrap(), &view(&world), 3),
+            Condition::Degraded
         );
     }
 }

@@ -48,7 +48,7 @@ impl Condition {
                     is_restored = true;
                 }
                 ReplicaState::Stored => {
-                    readable += usize::from(is_up && !node.disk.has_lost_copy(chunk.created_at));
+                    readable += usize::from(is_up && !node.disk.may_have_lost_copy(chunk.created_at));
                     may_return |= is_expected;
                 }
                 ReplicaState::Assigned if node.may_serve(chunk, replica.state) => {
@@ -56,10 +56,8 @@ impl Condition {
                     may_be_read |= is_up;
                 }
                 ReplicaState::Missing | ReplicaState::Assigned | ReplicaState::Fetching => {
-                    // A node whose disk has returned registers without the fault before it lists the disk.
-                    let owes_inventory = node.verifies()
-                        && node.disk.awaits_evidence()
-                        && node.disk.listed_at < node.disk.since;
+                    // A fault is registered only after reads begin to fail, and ends before the disk is listed.
+                    let owes_inventory = node.verifies() && node.disk.owes_inventory();
                     may_return |= is_expected && (node.disk_fault().is_some() || owes_inventory);
                 }
                 ReplicaState::Deleting => {}

@@ -114,6 +114,11 @@ impl DiskState {
         }
     }
 
+    /// Returns true if the node was asked for an inventory, or has sent none since it registered.
+    pub(crate) fn owes_inventory(&self) -> bool {
+        self.needs_inventory || self.awaits_evidence() && self.listed_at < self.since
+    }
+
     /// Returns the state after an inventory at `at` without nearly all chunks: the disk may not be mounted.
     #[must_use]
     pub fn emptied(self, at: Timestamp) -> Self {
@@ -237,9 +242,13 @@ impl DiskState {
     /// Returns true if a copy of a chunk that was registered at `registered_at` is gone with the disk. After an inventory,
     /// the states of the copies tell instead.
     pub fn has_lost_copy(&self, registered_at: Timestamp) -> bool {
+        self.may_have_lost_copy(registered_at) && !self.awaits_evidence()
+    }
+
+    /// Like [`Self::has_lost_copy`], but also while the disk may have returned with a new registration.
+    pub(crate) fn may_have_lost_copy(&self, registered_at: Timestamp) -> bool {
         self.lost_since()
             .is_some_and(|since| registered_at <= since && self.listed_at < since)
-            && !self.awaits_evidence()
     }
 
     /// Like [`Self::lost_since`], but `None` once an operator has written the copies off.
