@@ -74,7 +74,7 @@ async fn brake_release_writes_off_all_silent_nodes() {
     }
     replica.advance_clock(Duration::from_secs(120));
     let status = replica.service.repair_status(plain()).await.unwrap().value;
-    assert_eq!(status.brake.unwrap().silent.len(), 4, "only the first rack");
+    assert_eq!(status.brake.unwrap().silent.len(), 7, "both racks");
     let released = release(&replica).await;
     assert_eq!((released.nodes, &released.brake), (7, &None));
     assert_eq!(

@@ -319,16 +319,25 @@ fn chunk_is_not_lost_before_a_returned_disk_is_listed() {
         node.capabilities
             .insert(DISK_FAULT.to_owned(), "missing".to_owned());
     });
+    world
+        .apply(locations("a", LocationChange::Remove, ["n1", "n2"]))
+        .unwrap();
+    let loss = Command::RecordInventory(RecordInventory {
+        node: "n3".into(),
+        held: Vec::new(),
+        removed: Vec::new(),
+        missing: vec!["a".into()],
+        quarantine: TASK_TIME,
+        max_replicas: 10,
+        order: None,
+    });
     let inventory = Command::ReviewDisks(ReviewDisks {
         compared: vec![("n3".into(), world.now())],
         by_inventory: true,
         ..ReviewDisks::default()
     });
     for (command, expected) in [
-        (
-            locations("a", LocationChange::Remove, NODES),
-            Condition::Unavailable,
-        ),
+        (loss, Condition::Unavailable),
         (process("n3", "1", |_| ()), Condition::Unavailable),
         (inventory, Condition::Lost),
         (

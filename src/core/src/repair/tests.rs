@@ -95,16 +95,30 @@ fn reference_brake(nodes: &[NodeLiveness<'_>], policy: &BrakePolicy) -> Option<B
         ratio_permille: policy.ratio_permille * 3 / 2,
         ..*policy
     };
-    reference_window(nodes, &silent, policy, true)
-        .or_else(|| reference_window(nodes, &silent, &cascade, false))
+    let (began, before) = reference_window(nodes, &silent, policy, true)
+        .or_else(|| reference_window(nodes, &silent, &cascade, false))?;
+    silent.retain(|(since, _)| since.plus(cascade.window) >= began);
+    let failed: BTreeSet<NodeId> = silent.iter().map(|(_, node)| node.id.clone()).collect();
+    let earlier = silent.iter().filter(|(since, _)| *since < began).count();
+    Some(Brake {
+        since: silent[0].0,
+        of: failed.len().max(before.len() + earlier),
+        domains: if failed.len() >= 4 {
+            lost_domains(&before, &failed)
+        } else {
+            Vec::new()
+        },
+        silent: failed,
+    })
 }
 
-fn reference_window(
-    nodes: &[NodeLiveness<'_>],
+/// Returns the start of the first mass failure, and the nodes that were active then.
+fn reference_window<'a>(
+    nodes: &[NodeLiveness<'a>],
     silent: &[(Timestamp, &NodeLiveness<'_>)],
     policy: &BrakePolicy,
     counts_domains: bool,
-) -> Option<Brake> {
+) -> Option<(Timestamp, Vec<NodeLiveness<'a>>)> {
     let since_of = |node: &NodeLiveness<'_>| node.outage(policy);
     let mut seen = 0;
     for begin in 0..silent.len() {
@@ -131,12 +145,7 @@ fn reference_window(
         };
         let is_too_many = together.len() as u64 * 1_000 > policy.ratio_permille * before.len() as u64;
         if is_too_many || domains.len() >= 2 {
-            return Some(Brake {
-                since: began,
-                silent: together,
-                of: before.len(),
-                domains,
-            });
+            return Some((began, before));
         }
     }
     None
