@@ -27,7 +27,7 @@ use super::followed::{Followed, ResponseFuture};
 use super::handlers::Handlers;
 use super::middleware::{
     CheckedBody, Deadline, RequestDeadlines, RequestMemory, RequestSlot, RequestSlots, RpcSchemas, Stopwatch,
-    correct_decoding_errors, fail_on_reset, inflate, log_unmeasured,
+    correct_decoding_errors, inflate, log_unmeasured,
 };
 use super::status::status;
 use crate::auth::{CheckedToken, Denied, Gate, Lapse, Operation, RESOURCES, RequestToken, UntilLapse};
@@ -292,7 +292,7 @@ impl Parts {
         let request_memory = RequestMemory::new(&self.body_memory);
         let messages = request_memory.track_messages();
         let mut request = inflate(
-            request.map(fail_on_reset),
+            request,
             &request_memory,
             self.max_message_size,
             self.message_timeout,

@@ -142,7 +142,9 @@ where
         .http2_keepalive_interval(Some(options.keepalive_interval))
         .http2_keepalive_timeout(Some(options.keepalive_timeout))
         .serve_with_incoming_shutdown(
-            around.layer(dispatcher),
+            tower::util::MapRequest::new(around.layer(dispatcher), |request: Request<Body>| {
+                request.map(super::middleware::fail_on_reset)
+            }),
             incoming(
                 "grpc",
                 listener,
