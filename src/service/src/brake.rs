@@ -177,7 +177,7 @@ impl Service {
         self.engine.totals().value.chunks
     }
 
-    /// Releases the brake: repair no longer waits for the nodes of the outage, including those that fail during the release.
+    /// Releases the brake: repair no longer waits for the nodes of the outage.
     ///
     /// # Errors
     /// [`ServiceError`]; nodes that were already written off stay so.

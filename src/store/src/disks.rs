@@ -338,7 +338,7 @@ impl Disks {
                     .into_iter()
                     .filter(|chunk| seen.insert(chunk.id)),
             );
-            // A disk that has just disappeared must show as a fault, or its chunks would look deleted.
+            // A disk that has just disappeared must show as a fault, or its chunks would look deleted. The check logs it.
             if directory.is_usable()
                 && !directory.is_current()
                 && let Err(error) = self.check(directory)

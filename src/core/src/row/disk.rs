@@ -114,7 +114,7 @@ impl DiskState {
         }
     }
 
-    /// Returns true if the node was asked for an inventory, or has sent none since it registered.
+    /// Returns true if the node was asked for an inventory, or has sent none since a registration that left its disk in doubt.
     pub(crate) fn owes_inventory(&self) -> bool {
         self.needs_inventory || self.awaits_evidence() && self.listed_at < self.since
     }
