@@ -23,6 +23,8 @@ pub struct Machine(Arc<Mutex<State>>);
 struct State {
     /// The disk at each mount point, and the file system below it.
     points: Vec<(Option<Disk>, Disk)>,
+    /// Remaining accesses to a mount point before its disk disappears.
+    accesses_left: BTreeMap<usize, usize>,
 }
 
 /// A file system. Clones share it.
@@ -64,7 +66,10 @@ impl Machine {
         let points = (0..disks)
             .map(|_| (Some(Disk::default()), Disk::default()))
             .collect();
-        Self(Arc::new(Mutex::new(State { points })))
+        Self(Arc::new(Mutex::new(State {
+            points,
+            accesses_left: BTreeMap::new(),
+        })))
     }
 
     /// Returns the data directories.
@@ -85,7 +90,24 @@ impl Machine {
         std::mem::replace(&mut self.0.lock().points[number].0, disk)
     }
 
+    /// Lets a disk disappear after this many further accesses by path.
+    pub fn unmount_after(&self, number: usize, accesses: usize) {
+        self.0.lock().accesses_left.insert(number, accesses);
+    }
+
+    fn count_access(&self, number: usize) {
+        let mut state = self.0.lock();
+        match state.accesses_left.remove(&number) {
+            Some(0) => state.points[number].0 = None,
+            Some(left) => {
+                state.accesses_left.insert(number, left - 1);
+            }
+            None => {}
+        }
+    }
+
     fn find(&self, path: &Path) -> io::Result<Handle> {
+        self.count_access(number_of(path));
         let (disk, mut inode) = (self.disk(number_of(path)), 0);
         for name in path.iter().skip(2) {
             inode = *disk.state().inodes[inode].names.get(name).ok_or(Errno::NOENT)?;

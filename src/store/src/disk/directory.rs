@@ -154,7 +154,7 @@ impl Directory {
             return checked;
         }
         // A disk that disappears during its check would otherwise pass for a read-only one.
-        if checked.as_ref().is_err_and(|error| error.is(ErrorKind::NotFound)) {
+        if checked.is_err() {
             self.volume.detach_if_absent();
         }
         self.set_usable(checked.is_ok());

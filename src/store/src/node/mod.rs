@@ -432,9 +432,33 @@ impl ChunkLocks {
 
 #[cfg(test)]
 mod tests {
-    use zephyrfs_proto::coordinator::{ChunkDetails, GetChunkResponse};
+    use std::sync::Arc;
+    use std::sync::atomic::Ordering;
 
-    use super::{NodeError, prove_unneeded};
+    use axum::http::Uri;
+    use zephyrfs_client::agent::{Links, SharedLinks, Storage as _};
+    use zephyrfs_proto::coordinator::{ChunkDetails, GetChunkResponse};
+    use zephyrfs_testkit::disks::Machine;
+
+    use super::{Metrics, Node, NodeError, prove_unneeded};
+    use crate::tests::{NoNetwork, check, start, store};
+
+    #[tokio::test]
+    async fn inventory_waits_for_a_registration_when_a_disk_goes_or_returns() {
+        let machine = Machine::new(1);
+        let disks = start(&machine);
+        let prefix = store(&disks, b"hello").prefix();
+        let links = Links::over(&[Uri::from_static("http://coordinator")], Arc::new(NoNetwork)).unwrap();
+        let (node, _confirming) = Node::new(disks, SharedLinks::new(links), Metrics::new().unwrap());
+        let mut spare = None;
+        for (is_missing, chunks) in [(true, 0), (false, 1)] {
+            spare = machine.mount(0, spare);
+            check(&node.disks);
+            assert_eq!(node.scan(prefix).await, None);
+            node.has_registered_fault.store(is_missing, Ordering::Relaxed);
+            assert_eq!(node.scan(prefix).await.unwrap().len(), chunks);
+        }
+    }
 
     #[test]
     fn only_a_refusal_with_a_reason_allows_the_deletion() {

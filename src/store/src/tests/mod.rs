@@ -9,12 +9,25 @@ mod uploads;
 
 use std::sync::Arc;
 
+use axum::http::{Request, Response};
+use futures::future::{self, BoxFuture};
+use tonic::body::Body;
+use zephyrfs_client::{Transport, TransportError};
 use zephyrfs_runtime::Random;
 use zephyrfs_testkit::disks::Machine;
 
 use crate::chunk_id::ChunkId;
 use crate::disk::{DiskError, FileSystem, Mounts};
 use crate::disks::Disks;
+
+#[derive(Debug)]
+pub(crate) struct NoNetwork;
+
+impl Transport for NoNetwork {
+    fn send(&self, _: Request<Body>) -> BoxFuture<'static, Result<Response<Body>, TransportError>> {
+        Box::pin(future::pending())
+    }
+}
 
 fn id_of(content: &[u8]) -> ChunkId {
     blake3::hash(content).to_string().parse().unwrap()
@@ -30,7 +43,7 @@ fn try_store(disks: &Arc<Disks>, content: &[u8]) -> Result<ChunkId, DiskError> {
     Ok(id)
 }
 
-fn store(disks: &Arc<Disks>, content: &[u8]) -> ChunkId {
+pub(crate) fn store(disks: &Arc<Disks>, content: &[u8]) -> ChunkId {
     try_store(disks, content).unwrap()
 }
 
@@ -55,7 +68,7 @@ fn scan(disks: &Disks) -> usize {
 }
 
 /// Checks and counts each disk, and returns which ones can be used.
-fn check(disks: &Disks) -> Vec<bool> {
+pub(crate) fn check(disks: &Disks) -> Vec<bool> {
     let directories = disks.directories().iter();
     directories
         .map(|directory| disks.check(directory).and_then(|()| directory.count()).is_ok())
@@ -75,6 +88,6 @@ fn start_after(machine: &Machine, former: &Mounts) -> Arc<Disks> {
     disks
 }
 
-fn start(machine: &Machine) -> Arc<Disks> {
+pub(crate) fn start(machine: &Machine) -> Arc<Disks> {
     start_after(machine, &Mounts::default())
 }

@@ -97,3 +97,24 @@ fn inventory_notices_a_disk_that_disappeared_since_its_check() {
         (vec![true], 1, None)
     );
 }
+
+#[test]
+fn disk_that_disappears_at_any_step_of_its_check_is_missing() {
+    for accesses in 0.. {
+        let machine = Machine::new(1);
+        let disks = start(&machine);
+        machine.unmount_after(0, accesses);
+        let checked = disks.check(&disks.directories()[0]);
+        assert_eq!(
+            disks.fault(),
+            checked.is_err().then_some("missing"),
+            "after {accesses} accesses: {checked:?}"
+        );
+        if machine.mount(0, None).is_some() {
+            assert!(accesses > 0);
+            break;
+        }
+        assert_eq!((check(&disks), disks.fault()), (vec![false], Some("missing")));
+        assert_eq!(machine.disk(0).state().changes, 0, "after {accesses} accesses");
+    }
+}

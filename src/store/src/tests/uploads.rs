@@ -6,29 +6,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::http::{Request, Response, StatusCode, Uri};
-use futures::future::{self, BoxFuture};
+use axum::http::{Request, StatusCode, Uri};
 use futures::{StreamExt as _, stream};
 use tokio::time::{Instant, sleep, timeout};
-use tonic::body::Body as GrpcBody;
 use tonic::codegen::Service as _;
-use zephyrfs_client::{Transport, TransportError};
 use zephyrfs_runtime::Random;
 use zephyrfs_testkit::disks::Machine;
 
-use super::id_of;
+use super::{NoNetwork, id_of};
 use crate::{Settings, embed};
 
 const MINUTE: Duration = Duration::from_secs(60);
-
-#[derive(Debug)]
-struct NoNetwork;
-
-impl Transport for NoNetwork {
-    fn send(&self, _: Request<GrpcBody>) -> BoxFuture<'static, Result<Response<GrpcBody>, TransportError>> {
-        Box::pin(future::pending())
-    }
-}
 
 #[tokio::test(start_paused = true)]
 async fn slow_upload_continues_until_it_is_silent_for_two_minutes() {
