@@ -87,6 +87,15 @@ pub(super) fn process(metadata: &MetadataMap) -> Result<Option<Box<NodeProcess>>
     })))
 }
 
+/// Returns true if an inventory is complete only with a last page without chunks.
+pub(super) fn has_end_marker(metadata: &MetadataMap) -> Result<bool, InvalidField> {
+    match text(metadata, "end-marker")? {
+        None | Some("0") => Ok(false),
+        Some("1") => Ok(true),
+        Some(_) => Err(InvalidField::new("end-marker", "must be 0 or 1")),
+    }
+}
+
 /// Adds the mark of the state, for a node that remembers it.
 pub(super) fn with_state_time<M>(mut response: tonic::Response<M>, time: Option<u64>) -> tonic::Response<M> {
     if let Some(time) = time {

@@ -39,6 +39,8 @@ struct Pages {
     started: Instant,
     /// Chunks received so far.
     chunks: u64,
+    /// The client ends with a page without chunks. Some gRPC libraries end a stream normally when it is cancelled.
+    has_end_marker: bool,
 }
 
 /// A page, and the memory that it uses.
@@ -63,13 +65,14 @@ impl Inventories {
         request: Request<Streaming<wire::InventoryPage>>,
     ) -> RpcResult<wire::ReportInventoryResponse> {
         let (metadata, extensions, messages) = request.into_parts();
-        let process =
-            super::context::process(&metadata).map_err(|field| super::status::status(field.into()))?;
+        let refuse = |field: InvalidField| super::status::status(field.into());
+        let process = super::context::process(&metadata).map_err(refuse)?;
         let pages = Pages {
             messages,
             memory: extensions.get::<StreamMemory>().cloned(),
             started: Instant::now(),
             chunks: 0,
+            has_end_marker: super::context::has_end_marker(&metadata).map_err(refuse)?,
         };
         let scope = extensions.get::<Scope>().cloned().unwrap_or_default();
         let taken = tokio::select! {
@@ -108,8 +111,7 @@ impl Inventories {
                 .take(chunks.into_iter().map(ChunkDescription::convert).collect())
                 .await?;
             drop(memory);
-            while let Some((page, _memory)) = pages.next().await? {
-                check(&page, &inventory)?;
+            while let Some((page, _memory)) = pages.next_of(&inventory).await? {
                 inventory
                     .take(page.chunks.into_iter().map(ChunkDescription::convert).collect())
                     .await?;
@@ -128,6 +130,31 @@ impl Inventories {
 }
 
 impl Pages {
+    /// Returns a further page of an inventory that has begun; `None` if it is complete.
+    async fn next_of(&mut self, inventory: &Inventory) -> Result<Option<Page>, InventoryError> {
+        let Some((page, memory)) = self.next().await? else {
+            if self.has_end_marker {
+                return Err(InventoryError::Stream(Status::aborted(
+                    "the inventory ended without its end marker, a page without chunks; send it again",
+                )));
+            }
+            return Ok(None);
+        };
+        if !page.node_id.is_empty() && page.node_id != inventory.node().as_str() {
+            return Err(invalid("node_id", "must be the same in all pages"));
+        }
+        if !page.chunks.is_empty() {
+            return Ok(Some((page, memory)));
+        }
+        if self.has_end_marker && self.next().await?.is_none() {
+            return Ok(None);
+        }
+        Err(invalid(
+            "chunks",
+            "must not be empty except in the first page, and in the last with end-marker",
+        ))
+    }
+
     /// Returns the next page; `None` after the last.
     async fn next(&mut self) -> Result<Option<Page>, InventoryError> {
         let page = timeout(PAGE_TIMEOUT, self.messages.message())
@@ -151,16 +178,6 @@ impl Pages {
 /// Returns true if the chunks arrived below the minimum rate.
 fn is_too_slow(chunks: u64, took: Duration) -> bool {
     chunks < took.saturating_sub(PAGE_TIMEOUT).as_secs() * MIN_CHUNKS_PER_SECOND
-}
-
-fn check(page: &wire::InventoryPage, inventory: &Inventory) -> Result<(), InventoryError> {
-    if !page.node_id.is_empty() && page.node_id != inventory.node().as_str() {
-        return Err(invalid("node_id", "must be the same in all pages"));
-    }
-    if page.chunks.is_empty() {
-        return Err(invalid("chunks", "must not be empty except in the first page"));
-    }
-    Ok(())
 }
 
 fn invalid(field: &str, problem: &str) -> InventoryError {

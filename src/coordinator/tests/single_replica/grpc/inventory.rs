@@ -2,13 +2,17 @@
 
 use std::time::Duration;
 
+use prost::Message as _;
+use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_stream::iter;
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::codegen::http;
 use tonic::{Code, Request, Status};
 use zephyrfs_coordinator::service::Repair;
 use zephyrfs_core::engine::Engine as _;
+use zephyrfs_core::units::AppliedIndex;
 use zephyrfs_proto::coordinator as wire;
 
 use super::messages::{chunk, file, registration};
@@ -203,10 +207,19 @@ async fn start_inventory(
         chunks: vec![held(&format!("unknown of {node_id} at {before}"), "h")],
     };
     pages.send(page).await.unwrap();
-    while replica.replica.engine.totals().index == before {
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    wait_for_write(replica, before).await;
     (pages, response)
+}
+
+async fn wait_for_write(replica: &GrpcReplica, before: AppliedIndex) {
+    let written = async {
+        while replica.replica.engine.totals().index == before {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    tokio::time::timeout(TIMEOUT, written)
+        .await
+        .expect("the page must be recorded");
 }
 
 async fn expect_error(response: JoinHandle<Result<wire::ReportInventoryResponse, Status>>) -> Status {
@@ -248,4 +261,73 @@ async fn newer_inventory_of_a_node_ends_the_older_one() {
     assert_eq!((newer.chunks, newer.missing), (1, 2));
     let status = expect_error(older).await;
     assert_eq!(status.code(), Code::Aborted, "{status}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn inventory_that_is_reset_marks_nothing_as_missing() {
+    for reason in [h2::Reason::CANCEL, h2::Reason::NO_ERROR] {
+        let replica = start_with_file().await;
+        let socket = TcpStream::connect(replica.address).await.unwrap();
+        let (mut client, mut connection) = h2::client::handshake(socket).await.unwrap();
+        let mut pings = connection.ping_pong().unwrap();
+        tokio::spawn(connection);
+        let service = wire::coordinator_service_server::SERVICE_NAME;
+        let request = http::Request::post(format!("http://{}/{service}/ReportInventory", replica.address))
+            .header("content-type", "application/grpc");
+        let (_response, mut stream) = client.send_request(request.body(()).unwrap(), false).unwrap();
+        let page = wire::InventoryPage {
+            node_id: "a".to_owned(),
+            chunks: vec![held("unknown", "h")],
+        };
+        let length = u32::try_from(page.encoded_len()).unwrap().to_be_bytes();
+        let frame = [&[0][..], &length, &page.encode_to_vec()].concat();
+        let before = replica.replica.engine.totals().index;
+        stream.send_data(frame.into(), false).unwrap();
+        wait_for_write(&replica, before).await;
+
+        // A reset has no answer. Each inventory of another node lets the server finish what arrived before it.
+        report(&replica, "c", vec![vec![held("first", "h")]])
+            .await
+            .unwrap();
+        stream.send_reset(reason);
+        pings.ping(h2::Ping::opaque()).await.unwrap();
+        report(&replica, "c", vec![vec![held("second", "h")]])
+            .await
+            .unwrap();
+        let complete = report(&replica, "a", vec![["x", "y", "z"].map(|id| held(id, id)).into()])
+            .await
+            .unwrap();
+        assert_eq!((complete.chunks, complete.found), (3, 0), "{reason:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn announced_end_marker_must_be_the_last_page() {
+    let replica = start_with_file().await;
+    // Each letter is a chunk. Chunks are missing only once, so the last two results show that the failures marked none.
+    for (marker, pages, missing) in [
+        ("1", &[""][..], Err(Code::Aborted)),
+        ("1", &["", "x"], Err(Code::Aborted)),
+        ("1", &["", "", "x"], Err(Code::InvalidArgument)),
+        ("0", &["x", ""], Err(Code::InvalidArgument)),
+        ("yes", &["x"], Err(Code::InvalidArgument)),
+        ("1", &["", "x", "y", ""], Ok(1)),
+        ("1", &["", ""], Ok(2)),
+    ] {
+        let page = |ids: &&str| wire::InventoryPage {
+            node_id: "a".to_owned(),
+            chunks: ids.matches(char::is_alphabetic).map(|id| held(id, id)).collect(),
+        };
+        let mut request = Request::new(iter(pages.iter().map(page).collect::<Vec<_>>()));
+        request
+            .metadata_mut()
+            .insert("end-marker", marker.parse().unwrap());
+        let result = replica.client().report_inventory(request).await;
+        let result = result.map(|response| response.into_inner().missing);
+        assert_eq!(
+            result.map_err(|status| status.code()),
+            missing,
+            "{marker}: {pages:?}"
+        );
+    }
 }
