@@ -75,6 +75,14 @@ pub struct RegisteredFile {
     pub wanted: u32,
 }
 
+impl Placing<'_> {
+    /// Returns the number of copies that the commit of an upload needs; 0 for a registration.
+    fn needed_copies(self, known: &KnownChunks) -> u32 {
+        self.upload_copies
+            .map_or(0, |copies| PromoteFile::copies_for(copies, known.policy_copies))
+    }
+}
+
 impl Service {
     /// Registers a file and selects nodes for its chunks.
     ///
@@ -179,7 +187,8 @@ impl Service {
                 }
                 _ => false,
             };
-            if !is_freed && (attempts == MAX_ATTEMPTS || !should_retry(&result, attempts > 1)) {
+            let may_improve = should_retry(&result, placing.needed_copies(&known), attempts > 1);
+            if !is_freed && (attempts == MAX_ATTEMPTS || !may_improve) {
                 let placed = Placed {
                     node_map,
                     stored: known.stored,
@@ -197,21 +206,20 @@ impl Service {
     /// Returns the command for a file, and the space that is reserved for it.
     fn plan_registration(
         &self,
-        Placing {
+        placing @ Placing {
             file,
-            upload_copies,
             avoid,
             author,
             scope,
+            ..
         }: Placing<'_>,
         known: &KnownChunks,
         node_map: &NodeMap,
     ) -> (RegisterFile, Vec<(NodeId, ByteSize)>) {
-        let needed = upload_copies.map_or(0, |copies| PromoteFile::copies_for(copies, known.policy_copies));
         let wanted = known
             .policy_copies
             .unwrap_or(self.policy().replication_factor)
-            .max(needed);
+            .max(placing.needed_copies(known));
         let sizes: Vec<_> = file.chunks.iter().map(|chunk| chunk.size).collect();
         let new_bytes: Vec<_> = file
             .chunks
@@ -393,7 +401,14 @@ fn check_hashes(file: &ValidFile, scope: &Scope) -> Result<(), ServiceError> {
 }
 
 /// Returns true if selecting nodes again may succeed. `is_fresh` says that the nodes were read for this attempt.
-fn should_retry(result: &Result<At<Response>, ServiceError>, is_fresh: bool) -> bool {
+fn should_retry(result: &Result<At<Response>, ServiceError>, needed: u32, is_fresh: bool) -> bool {
+    if let Ok(Response::UploadBegun { chunks }) = result.as_ref().map(|begun| &begun.value) {
+        // A selected node may have failed since. The client would conclude that there is no other.
+        return !is_fresh
+            && chunks.iter().any(|chunk| {
+                !chunk.is_waiting && chunk.stored.len() + chunk.assigned.len() < needed as usize
+            });
+    }
     let Err(ServiceError::Rejected { rejection, .. }) = result else {
         return false;
     };

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use zephyrfs_coordinator::service::{
-    FileListQuery, LocationUpdate, LocationsQuery, NodeRegistration, NodeRemoval, PageQuery, RequestContext,
-    ServiceError,
+    FileListQuery, LocationUpdate, LocationsQuery, NewUpload, NodeRegistration, NodeRemoval, PageQuery,
+    RequestContext, ServiceError,
 };
 use zephyrfs_core::Rejection;
-use zephyrfs_core::row::ReplicaState;
+use zephyrfs_core::row::{CHUNKS_HTTP, ReplicaState};
 
 use crate::support::{Replica, beat, file, keyed, node};
 
@@ -301,4 +301,40 @@ async fn conflict_names_chunk_position_in_the_request() {
             .total_chunks,
         1
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn upload_gets_another_node_for_one_that_has_just_failed() {
+    let replica = Replica::start().await;
+    for id in ["a", "b", "c", "d"] {
+        let mut store = node(id);
+        store.capabilities.insert(CHUNKS_HTTP.to_owned(), "1".to_owned());
+        replica.service.register_node(store, plain()).await.unwrap();
+    }
+    // In a large network, the cached list of nodes outlasts a failure.
+    for number in 0..1_000 {
+        replica.register_nodes(&[&format!("other-{number}")]).await;
+    }
+    replica
+        .service
+        .why("node", "d".to_owned(), plain())
+        .await
+        .unwrap();
+    replica.expire("d").await;
+    let upload = NewUpload {
+        file_id: "f".to_owned(),
+        file_name: "f".to_owned(),
+        file_size: 20,
+        file_hash: "hash".to_owned(),
+        chunks: (0..20).map(|number| (format!("{number:064}"), 1)).collect(),
+        copies: 3,
+        ..NewUpload::default()
+    };
+    let begun = replica
+        .service
+        .begin_uploads(vec![upload], Vec::new(), plain())
+        .await;
+    let chunks = begun.unwrap().results.remove(0).unwrap().value.chunks;
+    let assigned: Vec<_> = chunks.iter().map(|chunk| chunk.assigned.len()).collect();
+    assert_eq!(assigned, [3; 20]);
 }
