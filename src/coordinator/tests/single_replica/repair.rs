@@ -6,7 +6,7 @@ use zephyrfs_coordinator::service::{
     BrakeRelease, DrainStatus, LocationUpdate, NodeStateRequest, Policy, RequestContext,
 };
 
-use crate::support::{Replica, beat, file};
+use crate::support::{Replica, beat, file, node};
 
 fn plain() -> RequestContext {
     RequestContext::default()
@@ -186,4 +186,21 @@ async fn node_is_flapping_only_while_held_down() {
             .all(|obstacle| !obstacle.starts_with("it is flapping")),
         "{left:?}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_above_its_capacity_is_shown_as_completely_full() {
+    let mut replica = with_nodes(0, |_| {}).await;
+    let mut small = node("n0");
+    small.storage_capacity = 100;
+    replica.service.register_node(small, plain()).await.unwrap();
+    record_heartbeats(&mut replica, &["n0"]).await;
+    let why = replica
+        .service
+        .why("node", "n0".to_owned(), plain())
+        .await
+        .unwrap()
+        .value;
+    assert!(format!("{why:?}").contains("too full: 100.0 % used"), "{why:?}");
+    assert_eq!(why.node.unwrap().used_permille, 1_000);
 }

@@ -78,9 +78,7 @@ impl fmt::Display for Exclusion {
             Self::Draining => f.write_str("it is draining"),
             Self::Removed => f.write_str("it was unregistered"),
             Self::TooFull { used_permille, free } => {
-                // The space promised to uploads can exceed a capacity that has shrunk.
-                let used = (*used_permille).min(1_000);
-                let (percent, tenth) = (used / 10, used % 10);
+                let (percent, tenth) = (used_permille / 10, used_permille % 10);
                 write!(f, "it is too full: {percent}.{tenth} % used, {free} free")
             }
             Self::AlreadyHolds => f.write_str("it already holds the chunk"),
@@ -149,6 +147,11 @@ impl Candidate {
         }
     }
 
+    /// The used share for users, at most 1,000. The space promised to uploads can exceed a capacity that has shrunk.
+    pub fn shown_permille(&self) -> u64 {
+        self.used_permille().min(1_000)
+    }
+
     /// Returns why a chunk of this size cannot be placed on the node, or `None` if it can.
     pub fn exclusion(&self, size: ByteSize, purpose: Purpose) -> Option<Exclusion> {
         self.unfit
@@ -156,7 +159,7 @@ impl Candidate {
                 Fit::Good | Fit::LastResort => None,
                 Fit::No if self.is_held && purpose == Purpose::Repair => Some(Exclusion::HeldDown),
                 Fit::No => Some(Exclusion::TooFull {
-                    used_permille: self.used_permille(),
+                    used_permille: self.shown_permille(),
                     free: self.free,
                 }),
             })

@@ -127,7 +127,7 @@ impl Service {
             flapping: *flapping,
             not_for_new_chunks: exclusion(Purpose::New),
             not_for_repair: exclusion(Purpose::Repair),
-            used_permille: candidate.map_or(0, |candidate| candidate.used_permille()),
+            used_permille: candidate.map_or(0, |candidate| candidate.shown_permille()),
             usage,
             tasks,
             drain,
