@@ -71,6 +71,9 @@ impl Service {
             return Ok(Wait::HeldUp(
                 match condition {
                     Condition::Unconfirmed => "no node has confirmed a copy; the upload is incomplete",
+                    _ if row.nodes_in(ReplicaState::Deleting).next().is_some() => {
+                        "no node with a confirmed copy is available; a copy that was to be deleted may count again when its task ends"
+                    }
                     _ => "no node with a copy is available",
                 }
                 .to_owned(),

@@ -357,6 +357,18 @@ fn chunk_is_not_lost_before_a_returned_disk_is_listed() {
 }
 
 #[test]
+fn chunk_is_not_lost_while_a_surplus_copy_may_be_put_back() {
+    let world = world_with(|node| node.capabilities.clear());
+    for (deleting, expected) in [("n1", Condition::Unavailable), ("n3", Condition::Lost)] {
+        let mut chunk = world.chunk("a").unwrap();
+        chunk.is_lost = true;
+        chunk.replicas.clear();
+        chunk.set_state(&deleting.into(), Deleting);
+        assert_eq!(Condition::of(&chunk, &view(&world), 1), expected);
+    }
+}
+
+#[test]
 fn registration_does_not_make_a_lost_disk_healthy() {
     let mut world = world();
     let loss = Command::ReviewDisks(ReviewDisks {

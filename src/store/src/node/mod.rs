@@ -233,7 +233,7 @@ impl Node {
             self.on_disks(move |disks| disks.put_back(id, kept)).await??;
             self.needs_inventory.notify_one();
             let nodes: Vec<_> = others.iter().map(|other| &other.node_id).collect();
-            tracing::error!(chunk_id = %id, ?nodes, "Other copies vanished when a chunk was deleted here, so it was put back; give these nodes files of their own");
+            tracing::error!(chunk_id = %id, ?nodes, "Other copies vanished when a chunk was deleted here, so it was put back; check the disks of these nodes, and that they share no files with this one");
             return Err(NodeError::LastCopy);
         }
         self.report_removal(id).await
