@@ -209,6 +209,14 @@ impl Volume {
         Ok((found, level))
     }
 
+    /// Fails unless an earlier examination still holds.
+    fn confirm(&self, examined: &(Option<Identity>, usize)) -> Result<(), DiskError> {
+        if self.examine()? != *examined {
+            return Err(DiskError::NotReady);
+        }
+        Ok(())
+    }
+
     fn is_accepted(&self) -> bool {
         self.files.size(&self.root.join(NEW_DISK)).is_ok()
     }
@@ -235,6 +243,9 @@ impl Volume {
             });
         }
         let is_new = found.is_none();
+        let examined = (found, level);
+        // The disk may have gone since, and nothing may be created below its mount point.
+        self.confirm(&examined)?;
         if is_new {
             let incoming = std::path::absolute(self.root.join(INCOMING));
             incoming
@@ -251,9 +262,7 @@ impl Volume {
                 _ => self.error()(error),
             })?;
         // Another disk may have been mounted in the meantime.
-        if self.examine()? != (found, level) {
-            return Err(DiskError::NotReady);
-        }
+        self.confirm(&examined)?;
         if is_new {
             identity.write(&self.files, &self.root)?;
             tracing::info!(disk = %self.root.display(), "New disk");
@@ -284,6 +293,10 @@ impl Volume {
     /// Tests if the attached disk can be written.
     pub(super) fn probe(&self) -> Result<(), DiskError> {
         if !self.state().is_prepared {
+            // The directories may be missing because the whole disk is.
+            if !self.is_present() {
+                return Err(self.missing());
+            }
             self.prepare().map_err(self.error())?;
             let mut state = self.state();
             state.is_prepared = true;
