@@ -60,7 +60,7 @@ impl Condition {
                     let owes_inventory = node.verifies() && node.disk.owes_inventory();
                     may_return |= is_expected && (node.disk_fault().is_some() || owes_inventory);
                 }
-                // Such a node keeps its copy if the others have vanished.
+                // Such a node may put its copy back if the others have vanished.
                 ReplicaState::Deleting => may_return |= is_up && node.verifies(),
             }
         }
