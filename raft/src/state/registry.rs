@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use zephyrfs_core::engine::KnownNode;
-use zephyrfs_core::id::NodeId;
+use zephyrfs_core::id::{NodeId, NodePositions};
 use zephyrfs_core::row::{HeartbeatRow, NodeRow};
 
 use super::{decode, encode, text_key};
@@ -22,7 +22,7 @@ pub(super) const HANDLE_LEN: usize = 4;
 /// A cached node.
 #[derive(Debug, Clone)]
 pub(crate) struct NodeEntry {
-    handle: u32,
+    id: NodeId,
     pub(crate) row: Arc<NodeRow>,
     pub(crate) beat: Option<HeartbeatRow>,
     tasks: u32,
@@ -30,8 +30,10 @@ pub(crate) struct NodeEntry {
 
 #[derive(Debug, Default)]
 pub(crate) struct Registry {
-    nodes: BTreeMap<NodeId, NodeEntry>,
-    by_handle: Vec<NodeId>,
+    by_handle: Vec<NodeEntry>,
+    handles: NodePositions,
+    /// The same handles, for lists.
+    by_id: BTreeMap<NodeId, u32>,
     version: u64,
 }
 
@@ -45,45 +47,34 @@ const ALL_KEYS: (Bound<&[u8]>, Bound<&[u8]>) = (Bound::Unbounded, Bound::Unbound
 
 impl Registry {
     pub(crate) fn load(tables: &LayeredTables) -> Result<Self, StoreError> {
-        let mut nodes = BTreeMap::new();
-        let mut by_handle = BTreeMap::new();
+        let mut stored = Vec::new();
         for pair in tables.range(Table::Nodes, ALL_KEYS)? {
             let (key, value) = pair?;
             let id = NodeId::from(text_key(Table::Nodes, &key)?);
-            let StoredNode { handle, row } = decode(Table::Nodes, &value)?;
-            by_handle.insert(handle, id.clone());
-            nodes.insert(
-                id,
-                NodeEntry {
-                    handle,
-                    row: Arc::new(row),
-                    beat: None,
-                    tasks: 0,
-                },
-            );
+            stored.push((id, decode::<StoredNode>(Table::Nodes, &value)?));
+        }
+        stored.sort_unstable_by_key(|(_, node)| node.handle);
+        let mut registry = Self {
+            version: 1,
+            ..Self::default()
+        };
+        for (id, StoredNode { handle, row }) in stored {
+            if handle as usize != registry.by_handle.len() {
+                return Err(StoreError::corrupt(
+                    Table::Nodes.name(),
+                    "node handles are not contiguous",
+                ));
+            }
+            registry.add(id, handle, row);
         }
         for pair in tables.range(Table::Beats, ALL_KEYS)? {
             let (key, value) = pair?;
             let id = NodeId::from(text_key(Table::Beats, &key)?);
-            let entry = nodes
+            let entry = registry
                 .get_mut(&id)
                 .ok_or_else(|| StoreError::corrupt(Table::Beats.name(), format!("no node {id}")))?;
             entry.beat = Some(decode(Table::Beats, &value)?);
         }
-        if by_handle
-            .last_key_value()
-            .is_some_and(|(&last, _)| last as usize + 1 != by_handle.len())
-        {
-            return Err(StoreError::corrupt(
-                Table::Nodes.name(),
-                "node handles are not contiguous",
-            ));
-        }
-        let mut registry = Self {
-            nodes,
-            by_handle: by_handle.into_values().collect(),
-            version: 1,
-        };
         for pair in tables.range(Table::Tasks, ALL_KEYS)? {
             let node = registry.node_in_key(Table::Tasks, &pair?.0)?.clone();
             registry.adjust_task_count(&node, 1);
@@ -91,24 +82,44 @@ impl Registry {
         Ok(registry)
     }
 
+    /// Adds a new node with the next handle.
+    fn add(&mut self, id: NodeId, handle: u32, row: NodeRow) {
+        self.handles.insert(id.clone(), handle);
+        self.by_id.insert(id.clone(), handle);
+        self.by_handle.push(NodeEntry {
+            id,
+            row: Arc::new(row),
+            beat: None,
+            tasks: 0,
+        });
+    }
+
     pub(crate) fn get(&self, id: &NodeId) -> Option<&NodeEntry> {
-        self.nodes.get(id)
+        self.by_handle.get(self.handles.get(id)? as usize)
+    }
+
+    fn get_mut(&mut self, id: &NodeId) -> Option<&mut NodeEntry> {
+        self.by_handle.get_mut(self.handles.get(id)? as usize)
     }
 
     /// All nodes, ordered by id.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&NodeId, &NodeEntry)> {
-        self.nodes.iter()
+        self.after(None)
     }
 
     /// Nodes after an id, or all nodes.
-    pub(crate) fn after(&self, id: Option<&NodeId>) -> impl Iterator<Item = (&NodeId, &NodeEntry)> {
+    pub(crate) fn after<'a>(
+        &'a self,
+        id: Option<&NodeId>,
+    ) -> impl Iterator<Item = (&'a NodeId, &'a NodeEntry)> + use<'a> {
         let from = id.map_or(Bound::Unbounded, Bound::Excluded);
-        self.nodes.range::<NodeId, _>((from, Bound::Unbounded))
+        let handles = self.by_id.range::<NodeId, _>((from, Bound::Unbounded));
+        handles.map(|(id, handle)| (id, &self.by_handle[*handle as usize]))
     }
 
     /// Returns what heartbeat handling needs to know about a node.
     pub(crate) fn known_node(&self, id: &NodeId) -> Option<KnownNode> {
-        self.nodes.get(id).map(|entry| KnownNode {
+        self.get(id).map(|entry| KnownNode {
             row: Arc::clone(&entry.row),
             beat: entry.beat,
             tasks: entry.tasks as usize,
@@ -132,14 +143,11 @@ impl Registry {
         id: &NodeId,
         row: &NodeRow,
     ) -> Result<Option<Arc<NodeRow>>, StoreError> {
-        let before = self.nodes.get(id);
-        let handle = match before {
-            Some(entry) => entry.handle,
+        let handle = match self.handles.get(id) {
+            Some(handle) => handle,
             None => u32::try_from(self.by_handle.len())
                 .map_err(|_| StoreError::corrupt(Table::Nodes.name(), "no node handle is left"))?,
         };
-        let beat = before.and_then(|entry| entry.beat);
-        let tasks = before.map_or(0, |entry| entry.tasks);
         let stored = StoredNode {
             handle,
             row: row.clone(),
@@ -149,16 +157,13 @@ impl Registry {
             id.as_str().as_bytes(),
             encode(Table::Nodes, &stored)?,
         );
-        let entry = NodeEntry {
-            handle,
-            row: Arc::new(stored.row),
-            beat,
-            tasks,
+        let before = match self.by_handle.get_mut(handle as usize) {
+            Some(entry) => Some(std::mem::replace(&mut entry.row, Arc::new(stored.row))),
+            None => {
+                self.add(id.clone(), handle, stored.row);
+                None
+            }
         };
-        let before = self.nodes.insert(id.clone(), entry).map(|entry| entry.row);
-        if before.is_none() {
-            self.by_handle.push(id.clone());
-        }
         if !before
             .as_ref()
             .is_some_and(|before| differs_only_in_last_removal(before, row))
@@ -175,7 +180,6 @@ impl Registry {
         beat: HeartbeatRow,
     ) -> Result<(), StoreError> {
         let entry = self
-            .nodes
             .get_mut(id)
             .ok_or_else(|| StoreError::corrupt(Table::Beats.name(), format!("no node {id}")))?;
         tables.put(Table::Beats, id.as_str().as_bytes(), encode(Table::Beats, &beat)?);
@@ -193,24 +197,24 @@ impl Registry {
 
     /// Number of tasks of a node; zero if the node is unknown.
     pub(super) fn task_count(&self, id: &NodeId) -> u32 {
-        self.nodes.get(id).map_or(0, |entry| entry.tasks)
+        self.get(id).map_or(0, |entry| entry.tasks)
     }
 
     pub(super) fn adjust_task_count(&mut self, id: &NodeId, change: i32) {
-        if let Some(entry) = self.nodes.get_mut(id) {
+        if let Some(entry) = self.get_mut(id) {
             entry.tasks = entry.tasks.saturating_add_signed(change);
         }
     }
 
     pub(crate) fn handle_of(&self, id: &NodeId) -> Result<u32, StoreError> {
-        let entry = self.nodes.get(id);
-        entry
-            .map(|entry| entry.handle)
+        self.handles
+            .get(id)
             .ok_or_else(|| StoreError::corrupt(Table::Segments.name(), format!("no node {id}")))
     }
 
     pub(crate) fn node_of(&self, handle: u32) -> Result<&NodeId, StoreError> {
-        self.by_handle.get(handle as usize).ok_or_else(|| {
+        let entry = self.by_handle.get(handle as usize);
+        entry.map(|entry| &entry.id).ok_or_else(|| {
             StoreError::corrupt(Table::Segments.name(), format!("no node has handle {handle}"))
         })
     }

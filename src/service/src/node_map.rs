@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::Mutex;
 use zephyrfs_core::engine::{EngineError, Freshness, NodeWithHeartbeat};
-use zephyrfs_core::id::NodeId;
+use zephyrfs_core::id::{NodeId, NodePositions};
 use zephyrfs_core::placement::{Candidate, Exclusion, Topology};
 use zephyrfs_core::repair::{Brake, BrakePolicy, NodeLiveness, NodeLookup, Successors, brake};
 use zephyrfs_core::row::{HeartbeatRow, NodeRow};
@@ -40,6 +40,7 @@ const MAX_PEERS: usize = 5;
 pub(crate) struct NodeMap {
     /// Ordered by id.
     nodes: Vec<(NodeId, NodeWithHeartbeat)>,
+    positions: NodePositions,
     /// Candidates for placement, in the same order.
     pub(crate) candidates: Vec<Candidate>,
     /// Candidates arranged for the placement planner.
@@ -111,8 +112,8 @@ impl NodeMap {
     }
 
     fn find(&self, id: &NodeId) -> Option<&NodeWithHeartbeat> {
-        let at = self.nodes.binary_search_by(|(node, _)| node.cmp(id)).ok()?;
-        self.nodes.get(at).map(|(_, node)| node)
+        let at = self.positions.get(id)?;
+        self.nodes.get(at as usize).map(|(_, node)| node)
     }
 
     /// Builds a map of this replica's nodes.
@@ -203,6 +204,7 @@ impl NodeMap {
             successors: OnceLock::new(),
             topology: Topology::new(candidates.iter().cloned()),
             candidates,
+            positions: nodes.iter().map(|(id, _)| id).collect(),
             nodes,
             brake: None,
             now,

@@ -4,6 +4,7 @@
 //! form (see `packed`). The service, not the rules, limits the length of ids.
 
 mod packed;
+mod positions;
 mod previous;
 mod stage;
 
@@ -15,6 +16,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 pub use packed::{PackError, pack, unpack};
+pub use positions::NodePositions;
 pub use stage::Stage;
 
 /// Compares ids or keys in the order of their bytes. Most are short, differ in their first word or share their memory, so a call

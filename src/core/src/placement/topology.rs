@@ -8,7 +8,7 @@ use std::ops::Range;
 use super::candidate::{Candidate, Exclusion};
 use super::domain::LEVELS;
 use super::headroom::{Fit, Headroom, Purpose};
-use crate::id::NodeId;
+use crate::id::{NodeId, NodePositions};
 
 /// Full load, in permille. A fully loaded node is chosen half as often as an idle node with the same free space.
 const FULL_LOAD: u128 = 1_000;
@@ -22,8 +22,7 @@ pub struct Topology {
     /// Prefix sums of the weights of all leaves, and of those that are not a last resort.
     weight_sums: Vec<u64>,
     preferred_weight_sums: Vec<u64>,
-    /// Leaf indexes, sorted by node id.
-    by_id: Vec<u32>,
+    by_id: NodePositions,
     /// Number of domains with a node that accepts chunks, by level.
     accepting_domains: [usize; LEVELS],
 }
@@ -80,8 +79,7 @@ impl Topology {
         let weight_sums = prefix_sums(&leaves, |_| true);
         let preferred_weight_sums =
             prefix_sums(&leaves, |leaf| leaf.headroom.fit(0, 0, Purpose::New) == Fit::Good);
-        let mut by_id: Vec<u32> = (0..leaves.len() as u32).collect();
-        by_id.sort_unstable_by(|&one, &other| leaves[one as usize].id.cmp(&leaves[other as usize].id));
+        let by_id = leaves.iter().map(|leaf| &leaf.id).collect();
         let mut topology = Self {
             leaves,
             weight_sums,
@@ -138,8 +136,7 @@ impl Topology {
 
     /// Leaf index of a node.
     pub(super) fn leaf_of(&self, node: &NodeId) -> Option<u32> {
-        let found = self.by_id.binary_search_by(|&at| self.leaf(at).id.cmp(node));
-        found.ok().map(|at| self.by_id[at])
+        self.by_id.get(node)
     }
 
     pub(super) fn leaf(&self, at: u32) -> &Leaf {
