@@ -27,32 +27,45 @@ pub struct PackError;
 
 /// Packs a text id.
 pub fn pack(text: &str) -> Vec<u8> {
-    let bytes = text.as_bytes();
-    if let Some(packed) = pack_digits(HEX, bytes) {
-        return packed;
-    }
-    if bytes.len() == 36 && UUID_HYPHENS.iter().all(|&at| bytes[at] == b'-') {
-        let digits = [
-            &bytes[..8],
-            &bytes[9..13],
-            &bytes[14..18],
-            &bytes[19..23],
-            &bytes[24..],
-        ]
-        .concat();
-        if let Some(packed) = pack_digits(UUID, &digits) {
-            return packed;
-        }
-    }
-    let mut packed = Vec::with_capacity(1 + bytes.len());
-    packed.push(TEXT);
-    packed.extend_from_slice(bytes);
+    let mut packed = vec![0; 1 + text.len()];
+    let length = pack_into(text.as_bytes(), &mut packed);
+    packed.truncate(length);
     packed
 }
 
+/// Returns the length of the packed id. The buffer must be longer than the text.
+#[inline]
+fn pack_into(text: &[u8], packed: &mut [u8]) -> usize {
+    if let Some(length) = pack_digits(HEX, text, packed) {
+        return length;
+    }
+    if text.len() == 36 && UUID_HYPHENS.iter().all(|&at| text[at] == b'-') {
+        let digits = [
+            &text[..8],
+            &text[9..13],
+            &text[14..18],
+            &text[19..23],
+            &text[24..],
+        ]
+        .concat();
+        if let Some(length) = pack_digits(UUID, &digits, packed) {
+            return length;
+        }
+    }
+    packed[0] = TEXT;
+    packed[1..=text.len()].copy_from_slice(text);
+    1 + text.len()
+}
+
 /// Packs digits, if all of them are lower-case hex digits and their number is even and not zero.
-fn pack_digits(tag: u8, digits: &[u8]) -> Option<Vec<u8>> {
-    Some(std::iter::once(tag).chain(bytes_of(digits)?).collect())
+#[inline]
+fn pack_digits(tag: u8, digits: &[u8], packed: &mut [u8]) -> Option<usize> {
+    packed[1..]
+        .iter_mut()
+        .zip(bytes_of(digits)?)
+        .for_each(|(place, byte)| *place = byte);
+    packed[0] = tag;
+    Some(1 + digits.len() / 2)
 }
 
 #[inline]
@@ -71,17 +84,6 @@ fn bytes_of(digits: &[u8]) -> Option<impl Iterator<Item = u8>> {
             .iter()
             .map(move |&[high, low]| value(high) << 4 | value(low)),
     )
-}
-
-/// Packs the usual hashes without an allocation.
-fn pack_hash(text: &str) -> Option<[u8; 1 + HASH_BYTES]> {
-    let digits: &[u8; 2 * HASH_BYTES] = text.as_bytes().try_into().ok()?;
-    let mut packed = [HEX; 1 + HASH_BYTES];
-    packed[1..]
-        .iter_mut()
-        .zip(bytes_of(digits)?)
-        .for_each(|(place, byte)| *place = byte);
-    Some(packed)
 }
 
 /// Unpacks a text id.
@@ -117,8 +119,11 @@ pub fn unpack(packed: &[u8]) -> Result<Arc<str>, PackError> {
 pub(super) fn serialize<S: Serializer>(text: &str, serializer: S) -> Result<S::Ok, S::Error> {
     if serializer.is_human_readable() {
         serializer.serialize_str(text)
-    } else if let Some(packed) = pack_hash(text) {
-        serializer.serialize_bytes(&packed)
+    } else if text.len() <= 2 * HASH_BYTES {
+        // Hashes and the ids of nodes need no allocation.
+        let mut packed = [0; 1 + 2 * HASH_BYTES];
+        let length = pack_into(text.as_bytes(), &mut packed);
+        serializer.serialize_bytes(&packed[..length])
     } else {
         serializer.serialize_bytes(&pack(text))
     }
