@@ -21,6 +21,7 @@ use zephyrfs_core::store::RowStore;
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
 use zephyrfs_core::{DumpDigest, Dumper, Mutation, ReadSet};
 
+use super::sorter::Sorter;
 use super::staging::{Staged, StagedRows, StagingWriter};
 use crate::disk::{DatabaseKind, Databases, Disk, Files};
 use crate::error::StoreError;
@@ -32,7 +33,7 @@ use crate::types::Peer;
 const CACHE_BYTES: usize = 64 << 20;
 
 /// Bytes to collect in memory before a commit.
-const COMMIT_BYTES: usize = 32 << 20;
+const COMMIT_BYTES: usize = if cfg!(test) { 16 << 10 } else { 32 << 20 };
 
 /// Segments to add to the index of nodes at once.
 const INDEX_BATCH: usize = 8_192;
@@ -82,6 +83,9 @@ impl<D: Disk> Drop for TemporaryFiles<D> {
 enum StagingState {
     /// More files and chunks may follow.
     Open(Box<StagingWriter>),
+    /// They are being written to the state. The entries of the chunk index have random keys, so each commit would rewrite
+    /// most of its pages. They are sorted instead, and written last.
+    Writing(Box<Sorter>),
     /// All files and chunks are written to the state.
     Done,
 }
@@ -173,7 +177,9 @@ impl<D: Disk> Importer<D> {
     fn staging(&mut self) -> Result<&mut StagingWriter, StoreError> {
         match &mut self.staging {
             StagingState::Open(staging) => Ok(staging),
-            StagingState::Done => Err(inconsistent("a file or chunk follows rows of a later kind")),
+            StagingState::Writing(_) | StagingState::Done => {
+                Err(inconsistent("a file or chunk follows rows of a later kind"))
+            }
         }
     }
 
@@ -188,6 +194,15 @@ impl<D: Disk> Importer<D> {
             error => error,
         })?;
         self.pending.clear();
+        if let StagingState::Writing(index) = &mut self.staging {
+            for (key, value) in self.state.take_index_entries() {
+                index.add(&key, value.to_vec())?;
+            }
+        }
+        self.commit_if_due()
+    }
+
+    fn commit_if_due(&mut self) -> Result<(), StoreError> {
         if self.state.unflushed_bytes() > COMMIT_BYTES {
             self.commit()?;
         }
@@ -212,6 +227,7 @@ impl<D: Disk> Importer<D> {
             return Ok(());
         };
         let staged = staging.end()?;
+        self.staging = StagingState::Writing(Box::new(staged.index_sorter()?));
         let mut has_foreign_chunks = false;
         // Chunks with the same home. Their file follows them, if it exists.
         let mut group = BTreeMap::<ChunkId, ChunkRow>::new();
@@ -235,11 +251,29 @@ impl<D: Disk> Importer<D> {
         }
         self.write_chunks(&mut group)?;
         self.write_pending(1)?;
+        self.write_index()?;
         if has_foreign_chunks {
             self.check_chunks_exist(&staged)?;
         }
         drop(staged);
         self.temporary.0.remove(DatabaseKind::Staging)
+    }
+
+    fn write_index(&mut self) -> Result<(), StoreError> {
+        let StagingState::Writing(index) = std::mem::replace(&mut self.staging, StagingState::Done) else {
+            return Ok(());
+        };
+        let (index, mut last) = (index.end()?, None);
+        for entry in index.all()? {
+            let (key, value) = entry?;
+            if last.as_ref() == Some(&key) {
+                return Err(inconsistent("a chunk occurs twice"));
+            }
+            last = Some(key.clone());
+            self.state.put_index_entry((key, value));
+            self.commit_if_due()?;
+        }
+        Ok(())
     }
 
     fn write_chunks(&mut self, chunks: &mut BTreeMap<ChunkId, ChunkRow>) -> Result<(), StoreError> {

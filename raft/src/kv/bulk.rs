@@ -1,6 +1,7 @@
 //! Bulk loading of sorted rows into an empty database. It is many times faster than single writes and takes half the
 //! space.
 
+use std::borrow::Borrow;
 use std::ops::Bound;
 
 use redb::{Database, Durability, WriteTransaction};
@@ -13,17 +14,17 @@ use crate::error::{Doing, StoreError};
 const COMMIT_BYTES: usize = 32 << 20;
 
 /// A database that is being filled. Its content is durable only after the owner makes a durable commit.
-pub(crate) struct BulkLoader {
+pub(crate) struct BulkLoader<D = Database> {
     // Dropped before the database, because an open transaction needs it.
     transaction: Option<WriteTransaction>,
     uncommitted: usize,
-    database: Database,
+    database: D,
 }
 
-impl BulkLoader {
+impl<D: Borrow<Database>> BulkLoader<D> {
     /// Creates the tables.
-    pub(crate) fn begin(database: Database) -> Result<Self, StoreError> {
-        Base::create(&database)?;
+    pub(crate) fn begin(database: D) -> Result<Self, StoreError> {
+        Base::create(database.borrow())?;
         Ok(Self {
             transaction: None,
             uncommitted: 0,
@@ -64,7 +65,11 @@ impl BulkLoader {
         let transaction = match self.transaction.take() {
             Some(transaction) => transaction,
             None => {
-                let mut transaction = self.database.begin_write().doing("begin writing a snapshot")?;
+                let mut transaction = self
+                    .database
+                    .borrow()
+                    .begin_write()
+                    .doing("begin writing a snapshot")?;
                 transaction
                     .set_durability(Durability::None)
                     .doing("set the durability of a commit")?;
@@ -83,7 +88,7 @@ impl BulkLoader {
     }
 
     /// Returns the filled database. Its content is still not durable.
-    pub(crate) fn end(mut self) -> Result<Database, StoreError> {
+    pub(crate) fn end(mut self) -> Result<D, StoreError> {
         self.commit()?;
         Ok(self.database)
     }

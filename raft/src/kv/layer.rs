@@ -195,6 +195,13 @@ impl Layer {
         }
     }
 
+    /// Removes the changes of a table.
+    pub(super) fn take(&mut self, table: Table) -> Entries {
+        let bytes = |(key, value): Change<'_>| ENTRY_OVERHEAD + key.len() + value.map_or(0, <[u8]>::len);
+        self.bytes = self.bytes.saturating_sub(self.changes(table).map(bytes).sum());
+        std::mem::take(&mut self.tables[table as usize])
+    }
+
     /// Approximate memory of the layer.
     pub(crate) const fn bytes(&self) -> usize {
         self.bytes

@@ -69,6 +69,12 @@ impl LayeredTables {
         self.active.set(table, key, value);
     }
 
+    /// Removes the rows that were put into a table since the last freeze, and returns them.
+    pub(crate) fn take_unfrozen(&mut self, table: Table) -> impl Iterator<Item = Pair> + use<> {
+        let changes = self.active.take(table).into_iter();
+        changes.filter_map(|(key, value)| Some((key.as_slice().into(), value?)))
+    }
+
     /// Returns a checksum of the writes since the last call.
     pub(crate) fn take_writes(&mut self) -> u32 {
         std::mem::take(&mut self.writes)

@@ -17,7 +17,7 @@ use super::registry::Registry;
 use super::usages::{Counts, Usages};
 use super::{encode, node_index, sharers, tasks};
 use crate::error::StoreError;
-use crate::kv::{Base, Layer, LayeredTables, Table};
+use crate::kv::{Base, Layer, LayeredTables, Pair, Table};
 
 /// All rows, and the last log entry that is applied to them.
 pub(crate) struct State {
@@ -170,6 +170,16 @@ impl State {
     /// Adds up to `limit` segments to the index of nodes, without waiting for commands. Returns false if none were left.
     pub(crate) fn extend_node_index(&mut self, limit: usize) -> Result<bool, StoreError> {
         self.header.node_index.extend(&mut self.tables, 1..=limit)
+    }
+
+    /// Removes the new entries of the chunk index, so that an import can sort them. Their chunks cannot be found until
+    /// [`Self::put_index_entry`] adds them again.
+    pub(crate) fn take_index_entries(&mut self) -> impl Iterator<Item = Pair> + use<> {
+        self.tables.take_unfrozen(Table::ChunkIndex)
+    }
+
+    pub(crate) fn put_index_entry(&mut self, (key, value): Pair) {
+        self.tables.put(Table::ChunkIndex, &key, value);
     }
 
     /// All rows, grouped by kind.

@@ -1,5 +1,6 @@
 //! Export of rows to another engine, and import from one.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use openraft::TokioRuntime;
@@ -7,12 +8,12 @@ use proptest::test_runner::{Config, TestRunner};
 use tempfile::TempDir;
 use zephyrfs_core::command::DeleteFile;
 use zephyrfs_core::conformance::sequences;
-use zephyrfs_core::engine::Engine;
+use zephyrfs_core::engine::{Engine, Freshness};
 use zephyrfs_core::id::{ChunkId, FileId};
 use zephyrfs_core::model::Model;
 use zephyrfs_core::row::Row;
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
-use zephyrfs_core::{Command, DumpDigest, Dumper};
+use zephyrfs_core::{Command, DumpDigest, Dumper, ReadSet};
 
 use super::support::{
     TIMEOUT, TestEngine, content, disk, file, new_directory, node, options, proposal, release, start,
@@ -215,6 +216,12 @@ async fn incomplete_rows_are_rejected_and_deleted() {
     other.registered_at = Timestamp::EPOCH;
     twice.insert(1, Row::Node(id, other));
     refused(&twice, "read back differ");
+    let mut duplicate = rows.clone();
+    duplicate.insert(chunk, rows[chunk].clone());
+    if let Row::Chunk(_, copy) = &mut duplicate[chunk] {
+        copy.home = Some(FileId::from("another"));
+    }
+    refused(&duplicate, "occurs twice");
     let mut misordered = rows.clone();
     misordered.push(Row::Sharer(ChunkId::from("c"), FileId::from("f"), 0));
     misordered.push(rows[chunk].clone());
@@ -245,6 +252,32 @@ async fn incomplete_rows_are_rejected_and_deleted() {
         names(),
         ["coordinator.checksums", "coordinator.db", "coordinator.log.db"]
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn imported_chunks_are_found_by_their_ids() {
+    let source = TempDir::new().unwrap();
+    let engine = start_with_rows(source.path()).await;
+    let rows = rows_in(&engine).await;
+    engine.stop().await.unwrap();
+    let chunks = rows.iter().filter_map(|row| match row {
+        Row::Chunk(id, chunk) => Some((id.clone(), chunk.clone())),
+        _ => None,
+    });
+    let chunks: BTreeMap<_, _> = chunks.collect();
+    // Their index entries take many sorted runs and several commits.
+    assert_eq!(chunks.len(), 600);
+
+    let directory = TempDir::new().unwrap();
+    import(&disk(directory.path()), &rows, 1).unwrap();
+    let engine = start(disk(directory.path())).await;
+    let reads = ReadSet {
+        chunks: chunks.keys().cloned().collect(),
+        ..ReadSet::default()
+    };
+    let found = engine.view(reads, Freshness::default()).await.unwrap();
+    assert_eq!(found.value.chunks, chunks);
+    engine.stop().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
