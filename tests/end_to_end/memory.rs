@@ -128,3 +128,12 @@ async fn slow_readers_and_large_requests_stay_within_the_enforced_limit() {
     .await;
     assert_eq!(node.stop().await, Some(0));
 }
+
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread")]
+async fn server_uses_no_huge_pages() {
+    let mut node = TestNode::start_with(&[], &[]).await;
+    let status = fs::read_to_string(format!("/proc/{}/status", node.pid().unwrap())).unwrap();
+    assert!(status.contains("THP_enabled:\t0"), "{status}");
+    assert_eq!(node.stop().await, Some(0));
+}

@@ -107,7 +107,6 @@ pub fn run(
     };
     // They read and write files. Each keeps some memory.
     runtime.max_blocking_threads(8);
-    zephyrfs_runtime::memory::avoid_huge_pages();
     zephyrfs_runtime::files::raise_descriptor_limit();
     let result = match runtime.enable_all().build() {
         Ok(runtime) => {

@@ -17,6 +17,7 @@ use signals::StopSignals;
 /// Runs the command given on the command line.
 #[allow(clippy::print_stderr, reason = "logging is not initialized yet")]
 pub fn main() -> ExitCode {
+    zephyrfs_runtime::memory::avoid_huge_pages();
     match StopSignals::listen() {
         Ok(signals) => tools::run(std::env::args_os(), |config| app::run(&config, signals)),
         Err(error) => {
