@@ -4,7 +4,7 @@
 use std::borrow::Borrow;
 use std::ops::Bound;
 
-use redb::{Database, Durability, WriteTransaction};
+use redb::{CursorError, Database, Durability, WriteTransaction};
 
 use super::base::{Base, write_changes};
 use super::layer::{Change, Table};
@@ -41,8 +41,12 @@ impl<D: Borrow<Database>> BulkLoader<D> {
                 .upper_bound_mut(Bound::<&[u8]>::Unbounded)
                 .doing("find the end of a table")?;
             for &(key, value) in rows {
-                end.insert_before(key, value)
-                    .map_err(|error| StoreError::corrupt(table.name(), error))?;
+                match end.insert_before(key, value) {
+                    Err(error @ CursorError::UnorderedKey) => {
+                        return Err(StoreError::corrupt(table.name(), error));
+                    }
+                    inserted => inserted.doing("append rows")?,
+                }
             }
             end.close().doing("append rows")?;
         }
@@ -99,5 +103,61 @@ impl<D: Borrow<Database>> BulkLoader<D> {
             Some(transaction) => transaction.commit().doing("commit part of a snapshot"),
             None => Ok(()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io;
+
+    use redb::backends::InMemoryBackend;
+    use redb::{Database, StorageBackend};
+
+    use super::{BulkLoader, StoreError, Table};
+
+    #[derive(Debug, Default)]
+    struct SmallDisk(InMemoryBackend);
+
+    impl StorageBackend for SmallDisk {
+        fn len(&self) -> io::Result<u64> {
+            self.0.len()
+        }
+
+        fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+            self.0.read(offset, out)
+        }
+
+        fn set_len(&self, len: u64) -> io::Result<()> {
+            if len > 4 << 20 {
+                return Err(io::ErrorKind::StorageFull.into());
+            }
+            self.0.set_len(len)
+        }
+
+        fn sync_data(&self) -> io::Result<()> {
+            self.0.sync_data()
+        }
+
+        fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+            self.0.write(offset, data)
+        }
+    }
+
+    #[test]
+    fn unordered_rows_are_corrupt_but_a_full_disk_is_not() {
+        let append = |keys: &[[u8; 4]]| {
+            let database = Database::builder()
+                .create_with_backend(SmallDisk::default())
+                .unwrap();
+            let rows: Vec<_> = keys.iter().map(|key| (&key[..], &[0; 1_000][..])).collect();
+            BulkLoader::begin(database)
+                .unwrap()
+                .append(Table::Files, &rows)
+                .unwrap_err()
+        };
+        let error = append(&[[2; 4], [1; 4]]);
+        assert!(matches!(error, StoreError::Corrupt { .. }), "{error}");
+        let error = append(&(0..20_000).map(u32::to_be_bytes).collect::<Vec<_>>());
+        assert!(matches!(error, StoreError::Database { .. }), "{error}");
     }
 }
