@@ -105,7 +105,7 @@ pub async fn play(plan: &Plan, engine: Engine) -> Report {
     assert!(report.stored > 0, "no file was stored");
     world
         .cluster
-        .end_allowing_errors(&["Repair stopped", "Nodes have chunks"])
+        .end_allowing_errors(&["Repair stopped", "Nodes may have chunks"])
         .await;
     report
 }

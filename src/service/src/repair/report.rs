@@ -219,7 +219,7 @@ fn log_repair_resumed() {
 fn log_deletions_stopped(chunks: u64) {
     tracing::error!(
         chunks,
-        "Nodes have chunks that the coordinator does not know. They are kept: its state may be lost or too old. \
+        "Nodes may have chunks that no known file contains. They are kept: the state may be lost or too old. \
          See `coordinator deletions status`, then run `coordinator deletions approve` or `keep`"
     );
 }

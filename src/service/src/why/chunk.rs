@@ -87,12 +87,15 @@ impl Service {
         let in_quarantine = row.unreferenced_since.is_some_and(|until| now < until);
         let mut obstacles = Vec::new();
         match row.unreferenced_since {
-            Some(_) if is_waiting(row, self.cluster_state.get().as_ref()) => obstacles.push(
-                "no known file contains it, but the coordinator's state may be incomplete: its copies are kept until an \
-                 operator decides, see `coordinator deletions status`"
-                    .to_owned(),
-            ),
-            Some(_) if self.cluster_state.get().is_some_and(|cluster| cluster.is_kept(row)) => {
+            Some(_) if is_waiting(row, self.cluster_state.get().as_ref()) => {
+                obstacles.push(waiting_reason(row));
+            }
+            Some(_)
+                if self
+                    .cluster_state
+                    .get()
+                    .is_some_and(|cluster| cluster.is_kept(row)) =>
+            {
                 obstacles.push("no known file contains it: an operator decided to keep it".to_owned());
             }
             Some(until) if in_quarantine => obstacles.push(format!(
@@ -248,4 +251,48 @@ pub struct WhyReplica {
     pub node_status: Option<NodeStatus>,
     /// Explanation of how the copy counts for repair.
     pub counts: &'static str,
+}
+
+/// A restored state also keeps the chunks of an aborted upload that never arrived.
+fn waiting_reason(chunk: &ChunkRow) -> String {
+    let kept = if chunk.was_stored() {
+        "its copies are kept"
+    } else {
+        "no node has confirmed a copy, and its record is kept"
+    };
+    format!(
+        "no known file contains it, but the coordinator's state may be incomplete: {kept} until an operator decides, see \
+         `coordinator deletions status`"
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use zephyrfs_core::row::{ChunkRow, Replica, ReplicaState};
+    use zephyrfs_core::units::{ByteSize, Timestamp};
+
+    use super::waiting_reason;
+
+    #[test]
+    fn waiting_chunk_has_copies_only_if_a_node_confirmed_one() {
+        let reason = |state| {
+            waiting_reason(&ChunkRow {
+                hash: "h".into(),
+                size: ByteSize::new(1),
+                created_at: Timestamp::EPOCH,
+                home: None,
+                index: 0,
+                sharers: 0,
+                unreferenced_since: Some(Timestamp::EPOCH),
+                replicas: vec![Replica {
+                    node: "a".into(),
+                    state,
+                }],
+                is_lost: false,
+                needs: Vec::new(),
+            })
+        };
+        assert!(reason(ReplicaState::Stored).contains("its copies are kept"));
+        assert!(reason(ReplicaState::Assigned).contains("no node has confirmed a copy"));
+    }
 }
