@@ -170,6 +170,8 @@ mod tests {
     use proptest::prelude::{any, prop_assert_eq, proptest};
 
     use super::{PackError, pack, unpack};
+    use crate::encoding::encode;
+    use crate::id::NodeId;
 
     #[test]
     fn hashes_pack_to_half_their_length_and_uuids_to_16_bytes() {
@@ -195,9 +197,9 @@ mod tests {
         }
 
         #[test]
-        fn hashes_are_packed_like_other_text(text in "[0-9a-f]{63}[0-9a-gA]") {
-            let packed = Some(pack(&text)).filter(|packed| packed.len() == 33);
-            prop_assert_eq!(super::pack_hash(&text).map(Vec::from), packed);
+        fn short_ids_are_packed_like_other_text(text in "[0-9a-f]{63}[0-9a-gA]|[0-9a-g-]{0,70}") {
+            let encoded = encode(&NodeId::from(text.as_str())).unwrap();
+            prop_assert_eq!(encoded, encode(&pack(&text)).unwrap());
         }
 
         #[test]
