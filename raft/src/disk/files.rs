@@ -122,11 +122,12 @@ impl Disk for Files {
         space
     }
 
-    fn is_state_replaced(&self) -> bool {
+    fn is_state_gone(&self) -> bool {
         let known = self.state_inode.lock();
-        known
-            .zip(inode(&self.state))
-            .is_some_and(|(known, found)| known != found)
+        known.is_some_and(|known| match inode(&self.state) {
+            Ok(found) => found != known,
+            Err(error) => error.kind() == io::ErrorKind::NotFound,
+        })
     }
 
     fn open(&self, kind: DatabaseKind) -> Result<DatabaseFile, StoreError> {
@@ -142,7 +143,7 @@ impl Disk for Files {
         // have done that.
         sync_directory(path)?;
         if kind == DatabaseKind::State {
-            *self.state_inode.lock() = inode(path);
+            *self.state_inode.lock() = inode(path).ok();
         }
         DatabaseFile::new(file).doing("open a database file")
     }
@@ -158,7 +159,7 @@ impl Disk for Files {
         let mut known = self.state_inode.lock();
         std::fs::rename(path, self.path(to)).map_err(|source| file_error("rename", path, source))?;
         if to == DatabaseKind::State {
-            *known = inode(&self.state);
+            *known = inode(&self.state).ok();
         }
         Ok(())
     }
@@ -216,11 +217,8 @@ impl Disk for Files {
     }
 }
 
-/// Returns `None` if it is unknown.
-fn inode(path: &Path) -> Option<(u64, u64)> {
-    std::fs::metadata(path)
-        .ok()
-        .map(|found| (found.dev(), found.ino()))
+fn inode(path: &Path) -> io::Result<(u64, u64)> {
+    std::fs::metadata(path).map(|found| (found.dev(), found.ino()))
 }
 
 /// Total size of the files in a directory; zero if unknown.

@@ -173,8 +173,8 @@ pub trait Disk: Clone + Send + Sync + 'static {
     /// [`StoreError::File`].
     fn remove_journal(&self, kind: JournalKind) -> Result<(), StoreError>;
 
-    /// Returns true if another program has put a different file in place of the open state.
-    fn is_state_replaced(&self) -> bool {
+    /// Returns true if another program has deleted or moved the open state, or has put a different file in its place.
+    fn is_state_gone(&self) -> bool {
         false
     }
 

@@ -100,7 +100,7 @@ impl<R: AsyncRuntime, D: Disk> Scrub<R, D> {
         let has_database = self.disk.exists(DatabaseKind::Log)?;
         let journal = self.disk.journal(JournalKind::Log)?;
         let has_log = has_database || journal.is_some();
-        let has_state = self.disk.exists(DatabaseKind::State)? && !self.disk.is_state_replaced();
+        let has_state = self.disk.exists(DatabaseKind::State)? && !self.disk.is_state_gone();
         let missing = match (has_state, has_log) {
             (true, true) => match journal.map(zephyrfs_journal::missing_file).transpose()?.flatten() {
                 Some(path) => path,

@@ -53,3 +53,40 @@ pub(crate) fn prepare_journal<R: AsyncRuntime, D: Disk>(disk: &D) {
         drop(migration.finish().unwrap());
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use openraft::TokioRuntime;
+    use tempfile::TempDir;
+
+    use super::open_log;
+    use crate::disk::{DatabaseKind, Disk, Files};
+    use crate::error::StoreError;
+    use crate::tests::support::{content, disk};
+
+    #[test]
+    fn migration_changes_nothing_in_a_directory_that_has_replaced_its_own() {
+        let open = |disk: &Files| {
+            drop(disk.open(DatabaseKind::State).unwrap());
+            open_log::<TokioRuntime, _>(disk).unwrap().migration.unwrap()
+        };
+        for is_copied in [false, true] {
+            let directory = TempDir::new().unwrap();
+            let [own, other, trash] = ["own", "other", "trash"].map(|name| directory.path().join(name));
+            let mut migration = open(&disk(&own));
+            // The other replica was stopped during its own migration.
+            assert!(open(&disk(&other)).copy_step().unwrap());
+            let before = content(&other);
+            assert!(!is_copied || migration.copy_step().unwrap());
+            std::fs::rename(&own, trash).unwrap();
+            std::fs::rename(other, &own).unwrap();
+            let refused = if is_copied {
+                migration.finish().map(drop)
+            } else {
+                migration.copy_step().map(drop)
+            };
+            assert!(matches!(refused, Err(StoreError::Deleted { .. })), "{refused:?}");
+            assert!(content(&own) == before);
+        }
+    }
+}

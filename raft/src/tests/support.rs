@@ -161,7 +161,7 @@ pub(super) fn deletion(id: &str) -> Proposal {
     }))
 }
 
-pub(super) fn disk(directory: &Path) -> Files {
+pub(crate) fn disk(directory: &Path) -> Files {
     Files::new(directory.join("coordinator.db")).unwrap()
 }
 
@@ -175,7 +175,7 @@ pub(super) fn new_directory(in_journal: bool) -> TempDir {
 }
 
 /// Contents of all files in a directory and its subdirectories, by relative path.
-pub(super) fn content(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+pub(crate) fn content(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut files = BTreeMap::new();
     for entry in std::fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();

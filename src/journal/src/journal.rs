@@ -181,6 +181,8 @@ impl Journal {
     }
 
     fn start_segment(&mut self, new: NewSegment) -> Result<(), Error> {
+        // Files are created by name, so a directory that has replaced ours would get the segment.
+        confirm_batch(&self.disk, &self.active)?;
         self.active.complete()?;
         let id = self.shared.id(self.active.number() + 1);
         self.active = Active::create(&self.disk, &self.spares, id, self.shared.epoch, new)?;

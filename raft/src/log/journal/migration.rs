@@ -48,6 +48,28 @@ impl<D: Disk> ToJournal<D> {
         }
     }
 
+    /// The migration works with names. In a directory that has replaced ours, it would delete or continue another log.
+    fn confirm_directory(&self) -> Result<(), StoreError> {
+        if self.disk.is_state_gone() {
+            let path = self.disk.name(DatabaseKind::State);
+            return Err(StoreError::Deleted { path });
+        }
+        Ok(())
+    }
+
+    /// Gives the complete copy its final name, and opens it there.
+    fn promote_copy<R: AsyncRuntime>(&self) -> Result<Box<dyn Backend<R>>, StoreError> {
+        self.confirm_directory()?;
+        self.disk.rename_journal(JournalKind::Copy, JournalKind::Log)?;
+        self.disk.sync_directory()?;
+        let opened = open_journal::<R, D>(&self.disk)?.ok_or_else(|| StoreError::File {
+            doing: "find the journal that replaces",
+            path: self.path.clone(),
+            source: std::io::ErrorKind::NotFound.into(),
+        })?;
+        Ok(opened.backend)
+    }
+
     /// Returns the next entries, and the last of them.
     fn next_entries(&self, first: u64) -> Result<(Vec<Record<'static>>, Option<LogIdRecord>), StoreError> {
         let transaction = self.database.begin_read().doing("begin reading the log")?;
@@ -80,6 +102,7 @@ impl<D: Disk> ToJournal<D> {
 
 impl<R: AsyncRuntime, D: Disk> Migration<R> for ToJournal<D> {
     fn copy_step(&mut self) -> Result<bool, StoreError> {
+        self.confirm_directory()?;
         let header = read_header::<R>(&self.database, &self.path)?;
         let mut copy = match self.copy.take() {
             Some(copy) => copy,
@@ -103,21 +126,14 @@ impl<R: AsyncRuntime, D: Disk> Migration<R> for ToJournal<D> {
     }
 
     fn finish(self: Box<Self>) -> Result<Box<dyn Backend<R>>, StoreError> {
-        self.disk.rename_journal(JournalKind::Copy, JournalKind::Log)?;
-        self.disk.sync_directory()?;
-        // The copy was closed and is opened again, because its directory has another name now.
-        let opened = open_journal::<R, D>(&self.disk)?.ok_or_else(|| {
-            let path = self.path.clone();
-            StoreError::File {
-                doing: "find the journal that replaces",
-                path,
-                source: std::io::ErrorKind::NotFound.into(),
-            }
-        })?;
+        let promoted = self.promote_copy::<R>();
+        // If the directory was replaced meanwhile, that is the reason of any error.
+        self.confirm_directory()?;
+        let backend = promoted?;
         if let Err(error) = self.disk.remove(DatabaseKind::Log) {
             tracing::warn!(%error, "Cannot delete the previous Raft log; the next start tries again");
         }
         tracing::info!(previous = self.path, "Moved the Raft log to a journal");
-        Ok(opened.backend)
+        Ok(backend)
     }
 }

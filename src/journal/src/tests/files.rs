@@ -175,3 +175,21 @@ fn segment_that_is_overwritten_with_an_older_copy_is_noticed_with_and_without_a_
     assert!(matches!(refused, Err(Error::Replaced { .. })), "{refused:?}");
     assert!(fs::read(&segment).unwrap() == older, "the copy was changed");
 }
+
+#[test]
+fn directory_that_replaces_the_journal_gets_no_segment() {
+    let directory = TempDir::new().unwrap();
+    let [own, other, trash] = ["own", "other", "trash"].map(|name| directory.path().join(name));
+    for path in [&own, &other] {
+        fs::create_dir(path).unwrap();
+    }
+    let mut journal = open_with_a_record(&own);
+    drop(Journal::create(Directory::new(&other), [2; 16], SEGMENT_BYTES).unwrap());
+    let before = listing(&other);
+    fs::rename(&own, trash).unwrap();
+    fs::rename(other, &own).unwrap();
+    let needs_a_segment = [Record::with_key(1, vec![1; SEGMENT_BYTES as usize])];
+    let refused = journal.append(needs_a_segment, Vec::new);
+    assert!(matches!(refused, Err(Error::Replaced { .. })), "{refused:?}");
+    assert_eq!(listing(&own), before);
+}
