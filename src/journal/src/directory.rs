@@ -1,7 +1,7 @@
 //! Storage in a directory of the file system.
 
 use std::fs::{self, File, TryLockError};
-use std::io;
+use std::io::{self, Seek as _, SeekFrom};
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -61,7 +61,8 @@ impl Storage for Directory {
 
 impl StorageFile for File {
     fn size(&self) -> io::Result<u64> {
-        Ok(self.metadata()?.len())
+        // Not `metadata`: once the times of a file were read, Linux updates them at the next write, and the sync after it can take twice as long.
+        (&mut &*self).seek(SeekFrom::End(0))
     }
 
     fn set_size(&self, bytes: u64) -> io::Result<()> {
