@@ -162,6 +162,29 @@ async fn export_and_import_keep_all_rows_between_engines() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn damaged_id_in_a_dump_is_reported_as_damage_and_not_as_a_missing_row() {
+    let scratch = TempDir::new().unwrap();
+    let [file, target] = ["dump", "data"].map(|name| scratch.path().join(name));
+    let mut node = TestNode::start_with(&[("REPLICA_NAME", NAME)], &[]).await;
+    node.register_nodes(3).await;
+    // The import checks files and chunks when it reads the row for the second use of a chunk, before the checksum.
+    register(&node, "first", &["own-chunk", "shared"]).await;
+    register(&node, "second", &["shared"]).await;
+    assert_eq!(node.stop().await, Some(0));
+    digest(&run_command("export", &file, ("DATA_PATH", node.data().to_str().unwrap())).await);
+    let (dump, id) = (std::fs::read(&file).unwrap(), b"own-chunk");
+    let places: Vec<usize> = (0..dump.len()).filter(|at| dump[*at..].starts_with(id)).collect();
+    assert!(places.len() >= 2, "{places:?}");
+    for place in places {
+        let mut damaged = dump.clone();
+        damaged[place] ^= 1;
+        std::fs::write(&file, damaged).unwrap();
+        let refused = run_command("import", &file, ("DATA_PATH", target.to_str().unwrap())).await;
+        assert_refused(&refused, 1, "is corrupt (wrong checksum)");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn failed_export_or_import_explains_the_reason() {
     let scratch = TempDir::new().unwrap();
     let file = scratch.path().join("dump");

@@ -149,31 +149,18 @@ impl<R: Read> DumpReader<R> {
         reason = "an iterator cannot return a summary at its end"
     )]
     pub fn next(&mut self) -> Result<DumpEntry, DumpReadError> {
-        let length = u32::from_le_bytes(self.array()?);
-        if length == 0 {
+        if !self.read_row()? {
             return self.end().map(DumpEntry::End);
         }
-        if length as usize > MAX_ROW_BYTES {
-            return Err(self.corrupt(format!("row of {length} bytes")));
-        }
-        // Allocates memory only for bytes that exist, even if the length is wrong.
-        self.row.clear();
-        let read = (&mut self.input)
-            .take(u64::from(length))
-            .read_to_end(&mut self.row);
-        let read = read.map_err(|source| self.io(source))?;
-        if read as u64 != u64::from(length) {
-            return Err(self.truncated());
-        }
-        self.hasher.update(&self.row);
-        self.bytes += u64::from(length);
-        let row = decode_row(&self.row).map_err(|error| match error {
-            DecodeError::TooNew(found) => DumpReadError::NewerRows {
-                name: self.name.clone(),
-                found,
-            },
-            _ => self.corrupt(format!("row {} is invalid", self.dumper.rows() + 1)),
-        })?;
+        let row = match decode_row(&self.row) {
+            Ok(row) => row,
+            Err(DecodeError::TooNew(found)) => {
+                self.check_rest()?;
+                let name = self.name.clone();
+                return Err(DumpReadError::NewerRows { name, found });
+            }
+            Err(_) => return Err(self.corrupt(format!("row {} is invalid", self.dumper.rows() + 1))),
+        };
         let encoded = self
             .dumper
             .add(&row)
@@ -189,13 +176,54 @@ impl<R: Read> DumpReader<R> {
         self.bytes
     }
 
-    fn end(&mut self) -> Result<DumpSummary, DumpReadError> {
+    /// Skips the remaining rows and verifies the checksum. Damage can look like a row that is inconsistent or too new, so
+    /// call this before blaming a row.
+    ///
+    /// # Errors
+    /// [`DumpReadError`].
+    pub fn check_rest(&mut self) -> Result<(), DumpReadError> {
+        while self.read_row()? {}
+        self.read_trailer().map(drop)
+    }
+
+    /// Reads the bytes of the next row. Returns false at the end of the rows.
+    fn read_row(&mut self) -> Result<bool, DumpReadError> {
+        let length = u32::from_le_bytes(self.array()?);
+        if length == 0 {
+            return Ok(false);
+        }
+        if length as usize > MAX_ROW_BYTES {
+            return Err(self.corrupt(format!("row of {length} bytes")));
+        }
+        // Allocates memory only for bytes that exist, even if the length is wrong.
+        self.row.clear();
+        let read = (&mut self.input)
+            .take(u64::from(length))
+            .read_to_end(&mut self.row);
+        let read = read.map_err(|source| self.io(source))?;
+        if read as u64 != u64::from(length) {
+            return Err(self.truncated());
+        }
+        self.hasher.update(&self.row);
+        self.bytes += u64::from(length);
+        Ok(true)
+    }
+
+    /// Verifies the checksum. Returns the number of rows and the applied index.
+    fn read_trailer(&mut self) -> Result<(u64, u64), DumpReadError> {
         let rows = u64::from_le_bytes(self.array()?);
         let index = u64::from_le_bytes(self.array()?);
         let expected = self.hasher.finalize().to_hex();
-        let found = self.array::<64>()?;
-        if found != *expected.as_bytes() || rows != self.dumper.rows() {
+        if self.array::<64>()? != *expected.as_bytes() {
             return Err(self.corrupt("wrong checksum".to_owned()));
+        }
+        Ok((rows, index))
+    }
+
+    fn end(&mut self) -> Result<DumpSummary, DumpReadError> {
+        let (rows, index) = self.read_trailer()?;
+        if rows != self.dumper.rows() {
+            return Err(self.corrupt("wrong number of rows".to_owned()));
         }
         if index > MAX_INDEX {
             return Err(self.corrupt(format!("invalid index {index}")));
@@ -344,11 +372,18 @@ mod tests {
     }
 
     #[test]
-    fn rows_of_a_newer_program_are_reported_as_such() {
-        let error = read(b"ZFSDUMP\0\x02\0\0\0\x03\0\0\0\xff\x63\0")
-            .unwrap_err()
-            .to_string();
+    fn rows_of_a_newer_program_are_reported_as_such_if_the_checksum_is_right() {
+        let row = b"\x03\0\0\0\xff\x63\0";
+        let mut bytes = [&b"ZFSDUMP\0\x02\0\0\0"[..], row, row, &[0; 20]].concat();
+        let checksum = blake3::hash(&bytes).to_hex();
+        bytes.extend(checksum.as_bytes());
+        let error = read(&bytes).unwrap_err().to_string();
         assert!(error.contains("rows of data version 99"), "{error}");
+
+        let version = bytes.iter().position(|byte| *byte == 99).unwrap();
+        bytes[version] ^= 1;
+        let error = read(&bytes).unwrap_err().to_string();
+        assert!(error.contains("is corrupt (wrong checksum)"), "{error}");
     }
 
     #[test]

@@ -175,17 +175,30 @@ impl Source {
                 return Ok(rows.next().map_or(end, DumpEntry::Row));
             }
         };
-        let next = reader.next().map_err(|error| {
-            CliError::Local(format!(
-                "{error}; the import is incomplete and cannot be used, the next import starts over"
-            ))
-        })?;
+        let next = reader.next().map_err(|error| interrupted(&error))?;
         self.bar.set_position(reader.bytes());
         if matches!(next, DumpEntry::End(_)) {
             self.bar.set_message("verifying");
         }
         Ok(next)
     }
+
+    /// Returns the reason why a row was refused: damage to the dump if there is any, else `refusal`.
+    fn explain(&mut self, refusal: CliError) -> CliError {
+        let Rows::Dump(reader) = &mut self.rows else {
+            return refusal;
+        };
+        self.bar.set_message("verifying");
+        reader
+            .check_rest()
+            .map_or_else(|error| interrupted(&error), |()| refusal)
+    }
+}
+
+fn interrupted(error: &DumpReadError) -> CliError {
+    CliError::Local(format!(
+        "{error}; the import is incomplete and cannot be used, the next import starts over"
+    ))
 }
 
 async fn into_postgres(
@@ -201,7 +214,10 @@ async fn into_postgres(
     }
     let summary = loop {
         match source.next()? {
-            DumpEntry::Row(row) => import.add(row).await.map_err(import_failed(&location))?,
+            DumpEntry::Row(row) => {
+                let added = import.add(row).await.map_err(import_failed(&location));
+                added.map_err(|refusal| source.explain(refusal))?;
+            }
             DumpEntry::End(summary) => break summary,
         }
     };
@@ -227,7 +243,9 @@ fn into_replica(config: &Config, mut source: Source) -> Result<Imported, CliErro
     let mut importer = Importer::begin(disk).map_err(rejected)?;
     let summary = loop {
         match source.next()? {
-            DumpEntry::Row(row) => importer.add(row).map_err(rejected)?,
+            DumpEntry::Row(row) => importer
+                .add(row)
+                .map_err(|error| source.explain(rejected(error)))?,
             DumpEntry::End(summary) => break summary,
         }
     };
