@@ -33,7 +33,7 @@ pub enum CliError {
     #[error("{0}")]
     NotFound(String),
     /// No replica could serve the request, and nothing was changed.
-    #[error("no replica is available, nothing was changed: {attempts}; check --endpoint or retry")]
+    #[error("no replica could serve the request, nothing was changed: {attempts}; check --endpoint or retry")]
     Unavailable {
         /// Each endpoint with the reason why it failed.
         attempts: String,
@@ -128,7 +128,7 @@ Exit codes:
   1  invalid arguments or configuration, a local error, or an unhealthy replica
   2  rejected; for fsck and node ok-to-stop: data is or may become unreadable
   3  not found
-  4  no leader, no quorum or no reachable endpoint; nothing was changed
+  4  no leader, no quorum, overload or no reachable endpoint; nothing was changed
   5  not confirmed in time; the outcome is unknown";
 
 #[cfg(test)]

@@ -33,7 +33,7 @@ pub enum ClientError {
         problem: String,
     },
     /// No replica could serve the request, and nothing was changed.
-    #[error("no replica is available, nothing was changed: {attempts}")]
+    #[error("no replica could serve the request, nothing was changed: {attempts}")]
     Unavailable {
         /// Each endpoint with the reason why it failed.
         attempts: String,
