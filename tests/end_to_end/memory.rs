@@ -16,7 +16,7 @@ const LIMIT: u64 = 512 << 20;
 struct ControlGroup(PathBuf);
 
 impl ControlGroup {
-    fn with_limit(bytes: u64) -> Self {
+    fn with_limit(name: &str, bytes: u64) -> Self {
         let groups = fs::read_to_string("/proc/self/cgroup").unwrap();
         let own = groups.lines().find_map(|line| line.split_once(":memory:/"));
         // In cgroup v2, only the root can have both processes and limited children.
@@ -26,7 +26,7 @@ impl ControlGroup {
                 "memory.limit_in_bytes",
             )
         });
-        let group = Self(parent.join(format!("zephyrfs-test-{}", std::process::id())));
+        let group = Self(parent.join(format!("zephyrfs-{name}-{}", std::process::id())));
         fs::create_dir(&group.0).unwrap();
         fs::write(group.0.join(file), bytes.to_string()).unwrap();
         group
@@ -63,7 +63,7 @@ async fn send(node: &TestNode, request: &[u8]) -> TcpStream {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "scripts/test root"]
 async fn slow_readers_and_large_requests_stay_within_the_enforced_limit() {
-    let group = ControlGroup::with_limit(LIMIT);
+    let group = ControlGroup::with_limit("readers", LIMIT);
     let mut node = TestNode::start_with(
         &[],
         &[
@@ -126,6 +126,29 @@ async fn slow_readers_and_large_requests_stay_within_the_enforced_limit() {
         (rest.get("/api/v1/files/image").await.status == 200).then_some(())
     })
     .await;
+    assert_eq!(node.stop().await, Some(0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test root"]
+async fn many_requests_with_many_files_stay_within_the_enforced_limit() {
+    let group = ControlGroup::with_limit("batches", LIMIT);
+    let mut node = TestNode::start_with(&[], &["--set=limits.request_timeout=10m"]).await;
+    fs::write(group.0.join("cgroup.procs"), node.pid().unwrap().to_string()).unwrap();
+    let rest = node.rest_with_timeout(std::time::Duration::from_secs(600));
+    // If all these files were processed at the same time, they would take 0.7 GiB.
+    let requests = (0..300).map(async |request| {
+        let files: Vec<_> = (0..256)
+            .map(|number| file(&format!("{request}-{number}"), 0))
+            .collect();
+        rest.post("/api/v1/files", &json!({"files": files})).await
+    });
+    for response in join_all(requests).await {
+        assert_eq!(response.status, 200, "{response:?}");
+        let results = response.body["results"].as_array().unwrap();
+        assert_eq!(results.len(), 256);
+        assert_eq!(results.iter().find(|result| result["status"] != 201), None);
+    }
     assert_eq!(node.stop().await, Some(0));
 }
 

@@ -4,12 +4,21 @@ use std::time::{Duration, Instant};
 
 use zephyrfs_runtime::clock;
 
+use crate::error::ServiceError;
+
 /// Timeout of writes without a deadline.
 pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns true if the deadline has passed.
 pub(crate) fn has_passed(deadline: Option<Instant>) -> bool {
     deadline.is_some_and(|deadline| deadline <= clock::now())
+}
+
+/// Returns the error of a write whose deadline has passed before it was sent.
+pub(crate) fn missed_before_write() -> ServiceError {
+    ServiceError::DeadlineExceeded {
+        reason: "the deadline passed before the write was sent; nothing was changed".to_owned(),
+    }
 }
 
 /// Returns the time until the deadline.

@@ -9,7 +9,7 @@ use zephyrfs_core::row::Fingerprint;
 use zephyrfs_core::units::{AppliedIndex, Millis};
 use zephyrfs_core::{Command, Context, Idempotency, Proposal, Response};
 
-use crate::deadline::{DEFAULT_TIMEOUT, has_passed, time_left, wait_until};
+use crate::deadline::{DEFAULT_TIMEOUT, has_passed, missed_before_write, time_left, wait_until};
 use crate::engine_error::translate;
 use crate::error::ServiceError;
 use crate::request::RequestContext;
@@ -30,9 +30,7 @@ impl Service {
         deadline: Option<Instant>,
     ) -> Result<At<Response>, ServiceError> {
         if has_passed(deadline) {
-            return Err(ServiceError::DeadlineExceeded {
-                reason: "the deadline passed before the write was sent; nothing was changed".to_owned(),
-            });
+            return Err(missed_before_write());
         }
         let _permit = self.admission.admit()?;
         let is_keyed = idempotency.is_some();

@@ -2,21 +2,53 @@
 //!
 //! The files are processed concurrently, so that the engine writes many of them to the log together.
 
+use std::sync::Arc;
+use std::time::Instant;
+
+use futures::stream::BoxStream;
 use futures::{StreamExt as _, stream};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use zephyrfs_core::engine::At;
 use zephyrfs_core::units::AppliedIndex;
 use zephyrfs_runtime::clock;
 
-use crate::deadline::DEFAULT_TIMEOUT;
+use crate::deadline::{DEFAULT_TIMEOUT, missed_before_write, wait_until};
 use crate::error::ServiceError;
 use crate::registration::RegisteredFile;
 use crate::request::{FileRegistration, RequestContext};
 use crate::state::Service;
 use crate::validate;
 
-/// Maximum number of files of one request that are processed at the same time. With more, a few requests would exhaust
-/// `limits.max_pending_writes`.
+/// Maximum number of files of one request that are processed at the same time.
 const MAX_CONCURRENT_FILES: usize = 256;
+
+/// Limits the files that all requests together process at the same time. A file in progress takes about a hundred times the
+/// memory of its part of the request, so the budget for bodies does not limit them.
+pub(crate) struct FileSlots(Arc<Semaphore>);
+
+impl FileSlots {
+    /// Leaves half of the pending writes to other requests.
+    pub(crate) fn new(max_pending_writes: usize) -> Self {
+        let slots = (max_pending_writes / 2).clamp(1, Semaphore::MAX_PERMITS);
+        Self(Arc::new(Semaphore::new(slots)))
+    }
+
+    /// Acquires `count` slots; `None` stands for one that was not free before the deadline. It waits for one at a time, so
+    /// requests take turns.
+    fn one_by_one(
+        &self,
+        count: usize,
+        deadline: Instant,
+    ) -> BoxStream<'static, Option<OwnedSemaphorePermit>> {
+        let acquire = move |slots: Arc<Semaphore>| async move {
+            wait_until(Some(deadline), slots.acquire_owned()).await?.ok()
+        };
+        stream::repeat(Arc::clone(&self.0))
+            .take(count)
+            .then(acquire)
+            .boxed()
+    }
+}
 
 /// Results of a request with several files.
 #[derive(Debug)]
@@ -78,7 +110,9 @@ impl Service {
             .transpose()?;
         // Without a common deadline, each file would have the default timeout for itself.
         let deadline = deadline.unwrap_or_else(|| clock::now() + DEFAULT_TIMEOUT);
-        let start = |(position, file): (usize, I)| {
+        let slots = self.file_slots.one_by_one(files.len(), deadline);
+        let process = &process;
+        let start = |((position, file), slot): ((usize, I), Option<OwnedSemaphorePermit>)| {
             let context = RequestContext {
                 idempotency_key: key.as_ref().map(|key| format!("{key}/{position}")),
                 freshness,
@@ -86,13 +120,16 @@ impl Service {
                 scope: scope.clone(),
                 process: None,
             };
-            process(file, context)
+            async move {
+                let _slot = slot.ok_or_else(missed_before_write)?;
+                // Boxed, so that a file without a slot stays small.
+                Box::pin(process(file, context)).await
+            }
         };
-        // More concurrent writes than the limit allows would be rejected.
-        let concurrent = self.limits.max_pending_writes.clamp(1, MAX_CONCURRENT_FILES);
         let results = stream::iter(files.into_iter().enumerate())
+            .zip(slots)
             .map(start)
-            .buffered(concurrent)
+            .buffered(MAX_CONCURRENT_FILES)
             .collect()
             .await;
         Ok(FileResults { results })

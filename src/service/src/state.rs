@@ -13,6 +13,7 @@ use crate::backup::Backups;
 use crate::backups::Location;
 use crate::cluster_state::ClusterState;
 use crate::engine::Admission;
+use crate::file_batch::FileSlots;
 use crate::heartbeats::{PendingBeats, UrgentBeats};
 use crate::ids::IdSource;
 use crate::inventory;
@@ -41,6 +42,7 @@ pub struct Service {
     /// Number of proposed commands by name and outcome.
     pub(crate) commands: IntCounterVec,
     pub(crate) admission: Admission,
+    pub(crate) file_slots: FileSlots,
     pub(crate) pending_beats: PendingBeats,
     pub(crate) urgent_beats: UrgentBeats,
     pub(crate) node_map_cache: NodeMapCache,
@@ -64,6 +66,7 @@ impl Service {
     ) -> Self {
         Self {
             admission: Admission::new(limits.max_pending_writes),
+            file_slots: FileSlots::new(limits.max_pending_writes),
             watchers: Arc::new(Watchers::new(limits.max_watchers)),
             urgent_beats: UrgentBeats::new(limits.max_pending_writes),
             pending_beats: PendingBeats::default(),
