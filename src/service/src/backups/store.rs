@@ -36,16 +36,18 @@ pub struct StoredBackup {
     pub bytes: u64,
     /// Time at which the dump was written, by the clock of the location.
     pub modified_at: Timestamp,
-    /// Description; `None` if the backup was never verified.
+    /// Description; `None` if the backup was never verified, or if one of its two files has changed since.
     pub description: Option<Description>,
 }
 
 impl StoredBackup {
     /// Returns the time of the backup.
     pub fn created_at(&self) -> Timestamp {
-        self.description
-            .as_ref()
-            .map_or(self.modified_at, Description::created_at)
+        let described = self.description.as_ref().map(Description::created_at);
+        // Copying or damaging a dump changes its modification time.
+        described
+            .or_else(|| time_in(&self.name))
+            .unwrap_or(self.modified_at)
     }
 }
 
@@ -293,11 +295,46 @@ fn name_at(now: Timestamp) -> String {
     format!("coordinator-{text}")
 }
 
+/// Parses the time of a name that begins like those of [`name_at`].
+fn time_in(name: &str) -> Option<Timestamp> {
+    let mut text = name
+        .strip_prefix("coordinator-")?
+        .get(..19)
+        .filter(|text| text.is_ascii())?
+        .to_owned();
+    for (position, separator) in [(15, '.'), (13, ':'), (11, ':'), (6, '-'), (4, '-')] {
+        text.insert(position, separator);
+    }
+    let since_epoch = humantime::parse_rfc3339(&text)
+        .ok()?
+        .duration_since(UNIX_EPOCH)
+        .ok()?;
+    Some(Timestamp::from_millis(since_epoch.as_millis().try_into().ok()?))
+}
+
 #[cfg(test)]
 mod tests {
     use zephyrfs_core::units::Timestamp;
 
-    use super::name_at;
+    use super::{StoredBackup, name_at};
+
+    #[test]
+    fn backup_without_a_description_has_the_time_in_its_name() {
+        for (name, time) in [
+            ("coordinator-20260131T120501250Z-0a1b2c3d", 1_769_861_101_250),
+            ("coordinator-20261331T120501250Z", 7),
+            ("coordinator-before-the-upgräde-to-2", 7),
+            ("old", 7),
+        ] {
+            let backup = StoredBackup {
+                name: name.to_owned(),
+                bytes: 0,
+                modified_at: Timestamp::from_millis(7),
+                description: None,
+            };
+            assert_eq!(backup.created_at().as_millis(), time, "{name}");
+        }
+    }
 
     #[test]
     fn name_contains_the_time() {

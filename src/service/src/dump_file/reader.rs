@@ -42,7 +42,8 @@ pub enum DumpReadError {
     },
     /// The dump has another format version.
     #[error(
-        "{name} has dump format {found}, but this version reads only format {FORMAT_VERSION}; use a matching version"
+        "{name} has dump format {found}, but this version reads only format {FORMAT_VERSION}; use a matching version, \
+         or another copy if this one may be damaged"
     )]
     UnsupportedFormat {
         /// File or pipe.
@@ -114,21 +115,18 @@ impl<R: Read> DumpReader<R> {
             dumper: Dumper::default(),
             row: Vec::new(),
         };
-        match reader.array::<8>() {
-            Ok(magic) if magic == MAGIC => {}
-            Ok(magic) => {
-                return Err(DumpReadError::NotADump {
-                    name: reader.name,
-                    is_compressed: COMPRESSION_MAGIC.iter().any(|prefix| magic.starts_with(prefix)),
-                });
-            }
-            Err(DumpReadError::Truncated { .. }) => {
-                return Err(DumpReadError::NotADump {
-                    name: reader.name,
-                    is_compressed: false,
-                });
-            }
-            Err(error) => return Err(error),
+        let mut start = Vec::new();
+        let read = (&mut reader.input)
+            .take(MAGIC.len() as u64)
+            .read_to_end(&mut start);
+        reader.bytes = read.map_err(|source| reader.io(source))? as u64;
+        reader.hasher.update(&start);
+        // An input that ends within the magic number is truncated, as the next read shows.
+        if !MAGIC.starts_with(&start) {
+            return Err(DumpReadError::NotADump {
+                name: reader.name,
+                is_compressed: COMPRESSION_MAGIC.iter().any(|prefix| start.starts_with(prefix)),
+            });
         }
         let found = u32::from_le_bytes(reader.array()?);
         if found != FORMAT_VERSION {
@@ -357,13 +355,7 @@ mod tests {
                 read(&bytes).unwrap_err();
             }
             let error = read(&bytes[..at]).unwrap_err();
-            assert!(
-                matches!(
-                    error,
-                    DumpReadError::Truncated { .. } | DumpReadError::NotADump { .. }
-                ),
-                "{error}"
-            );
+            assert!(matches!(error, DumpReadError::Truncated { .. }), "{error}");
         }
         let mut longer = bytes;
         longer.push(0);
@@ -388,7 +380,7 @@ mod tests {
 
     #[test]
     fn foreign_files_and_invalid_lengths_are_rejected() {
-        for bytes in [&b""[..], b"SQLite format 3\0 and more", b"ZFSDUMP"] {
+        for bytes in [&b"{}"[..], b"SQLite format 3\0 and more", b"ZFSDUMP!"] {
             let error = read(bytes).unwrap_err().to_string();
             assert_eq!(error, "memory is not a coordinator dump");
         }

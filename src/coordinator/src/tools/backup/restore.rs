@@ -54,7 +54,7 @@ impl RestoreCommand {
         if self.name == LATEST {
             for newer in backups.iter().take_while(|newer| newer.name != backup.name) {
                 output.note(&format!(
-                    "skipping the newer backup {}, which is not verified or has a damaged description; name it to try it",
+                    "skipping the newer backup {}, which was not verified or has changed since; name it to try it",
                     display::escaped(&newer.name)
                 ));
             }
@@ -62,7 +62,7 @@ impl RestoreCommand {
         if !self.dry_run {
             if backup.description.is_none() {
                 output.note(&format!(
-                    "{} was not verified when it was written; it is verified now",
+                    "{} was not verified or has changed since; the restore fails if it is damaged",
                     display::escaped(&backup.name)
                 ));
             }
