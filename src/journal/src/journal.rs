@@ -1,5 +1,6 @@
 //! Writing.
 
+use std::io::ErrorKind;
 use std::sync::Arc;
 
 use crate::active::Active;
@@ -140,7 +141,13 @@ impl Journal {
     /// Changes the disk. The journal refuses all changes after a failure.
     fn attempt(&mut self, change: impl FnOnce(&mut Self) -> Result<(), Error>) -> Result<(), Error> {
         self.has_failed = true;
-        change(self)?;
+        change(self).map_err(|error| match error {
+            // The journal only names files that it has created.
+            Error::Io { path, source, .. } if source.kind() == ErrorKind::NotFound => {
+                Error::Replaced { path }
+            }
+            error => error,
+        })?;
         self.has_failed = false;
         Ok(())
     }

@@ -193,3 +193,15 @@ fn directory_that_replaces_the_journal_gets_no_segment() {
     assert!(matches!(refused, Err(Error::Replaced { .. })), "{refused:?}");
     assert_eq!(listing(&own), before);
 }
+
+#[test]
+fn file_that_has_disappeared_before_its_rename_is_reported_as_replaced() {
+    let directory = TempDir::new().unwrap();
+    let mut journal = open_with_a_record(directory.path());
+    for key in 1..50 {
+        journal.append(records(key), Vec::new).unwrap();
+    }
+    fs::remove_file(directory.path().join(names::segment(1))).unwrap();
+    let refused = journal.release(49);
+    assert!(matches!(refused, Err(Error::Replaced { .. })), "{refused:?}");
+}
