@@ -111,9 +111,9 @@ pub enum StoreError {
     },
     /// The log ends before an entry that this replica had stored.
     #[error(
-        "{path} ends at entry {last}, but this replica had stored all entries up to {stored}: it is an older copy; wait \
-         until the other replicas have a leader, then start this one again, so that it copies their data; if they are \
-         lost, run `coordinator recover`"
+        "{path} ends at entry {last}, but this replica had stored all entries up to {stored}: it is an older copy; put \
+         the current log back, or wait until the other replicas have a leader and start this one again, so that it copies \
+         their data; if there are no others or they are lost, run `coordinator recover`"
     )]
     OlderCopy {
         /// Path of the log.

@@ -52,7 +52,12 @@ impl<D: Disk> Databases for D {
     }
 
     fn remove_marks(&self) -> Result<(), StoreError> {
-        let marks = [DatabaseKind::Outvoted, DatabaseKind::Yielded, DatabaseKind::Ahead];
+        let marks = [
+            DatabaseKind::Outvoted,
+            DatabaseKind::Yielded,
+            DatabaseKind::Ahead,
+            DatabaseKind::Reached,
+        ];
         marks.into_iter().try_for_each(|mark| self.remove(mark))
     }
 

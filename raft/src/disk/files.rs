@@ -39,6 +39,7 @@ pub struct Files {
     outvoted: PathBuf,
     yielded: PathBuf,
     ahead: PathBuf,
+    reached: PathBuf,
     checksums: PathBuf,
     incoming_checksums: PathBuf,
     space: Arc<Mutex<Option<(Instant, DiskSpace)>>>,
@@ -73,6 +74,7 @@ impl Files {
             outvoted: state.with_extension("outvoted"),
             yielded: state.with_extension("yielded"),
             ahead: state.with_extension("ahead"),
+            reached: state.with_extension("reached"),
             checksums: state.with_extension("checksums"),
             incoming_checksums: state.with_extension("incoming.checksums"),
             space: Arc::default(),
@@ -93,6 +95,7 @@ impl Files {
             DatabaseKind::Outvoted => &self.outvoted,
             DatabaseKind::Yielded => &self.yielded,
             DatabaseKind::Ahead => &self.ahead,
+            DatabaseKind::Reached => &self.reached,
             DatabaseKind::Checksums => &self.checksums,
             DatabaseKind::IncomingChecksums => &self.incoming_checksums,
         }

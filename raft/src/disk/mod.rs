@@ -69,6 +69,8 @@ pub enum DatabaseKind {
     Yielded,
     /// An empty file that says that the state has writes that the leader lacks.
     Ahead,
+    /// A file with the raft id and the last index of the log at the time of a failure.
+    Reached,
 }
 
 impl DatabaseKind {

@@ -38,7 +38,7 @@ pub use timing::Timing;
 
 use crate::disk::{DatabaseKind, Disk};
 use crate::error::StoreError;
-use crate::log::LogStore;
+use crate::log::{LogStore, record_reached};
 use crate::machine::{Machine, StateStore};
 use crate::peers::{AddressBook, Connections, Routes, Transport};
 use crate::recent::Recent;
@@ -165,6 +165,14 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         }
         let flushed = self.store.close().await;
         self.log.close().await;
+        // A directory that has replaced ours is left alone.
+        if self.storage_failure().is_some()
+            && !self.disk.is_state_gone()
+            && let Err(error) =
+                record_reached(&self.disk, self.log.identity().raft_id, self.log.durable_index())
+        {
+            tracing::warn!(%error, "Cannot record the end of the Raft log; the next start may accept an older copy of it");
+        }
         flushed
     }
 

@@ -13,7 +13,9 @@ use super::cluster::FormerPeers;
 use super::{Options, StartError};
 use crate::disk::{DatabaseKind, Disk};
 use crate::error::StoreError;
-use crate::log::{Identity, LogStore, StoppedLog, check_same_replica, replace_data, replace_state};
+use crate::log::{
+    Identity, LogStore, StoppedLog, check_same_replica, forget_reached, reached, replace_data, replace_state,
+};
 use crate::machine::{StateStore, open_state};
 use crate::meter::Meter;
 use crate::state::read_header;
@@ -152,10 +154,11 @@ impl<R: AsyncRuntime> OpenedData<R> {
             });
         }
         let last = self.log.last_index().max(purged.unwrap_or_default());
-        if let Some(stored) = header.logged_index().filter(|stored| *stored > last) {
+        let reached = reached(&options.disk, self.log.identity().raft_id)?;
+        if let Some(stored) = header.logged_index().max(reached).filter(|stored| *stored > last) {
             return Err(older_log(&options.disk, last, stored));
         }
-        Ok(())
+        forget_reached(&options.disk)
     }
 
     async fn close(&self) {
@@ -225,9 +228,14 @@ async fn former_peers<R: AsyncRuntime, D: Disk>(options: &Options<D>) -> Option<
     let log = readable(|| StoppedLog::<R>::open(&options.disk)).flatten();
     let log = log.map(|log| (log.cluster_id().to_owned(), log.raft_id()));
     let (log_cluster_id, log_raft_id) = log.unwrap_or_default();
+    let membership = header.membership.as_ref().map(|(_, membership)| membership);
+    // With the id in a copy of the leader's state, this replica would take the leader for itself.
+    let mut members = membership.iter().flat_map(|membership| &membership.members);
+    let has_foreign_state = !log_cluster_id.is_empty()
+        && members.any(|(id, name, ..)| *id == header.raft_id && *name != options.peer.name);
     let identity = Identity {
         cluster_id: Some(header.cluster_id.unwrap_or(log_cluster_id)).filter(|id| !id.is_empty())?,
-        raft_id: if header.raft_id == 0 {
+        raft_id: if header.raft_id == 0 || has_foreign_state {
             log_raft_id
         } else {
             header.raft_id
@@ -235,7 +243,6 @@ async fn former_peers<R: AsyncRuntime, D: Disk>(options: &Options<D>) -> Option<
         is_founder: false,
     };
     let own = options.describe(&identity);
-    let membership = header.membership.as_ref().map(|(_, membership)| membership);
     FormerPeers::find::<R, D>(options, own, membership).await
 }
 

@@ -221,6 +221,45 @@ async fn replica_stops_if_its_directory_is_deleted_or_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn log_that_was_replaced_while_running_is_refused_if_it_lacks_the_last_write() {
+    let directory = super::support::new_directory(true);
+    let (journal, aside) = (
+        directory.path().join("coordinator.journal"),
+        TempDir::new().unwrap(),
+    );
+    let [older, current] = ["older", "current"].map(|name| aside.path().join(name));
+    let engine = start(disk(directory.path())).await;
+    engine.execute(node("old"), TIMEOUT).await.unwrap();
+    engine.store.flush().await.unwrap();
+    write_files(&older, &content(&journal));
+    engine.execute(node("acknowledged"), TIMEOUT).await.unwrap();
+    std::fs::rename(&journal, &current).unwrap();
+    std::fs::rename(&older, &journal).unwrap();
+    engine.execute(node("refused"), TIMEOUT).await.unwrap_err();
+    failure_of(&engine).await;
+    // The state cannot be written after the failure.
+    drop(engine.stop().await);
+
+    let restarted = TempDir::new().unwrap();
+    write_files(restarted.path(), &content(directory.path()));
+    let error = try_start(disk(restarted.path())).await.err().unwrap();
+    assert!(
+        matches!(error, StartError::Store(StoreError::OlderCopy { .. })),
+        "{error}"
+    );
+
+    let repaired = TempDir::new().unwrap();
+    std::fs::rename(&journal, older).unwrap();
+    std::fs::rename(current, &journal).unwrap();
+    write_files(repaired.path(), &content(directory.path()));
+    let engine = start(disk(repaired.path())).await;
+    engine.execute(node("later"), TIMEOUT).await.unwrap();
+    assert_eq!(engine.totals().value.nodes(), 3);
+    assert!(!repaired.path().join("coordinator.reached").exists());
+    engine.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn older_copy_over_the_state_takes_no_commit_and_is_completed_from_the_log() {
     let directory = super::support::new_directory(true);
     let state = directory.path().join(STATE);

@@ -62,6 +62,27 @@ async fn replica_does_not_start_on_a_log_that_is_older_than_its_state() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn follower_replaces_a_state_that_was_copied_from_the_leader() {
+    let mut cluster = start(3).await;
+    let leader = cluster
+        .until_leader_among(&["a", "b", "c"].map(str::to_owned))
+        .await;
+    // The leadership must not move, so the copy is taken while the leader runs.
+    let follower = cluster.others(&leader).remove(0);
+    cluster.replica_mut(&follower).stop().await;
+    let [from, to] = [&leader, &follower].map(|name| cluster.replica(name).data().join("coordinator.db"));
+    until("the state does not change during the copy", async || {
+        fs::copy(&from, &to).unwrap();
+        (fs::read(&from).unwrap() == fs::read(&to).unwrap()).then_some(())
+    })
+    .await;
+    cluster.replica_mut(&follower).start();
+    cluster.until_healthy().await;
+    cluster.until_same_rows().await;
+    cluster.end_expecting_error("This replica has lost data").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn state_that_is_older_than_its_log_is_replaced() {
     let mut cluster = start(3).await;
     let saved = save(&mut cluster, "b").await;
