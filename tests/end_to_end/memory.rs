@@ -152,6 +152,23 @@ async fn many_requests_with_many_files_stay_within_the_enforced_limit() {
     assert_eq!(node.stop().await, Some(0));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test root"]
+async fn many_explanations_of_a_large_file_stay_within_the_enforced_limit() {
+    let group = ControlGroup::with_limit("searches", LIMIT);
+    let mut node = TestNode::start_with(&[], &["--set=limits.request_timeout=10m"]).await;
+    fs::write(group.0.join("cgroup.procs"), node.pid().unwrap().to_string()).unwrap();
+    node.register_nodes(3).await;
+    let rest = node.rest_with_timeout(std::time::Duration::from_secs(600));
+    let registered = rest.post("/api/v1/files/register", &file("image", 10_000)).await;
+    assert_eq!(registered.status, 201);
+    // Each of them reads all chunks, which take 5 MiB.
+    for response in join_all((0..150).map(|_| rest.get("/api/v1/why/file/image"))).await {
+        assert_eq!(response.status, 200, "{response:?}");
+    }
+    assert_eq!(node.stop().await, Some(0));
+}
+
 #[cfg(target_os = "linux")]
 #[tokio::test(flavor = "multi_thread")]
 async fn server_uses_no_huge_pages() {

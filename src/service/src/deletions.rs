@@ -69,6 +69,7 @@ impl Service {
         as_of: Option<Timestamp>,
         context: &RequestContext,
     ) -> Result<At<DeletionStatus>, ServiceError> {
+        let _turn = self.search_turn(context).await?;
         // The count may miss a chunk that is reported while it runs, so all such chunks must have a later time.
         let began = self.engine.now();
         tokio::time::sleep(Duration::from_millis(1)).await;

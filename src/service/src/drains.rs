@@ -120,6 +120,7 @@ impl Service {
             let problem = format!("must be at most {MAX_NAMED_CHUNKS}, got {named}");
             return Err(InvalidField::new("chunks", problem).into());
         }
+        let _turn = self.search_turn(&context).await?;
         let reads = ReadSet {
             nodes: vec![node.clone()],
             usage: vec![node.clone()],

@@ -50,6 +50,7 @@ mod repair;
 mod request;
 mod reservations;
 mod scope;
+mod searches;
 mod silent_nodes;
 mod stages;
 mod state;

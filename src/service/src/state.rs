@@ -22,6 +22,7 @@ use crate::node_map::NodeMapCache;
 use crate::policy::Policy;
 use crate::repair::RepairState;
 use crate::reservations::Reservations;
+use crate::searches::Searches;
 use crate::watch::Watchers;
 
 /// The coordinator's operations. Each process has one instance, shared by the APIs.
@@ -43,6 +44,7 @@ pub struct Service {
     pub(crate) commands: IntCounterVec,
     pub(crate) admission: Admission,
     pub(crate) file_slots: FileSlots,
+    pub(crate) searches: Searches,
     pub(crate) pending_beats: PendingBeats,
     pub(crate) urgent_beats: UrgentBeats,
     pub(crate) node_map_cache: NodeMapCache,
@@ -67,6 +69,7 @@ impl Service {
         Self {
             admission: Admission::new(limits.max_pending_writes),
             file_slots: FileSlots::new(limits.max_pending_writes),
+            searches: Searches::default(),
             watchers: Arc::new(Watchers::new(limits.max_watchers)),
             urgent_beats: UrgentBeats::new(limits.max_pending_writes),
             pending_beats: PendingBeats::default(),

@@ -40,6 +40,7 @@ impl Service {
         query: FileListQuery,
         context: RequestContext,
     ) -> Result<At<ListPage<FileHealth>>, ServiceError> {
+        let _turn = self.search_turn(&context).await?;
         let (deadline, is_first) = (context.deadline, query.page.token.is_empty());
         let At { index, value: page } = self.list_files(query, context).await?;
         // Otherwise each page would read all nodes.

@@ -104,6 +104,7 @@ impl Service {
         if ids.is_empty() && zone.is_empty() {
             return Err(InvalidField::new("node_ids", "must name a node unless a zone is given").into());
         }
+        let _turn = self.search_turn(&context).await?;
         let (
             node_map,
             At {

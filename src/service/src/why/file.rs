@@ -61,6 +61,8 @@ impl Service {
                 file.chunks.len()
             ),
         };
+        // It can be large, and other requests run during the search.
+        drop(view);
         let RecentChanges { changes, after } = self.recent_changes(&["file"], id.as_str()).await?;
         let value = Why {
             summary,

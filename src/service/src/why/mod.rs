@@ -64,6 +64,7 @@ impl Service {
         context
             .scope
             .require(!is_about_others, format_args!("why {kind}"))?;
+        let _turn = self.search_turn(&context).await?;
         match kind {
             "file" => self.why_file(id, &context).await,
             "chunk" => self.why_chunk(id, &context).await,
