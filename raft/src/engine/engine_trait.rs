@@ -24,6 +24,12 @@ use crate::error::StoreError;
 use crate::machine::WatchError;
 use crate::state::State;
 
+/// After a read of files with more chunks, the next such read waits.
+const MAX_CHUNKS_WITHOUT_PAUSE: usize = 1_000;
+
+/// Less than it takes to read a chunk and send it to a client.
+const PAUSE_PER_CHUNK: Duration = Duration::from_micros(1);
+
 /// The local state, however old.
 const LOCAL: Freshness = Freshness {
     consistency: Consistency::Local,
@@ -95,7 +101,17 @@ impl<R: AsyncRuntime, D: Disk> Engine for RaftEngine<R, D> {
 
     async fn view(&self, reads: ReadSet, freshness: Freshness) -> Result<At<View>, EngineError> {
         self.wait_until_fresh(freshness).await?;
-        self.read(|state| state.load(&reads))
+        if reads.file_chunks.is_empty() {
+            return self.read(|state| state.load(&reads));
+        }
+        // A large file keeps its thread busy. Without pauses, many reads of it would hold up Raft, heartbeats and probes.
+        let _turn = self.file_reads.acquire().await;
+        let view = self.read(|state| state.load(&reads))?;
+        if view.value.chunks.len() > MAX_CHUNKS_WITHOUT_PAUSE {
+            R::sleep(PAUSE_PER_CHUNK.saturating_mul(view.value.chunks.len().try_into().unwrap_or(u32::MAX)))
+                .await;
+        }
+        Ok(view)
     }
 
     async fn nodes(&self, freshness: Freshness) -> Result<At<Vec<(NodeId, NodeWithHeartbeat)>>, EngineError> {

@@ -19,6 +19,43 @@ const FRESH: Freshness = Freshness {
 };
 
 #[tokio::test(flavor = "multi_thread")]
+async fn other_work_runs_between_reads_of_a_large_file() {
+    let engine = start(Memory::default()).await;
+    for proposal in ["n1", "n2", "n3"]
+        .map(node)
+        .into_iter()
+        .chain([file("large", 2_000)])
+    {
+        engine.execute(proposal, TIMEOUT).await.unwrap();
+    }
+    let steps = std::cell::Cell::new(0);
+    let other_work = async {
+        loop {
+            steps.set(steps.get() + 1);
+            tokio::task::yield_now().await;
+        }
+    };
+    let reads = join_all((0..10).map(async |_| {
+        let reads = ReadSet {
+            file_chunks: vec![("large".into(), usize::MAX)],
+            ..ReadSet::default()
+        };
+        let local = Freshness {
+            consistency: Consistency::Local,
+            ..FRESH
+        };
+        assert_eq!(engine.view(reads, local).await.unwrap().value.chunks.len(), 2_000);
+        steps.get()
+    }));
+    let steps_at_the_end = tokio::select! {
+        steps = reads => steps,
+        () = other_work => unreachable!(),
+    };
+    assert!(steps_at_the_end[0] < steps_at_the_end[9], "{steps_at_the_end:?}");
+    engine.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn acknowledged_writes_survive_a_restart() {
     let directory = TempDir::new().unwrap();
     let disk = || Files::new(directory.path().join("coordinator.db")).unwrap();
