@@ -14,7 +14,8 @@ use super::{Options, StartError};
 use crate::disk::{DatabaseKind, Disk};
 use crate::error::StoreError;
 use crate::log::{
-    Identity, LogStore, StoppedLog, check_same_replica, forget_reached, reached, replace_data, replace_state,
+    Identity, LogStore, StoppedLog, check_same_replica, forget_reached, older_log, reached, replace_data,
+    replace_state,
 };
 use crate::machine::{StateStore, open_state};
 use crate::meter::Meter;
@@ -215,11 +216,6 @@ async fn check_with_peers<R: AsyncRuntime, D: Disk>(
         older_log(&options.disk, last, stored),
         Box::new(peers),
     ))
-}
-
-fn older_log(disk: &impl Disk, last: u64, stored: u64) -> StoreError {
-    let path = format!("the Raft log beside {}", disk.name(DatabaseKind::State));
-    StoreError::OlderCopy { path, last, stored }
 }
 
 /// Reads the cluster to which damaged data belongs from the intact part.

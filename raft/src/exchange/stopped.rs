@@ -19,7 +19,7 @@ use zephyrfs_core::units::AppliedIndex;
 use crate::disk::{DatabaseKind, Disk, Files, open_database_read_only};
 use crate::error::StoreError;
 use crate::kv::Base;
-use crate::log::{StoppedLog, log_id_to_record, membership_to_record};
+use crate::log::{StoppedLog, log_id_to_record, membership_to_record, older_log, reached};
 use crate::machine::{decide_command, write_decision};
 use crate::state::State;
 use crate::types::LogData;
@@ -86,6 +86,10 @@ impl StoppedReplica {
             let applied = state.header().applied.map(|applied| applied.index);
             for entry in log.entries_after(applied)? {
                 apply_entry::<R>(&mut state, &entry?)?;
+            }
+            let last = state.header().applied.map_or(0, |applied| applied.index);
+            if let Some(stored) = reached(disk, log.raft_id())?.filter(|stored| *stored > last) {
+                return Err(older_log(disk, last, stored));
             }
         }
         let raft_id = log.map_or(state.header().raft_id, StoppedLog::raft_id);

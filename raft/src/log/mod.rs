@@ -31,7 +31,7 @@ pub(crate) use new::NewLog;
 #[cfg(test)]
 pub(crate) use open::prepare_journal;
 pub(crate) use pairing::check_same_replica;
-pub(crate) use reached::{forget_reached, reached, record_reached};
+pub(crate) use reached::{forget_reached, older_log, reached, record_reached};
 pub(crate) use record::{
     decode_entry, encode_entry, log_id_from_record, log_id_to_record, membership_from_record,
     membership_to_record,

@@ -54,6 +54,12 @@ pub(crate) fn forget_reached<D: Disk>(disk: &D) -> Result<(), StoreError> {
     Ok(())
 }
 
+/// Returns the error for a log that ends at `last`, although the replica has stored all entries up to `stored`.
+pub(crate) fn older_log(disk: &impl Disk, last: u64, stored: u64) -> StoreError {
+    let path = format!("the Raft log beside {}", disk.name(DatabaseKind::State));
+    StoreError::OlderCopy { path, last, stored }
+}
+
 fn file_error(disk: &impl Disk, doing: &'static str, source: std::io::Error) -> StoreError {
     let path = disk.name(DatabaseKind::Reached);
     StoreError::File { doing, path, source }

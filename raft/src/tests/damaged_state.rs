@@ -242,6 +242,16 @@ async fn log_that_was_replaced_while_running_is_refused_if_it_lacks_the_last_wri
 
     let restarted = TempDir::new().unwrap();
     write_files(restarted.path(), &content(directory.path()));
+    let exported = StoppedReplica::open(&disk(restarted.path())).map(drop);
+    // If the state was written in time, the export lacks nothing.
+    let saved = StoppedReplica::open_without_log(&disk(restarted.path()))
+        .unwrap()
+        .totals()
+        .nodes();
+    assert!(
+        saved == 2 || matches!(exported, Err(StoreError::OlderCopy { .. })),
+        "{exported:?}"
+    );
     let error = try_start(disk(restarted.path())).await.err().unwrap();
     assert!(
         matches!(error, StartError::Store(StoreError::OlderCopy { .. })),
