@@ -22,31 +22,41 @@ use crate::validate;
 /// Maximum number of files of one request that are processed at the same time.
 const MAX_CONCURRENT_FILES: usize = 256;
 
+/// A file with more chunks takes several slots.
+const CHUNKS_PER_SLOT: usize = 32;
+
 /// Limits the files that all requests together process at the same time. A file in progress takes about a hundred times the
 /// memory of its part of the request, so the budget for bodies does not limit them.
-pub(crate) struct FileSlots(Arc<Semaphore>);
+pub(crate) struct FileSlots {
+    free: Arc<Semaphore>,
+    total: u32,
+}
 
 impl FileSlots {
     /// Leaves half of the pending writes to other requests.
     pub(crate) fn new(max_pending_writes: usize) -> Self {
-        let slots = (max_pending_writes / 2).clamp(1, Semaphore::MAX_PERMITS);
-        Self(Arc::new(Semaphore::new(slots)))
+        let total = u16::try_from(max_pending_writes / 2).unwrap_or(u16::MAX).max(1);
+        Self {
+            free: Arc::new(Semaphore::new(total.into())),
+            total: total.into(),
+        }
     }
 
-    /// Acquires `count` slots; `None` stands for one that was not free before the deadline. It waits for one at a time, so
-    /// requests take turns.
+    /// Acquires the slots of files with these numbers of chunks; `None` if they were not free before the deadline. It waits for
+    /// one file at a time, so requests take turns.
     fn one_by_one(
         &self,
-        count: usize,
+        chunks: Vec<usize>,
         deadline: Instant,
     ) -> BoxStream<'static, Option<OwnedSemaphorePermit>> {
-        let acquire = move |slots: Arc<Semaphore>| async move {
-            wait_until(Some(deadline), slots.acquire_owned()).await?.ok()
+        let (free, total) = (Arc::clone(&self.free), self.total);
+        let acquire = move |chunks: usize| {
+            let slots =
+                u32::try_from(chunks.div_ceil(CHUNKS_PER_SLOT)).map_or(total, |slots| slots.clamp(1, total));
+            let acquired = Arc::clone(&free).acquire_many_owned(slots);
+            async move { wait_until(Some(deadline), acquired).await?.ok() }
         };
-        stream::repeat(Arc::clone(&self.0))
-            .take(count)
-            .then(acquire)
-            .boxed()
+        stream::iter(chunks).then(acquire).boxed()
     }
 }
 
@@ -85,15 +95,19 @@ impl Service {
         let register = |registration: Result<_, _>, context| async move {
             self.register_file(registration?, context).await
         };
-        self.for_each_file("files", registrations, context, register)
+        let chunks_of =
+            |file: &Result<FileRegistration, _>| file.as_ref().map_or(0, |file| file.chunks.len());
+        self.for_each_file("files", registrations, chunks_of, context, register)
             .await
     }
 
-    /// Processes the files in a field of a request, each with a context of its own.
+    /// Processes the files in a field of a request, each with a context of its own. `chunks_of` counts the chunks that
+    /// the request lists for a file.
     pub(crate) async fn for_each_file<I, T, W: Future<Output = Result<At<T>, ServiceError>>>(
         &self,
         field: &str,
         files: Vec<I>,
+        chunks_of: fn(&I) -> usize,
         context: RequestContext,
         process: impl Fn(I, RequestContext) -> W,
     ) -> Result<FileResults<T>, ServiceError> {
@@ -110,7 +124,9 @@ impl Service {
             .transpose()?;
         // Without a common deadline, each file would have the default timeout for itself.
         let deadline = deadline.unwrap_or_else(|| clock::now() + DEFAULT_TIMEOUT);
-        let slots = self.file_slots.one_by_one(files.len(), deadline);
+        let slots = self
+            .file_slots
+            .one_by_one(files.iter().map(chunks_of).collect(), deadline);
         let process = &process;
         let start = |((position, file), slot): ((usize, I), Option<OwnedSemaphorePermit>)| {
             let context = RequestContext {
@@ -133,5 +149,31 @@ impl Service {
             .collect()
             .await;
         Ok(FileResults { results })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::{FutureExt as _, StreamExt as _};
+    use zephyrfs_runtime::clock;
+
+    use super::{CHUNKS_PER_SLOT, DEFAULT_TIMEOUT, FileSlots};
+
+    #[tokio::test]
+    async fn large_files_take_more_slots_but_never_more_than_there_are() {
+        let files = vec![0, 3 * CHUNKS_PER_SLOT, usize::MAX];
+        let mut slots = FileSlots::new(8).one_by_one(files, clock::now() + DEFAULT_TIMEOUT);
+        let held = [
+            slots.next().await.flatten().unwrap(),
+            slots.next().await.flatten().unwrap(),
+        ];
+        assert_eq!(
+            held.each_ref()
+                .map(tokio::sync::OwnedSemaphorePermit::num_permits),
+            [1, 3]
+        );
+        assert!(slots.next().now_or_never().is_none());
+        drop(held);
+        assert_eq!(slots.next().await.flatten().unwrap().num_permits(), 4);
     }
 }

@@ -11,7 +11,7 @@ use zephyrfs_core::row::{FileRow, Policies};
 use zephyrfs_core::units::{Millis, Timestamp};
 use zephyrfs_core::{Command, FileOutcome, ReadSet, Response};
 
-use crate::engine::{local, local_at};
+use crate::engine::local;
 use crate::engine_error::{translate, unexpected_response};
 use crate::error::ServiceError;
 use crate::files::FileSummary;
@@ -118,14 +118,13 @@ impl Service {
         let prefix = validate::plain_text("prefix", prefix, limits.max_id_length)?;
         let after: Option<(FileId, String)> = decode_token_pair(&limits, &page.token)?;
         let after = after.map(|(file, token)| file.staged(stage, &token));
+        let policies = self.policies(context.freshness, deadline).await?.value;
+        self.refresh_cluster_state().await?;
+        let lifetimes = self.lifetimes();
+        // Last, because a page of large files must not stay in memory while other reads wait for the database.
         let At { index, value: page } = self
             .visible_files((stage, &prefix), after, limit, &context)
             .await?;
-        self.refresh_cluster_state().await?;
-        let (policies, lifetimes) = (
-            self.policies(local_at(index), deadline).await?.value,
-            self.lifetimes(),
-        );
         let item = |(id, file): (FileId, FileRow)| StagedFile {
             token: id.parts().1.to_owned(),
             deleted_at: id.deleted_at(),

@@ -105,7 +105,8 @@ impl Service {
         self.require_stages()?;
         let avoid = validate::node_ids(&self.limits, "avoid_nodes", avoid_nodes)?;
         let begin = |upload, context| self.begin_upload(upload, &avoid, context);
-        self.for_each_file("uploads", uploads, context, begin).await
+        self.for_each_file("uploads", uploads, |upload| upload.chunks.len(), context, begin)
+            .await
     }
 
     async fn begin_upload(
@@ -198,7 +199,14 @@ impl Service {
             self.promote((source, author), copies, commit.replaces, context)
                 .await
         };
-        self.for_each_file("uploads", uploads, context, commit).await
+        self.for_each_file(
+            "uploads",
+            uploads,
+            |commit| commit.receipts.len(),
+            context,
+            commit,
+        )
+        .await
     }
 
     /// Checks a commit by the newest rule while the replicas still count copies on draining nodes. A drain that begins after this
