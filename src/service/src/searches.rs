@@ -1,6 +1,7 @@
 //! Turns for requests that search the state. Their requests and responses are small, but they hold many rows while they run.
 
 use tokio::sync::{Semaphore, SemaphorePermit};
+use zephyrfs_core::ReadSet;
 use zephyrfs_core::engine::Consistency;
 
 use crate::error::ServiceError;
@@ -40,7 +41,11 @@ impl Service {
         if let Ok(turn) = turns.try_acquire() {
             return Ok(turn);
         }
-        let waiting = async { Ok(turns.acquire().await) };
+        let waiting = async {
+            // Without a quorum, all searches fail together here, instead of one turn after the other.
+            self.engine.view(ReadSet::default(), context.freshness).await?;
+            Ok(turns.acquire().await)
+        };
         let turn = self
             .read("the state, behind other searches", context.deadline, waiting)
             .await?;

@@ -152,6 +152,6 @@ fn too_large(max: usize) -> ApiError {
 }
 
 fn too_slow() -> ApiError {
-    let details = "the body did not arrive in time (limits.request_timeout)";
+    let details = "the body did not arrive in time (Request-Timeout or limits.request_timeout)";
     ApiError::new(StatusCode::REQUEST_TIMEOUT, "request timeout", details)
 }
