@@ -9,7 +9,7 @@ use zephyrfs_core::row::Fingerprint;
 use zephyrfs_core::units::{AppliedIndex, Millis};
 use zephyrfs_core::{Command, Context, Idempotency, Proposal, Response};
 
-use crate::deadline::{DEFAULT_TIMEOUT, has_passed, missed_before_write, time_left, wait_until};
+use crate::deadline::{DEFAULT_TIMEOUT, has_passed, missed_before_write, run_before, time_left};
 use crate::engine_error::translate;
 use crate::error::ServiceError;
 use crate::request::RequestContext;
@@ -72,12 +72,7 @@ impl Service {
         deadline: Option<Instant>,
         read: impl Future<Output = Result<T, EngineError>>,
     ) -> Result<T, ServiceError> {
-        let result = if has_passed(deadline) {
-            None
-        } else {
-            wait_until(deadline, read).await
-        };
-        match result {
+        match run_before(deadline, read).await {
             Some(result) => result.map_err(|error| translate(error, false)),
             None => Err(self.deadline_error(what)),
         }
