@@ -41,6 +41,15 @@ impl Drop for ControlGroup {
     }
 }
 
+/// Starts a replica in a new control group with the limit.
+async fn start_limited(name: &str, options: &[&str]) -> (ControlGroup, TestNode) {
+    let group = ControlGroup::with_limit(name, LIMIT);
+    let options = [&["--set=limits.request_timeout=10m"], options].concat();
+    let node = TestNode::start_with(&[], &options).await;
+    fs::write(group.0.join("cgroup.procs"), node.pid().unwrap().to_string()).unwrap();
+    (group, node)
+}
+
 fn file(id: &str, chunks: usize) -> Value {
     let chunks = (0..chunks).map(|index| {
         let hash = blake3::hash(format!("{id} {index}").as_bytes()).to_string();
@@ -63,16 +72,7 @@ async fn send(node: &TestNode, request: &[u8]) -> TcpStream {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "scripts/test root"]
 async fn slow_readers_and_large_requests_stay_within_the_enforced_limit() {
-    let group = ControlGroup::with_limit("readers", LIMIT);
-    let mut node = TestNode::start_with(
-        &[],
-        &[
-            "--set=limits.request_timeout=10m",
-            "--set=coordinator.replication_factor=10",
-        ],
-    )
-    .await;
-    fs::write(group.0.join("cgroup.procs"), node.pid().unwrap().to_string()).unwrap();
+    let (_group, mut node) = start_limited("readers", &["--set=coordinator.replication_factor=10"]).await;
     let rest = node.rest_with_timeout(std::time::Duration::from_secs(600));
     // Long ids make responses large with little work.
     for number in 0..10 {
@@ -132,9 +132,7 @@ async fn slow_readers_and_large_requests_stay_within_the_enforced_limit() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "scripts/test root"]
 async fn many_requests_with_many_files_stay_within_the_enforced_limit() {
-    let group = ControlGroup::with_limit("batches", LIMIT);
-    let mut node = TestNode::start_with(&[], &["--set=limits.request_timeout=10m"]).await;
-    fs::write(group.0.join("cgroup.procs"), node.pid().unwrap().to_string()).unwrap();
+    let (_group, mut node) = start_limited("batches", &[]).await;
     let rest = node.rest_with_timeout(std::time::Duration::from_secs(600));
     // If all these files were processed at the same time, they would take 0.7 GiB.
     let requests = (0..300).map(async |request| {
@@ -155,9 +153,7 @@ async fn many_requests_with_many_files_stay_within_the_enforced_limit() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "scripts/test root"]
 async fn many_explanations_of_a_large_file_stay_within_the_enforced_limit() {
-    let group = ControlGroup::with_limit("searches", LIMIT);
-    let mut node = TestNode::start_with(&[], &["--set=limits.request_timeout=10m"]).await;
-    fs::write(group.0.join("cgroup.procs"), node.pid().unwrap().to_string()).unwrap();
+    let (_group, mut node) = start_limited("searches", &[]).await;
     node.register_nodes(3).await;
     let rest = node.rest_with_timeout(std::time::Duration::from_secs(600));
     let registered = rest.post("/api/v1/files/register", &file("image", 10_000)).await;

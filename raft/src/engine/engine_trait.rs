@@ -24,7 +24,7 @@ use crate::error::StoreError;
 use crate::machine::WatchError;
 use crate::state::State;
 
-/// After a read of files with more chunks, the next such read waits.
+/// After a read of more chunks than this, all other reads of files wait for a pause.
 const MAX_CHUNKS_WITHOUT_PAUSE: usize = 1_000;
 
 /// Less than it takes to read a chunk and send it to a client.

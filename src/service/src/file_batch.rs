@@ -22,11 +22,11 @@ use crate::validate;
 /// Maximum number of files of one request that are processed at the same time.
 const MAX_CONCURRENT_FILES: usize = 256;
 
-/// A file with more chunks takes several slots.
+/// A file takes one slot for each group of this many chunks.
 const CHUNKS_PER_SLOT: usize = 32;
 
-/// Limits the files that all requests together process at the same time. A file in progress takes about a hundred times the
-/// memory of its part of the request, so the budget for bodies does not limit them.
+/// Limits the files that all requests together process at the same time. A file in progress takes far more
+/// memory than its part of the request, so the budget for bodies does not limit them.
 pub(crate) struct FileSlots {
     free: Arc<Semaphore>,
     total: u32,
