@@ -9,6 +9,7 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
+use zephyrfs_core::encoding::encode;
 use zephyrfs_core::id::RequestId;
 use zephyrfs_core::units::AppliedIndex;
 use zephyrfs_core::{Rejection, Response};
@@ -28,7 +29,8 @@ pub(crate) struct Recent(Mutex<Inner>);
 
 #[derive(Debug, Default)]
 struct Inner {
-    decisions: HashMap<RequestId, Arc<Decision>>,
+    /// Each with its weight.
+    decisions: HashMap<RequestId, (Arc<Decision>, usize)>,
     /// In the order of the log. A command that was decided twice has two entries; only the later one counts.
     order: VecDeque<(RequestId, AppliedIndex)>,
     weight: usize,
@@ -47,8 +49,11 @@ pub(crate) enum Lookup {
     Forgotten,
 }
 
-/// Maximum total weight of the decisions. A unit is about 200 bytes.
+/// Maximum total weight of the decisions.
 const MAX_WEIGHT: usize = 32_768;
+
+/// Encoded bytes of a unit of weight. That is about a chunk with its nodes, which takes 200 bytes of memory.
+const UNIT_BYTES: usize = 80;
 
 impl Recent {
     /// Forgets all decisions, because the state now starts at this index.
@@ -61,21 +66,22 @@ impl Recent {
 
     /// Adds a decision. Must be called in the order of the log.
     pub(crate) fn add(&self, id: RequestId, decision: Arc<Decision>) {
+        let weight = weight(&decision);
         let mut guard = self.inner();
         let inner = &mut *guard;
-        inner.weight += weight(&decision);
+        inner.weight += weight;
         inner.order.push_back((id, decision.index));
-        if let Some(replaced) = inner.decisions.insert(id, decision) {
+        if let Some((_, replaced)) = inner.decisions.insert(id, (decision, weight)) {
             // The older entry stays in `order` until it is the oldest, and keeps the weight of an entry.
-            inner.weight -= weight(&replaced) - ENTRY_WEIGHT;
+            inner.weight -= replaced - ENTRY_WEIGHT;
         }
         while inner.weight > MAX_WEIGHT {
             let Some((id, index)) = inner.order.pop_front() else {
                 return;
             };
             match inner.decisions.entry(id) {
-                Entry::Occupied(oldest) if oldest.get().index == index => {
-                    inner.weight -= weight(&oldest.remove());
+                Entry::Occupied(oldest) if oldest.get().0.index == index => {
+                    inner.weight -= oldest.remove().1;
                     inner.complete_above = inner.complete_above.max(index.get());
                 }
                 _ => inner.weight -= ENTRY_WEIGHT,
@@ -87,7 +93,7 @@ impl Recent {
     pub(crate) fn find(&self, id: RequestId, above: u64) -> Lookup {
         let inner = self.inner();
         match inner.decisions.get(&id) {
-            Some(decision) => Lookup::Decided(Arc::clone(decision)),
+            Some((decision, _)) => Lookup::Decided(Arc::clone(decision)),
             None if inner.complete_above <= above => Lookup::NotDecided,
             None => Lookup::Forgotten,
         }
@@ -101,26 +107,23 @@ impl Recent {
 /// Weight of an entry in `order`, and minimum weight of a decision.
 const ENTRY_WEIGHT: usize = 1;
 
+/// Measures the encoding, which covers every kind of result, and ids of any length.
 fn weight(decision: &Decision) -> usize {
-    ENTRY_WEIGHT
-        + match &decision.result {
-            Ok(Response::FileRegistered { placements, .. }) => placements.len(),
-            Ok(Response::HeartbeatsRecorded { refused }) => refused.len(),
-            Ok(Response::NodesExpired {
-                inactive,
-                back_in_service,
-            }) => inactive.len() + back_in_service.len(),
-            Ok(_) | Err(_) => 0,
-        }
+    let encoded = match &decision.result {
+        Ok(response) => encode(response),
+        Err(rejection) => encode(rejection),
+    };
+    // A decision of unknown size is not kept.
+    ENTRY_WEIGHT + encoded.map_or(MAX_WEIGHT, |encoded| encoded.bytes.len() / UNIT_BYTES)
 }
 
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
 
-    use zephyrfs_core::Response;
     use zephyrfs_core::id::{NodeId, RequestId};
     use zephyrfs_core::units::AppliedIndex;
+    use zephyrfs_core::{Rejection, Response, UploadTargets};
 
     use super::{Decision, Lookup, MAX_WEIGHT, Recent};
 
@@ -163,9 +166,41 @@ mod tests {
         assert_eq!(recent.find(id(last), last - 1), Lookup::Forgotten);
     }
 
-    /// A decision of weight 9.
+    #[test]
+    fn large_results_of_any_kind_are_forgotten_sooner() {
+        let long = "x".repeat(4_000);
+        let targets = UploadTargets {
+            assigned: vec!["n1".into(); 3],
+            ..UploadTargets::default()
+        };
+        let upload = Response::UploadBegun {
+            chunks: vec![targets; 1_000],
+        };
+        let node = Response::NodeRegistered {
+            node: "n1".into(),
+            peers: vec![long.clone()],
+            known: false,
+        };
+        let rejection = Rejection::NodeNotFound {
+            node: long.as_str().into(),
+        };
+        for result in [Ok(upload), Ok(node), Err(rejection)] {
+            let recent = Recent::default();
+            for index in 1..=1_000 {
+                let decision = Decision {
+                    index: AppliedIndex::new(index),
+                    result: result.clone(),
+                };
+                recent.add(id(index), Arc::new(decision));
+            }
+            assert!(recent.find(id(1), 0) == Lookup::Forgotten);
+            assert!(matches!(recent.find(id(900), 0), Lookup::Decided(_)));
+        }
+    }
+
+    /// A decision of several units.
     fn heavy(index: u64) -> Arc<Decision> {
-        let refused = (0..8).map(|number| NodeId::from(format!("n{number}").as_str()));
+        let refused = (0..8).map(|number| NodeId::from(format!("{number:x>80}").as_str()));
         Arc::new(Decision {
             index: AppliedIndex::new(index),
             result: Ok(Response::HeartbeatsRecorded {
