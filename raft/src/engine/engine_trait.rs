@@ -24,7 +24,7 @@ use crate::error::StoreError;
 use crate::machine::WatchError;
 use crate::state::State;
 
-/// After a read of more chunks than this, all other reads of files wait for a pause.
+/// Reads of files with more chunks than this take turns, with a pause after each.
 const MAX_CHUNKS_WITHOUT_PAUSE: usize = 1_000;
 
 /// Less than it takes to read a chunk and send it to a client.
@@ -101,16 +101,19 @@ impl<R: AsyncRuntime, D: Disk> Engine for RaftEngine<R, D> {
 
     async fn view(&self, reads: ReadSet, freshness: Freshness) -> Result<At<View>, EngineError> {
         self.wait_until_fresh(freshness).await?;
-        if reads.file_chunks.is_empty() {
-            return self.read(|state| state.load(&reads));
+        let At { index, value } = self.read(|state| {
+            let files = reads.file_chunks.iter().map(|(id, _)| id);
+            let is_small = state.pages().count_chunks(files)? <= MAX_CHUNKS_WITHOUT_PAUSE;
+            is_small.then(|| state.load(&reads)).transpose()
+        })?;
+        if let Some(value) = value {
+            return Ok(At { index, value });
         }
         // A large file keeps its thread busy. Without pauses, many reads of it would hold up Raft, heartbeats and probes.
-        let _turn = self.file_reads.acquire().await;
+        let _turn = self.large_reads.acquire().await;
         let view = self.read(|state| state.load(&reads))?;
-        if view.value.chunks.len() > MAX_CHUNKS_WITHOUT_PAUSE {
-            R::sleep(PAUSE_PER_CHUNK.saturating_mul(view.value.chunks.len().try_into().unwrap_or(u32::MAX)))
-                .await;
-        }
+        let chunks = u32::try_from(view.value.chunks.len()).unwrap_or(u32::MAX);
+        R::sleep(PAUSE_PER_CHUNK.saturating_mul(chunks)).await;
         Ok(view)
     }
 

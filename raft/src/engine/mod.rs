@@ -93,8 +93,8 @@ pub struct RaftEngine<R: AsyncRuntime, D> {
     /// Limits the bytes of pending commands, in units of [`proposing::ADMISSION_UNIT`].
     admission: Arc<Semaphore>,
     max_pending_bytes: usize,
-    /// Lets reads of the chunks of files take turns.
-    file_reads: Semaphore,
+    /// Lets reads of large files take turns.
+    large_reads: Semaphore,
     /// Held while the scrub reads the log.
     log_scrub: Arc<futures::lock::Mutex<()>>,
     /// The last snapshot that did not fit on the disk.

@@ -125,7 +125,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
             clock,
             admission: Arc::new(Semaphore::new(max_pending_bytes / proposing::ADMISSION_UNIT)),
             max_pending_bytes,
-            file_reads: Semaphore::new(1),
+            large_reads: Semaphore::new(1),
             log_scrub: Arc::default(),
             oversized_snapshot: Mutex::default(),
             unwritten_snapshot: Mutex::default(),

@@ -39,6 +39,11 @@ pub(super) fn load(tables: &LayeredTables, id: &FileId) -> Result<Option<FileRow
     read(tables, id)?.map(|stored| to_row(tables, stored)).transpose()
 }
 
+/// Returns the number of chunks of a file without reading them; 0 if it does not exist.
+pub(super) fn count_chunks(tables: &LayeredTables, id: &FileId) -> Result<usize, StoreError> {
+    Ok(read(tables, id)?.map_or(0, |stored| stored.chunks as usize))
+}
+
 /// All files after an id.
 pub(super) fn page<'a>(
     tables: &'a LayeredTables,

@@ -31,6 +31,14 @@ pub(crate) struct Pages<'a> {
 }
 
 impl Pages<'_> {
+    /// Returns the number of chunks of these files, without reading the chunks.
+    pub(crate) fn count_chunks<'f>(
+        &self,
+        ids: impl Iterator<Item = &'f FileId>,
+    ) -> Result<usize, StoreError> {
+        ids.map(|id| files::count_chunks(self.tables, id)).sum()
+    }
+
     /// Returns files after an id, and true if there are more. A page with very many chunks ends early to limit memory.
     pub(crate) fn files_after(
         &self,

@@ -19,12 +19,12 @@ const FRESH: Freshness = Freshness {
 };
 
 #[tokio::test(flavor = "multi_thread")]
-async fn other_work_runs_between_reads_of_a_large_file() {
+async fn other_work_and_small_reads_run_between_reads_of_a_large_file() {
     let engine = start(Memory::default()).await;
     for proposal in ["n1", "n2", "n3"]
         .map(node)
         .into_iter()
-        .chain([file("large", 2_000)])
+        .chain([file("large", 2_000), file("small", 3)])
     {
         engine.execute(proposal, TIMEOUT).await.unwrap();
     }
@@ -35,23 +35,28 @@ async fn other_work_runs_between_reads_of_a_large_file() {
             tokio::task::yield_now().await;
         }
     };
-    let reads = join_all((0..10).map(async |_| {
+    let files = [("large", 2_000); 10].into_iter().chain([("small", 3)]);
+    let reads = join_all(files.map(async |(id, chunks)| {
         let reads = ReadSet {
-            file_chunks: vec![("large".into(), usize::MAX)],
+            file_chunks: vec![(id.into(), usize::MAX)],
             ..ReadSet::default()
         };
         let local = Freshness {
             consistency: Consistency::Local,
             ..FRESH
         };
-        assert_eq!(engine.view(reads, local).await.unwrap().value.chunks.len(), 2_000);
+        assert_eq!(
+            engine.view(reads, local).await.unwrap().value.chunks.len(),
+            chunks
+        );
         steps.get()
     }));
     let steps_at_the_end = tokio::select! {
         steps = reads => steps,
         () = other_work => unreachable!(),
     };
-    assert!(steps_at_the_end[0] < steps_at_the_end[9], "{steps_at_the_end:?}");
+    let [first, last, small] = [0, 9, 10].map(|read| steps_at_the_end[read]);
+    assert!(first < last && small < last, "{steps_at_the_end:?}");
     engine.stop().await.unwrap();
 }
 
