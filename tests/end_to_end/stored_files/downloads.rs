@@ -1,11 +1,12 @@
 //! `file get` returns the right bytes or fails, and harms no other local file.
 
 use std::fs::{self, Permissions};
+use std::io::Read as _;
 use std::os::unix::fs::{FileTypeExt as _, PermissionsExt as _, symlink};
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use serde_json::json;
-use zephyrfs_tests::{ProcessOutput, binary};
+use zephyrfs_tests::{ProcessOutput, binary, until};
 
 use super::{StorageNetwork, chunk_ids};
 
@@ -277,5 +278,35 @@ async fn unreadable_folder_is_filled_and_unreadable_file_is_reported() {
     fs::set_permissions(network.path("copy/f"), Permissions::from_mode(0o200)).unwrap();
     let errors = network.get_restricted(UNPRIVILEGED, 1);
     assert!(errors.contains("Permission denied"), "{errors}");
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn file_that_is_deleted_during_a_slow_read_is_reported_as_deleted() {
+    let network = StorageNetwork::start(3).await;
+    // More chunks than the client reads ahead.
+    network.create("f", 40 << 16);
+    network.put("f", &["--chunk-size", "64KiB"]).await;
+    let mut get = Command::new(binary("coordinator"))
+        .args(["file", "get", "f", "--to", "-"])
+        .env("COORDINATOR_ENDPOINT", network.rest().base())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    get.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+    assert_eq!(network.run(&["file", "delete", "f"]).await.code, Some(0));
+    until("no node has chunks", async || {
+        let is_empty = network.stores.iter().all(|store| store.chunks().is_empty());
+        is_empty.then_some(())
+    })
+    .await;
+    let ended = get.wait_with_output().unwrap();
+    let error = String::from_utf8_lossy(&ended.stderr);
+    assert!(
+        error.contains("f was replaced or deleted while it was read"),
+        "{error}"
+    );
+    assert_eq!(ended.status.code(), Some(3));
     network.end().await;
 }

@@ -63,6 +63,7 @@ impl Downloads {
                 }
             }
         }
+        self.check_current(chunk).await?;
         failures.retain(|node, _| holders.contains(node) || chunk.info.stored_at_nodes.contains(node));
         Err(TransferError::ChunkUnavailable {
             chunk_id: chunk.info.chunk_id.clone(),
@@ -144,8 +145,16 @@ impl Downloads {
             Err(error) => error,
         };
         // With a prefix, there are only tickets for the current content.
-        if error.is_forbidden()
-            && let Ok(file) = self.transfer.file(&chunk.file_id).await
+        if error.is_forbidden() {
+            self.check_current(chunk).await?;
+        }
+        Err(error.into())
+    }
+
+    /// Fails if the file no longer has the chunk, which explains why that cannot be read. Without an answer, the caller's error stands.
+    async fn check_current(&self, chunk: &Chunk) -> Result<(), TransferError> {
+        let id = &chunk.info.chunk_id;
+        if let Ok(file) = self.transfer.file(&chunk.file_id).await
             && !file.is_some_and(|file| file.chunks.iter().any(|current| current.chunk_id == *id))
         {
             return Err(TransferError::NotFound(format!(
@@ -153,7 +162,7 @@ impl Downloads {
                 chunk.file_id
             )));
         }
-        Err(error.into())
+        Ok(())
     }
 
     /// Reads a chunk from one node. The inner error says why another one is needed.

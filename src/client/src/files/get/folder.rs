@@ -152,7 +152,7 @@ impl Downloads {
         let current = self.transfer.file(id).await?;
         let current = current.filter(|file| Kind::of(file.attributes.as_ref()) == Kind::File);
         let current =
-            current.ok_or_else(|| TransferError::NotFound("it was deleted in the meantime".to_owned()))?;
+            current.ok_or_else(|| TransferError::NotFound(format!("{id} was deleted in the meantime")))?;
         match (failed, current.chunks.as_slice()) {
             (Some((tried, error)), [only]) if only.chunk_id == tried => Err(error),
             _ => self.read(current, destination).await,
