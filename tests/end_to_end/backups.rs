@@ -105,6 +105,7 @@ async fn backup_on_s3_is_restored_after_a_dry_run() {
         assert_eq!(field(output, "Files lost"), "1: new");
         assert_eq!(field(output, "Files with previous content"), "1: replaced");
         assert_eq!(field(output, "Deleted files that return"), "1");
+        assert!(output.contains("may have deleted the chunks"), "{output}");
         assert_eq!(field(output, "Storage nodes that must register again"), "1: n4");
         assert_eq!(field(output, "Tokens that become invalid"), "1: newer");
         assert_eq!(field(output, "Revoked tokens that become valid"), "1: old");

@@ -331,5 +331,6 @@ async fn dry_run_of_a_backup_counts_current_files_and_names_changed_policies() {
     ] {
         assert!(shown.contains(line), "{ended:?}");
     }
+    assert!(!shown.contains("unreadable"), "{ended:?}");
     network.end().await;
 }

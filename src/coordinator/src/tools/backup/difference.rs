@@ -10,6 +10,9 @@ use zephyrfs_core::row::{FileRow, PolicySettings, Row};
 /// Maximum number of names of each kind that are shown.
 const SHOWN: usize = 10;
 
+const OLD_CONTENT: &str = "Storage nodes may have deleted the chunks of previous content and of deleted files. Such files would be \
+                           unreadable; run `coordinator fsck` after the restore.\n";
+
 /// Compares two states. All rows of the backup come first, then those of the newer state. Needs about 50 bytes for each file
 /// of the backup.
 #[derive(Default)]
@@ -94,6 +97,11 @@ impl Difference {
             count: self.files.len(),
             first: Vec::new(),
         };
+        let warning = if deleted.count + self.replaced.count > 0 {
+            OLD_CONTENT
+        } else {
+            ""
+        };
         table::fields([
             ("Files lost", self.lost.render()),
             ("Files with previous content", self.replaced.render()),
@@ -103,7 +111,7 @@ impl Difference {
             ("Forgotten storage nodes that return", forgotten.render()),
             ("Tokens that become invalid", self.new_tokens.render()),
             ("Revoked tokens that become valid", revoked.render()),
-        ])
+        ]) + warning
     }
 }
 
