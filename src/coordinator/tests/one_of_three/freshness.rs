@@ -186,6 +186,24 @@ async fn local_reads_do_not_queue_behind_reads_that_wait_for_quorum() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn searches_without_a_turn_wait_for_the_quorum_together() {
+    let replica = Replica::start().await;
+    replica.fill().await;
+    replica.engine.configure(|script| {
+        script.leader = None;
+        script.waits_for_leader = true;
+    });
+    // If they waited for a turn first, the engine could only refuse a few at a time.
+    let mut searches = tokio::task::JoinSet::new();
+    for _ in 0..20 {
+        let search = replica.rest(reqwest::Method::GET, "/why/chunk/c");
+        searches.spawn(crate::replica::send(search));
+        replica.engine.wait_for_blocked_read().await;
+    }
+    assert!(searches.try_join_next().is_none());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn status_has_the_settings_that_the_leader_stored() {
     let replica = Replica::start().await;
     let supervise = UpdateCluster::Supervise {
