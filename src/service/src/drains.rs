@@ -7,7 +7,7 @@ use std::time::Instant;
 use zephyrfs_core::engine::{At, ChunkScan, Freshness};
 use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::placement::Candidate;
-use zephyrfs_core::repair::{DrainProgress, NodeLookup as _, check_room, judge, progress};
+use zephyrfs_core::repair::{DrainProgress, NodeLookup as _, check_room, is_missing_copy, judge, progress};
 use zephyrfs_core::row::{
     AfterDrain, CHUNKS_HTTP, ChunkRow, DesiredState, Drain, NodeRow, NodeStatus, ReplicaState, Usage,
 };
@@ -150,7 +150,7 @@ impl Service {
     ) -> Result<DrainStatus, ServiceError> {
         let node_map = self.cached_node_map(deadline).await?;
         let remaining = match drain.done_at {
-            None => usage.plus(self.copies_on_missing_disks(&node, Some(row), deadline).await?),
+            None => usage.plus(self.copies_on_missing_disks(&node, row, deadline).await?),
             Some(_) => usage,
         };
         let left = if remaining.is_empty() {
@@ -193,17 +193,13 @@ impl Service {
     pub(crate) async fn copies_on_missing_disks(
         &self,
         node: &NodeId,
-        row: Option<&NodeRow>,
+        row: &NodeRow,
         deadline: Option<Instant>,
     ) -> Result<Usage, ServiceError> {
         let mut usage = Usage::default();
-        let lacks_disk = |row: &NodeRow| row.disk_fault().is_some() || row.disk.lost_since().is_some();
-        if !row.is_some_and(lacks_disk) {
-            return Ok(usage);
-        }
-        self.sample_copies(node, ReplicaState::Missing, deadline, |row| {
-            if row.was_stored() {
-                usage.add(row.size);
+        self.sample_copies(node, deadline, |chunk, state| {
+            if is_missing_copy(chunk, state, row) {
+                usage.add(chunk.size);
             }
             ControlFlow::Continue(())
         })
@@ -211,13 +207,12 @@ impl Service {
         Ok(usage)
     }
 
-    /// Visits a bounded number of the referenced chunks whose copy on a node is in this state.
+    /// Visits a bounded number of the referenced chunks on a node, each with the state of its copy.
     async fn sample_copies(
         &self,
         node: &NodeId,
-        state: ReplicaState,
         deadline: Option<Instant>,
-        mut visit: impl FnMut(&ChunkRow) -> ControlFlow<()>,
+        mut visit: impl FnMut(&ChunkRow, ReplicaState) -> ControlFlow<()>,
     ) -> Result<(), ServiceError> {
         let mut cursor = None;
         for _ in 0..SAMPLED_PAGES {
@@ -225,8 +220,9 @@ impl Service {
             let ChunkScan { items, next } = self.read("the node's chunks", deadline, scan).await?;
             let flow = items
                 .iter()
-                .filter(|(_, row)| row.is_referenced() && row.state_on(node) == Some(state))
-                .try_for_each(|(_, row)| visit(row));
+                .filter(|(_, row)| row.is_referenced())
+                .filter_map(|(_, row)| Some((row, row.state_on(node)?)))
+                .try_for_each(|(row, state)| visit(row, state));
             if next.is_none() || flow.is_break() {
                 break;
             }
@@ -295,8 +291,10 @@ impl Service {
             .filter_map(|row| row.settings.copies)
             .fold(factor, u32::max);
         let mut wanted = None;
-        self.sample_copies(node, ReplicaState::Stored, deadline, |row| {
-            wanted = wanted.max(Some(row.wanted(factor as usize)));
+        self.sample_copies(node, deadline, |row, state| {
+            if state == ReplicaState::Stored {
+                wanted = wanted.max(Some(row.wanted(factor as usize)));
+            }
             if wanted < Some(highest as usize) {
                 ControlFlow::Continue(())
             } else {
@@ -345,11 +343,11 @@ impl Service {
             let ChunkScan { items, next } = self.read("the chunks", deadline, scan).await?;
             scanned += PAGE;
             for (chunk, row) in items {
-                let is_held = matches!(
-                    row.state_on(node),
-                    Some(ReplicaState::Stored | ReplicaState::Missing)
-                );
-                if is_held && row.is_referenced() && row.was_stored() {
+                let is_held = row.state_on(node).is_some_and(|state| {
+                    let is_missing = |node| is_missing_copy(&row, state, node);
+                    state == ReplicaState::Stored || node_map.node(node).is_some_and(is_missing)
+                });
+                if is_held && row.is_referenced() {
                     let reason = self
                         .remaining_reason(node, (&chunk, &row), &node_map, deadline)
                         .await?;

@@ -282,10 +282,10 @@ impl Service {
                 .fresh_node_map(Freshness::default(), context.deadline)
                 .await?;
             warnings.extend(protocol_warning(&node, wanted.unwrap_or(factor), &node_map));
-            if self.rules_context().remembers_lost_disks() {
-                missing = self
-                    .copies_on_missing_disks(&node, node_map.node(&node), context.deadline)
-                    .await?;
+            if let Some(row) = node_map.node(&node)
+                && self.rules_context().remembers_lost_disks()
+            {
+                missing = self.copies_on_missing_disks(&node, row, context.deadline).await?;
             }
         }
         let is_maintenance = matches!(change, NodeStateChange::Maintain { .. });

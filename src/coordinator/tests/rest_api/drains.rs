@@ -81,6 +81,30 @@ async fn impossible_drain_is_rejected_unless_forced() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn copy_that_is_expected_on_a_faulty_node_counts_as_left() {
+    let server = Server::start().await;
+    for node in ["n1", "n2", "n3"] {
+        server.register_node(node).await;
+    }
+    assert_eq!(server.register_file("f", &["c"]).await.status, 201);
+    add(&server, "c", &["n2".to_owned()]).await;
+    let faulty =
+        json!({"node_id": "n1", "addresses": ["n1:9000"], "capabilities": {"disk-fault": "missing"}});
+    assert_eq!(server.post("/api/v1/nodes/register", faulty).await.status, 200);
+    assert_eq!(server.post_nothing("/api/v1/nodes/n1/drain").await.status, 200);
+    let drain = server.get("/api/v1/nodes/n1/drain?chunks=1").await.body;
+    assert!(
+        text(&drain["obstacle"]).contains("missing or read-only"),
+        "{drain}"
+    );
+    assert!(
+        drain["copies_at_start"] == 1 && drain["copies_left"] == 1 && drain["chunks"][0]["chunk_id"] == "c",
+        "{drain}"
+    );
+    server.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn drain_moves_all_copies_until_node_can_be_switched_off() {
     let (server, nodes) = with_nodes(4).await;
     let leaving = &nodes[0];

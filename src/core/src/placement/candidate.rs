@@ -31,6 +31,8 @@ pub struct Candidate {
     pub is_foreign: bool,
     /// The node exchanges chunks with others over HTTP.
     pub exchanges_over_http: bool,
+    /// The node reports a faulty disk.
+    pub has_disk_fault: bool,
 }
 
 /// Reason not to place a chunk on a node.
@@ -51,6 +53,8 @@ pub enum Exclusion {
         /// Space available for new chunks.
         free: ByteSize,
     },
+    /// The node offers no space, and reports a faulty disk.
+    DiskFault,
     /// The node already has a replica of the chunk that is not missing.
     AlreadyHolds,
     /// The node shares a failure domain with a copy, and a node that does not is available.
@@ -81,6 +85,7 @@ impl fmt::Display for Exclusion {
                 let (percent, tenth) = (used_permille / 10, used_permille % 10);
                 write!(f, "it is too full: {percent}.{tenth} % used, {free} free")
             }
+            Self::DiskFault => f.write_str("it has no space, and a disk is missing, read-only or damaged"),
             Self::AlreadyHolds => f.write_str("it already holds the chunk"),
             Self::SharesDomain { level } => {
                 write!(
@@ -135,6 +140,7 @@ impl Candidate {
             is_held: node.contact.is_held(now),
             is_foreign: node.disk.foreign_since.is_some(),
             exchanges_over_http: node.exchanges_over_http(),
+            has_disk_fault: node.disk_fault().is_some(),
         }
     }
 
@@ -158,6 +164,7 @@ impl Candidate {
             .or_else(|| match self.headroom().fit(0, size.get(), purpose) {
                 Fit::Good | Fit::LastResort => None,
                 Fit::No if self.is_held && purpose == Purpose::Repair => Some(Exclusion::HeldDown),
+                Fit::No if self.has_disk_fault && self.free == ByteSize::ZERO => Some(Exclusion::DiskFault),
                 Fit::No => Some(Exclusion::TooFull {
                     used_permille: self.shown_permille(),
                     free: self.free,
@@ -203,8 +210,9 @@ fn load(stats: &NodeStats) -> u16 {
 #[cfg(test)]
 mod tests {
     use super::{Candidate, Exclusion, Purpose};
-    use crate::row::Contact;
-    use crate::row::{DesiredState, HeartbeatRow, NodeRow, NodeStats, ObservedState};
+    use crate::row::{
+        Contact, DISK_FAULT, DesiredState, HeartbeatRow, NodeRow, NodeStats, ObservedState, READ_ONLY,
+    };
     use crate::testing::draining;
     use crate::units::{ByteSize, Timestamp};
 
@@ -342,6 +350,23 @@ mod tests {
             small.exclusion(ByteSize::new(11), Purpose::New),
             Some(Exclusion::TooFull { .. })
         ));
+    }
+
+    #[test]
+    fn node_without_space_is_not_called_full_if_a_disk_is_faulty() {
+        let mut faulty = node(10_000);
+        faulty.capabilities = [(DISK_FAULT.to_owned(), READ_ONLY.to_owned())].into();
+        let exclusion = |reserved| {
+            Candidate::new(
+                "n".into(),
+                &faulty,
+                None,
+                ByteSize::new(reserved),
+                Timestamp::EPOCH,
+            )
+            .exclusion(ByteSize::new(1), Purpose::New)
+        };
+        assert_eq!([0, 10_000].map(exclusion), [None, Some(Exclusion::DiskFault)]);
     }
 
     #[test]

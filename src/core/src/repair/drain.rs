@@ -4,7 +4,7 @@ use super::{NodeLiveness, NodeLookup};
 use crate::command::RecordInventory;
 use crate::id::NodeId;
 use crate::placement::{Candidate, Purpose};
-use crate::row::{ChunkRow, ClusterRow, DesiredState, DiskEvidence, Drain, ReplicaState, Usage};
+use crate::row::{ChunkRow, ClusterRow, DesiredState, DiskEvidence, Drain, NodeRow, ReplicaState, Usage};
 use crate::units::{ByteSize, Millis, Timestamp};
 
 /// Progress of a drain.
@@ -147,19 +147,24 @@ pub fn hold(
         .filter(|other| other.proves_copy(chunk.created_at));
     match state {
         ReplicaState::Stored => Some(Hold::Stored),
-        // The expected copy may have replaced the record of one on the faulty disk.
-        _ if state.is_expected() && node.disk_fault().is_some() && chunk.was_stored() => Some(Hold::Missing),
+        _ if is_missing_copy(chunk, state, node) => Some(Hold::Missing),
         ReplicaState::Assigned => ((node.may_serve(chunk, state)
             || RecordInventory::may_be_old_loss(chunk, id, cluster))
             && proven.count() < chunk.wanted(wanted))
         .then_some(Hold::Unconfirmed),
-        ReplicaState::Missing => chunk.was_stored().then_some(Hold::Missing),
         ReplicaState::Deleting => {
             (node.exchanges_over_http() && node.serves_reads() && !nodes.verifiers().is_empty())
                 .then_some(Hold::Deleting)
         }
-        ReplicaState::Fetching => None,
+        ReplicaState::Missing | ReplicaState::Fetching => None,
     }
+}
+
+/// Returns true if a copy in this state may be on a disk of the node that is away or read-only.
+pub fn is_missing_copy(chunk: &ChunkRow, state: ReplicaState, node: &NodeRow) -> bool {
+    // An expected copy may have replaced the record of one on the faulty disk.
+    let is_missing = state == ReplicaState::Missing || state.is_expected() && node.disk_fault().is_some();
+    is_missing && chunk.was_stored()
 }
 
 /// Reason why a node may have needed chunks that no row names.
@@ -275,6 +280,7 @@ mod tests {
             load: 0,
             is_held: false,
             is_foreign: false,
+            has_disk_fault: false,
             exchanges_over_http: false,
         }
     }

@@ -45,7 +45,9 @@ pub use class::TaskClass;
 pub use condition::Condition;
 pub use copy_count::CopyCount;
 pub use disk_doubt::DiskDoubt;
-pub use drain::{DrainProgress, HiddenCopies, Hold, Shortfall, check_room, hidden_copies, hold, progress};
+pub use drain::{
+    DrainProgress, HiddenCopies, Hold, Shortfall, check_room, hidden_copies, hold, is_missing_copy, progress,
+};
 pub use forecast::Forecast;
 pub use garbage::deletable;
 pub(crate) use judge::drains_verifiable_copy;

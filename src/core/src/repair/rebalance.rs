@@ -97,6 +97,7 @@ mod tests {
             load: 0,
             is_held: false,
             is_foreign: false,
+            has_disk_fault: false,
             exchanges_over_http: false,
         }
     }

@@ -44,6 +44,7 @@ fn candidates() -> impl Strategy<Value = Vec<Candidate>> {
             load,
             is_held: false,
             is_foreign: false,
+            has_disk_fault: false,
             exchanges_over_http: false,
         };
         all.into_iter().enumerate().map(candidate).collect()
