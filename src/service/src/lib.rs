@@ -40,6 +40,7 @@ mod missing_copies;
 mod network;
 mod no_room;
 mod node_map;
+mod node_memory;
 mod node_selection;
 mod nodes;
 mod page;

@@ -37,6 +37,8 @@ pub struct Limits {
     pub max_unknown_per_inventory: usize,
     /// Bytes in which repair tracks chunks that are not healthy. Passes over all chunks count further ones.
     pub max_census_bytes: usize,
+    /// Bytes for the records of all storage nodes. Beyond them, new nodes are refused.
+    pub max_node_bytes: Option<usize>,
     /// Recent changes that an explanation searches for those of its object.
     pub max_searched_changes: usize,
 }
@@ -85,6 +87,7 @@ impl Default for Limits {
             max_ids_per_watch: 100,
             max_unknown_per_inventory: 100_000,
             max_census_bytes: 100 << 20,
+            max_node_bytes: None,
             max_searched_changes: 100_000,
         }
     }

@@ -17,6 +17,7 @@ use zephyrfs_core::{Engine, ReadSet};
 use zephyrfs_runtime::{clock, panics};
 
 use crate::engine::local;
+use crate::node_memory::NodeMemory;
 use crate::reservations::{Ledger, Reservations};
 
 /// Maximum age of a node map. Heartbeats are not recorded more often either.
@@ -53,6 +54,7 @@ pub(crate) struct NodeMap {
     /// Nodes that can verify copies, once the data version allows it.
     verifiers: Vec<NodeId>,
     successors: OnceLock<Successors>,
+    memory: OnceLock<NodeMemory>,
     late_after: Millis,
     registry_version: u64,
 }
@@ -109,6 +111,11 @@ impl NodeMap {
     /// Returns the latest registration at each address.
     pub(crate) fn successors(&self) -> &Successors {
         self.successors.get_or_init(|| Successors::of(self.nodes()))
+    }
+
+    /// Returns the memory that the nodes take.
+    pub(crate) fn memory(&self) -> &NodeMemory {
+        self.memory.get_or_init(|| NodeMemory::of(self))
     }
 
     fn find(&self, id: &NodeId) -> Option<&NodeWithHeartbeat> {
@@ -202,6 +209,7 @@ impl NodeMap {
         Self {
             verifiers: Vec::new(),
             successors: OnceLock::new(),
+            memory: OnceLock::new(),
             topology: Topology::new(candidates.iter().cloned()),
             candidates,
             positions: nodes.iter().map(|(id, _)| id).collect(),

@@ -1,5 +1,4 @@
-//! Selection of nodes for chunks and of bootstrap peers for new nodes. Combines the node map, the reservations and the
-//! planner of the core.
+//! Selection of nodes for chunks. Combines the node map, the reservations and the planner of the core.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -37,16 +36,6 @@ impl Service {
             self.node_map_cache
                 .refresh(&*self.engine, &self.reservations, freshness, &self.brake_policy);
         self.read("the list of nodes", deadline, node_map).await
-    }
-
-    /// Returns the first addresses of some other active nodes, as bootstrap peers of a node.
-    pub(crate) async fn peers_for(
-        &self,
-        node: &NodeId,
-        deadline: Option<Instant>,
-    ) -> Result<Vec<String>, ServiceError> {
-        let node_map = self.cached_node_map(deadline).await?;
-        Ok(node_map.peers_for(node, self.ids.seed()))
     }
 
     /// Selects nodes for chunks of the given sizes; a chunk that fits on no node gets none. Reserves `new_bytes` of

@@ -23,6 +23,7 @@ use crate::engine_error::unexpected_response;
 use crate::error::ServiceError;
 use crate::fingerprint::Fingerprinter;
 use crate::identity::Credential;
+use crate::node_memory::{admit, node_bytes};
 use crate::page::{ListPage, decode_token, encode_token};
 use crate::request::{
     ActiveNodesQuery, NodeListQuery, NodeRegistration, NodeRemoval, NodeStateRequest, RequestContext,
@@ -127,7 +128,18 @@ impl Service {
             _ if is_unnamed => {}
             _ => context.scope.check(node.as_str())?,
         }
-        let peers = self.peers_for(&node, context.deadline).await?;
+        let peers = {
+            let node_map = self.cached_node_map(context.deadline).await?;
+            if let Some(limit) = self.limits.max_node_bytes {
+                admit(
+                    &node_map,
+                    &node,
+                    node_bytes(&node, &addresses, &capabilities),
+                    limit,
+                )?;
+            }
+            node_map.peers_for(&node, self.ids.seed())
+        };
         let cluster_id = self.engine.status().cluster_id;
         let last_cluster = capabilities.get(CLUSTER_ID).filter(|id| is_cluster_id(id));
         let is_foreign = last_cluster.is_some_and(|last| *last != cluster_id);

@@ -47,6 +47,12 @@ pub(super) fn for_repair(configured: u64) -> usize {
     share(configured, 5).max(MIN_SHARE)
 }
 
+/// Returns the memory for the records of storage nodes. Unlike the other budgets, it refuses for good. So it needs a real limit,
+/// and does not shrink with a low one, which may be meant only for the warning.
+pub(super) fn for_nodes(configured: u64) -> Option<usize> {
+    limit(configured).map(|limit| share(limit.max(ASSUMED_LIMIT), 4))
+}
+
 /// Checks the memory usage every `interval` until `stop` is cancelled. Operators search for the text of the warning, so it must not change.
 pub(super) async fn watch(configured: u64, interval: Duration, stop: CancellationToken) {
     let Some(limit) = limit(configured) else { return };
@@ -102,7 +108,7 @@ fn resident() -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
-    use super::{for_bodies, for_cache, for_repair, limit_files};
+    use super::{for_bodies, for_cache, for_nodes, for_repair, limit_files};
 
     #[test]
     fn limits_of_own_and_parent_groups_are_read() {
@@ -119,12 +125,17 @@ mod tests {
     #[test]
     fn shares_follow_the_limit() {
         for (limit, expected) in [
-            (1, [16, 8, 8]),
-            (512, [64, 64, 102]),
-            (16_384, [1_024, 2_048, 3_276]),
+            (1, [16, 8, 8, 128]),
+            (512, [64, 64, 102, 128]),
+            (16_384, [1_024, 2_048, 3_276, 4_096]),
         ] {
             let limit = limit << 20;
-            let shares = [for_bodies(limit, 4 << 20), for_cache(limit), for_repair(limit)];
+            let shares = [
+                for_bodies(limit, 4 << 20),
+                for_cache(limit),
+                for_repair(limit),
+                for_nodes(limit).unwrap(),
+            ];
             assert_eq!(shares.map(|bytes| bytes >> 20), expected);
         }
     }

@@ -153,6 +153,7 @@ pub(super) fn limits(config: &Config) -> Limits {
         max_pending_writes: limits.max_pending_writes,
         max_watchers: limits.max_watchers,
         max_census_bytes: memory::for_repair(config.health.memory_limit),
+        max_node_bytes: memory::for_nodes(config.health.memory_limit),
         max_searched_changes: match config.database.engine {
             DatabaseEngine::Redb => Limits::default().max_searched_changes,
             // Most of these are in the engine's cache. Each older one has to be fetched and decoded.

@@ -35,6 +35,42 @@ fn rejection<T>(result: Result<T, ServiceError>) -> Rejection {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn new_nodes_are_refused_beyond_their_memory_but_known_ones_return() {
+    let replica = Replica::start_with(|limits, _| limits.max_node_bytes = Some(10_000)).await;
+    let register = async |id: &str, capabilities: usize| {
+        let capability = |number| (format!("{number}"), "x".repeat(100));
+        let registration = NodeRegistration {
+            capabilities: (0..capabilities).map(capability).collect(),
+            ..node(id)
+        };
+        match replica.service.register_node(registration, plain()).await {
+            Ok(_) => true,
+            Err(ServiceError::Overloaded { reason }) if reason.contains("raise the memory limit") => false,
+            Err(error) => panic!("{error}"),
+        }
+    };
+    // Each of them counts as 3.4 kB, and as 1.1 kB without capabilities.
+    for (id, capabilities, is_accepted) in [
+        ("a", 10, true),
+        ("b", 10, true),
+        ("c", 10, false),
+        ("c", 0, true),
+        ("d", 0, true),
+        ("e", 0, false),
+        ("a", 12, true),
+        ("b", 12, true),
+        ("c", 2, true),
+        ("a", 20, false),
+    ] {
+        assert_eq!(
+            register(id, capabilities).await,
+            is_accepted,
+            "{id} {capabilities}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn node_without_id_gets_same_generated_id_on_retry() {
     let replica = Replica::start().await;
     let service = &replica.service;
