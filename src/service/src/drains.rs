@@ -149,9 +149,12 @@ impl Service {
         deadline: Option<Instant>,
     ) -> Result<DrainStatus, ServiceError> {
         let node_map = self.cached_node_map(deadline).await?;
-        let remaining = match drain.done_at {
-            None => usage.plus(self.copies_on_missing_disks(&node, row, deadline).await?),
-            Some(_) => usage,
+        // Clients poll the progress, so a sound node is searched only when missing copies could be all that is left.
+        let is_in_doubt = row.disk_fault().is_some() || row.disk.lost_since().is_some() || usage.is_empty();
+        let remaining = if drain.done_at.is_none() && is_in_doubt {
+            usage.plus(self.copies_on_missing_disks(&node, row, deadline).await?)
+        } else {
+            usage
         };
         let left = if remaining.is_empty() {
             Vec::new()

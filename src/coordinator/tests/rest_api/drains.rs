@@ -88,8 +88,9 @@ async fn copy_that_is_expected_on_a_faulty_node_counts_as_left() {
     }
     assert_eq!(server.register_file("f", &["c"]).await.status, 201);
     add(&server, "c", &["n2".to_owned()]).await;
-    let faulty =
-        json!({"node_id": "n1", "addresses": ["n1:9000"], "capabilities": {"disk-fault": "missing"}});
+    let faulty = json!({
+        "node_id": "n1", "addresses": ["n1:9000"], "storage_capacity": 0, "capabilities": {"disk-fault": "missing"},
+    });
     assert_eq!(server.post("/api/v1/nodes/register", faulty).await.status, 200);
     assert_eq!(server.post_nothing("/api/v1/nodes/n1/drain").await.status, 200);
     let drain = server.get("/api/v1/nodes/n1/drain?chunks=1").await.body;
