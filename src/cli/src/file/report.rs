@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use serde::Serialize;
-use zephyrfs_client::{Change, Outcome, Report, TransferError};
+use zephyrfs_client::{Change, ClientError, Outcome, Report, TransferError};
 
 use super::transfer::size;
 use crate::display;
@@ -173,10 +173,15 @@ pub(super) fn sum_up(name: &str, files: usize, bytes: u64) -> String {
 /// Lists the failures among `total` files, and returns the first one.
 pub(super) fn fail(
     session: &mut Session<'_>,
-    failures: Vec<(String, TransferError)>,
+    mut failures: Vec<(String, TransferError)>,
     total: usize,
     missed: &str,
 ) -> Result<(), CliError> {
+    // The first failure decides the exit code, and other codes would deny that these files may have changed.
+    let is_unknown =
+        |error: &TransferError| matches!(error, TransferError::Client(ClientError::UnknownOutcome { .. }));
+    failures.sort_by_key(|(_, error)| !is_unknown(error));
+    let unknown = failures.partition_point(|(_, error)| is_unknown(error));
     let (failed, mut first) = (failures.len(), None);
     for (name, error) in failures.into_iter().take(MAX_SHOWN) {
         let error = CliError::from(error);
@@ -190,6 +195,11 @@ pub(super) fn fail(
         session
             .output
             .note(&format!("{failed} of {total} files were not {missed}"));
+        if unknown > 0 {
+            session
+                .output
+                .note(&format!("{unknown} of the failed files may have changed anyway"));
+        }
     }
     first.map_or(Ok(()), Err)
 }

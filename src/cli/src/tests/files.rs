@@ -48,6 +48,30 @@ fn placements(nodes: &[&str]) -> Reaction {
 }
 
 #[test]
+fn commit_with_an_unknown_outcome_is_not_denied_by_later_failures() {
+    let reply = |body: Value| Reaction::reply(200, body.to_string());
+    let refusal = |error, is_temporary| {
+        reply(json!({"results": [{"refusal": {"error": error, "is_temporary": is_temporary}}]}))
+    };
+    let unknown = refusal("unknown outcome", true);
+    for (commits, code) in [
+        (vec![refusal("unavailable", true)], 4),
+        (vec![unknown.clone()], 5),
+        (vec![unknown, refusal("upload not found", false)], 5),
+    ] {
+        let limits = json!({"max_file_size": 9, "max_chunk_size": 1 << 30, "max_chunks": 9, "max_files": 9, "max_file_id_length": 99});
+        let start = [limits, json!({"results": [{"upload_id": "u", "copies": 1}]})].map(reply);
+        let outage = Reaction::reply(503, r#"{"error":"unavailable"}"#);
+        let server = FakeServer::start(start.into_iter().chain(commits).chain([outage]));
+        let (file, url) = (tempfile::NamedTempFile::new().unwrap(), server.url());
+        let path = file.path().to_str().unwrap();
+        let output = run(["file", "put", path, "--endpoint", &url, "--timeout", "4s"]);
+        assert_eq!(server.lines()[2], "POST /api/v1/uploads/commit");
+        assert_eq!(output.code, code, "{output:?}");
+    }
+}
+
+#[test]
 fn registration_contains_file_and_chunks() {
     let server = FakeServer::start([placements(&["n1", "n2"])]);
     let output = add(&server, CONTENT, &["-o", "json", "--owner", "n9"]);

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use zephyrfs_runtime::panics::Panicked;
 
-use crate::ClientError;
+use crate::{ClientError, RetrySafety};
 
 /// Error of a transfer. Texts from servers are unchanged and may contain control characters.
 #[derive(Debug, thiserror::Error)]
@@ -95,6 +95,21 @@ impl TransferError {
     pub(super) fn io(action: impl Into<String>, source: io::Error) -> Self {
         let action = action.into();
         Self::Io { action, source }
+    }
+
+    /// Takes back the claim that nothing was changed, because an earlier attempt may have taken effect.
+    pub(super) fn after_unknown_outcome(self) -> Self {
+        match self {
+            Self::Client(ClientError::Unavailable { attempts }) => {
+                Self::Client(ClientError::UnknownOutcome {
+                    attempts: format!(
+                        "an earlier attempt may have succeeded, and the last one failed: {attempts}"
+                    ),
+                    retry_safety: RetrySafety::Idempotent,
+                })
+            }
+            error => error,
+        }
     }
 }
 

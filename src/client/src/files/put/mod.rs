@@ -365,8 +365,13 @@ impl Uploads {
             let files: Vec<_> = waiting.drain(..count).collect();
             let uploads: Vec<_> = files.iter().map(|(file, id)| (file, id.as_str())).collect();
             let commits = self.commit(&uploads).await;
-            let finish = |((file, _), commit): ((HashedFile, String), _)| async move {
-                let result = self.finish(&file, commit).await;
+            let finish = |((file, _), commit): ((HashedFile, String), Result<_, _>)| async move {
+                // The upload also ends if a commit succeeds whose response is lost.
+                let may_be_stored = commit.is_ok();
+                let mut result = self.finish(&file, commit).await;
+                if may_be_stored {
+                    result = result.map_err(TransferError::after_unknown_outcome);
+                }
                 self.record(file, result);
             };
             stream::iter(files.into_iter().zip(commits))

@@ -1,6 +1,6 @@
 //! Begins and commits uploads, many with one request.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,6 +21,9 @@ pub(super) const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// A request has about this many bytes at most, unless it is for a single file.
 const REQUEST_BYTES: usize = 512 << 10;
+
+/// Refusal of a write that may have taken effect.
+const UNKNOWN_OUTCOME: &str = "unknown outcome";
 
 /// Number of nodes that a request may avoid.
 const MAX_AVOIDED: usize = 100;
@@ -224,6 +227,7 @@ impl Uploads {
     ) -> Vec<Result<T, TransferError>> {
         let until = Instant::now() + self.transfer.files.timeout;
         let (mut left, mut done): (Vec<usize>, Vec<_>) = ((0..count).collect(), Vec::new());
+        let mut in_doubt = BTreeSet::new();
         while !left.is_empty() {
             let asking = async {
                 let request = request(&left)?;
@@ -245,7 +249,10 @@ impl Uploads {
             };
             for (at, result) in std::mem::take(&mut left).into_iter().zip(results) {
                 match result {
-                    Err(refusal) if refusal.is_temporary && Instant::now() < until => left.push(at),
+                    Err(refusal) if refusal.is_temporary && Instant::now() < until => {
+                        in_doubt.extend((refusal.error == UNKNOWN_OUTCOME).then_some(at));
+                        left.push(at);
+                    }
                     result => done.push((at, result.map_err(refused))),
                 }
             }
@@ -254,7 +261,14 @@ impl Uploads {
             }
         }
         done.sort_by_key(|(at, _)| *at);
-        done.into_iter().map(|(_, result)| result).collect()
+        let results = done.into_iter().map(|(at, result)| {
+            if in_doubt.contains(&at) {
+                result.map_err(TransferError::after_unknown_outcome)
+            } else {
+                result
+            }
+        });
+        results.collect()
     }
 }
 
@@ -267,7 +281,7 @@ fn refused(
     }: Refusal,
 ) -> TransferError {
     match error.as_str() {
-        "unknown outcome" => ClientError::UnknownOutcome {
+        UNKNOWN_OUTCOME => ClientError::UnknownOutcome {
             attempts: details,
             retry_safety: RetrySafety::Idempotent,
         }
