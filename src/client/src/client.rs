@@ -184,7 +184,10 @@ impl Client {
             match exchange.attempt(endpoint, limit).await {
                 Ok(result) => {
                     self.prefer(position);
-                    return Some(result);
+                    return Some(result.map(|response| ApiResponse {
+                        follows_unknown_outcome: exchange.may_have_taken_effect,
+                        ..response
+                    }));
                 }
                 Err(reason) => reasons.push(format!("{endpoint} ({reason})")),
             }

@@ -15,6 +15,8 @@ const MAX_QUOTED: usize = 200;
 pub struct ApiResponse {
     /// The endpoint that sent it.
     pub(crate) url: String,
+    /// An earlier attempt may have taken effect, whatever this response says about single files.
+    pub(crate) follows_unknown_outcome: bool,
     /// The unmodified JSON.
     pub body: Value,
 }
@@ -50,7 +52,11 @@ impl ApiResponse {
             });
         }
         match json {
-            Ok(body) => Ok(Self { url, body }),
+            Ok(body) => Ok(Self {
+                url,
+                follows_unknown_outcome: false,
+                body,
+            }),
             Err(error) => Err(ClientError::InvalidResponse {
                 url,
                 problem: format!("not JSON: {error}"),
@@ -65,7 +71,7 @@ impl ApiResponse {
 
     /// Replaces the body, for example with one that combines several responses.
     pub fn with_body(self, body: Value) -> Self {
-        Self { url: self.url, body }
+        Self { body, ..self }
     }
 
     /// Decodes the body as `T`.

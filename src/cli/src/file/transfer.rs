@@ -7,7 +7,8 @@ use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 use serde::Serialize;
 use zephyrfs_client::{
-    Exclusions, Files, GetOptions, LocalFiles, MAX_CHUNK, Outcome, StoreOptions, TransferError, escape,
+    ClientError, Exclusions, Files, GetOptions, LocalFiles, MAX_CHUNK, Outcome, RetrySafety, StoreOptions,
+    TransferError, escape,
 };
 
 use super::report;
@@ -293,6 +294,15 @@ impl From<TransferError> for CliError {
         };
         let text = display::escaped(&format!("{error}{advice}"));
         match error {
+            // These commands have a key for each request, so a user cannot repeat it.
+            E::Client(ClientError::UnknownOutcome {
+                attempts,
+                retry_safety: RetrySafety::Keyed(_),
+            }) => Self::UnknownOutcome {
+                attempts: display::escaped(&attempts),
+                advice: "check the result with `coordinator file list` before you repeat the command"
+                    .to_owned(),
+            },
             E::Client(error) => error.into(),
             E::NotFound(_) => Self::NotFound(text),
             E::Rejected(_)

@@ -57,6 +57,7 @@ fn commit_with_an_unknown_outcome_is_not_denied_by_later_failures() {
     for (commits, code) in [
         (vec![refusal("unavailable", true)], 4),
         (vec![unknown.clone()], 5),
+        (vec![Reaction::Close, refusal("unavailable", true)], 5),
         (vec![unknown, refusal("upload not found", false)], 5),
     ] {
         let limits = json!({"max_file_size": 9, "max_chunk_size": 1 << 30, "max_chunks": 9, "max_files": 9, "max_file_id_length": 99});
@@ -69,6 +70,15 @@ fn commit_with_an_unknown_outcome_is_not_denied_by_later_failures() {
         assert_eq!(server.lines()[2], "POST /api/v1/uploads/commit");
         assert_eq!(output.code, code, "{output:?}");
     }
+}
+
+#[test]
+fn unconfirmed_deletion_of_a_folder_names_no_key() {
+    let list = json!({"items": [{"file_id": "d/a"}], "next_page_token": null});
+    let server = FakeServer::start([Reaction::reply(200, list.to_string()), Reaction::Close]);
+    let output = run_against(&server, "table", "file delete -r d/");
+    assert_eq!(output.code, 5, "{output:?}");
+    assert!(output.messages.contains("check the result with"), "{output:?}");
 }
 
 #[test]

@@ -232,6 +232,9 @@ impl Uploads {
             let asking = async {
                 let request = request(&left)?;
                 let response = self.transfer.ask(&request).await?;
+                if response.follows_unknown_outcome {
+                    in_doubt.extend(left.iter().copied());
+                }
                 match read(&response)? {
                     results if results.len() == left.len() => Ok(results),
                     results => Err(ClientError::InvalidResponse {
