@@ -44,7 +44,12 @@ impl Drop for ControlGroup {
 /// Starts a replica in a new control group with the limit.
 async fn start_limited(name: &str, options: &[&str]) -> (ControlGroup, TestNode) {
     let group = ControlGroup::with_limit(name, LIMIT);
-    let options = [&["--set=limits.request_timeout=10m"], options].concat();
+    // The nodes of these tests send no heartbeats, and a slow machine needs minutes.
+    let patient = [
+        "--set=limits.request_timeout=10m",
+        "--set=coordinator.node_inactive_after=1d",
+    ];
+    let options = [&patient, options].concat();
     let node = TestNode::start_with(&[], &options).await;
     fs::write(group.0.join("cgroup.procs"), node.pid().unwrap().to_string()).unwrap();
     (group, node)
