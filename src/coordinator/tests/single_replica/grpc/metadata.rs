@@ -64,17 +64,9 @@ async fn client_deadline_is_enforced() {
     let replica = GrpcReplica::start().await;
     let mut client = replica.client();
     let never = [("consistency", "local"), ("at-least", "1000000")];
-    let mut attempts = 0;
-    let status = loop {
-        let mut request = with(wire::ListNodesRequest::default(), &never);
-        request.set_timeout(Duration::from_secs(1));
-        let status = client.list_nodes(request).await.unwrap_err();
-        attempts += 1;
-        // A busy machine can use up the 100 ms for the response. Then the client's own timer wins.
-        if status.code() != Code::Cancelled || attempts == 5 {
-            break status;
-        }
-    };
+    let mut request = with(wire::ListNodesRequest::default(), &never);
+    request.set_timeout(Duration::from_secs(1));
+    let status = client.list_nodes(request).await.unwrap_err();
     assert_eq!(status.code(), Code::DeadlineExceeded, "{status}");
     assert!(
         status.message().contains("while reading the list of nodes"),
