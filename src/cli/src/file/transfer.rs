@@ -294,7 +294,7 @@ impl From<TransferError> for CliError {
         };
         let text = display::escaped(&format!("{error}{advice}"));
         match error {
-            // These commands have a key for each request, so a user cannot repeat it.
+            // These commands choose a key for each request, and do not accept --idempotency-key.
             E::Client(ClientError::UnknownOutcome {
                 attempts,
                 retry_safety: RetrySafety::Keyed(_),

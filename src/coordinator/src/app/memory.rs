@@ -47,8 +47,8 @@ pub(super) fn for_repair(configured: u64) -> usize {
     share(configured, 5).max(MIN_SHARE)
 }
 
-/// Returns the memory for the records of storage nodes. Unlike the other budgets, it refuses for good. So it needs a real limit,
-/// and does not shrink with a low one, which may be meant only for the warning.
+/// Returns the memory for the records of storage nodes. Refusals last until the limit is raised, so there is no budget without
+/// a limit. A low limit does not shrink it, because that may be meant only for the warning.
 pub(super) fn for_nodes(configured: u64) -> Option<usize> {
     limit(configured).map(|limit| share(limit.max(ASSUMED_LIMIT), 4))
 }

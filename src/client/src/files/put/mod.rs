@@ -366,7 +366,7 @@ impl Uploads {
             let uploads: Vec<_> = files.iter().map(|(file, id)| (file, id.as_str())).collect();
             let commits = self.commit(&uploads).await;
             let finish = |((file, _), commit): ((HashedFile, String), Result<_, _>)| async move {
-                // The upload also ends if a commit succeeds whose response is lost.
+                // "Upload not found" can mean that an earlier commit succeeded and its response was lost.
                 let may_be_stored = commit.is_ok();
                 let mut result = self.finish(&file, commit).await;
                 if may_be_stored {
