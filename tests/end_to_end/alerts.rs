@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -10,7 +9,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use zephyrfs_tests::{
-    ClusterOptions, Rest, SmallDisk, TestAuthority, TestCluster, TestNode, TestStore, until_ok,
+    ClusterOptions, ReservedPorts, Rest, SmallDisk, TestAuthority, TestCluster, TestNode, TestStore, until_ok,
 };
 
 const RULES: &str = "../k8s/overlays/monitoring/prometheusrule.yaml";
@@ -31,6 +30,7 @@ struct Prometheus {
     process: Child,
     api: Rest,
     targets: Vec<Value>,
+    _reserved: ReservedPorts,
 }
 
 impl Prometheus {
@@ -42,11 +42,8 @@ impl Prometheus {
         let config = "global: {scrape_interval: 1s, evaluation_interval: 1s}\nrule_files: [rules.yaml]\n\
             scrape_configs: [{job_name: any, file_sd_configs: [{files: [targets.json], refresh_interval: 1s}]}]\n";
         fs::write(path("prometheus.yaml"), config).unwrap();
-        let port = TcpListener::bind("127.0.0.1:0")
-            .unwrap()
-            .local_addr()
-            .unwrap()
-            .port();
+        let reserved = ReservedPorts::acquire();
+        let [port] = reserved.first();
         let process = Command::new("prometheus")
             .arg(format!("--config.file={}", path("prometheus.yaml").display()))
             .arg(format!("--storage.tsdb.path={}", path("data").display()))
@@ -57,6 +54,7 @@ impl Prometheus {
             process: process.unwrap(),
             api: Rest::new(format!("http://127.0.0.1:{port}"), Duration::from_secs(5)),
             targets: Vec::new(),
+            _reserved: reserved,
             directory,
         }
     }

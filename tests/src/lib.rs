@@ -27,7 +27,7 @@ pub use certificates::{TestAuthority, TestIdentity};
 pub use cluster::{ClusterOptions, ClusterStatus, MemberStatus, RowDigest, TestCluster, TestReplica};
 pub use endpoints::Endpoints;
 pub use load::{Attempt, Load, longest_gap};
-pub use network::FaultyLinks;
+pub use network::{FaultyLinks, ReservedPorts};
 pub use node::TestNode;
 pub use rest::{Response, Rest};
 pub use s3::S3Server;

@@ -1,13 +1,13 @@
 //! An S3 server: SeaweedFS.
 
 use std::fs;
-use std::net::TcpListener;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use serde_json::json;
 use tempfile::TempDir;
 
+use crate::network::ReservedPorts;
 use crate::rest::Rest;
 use crate::wait::until_ok;
 
@@ -22,6 +22,7 @@ pub struct S3Server {
     process: Child,
     ports: [u16; 8],
     _data: TempDir,
+    _reserved: ReservedPorts,
 }
 
 impl S3Server {
@@ -42,13 +43,15 @@ impl S3Server {
             "-logtostderr=true",
             "server",
             "-s3",
+            "-s3.port.iceberg=0",
             "-volume.max=5",
             "-master.volumeSizeLimitMB=64",
         ]);
         command.arg(format!("-dir={}", data.path().display()));
         command.arg(format!("-s3.config={}", identities.display()));
         command.args([format!("-ip={HOST}"), format!("-ip.bind={HOST}")]);
-        let ports = free_ports();
+        let reserved = ReservedPorts::acquire();
+        let ports = reserved.first();
         for (name, port) in NAMES.iter().zip(ports) {
             command.arg(format!("-{name}={port}"));
         }
@@ -65,21 +68,25 @@ impl S3Server {
             process,
             ports,
             _data: data,
+            _reserved: reserved,
         };
-        // A bucket is a folder of the server's file store.
-        let filer = Rest::new(
-            format!("http://{HOST}:{}", ports[FILER_PORT]),
-            Duration::from_secs(5),
-        );
-        until_ok("the S3 server has a bucket", async || {
-            let created = filer.send("POST", &format!("/buckets/{bucket}/"), None).await;
-            let status = created.map_err(|error| error.to_string())?.status;
+        let ask = async |port: usize, method: &str, path: &str| {
+            let api = Rest::new(format!("http://{HOST}:{}", ports[port]), Duration::from_secs(5));
             let log = || fs::read_to_string(&log).unwrap_or_default();
-            if status < 300 {
-                Ok(())
-            } else {
-                Err(format!("{status} {}", log()))
+            match api.send(method, path, None).await {
+                Ok(response) if response.status < 300 => Ok(()),
+                Ok(response) => Err(format!("{} {}", response.status, log())),
+                Err(error) => Err(format!("{error} {}", log())),
             }
+        };
+        // A bucket is a folder of the server's file store, which starts before the S3 API.
+        let folder = format!("/buckets/{bucket}/");
+        until_ok("the S3 server has a bucket", async || {
+            ask(FILER_PORT, "POST", &folder).await
+        })
+        .await;
+        until_ok("the S3 API responds", async || {
+            ask(S3_PORT, "GET", "/status").await
         })
         .await;
         server
@@ -137,15 +144,3 @@ const NAMES: [&str; 8] = [
 ];
 const FILER_PORT: usize = 4;
 const S3_PORT: usize = 6;
-
-#[allow(clippy::panic, reason = "too few ports fail the test")]
-fn free_ports() -> [u16; 8] {
-    // All are taken at the same time, so that they differ.
-    let listeners = NAMES.map(|_| TcpListener::bind((HOST, 0)));
-    listeners.map(
-        |listener| match listener.and_then(|listener| listener.local_addr()) {
-            Ok(address) => address.port(),
-            Err(error) => panic!("no free port: {error}"),
-        },
-    )
-}

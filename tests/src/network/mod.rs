@@ -16,6 +16,22 @@ use slot::Slot;
 
 use crate::endpoints::Endpoints;
 
+/// Ports for another program. A port that the system has chosen and released again could go to any process before the program binds it.
+pub struct ReservedPorts(Slot);
+
+impl ReservedPorts {
+    /// Reserves ports until the value is dropped.
+    pub fn acquire() -> Self {
+        Self(Slot::acquire(Namespaces::remove_leftovers))
+    }
+
+    /// Returns the first `N` ports.
+    pub fn first<const N: usize>(&self) -> [u16; N] {
+        let mut ports = self.0.ports();
+        std::array::from_fn(|_| ports.next().unwrap_or_default())
+    }
+}
+
 /// The default ports, used when every replica has its own address.
 const PORTS: Ports = Ports {
     grpc: 8080,
