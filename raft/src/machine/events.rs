@@ -87,14 +87,14 @@ impl EventBuffer {
             changes: changes.into(),
         });
         inner.changes += group.changes.len();
-        inner.bytes += bytes_of(&group);
+        inner.bytes += group.bytes();
         inner.groups.push_back(group);
         while inner.groups.len() > 1
             && (inner.changes > self.bounds.changes || inner.bytes > self.bounds.bytes)
             && let Some(oldest) = inner.groups.pop_front()
         {
             inner.changes -= oldest.changes.len();
-            inner.bytes -= bytes_of(&oldest);
+            inner.bytes -= oldest.bytes();
             inner.complete_after = oldest.index.get();
         }
     }
@@ -128,11 +128,6 @@ impl EventBuffer {
     fn inner(&self) -> MutexGuard<'_, Inner> {
         self.inner.lock()
     }
-}
-
-fn bytes_of(group: &EventGroup) -> usize {
-    let beside: usize = group.changes.iter().map(Change::heap_bytes).sum();
-    size_of::<EventGroup>() + size_of_val(&*group.changes) + beside
 }
 
 #[cfg(test)]

@@ -28,6 +28,14 @@ pub struct EventGroup {
     pub changes: Box<[Change]>,
 }
 
+impl EventGroup {
+    /// Returns its approximate memory in bytes, for callers that limit the size of their buffers.
+    pub fn bytes(&self) -> usize {
+        let heap: usize = self.changes.iter().map(Change::heap_bytes).sum();
+        size_of::<Self>() + size_of_val(&*self.changes) + heap
+    }
+}
+
 /// One change. Stores may persist it, so a released variant never changes its meaning or its position.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Change {
@@ -208,7 +216,7 @@ impl Change {
         }
     }
 
-    /// Returns the approximate heap size of the change in bytes, for callers that limit the size of their buffers.
+    /// Returns the approximate heap size of the change in bytes.
     pub fn heap_bytes(&self) -> usize {
         // Ids may share their text with other values. This is ignored.
         match self {

@@ -25,7 +25,7 @@ impl EventCache {
     pub(super) fn add(&mut self, groups: Vec<Arc<EventGroup>>, through: u64) {
         for group in groups {
             self.changes += group.changes.len();
-            self.bytes += bytes_of(&group);
+            self.bytes += group.bytes();
             self.groups.push_back(group);
         }
         self.through = through;
@@ -34,7 +34,7 @@ impl EventCache {
             && let Some(oldest) = self.groups.pop_front()
         {
             self.changes -= oldest.changes.len();
-            self.bytes -= bytes_of(&oldest);
+            self.bytes -= oldest.bytes();
             self.after = oldest.index.get();
         }
     }
@@ -76,15 +76,6 @@ pub(super) fn take_groups<'g>(
         through: AppliedIndex::new(if is_truncated { last } else { through }),
         groups: kept,
     }
-}
-
-fn bytes_of(group: &EventGroup) -> usize {
-    let heap: usize = group
-        .changes
-        .iter()
-        .map(zephyrfs_core::event::Change::heap_bytes)
-        .sum();
-    size_of::<EventGroup>() + size_of_val(&*group.changes) + heap
 }
 
 #[cfg(test)]
