@@ -16,7 +16,8 @@ const NODE_BYTES: usize = 1 << 10;
 /// Approximate memory of a text without its content.
 const TEXT_BYTES: usize = 64;
 
-/// A known node must be able to return, for example with a disk fault or a longer address.
+/// A known node must be able to return, for example with a disk fault or a longer address. So growth up to this size, which is
+/// less than any new node, may exceed the limit by a quarter.
 const ALLOWED_GROWTH: usize = 512;
 
 /// Returns the approximate memory of a node with these properties.
@@ -45,20 +46,23 @@ impl NodeMemory {
 
 /// Counts a registration that needs `bytes`, or refuses it if all nodes together would exceed `limit`.
 pub(crate) fn admit(node_map: &NodeMap, id: &NodeId, bytes: usize, limit: usize) -> Result<(), ServiceError> {
-    let known = node_map.node(id);
-    let before = known.map_or(0, |row| node_bytes(id, &row.addresses, &row.capabilities));
+    let before = node_map
+        .node(id)
+        .map_or(0, |row| node_bytes(id, &row.addresses, &row.capabilities));
     let growth = bytes.saturating_sub(before);
-    if known.is_some() && growth <= ALLOWED_GROWTH {
-        return Ok(());
-    }
-    let add = |used: usize| used.checked_add(growth).filter(|used| *used <= limit);
+    let allowed = match growth {
+        0 => return Ok(()),
+        1..=ALLOWED_GROWTH => limit.saturating_add(limit / 4),
+        _ => limit,
+    };
+    let add = |used: usize| used.checked_add(growth).filter(|used| *used <= allowed);
     let used = &node_map.memory().0;
     match used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add) {
         Ok(_) => Ok(()),
         Err(_) => Err(ServiceError::Overloaded {
             reason: format!(
                 "the records of storage nodes, including unregistered ones, fill their {} of memory; \
-                 raise the memory limit of the coordinator to register {id}",
+                 raise the memory limit of the coordinator (health.memory_limit, or that of its container) to register {id}",
                 ByteSize::new(limit as u64)
             ),
         }),

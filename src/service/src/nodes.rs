@@ -1,6 +1,7 @@
 //! Registration, removal, state changes and queries of storage nodes.
 
 use std::collections::BTreeSet;
+use std::iter;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -45,6 +46,9 @@ pub struct RegisteredNode {
     /// See [`Service::heartbeat_interval_ms`].
     pub heartbeat_interval_ms: u32,
 }
+
+/// Memory of the nodes in one page. Their message is smaller, so it is within the default limit of gRPC clients.
+const MAX_PAGE_BYTES: usize = 4 << 20;
 
 /// Capability with the id of the cluster in which the node last registered.
 const CLUSTER_ID: &str = "cluster_id";
@@ -413,8 +417,17 @@ impl Service {
             .into_iter()
             .filter(|node| after.as_ref().is_none_or(|after| node.id > *after))
             .filter(|node| id.as_ref().is_none_or(|id| node.id == *id))
-            .filter(|node| status.is_none_or(|status| node.status() == status));
-        let items: Vec<_> = matching.by_ref().take(limit).collect();
+            .filter(|node| status.is_none_or(|status| node.status() == status))
+            .peekable();
+        let mut bytes = 0;
+        let mut fits = |details: &NodeDetails| {
+            let is_first = bytes == 0;
+            bytes += node_bytes(&details.id, &details.node.addresses, &details.node.capabilities);
+            is_first || bytes <= MAX_PAGE_BYTES
+        };
+        let items: Vec<_> = iter::from_fn(|| matching.next_if(&mut fits))
+            .take(limit)
+            .collect();
         let has_more = matching.next().is_some();
         let next_page_token = items
             .last()

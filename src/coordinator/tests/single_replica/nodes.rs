@@ -61,6 +61,13 @@ async fn new_nodes_are_refused_beyond_their_memory_but_known_ones_return() {
         ("b", 12, true),
         ("c", 2, true),
         ("a", 20, false),
+        // Small steps end too.
+        ("c", 4, true),
+        ("c", 6, true),
+        ("c", 8, true),
+        ("c", 10, true),
+        ("c", 12, false),
+        ("c", 10, true),
     ] {
         assert_eq!(
             register(id, capabilities).await,
@@ -68,6 +75,34 @@ async fn new_nodes_are_refused_beyond_their_memory_but_known_ones_return() {
             "{id} {capabilities}"
         );
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pages_of_large_nodes_are_short_and_list_each_node_once() {
+    let replica = Replica::start_with(|limits, _| limits.max_capability_length = 1 << 20).await;
+    for (id, capabilities) in [("a", 15), ("b", 15), ("c", 15), ("d", 0)] {
+        let capability = |number| (format!("{number}"), "x".repeat(100_000));
+        let registration = NodeRegistration {
+            capabilities: (0..capabilities).map(capability).collect(),
+            ..node(id)
+        };
+        replica
+            .service
+            .register_node(registration, plain())
+            .await
+            .unwrap();
+    }
+    let (mut pages, mut next) = (Vec::new(), Some(String::new()));
+    while let Some(token) = next {
+        let query = NodeListQuery {
+            page: PageQuery { limit: 100, token },
+            ..NodeListQuery::default()
+        };
+        let page = replica.service.list_nodes(query, plain()).await.unwrap().value;
+        pages.push(page.items.iter().map(|node| node.id.as_str()).collect::<String>());
+        next = page.next_page_token;
+    }
+    assert_eq!(pages, ["ab", "cd"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -185,6 +185,8 @@ impl FromQuery for NodeListQuery {
 }
 
 /// List nodes by id; unregistered nodes are included as inactive
+///
+/// Pages of nodes with long capabilities have fewer items than the limit. Continue until `next_page_token` is null.
 #[utoipa::path(
     get, path = "/api/v1/nodes", operation_id = "list_nodes", tag = "nodes", params(NodeListParams, PageParams, FreshnessParams),
     responses((status = 200, description = "A page of nodes", body = List<NodeRecord>)),
