@@ -204,3 +204,16 @@ async fn node_above_its_capacity_is_shown_as_completely_full() {
     assert!(format!("{why:?}").contains("too full: 100.0 % used"), "{why:?}");
     assert_eq!(why.node.unwrap().used_permille, 1_000);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn faulty_disk_of_unknown_size_is_not_shown_as_full() {
+    let replica = with_nodes(0, |_| {}).await;
+    let mut faulty = node("n0");
+    faulty.storage_capacity = 0;
+    faulty.capabilities = [("disk-fault".to_owned(), "missing".to_owned())]
+        .into_iter()
+        .collect();
+    replica.service.register_node(faulty, plain()).await.unwrap();
+    let why = replica.service.why("node", "n0".to_owned(), plain()).await;
+    assert_eq!(why.unwrap().value.node.unwrap().used_permille, 0);
+}

@@ -127,7 +127,10 @@ impl Service {
             flapping: *flapping,
             not_for_new_chunks: exclusion(Purpose::New),
             not_for_repair: exclusion(Purpose::Repair),
-            used_permille: candidate.map_or(0, |candidate| candidate.shown_permille()),
+            // A node with a faulty disk may not know its capacity, which does not make it full.
+            used_permille: candidate
+                .filter(|candidate| !candidate.has_disk_fault || candidate.capacity.get() > 0)
+                .map_or(0, |candidate| candidate.shown_permille()),
             usage,
             tasks,
             drain,
