@@ -75,7 +75,8 @@ impl From<ClientError> for CliError {
                 attempts,
                 retry_safety,
             } => Self::UnknownOutcome {
-                attempts: escaped(&attempts),
+                // A replica speaks only of the attempt that it saw.
+                attempts: escaped(&attempts).replace("nothing was changed", "this attempt had no effect"),
                 advice: advice(&retry_safety),
             },
         }

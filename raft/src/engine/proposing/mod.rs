@@ -84,7 +84,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
             Select2::First(result) => result,
             Select2::Second(()) if send_state.cancel() => Err(EngineError::Unavailable {
                 reason: match self.join_status.reason() {
-                    Some(reason) => format!("nothing was changed: {reason}"),
+                    Some(reason) => format!("{reason}; nothing was changed"),
                     None => "no leader was found in time; nothing was changed".to_owned(),
                 },
             }),

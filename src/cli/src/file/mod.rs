@@ -2,7 +2,7 @@
 
 mod add;
 mod list;
-mod report;
+pub(crate) mod report;
 mod transfer;
 
 use std::time::{Duration, SystemTime};

@@ -36,6 +36,10 @@ pub(super) const PUT: Wording = Wording {
         Outcome::Skipped,
     ],
 };
+pub(super) const MIRROR: Wording = Wording {
+    missed: "stored or deleted; after fixing the causes above, repeat the command",
+    ..PUT
+};
 pub(super) const DELETE: Wording = Wording {
     done: "Deleted",
     planned: "Would delete",
@@ -171,7 +175,7 @@ pub(super) fn sum_up(name: &str, files: usize, bytes: u64) -> String {
 }
 
 /// Lists the failures among `total` files, and returns the first one.
-pub(super) fn fail(
+pub(crate) fn fail(
     session: &mut Session<'_>,
     mut failures: Vec<(String, TransferError)>,
     total: usize,
@@ -191,15 +195,16 @@ pub(super) fn fail(
         }
         first.get_or_insert(error);
     }
-    if failed > 0 && total > 1 {
+    let missing = failed - unknown;
+    if missing > 0 && total > 1 {
         session
             .output
-            .note(&format!("{failed} of {total} files were not {missed}"));
-        if unknown > 0 {
-            session
-                .output
-                .note(&format!("{unknown} of the failed files may have changed anyway"));
-        }
+            .note(&format!("{missing} of {total} files were not {missed}"));
+    }
+    if unknown > 0 && total > 1 {
+        session
+            .output
+            .note(&format!("{unknown} of {total} files may or may not have changed"));
     }
     first.map_or(Ok(()), Err)
 }

@@ -139,7 +139,8 @@ pub(super) async fn put(args: PutArgs, session: &mut Session<'_>) -> Result<(), 
             .notices
             .push("`coordinator file list --deleted` shows what can be restored, and until when".to_owned());
     }
-    report::print(session, report::PUT, &id, args.dry_run, report)
+    let wording = if args.delete { report::MIRROR } else { report::PUT };
+    report::print(session, wording, &id, args.dry_run, report)
 }
 
 /// Finds the local files, and gives them their ids.

@@ -1,8 +1,13 @@
 //! Exit codes and messages of failed commands.
 
 use zephyrfs_client::testing::{FakeServer, Reaction};
+use zephyrfs_client::{ClientError, RetrySafety, TransferError};
 
 use super::{run, run_against};
+use crate::arguments::ClientArgs;
+use crate::file::report::fail;
+use crate::output::{Format, Streams};
+use crate::session::Session;
 
 #[test]
 fn failed_write_exits_with_the_code_of_its_error() {
@@ -158,4 +163,43 @@ fn status_without_leader_shows_the_cluster_and_fails() {
         "{output:?}"
     );
     assert!(output.messages.contains("no leader"), "{output:?}");
+}
+
+#[tokio::test]
+async fn file_with_unknown_outcome_decides_the_exit_code_and_is_not_called_missing() {
+    let server = FakeServer::start([]);
+    let client = ClientArgs {
+        endpoint: server.url().parse().unwrap(),
+        output: Some(Format::Table),
+        timeout: None,
+        credentials: zephyrfs_client::CredentialArgs::default(),
+    };
+    let (mut results, mut messages) = (Vec::new(), Vec::new());
+    let streams = Streams {
+        results: &mut results,
+        messages: &mut messages,
+        is_terminal: false,
+    };
+    let mut session = Session::new(&client, streams).unwrap();
+    let unknown = ClientError::UnknownOutcome {
+        attempts: "no answer in time; no leader, nothing was changed".to_owned(),
+        retry_safety: RetrySafety::Idempotent,
+    };
+    let failures = vec![
+        (
+            "one.txt".to_owned(),
+            TransferError::Rejected("too large".to_owned()),
+        ),
+        ("two.txt".to_owned(), unknown.into()),
+    ];
+    let error = fail(&mut session, failures, 3, "stored").unwrap_err();
+    drop(session);
+    assert_eq!(error.code(), 5);
+    let text = format!("{}{error}", String::from_utf8(messages).unwrap());
+    assert!(text.contains("1 of 3 files were not stored"), "{text}");
+    assert!(
+        text.contains("1 of 3 files may or may not have changed"),
+        "{text}"
+    );
+    assert!(!text.contains("nothing was changed"), "{text}");
 }

@@ -28,7 +28,7 @@ pub enum TransferError {
         "only {copies} of {durability} nodes could store a chunk: {}",
         reasons(
             failures,
-            "no other node with space is in service (draining ones do not count); start more storage nodes"
+            "no other node with space is in service (draining and faulty ones do not count); check `coordinator status`, or start more storage nodes"
         )
     )]
     TooFewCopies {
