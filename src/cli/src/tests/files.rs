@@ -73,6 +73,28 @@ fn commit_with_an_unknown_outcome_is_not_denied_by_later_failures() {
 }
 
 #[test]
+fn put_gives_up_after_the_first_batch_that_is_refused_until_the_timeout() {
+    // This serves as the limits, as an empty list, and as the result of a batch.
+    let response = json!({
+        "max_file_size": 9, "max_chunk_size": 1 << 30, "max_chunks": 9, "max_files": 1, "max_file_id_length": 99,
+        "items": [], "next_page_token": null,
+        "results": [{"refusal": {"error": "unavailable", "is_temporary": true}}],
+    });
+    let server = FakeServer::start([Reaction::reply(200, response.to_string())]);
+    let (folder, url) = (tempfile::tempdir().unwrap(), server.url());
+    for name in ["a", "b", "c"] {
+        std::fs::write(folder.path().join(name), name).unwrap();
+    }
+    let path = folder.path().to_str().unwrap();
+    let output = run(["file", "put", path, "--endpoint", &url, "--timeout", "4s"]);
+    assert_eq!(output.code, 4, "{output:?}");
+    let mut batches = server.received();
+    batches.retain(|request| request.line == "POST /api/v1/uploads");
+    batches.dedup_by(|one, other| one.body == other.body);
+    assert_eq!(batches.len(), 1, "{output:?}");
+}
+
+#[test]
 fn unconfirmed_deletion_of_a_folder_names_no_key() {
     let list = json!({"items": [{"file_id": "d/a"}], "next_page_token": null});
     let server = FakeServer::start([Reaction::reply(200, list.to_string()), Reaction::Close]);

@@ -71,9 +71,14 @@ impl Transfer {
         }
         let response = self.files.client.send(request, self.files.timeout).await;
         if let Err(ClientError::Unavailable { .. } | ClientError::UnknownOutcome { .. }) = &response {
-            self.has_given_up.store(true, Ordering::Relaxed);
+            self.give_up();
         }
         response
+    }
+
+    /// Makes all further requests fail at once.
+    pub(super) fn give_up(&self) {
+        self.has_given_up.store(true, Ordering::Relaxed);
     }
 
     /// Returns `None` if the coordinator does not know the item.

@@ -256,6 +256,11 @@ impl Uploads {
                         in_doubt.extend((refusal.error == UNKNOWN_OUTCOME).then_some(at));
                         left.push(at);
                     }
+                    // A replica without a quorum still responds to a batch, and refuses each file.
+                    Err(refusal) if refusal.is_temporary => {
+                        self.transfer.give_up();
+                        done.push((at, Err(refused(refusal))));
+                    }
                     result => done.push((at, result.map_err(refused))),
                 }
             }
