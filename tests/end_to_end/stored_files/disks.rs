@@ -65,6 +65,35 @@ async fn one_damaged_chunk_reveals_the_others_on_its_disk() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn much_damage_in_one_place_reveals_damage_far_from_it() {
+    let network = StorageNetwork::start(1).await;
+    network.create("f", 900 << 12);
+    network
+        .put("f", &["--chunk-size", "4KiB", "--durability", "1"])
+        .await;
+    let store = &network.stores[0];
+    let chunks: Vec<_> = store.chunks().into_iter().collect();
+    assert_eq!(chunks.len(), 900);
+    let (near, far) = (&chunks[..40], [&chunks[320].1, &chunks[610].1]);
+    near.iter()
+        .map(|(_, path)| path)
+        .chain(far)
+        .for_each(|path| flip_bit(path));
+    let http = network.http();
+    let reads = near
+        .iter()
+        .map(|(id, _)| http.post(format!("{}/chunks/{id}", store.address())).send());
+    for read in futures::future::join_all(reads).await {
+        assert_eq!(read.unwrap().status(), 404);
+    }
+    until("the distant chunks are moved away", async || {
+        far.iter().all(|path| !path.exists()).then_some(())
+    })
+    .await;
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn idle_damage_is_found_by_reading_all_chunks() {
     let mut network = StorageNetwork::start(2).await;
     network

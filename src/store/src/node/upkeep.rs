@@ -18,8 +18,8 @@ use crate::disk::{Directory, Finding};
 /// Delay before another attempt to use a disk.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// After damage, a disk is read until this many chunks in a row are good.
-const SAMPLE: usize = 200;
+/// After damage, a disk is read until this many chunks in a row are good for each damaged one. Damage comes in clusters, so much of it needs a full pass.
+const SAMPLE: u64 = 200;
 
 /// Suspect chunks that are examined at the same time.
 const EXAMINATIONS: usize = 4;
@@ -121,7 +121,7 @@ async fn sample_after_damage(node: &Node, directory: &Arc<Directory>) {
     }
 }
 
-/// Reads chunks until [`SAMPLE`] in a row are good or all were read. Returns the amount of damage that this covers.
+/// Reads chunks until enough in a row are good, or all were read. Returns the amount of damage that this covers.
 async fn sample(node: &Node, directory: &Arc<Directory>) -> Result<u64, NodeError> {
     let first: u8 = node.disks.random.draw(|rng| rng.random());
     let (mut damaged, mut good) = (directory.damaged(), 0);
@@ -131,7 +131,7 @@ async fn sample(node: &Node, directory: &Arc<Directory>) -> Result<u64, NodeErro
             examine(node, chunk.id).await;
             let before = std::mem::replace(&mut damaged, directory.damaged());
             good = if damaged == before { good + 1 } else { 0 };
-            if good == SAMPLE {
+            if good >= SAMPLE.saturating_mul(damaged) {
                 return Ok(damaged);
             }
         }
