@@ -63,6 +63,8 @@ pub(crate) struct Directory {
 struct Patrol {
     /// The prefix that was listed last.
     prefix: u8,
+    /// The same for prefixes without chunks. They have their own turns, so that they do not delay the others.
+    empty_prefix: u8,
     /// Number of patrols before the next one lists chunks.
     pause: u64,
     /// Content of the file [`UNREADABLE`].
@@ -233,12 +235,17 @@ impl Directory {
         }
         let changed = self.changed.lock().clone();
         let patrol = &mut *self.patrol.lock();
-        let mut prefixes = (0..=u8::MAX).map(|step| patrol.prefix.wrapping_add(1).wrapping_add(step));
+        let after = |last: u8| (0..=u8::MAX).map(move |step| last.wrapping_add(1).wrapping_add(step));
+        let is_in_use = |prefix: &u8| {
+            changed.contains(prefix) || self.totals.lock(*prefix).is_some_and(|totals| totals.chunks > 0)
+        };
+        if let Some(prefix) = after(patrol.empty_prefix).find(|prefix| !is_in_use(prefix)) {
+            patrol.empty_prefix = prefix;
+            self.scan(prefix)?;
+        }
         if patrol.pause > 0 {
             patrol.pause -= 1;
-        } else if let Some(prefix) = prefixes.find(|prefix| {
-            changed.contains(prefix) || self.totals.lock(*prefix).is_some_and(|totals| totals.chunks > 0)
-        }) {
+        } else if let Some(prefix) = after(patrol.prefix).find(is_in_use) {
             // A difference causes an inventory, which finds all others.
             (patrol.prefix, patrol.pause) = (prefix, self.scan(prefix)?.len() as u64 / PATROL_CHUNKS);
         }

@@ -245,6 +245,21 @@ fn patrol_finds_a_chunk_that_is_put_back() {
 }
 
 #[test]
+fn patrol_finds_a_chunk_in_a_directory_that_never_had_one() {
+    let machine = Machine::new(1);
+    let disks = start(&machine);
+    assert_eq!(scan(&disks), 0);
+    disks.take_news();
+    machine
+        .disk(0)
+        .set_chunk(&id_of(b"hello").to_string(), Some(b"hello".to_vec()));
+    for _ in 0..256 {
+        disks.directories()[0].patrol().unwrap();
+    }
+    assert!(disks.take_news());
+}
+
+#[test]
 fn file_in_place_of_a_damaged_chunk_counts_if_it_is_good() {
     for (can_be_moved, content, copies) in [
         (true, b"hello", 1),
