@@ -52,7 +52,9 @@ impl BodyMemory {
     pub(crate) fn hold(&self, bytes: Bytes, is_read: bool) -> Result<Bytes, Exhausted> {
         let reservation = self.reservation();
         let may_refuse = is_read && bytes.len() > SMALL_BODY;
-        reservation.add_if(bytes.len(), |used| !may_refuse || used < self.limit / 2)?;
+        // Slow readers of files and lists must not hide the list of problems, which grows during a mass failure.
+        let eighths = if bytes.len() <= self.limit / 256 { 5 } else { 4 };
+        reservation.add_if(bytes.len(), |used| !may_refuse || used < self.limit / 8 * eighths)?;
         Ok(Bytes::from_owner(HeldBytes {
             bytes,
             _reservation: reservation,
@@ -141,5 +143,15 @@ mod tests {
         drop((read, first_write, second_write));
         assert!(respond(10 * UNIT, true).is_ok());
         assert_eq!(accepts(), [true, true]);
+    }
+
+    #[test]
+    fn reads_of_medium_size_have_room_after_larger_ones_are_refused() {
+        let memory = BodyMemory::new(16 << 20);
+        let fill = |bytes| -> Vec<_> {
+            std::iter::from_fn(|| memory.hold(Bytes::from(vec![0; bytes]), true).ok()).collect()
+        };
+        let (large, medium) = (fill(1 << 20), fill(64 << 10));
+        assert_eq!((large.len(), medium.len()), (8, 32));
     }
 }
