@@ -176,7 +176,7 @@ async fn restore(args: RestoreArgs, session: &mut Session<'_>) -> Result<(), Cli
     let mut report = session.catalogue()?.restore(&args.id, &options).await?;
     if report.with(Outcome::Skipped).next().is_some() {
         report.notices.push(
-            "files whose names are in use were skipped; add --overwrite to restore their earlier content, and delete a folder that has the name of a file first"
+            "files whose names are in use were skipped; add --overwrite to restore their earlier content. Where a file has become a folder or vice versa, delete the current one first"
                 .to_owned(),
         );
     }
