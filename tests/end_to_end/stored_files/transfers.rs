@@ -219,7 +219,10 @@ async fn copies_on_draining_nodes_do_not_count_for_a_commit() {
     let put = network
         .run(&["file", "put", network.path("f").to_str().unwrap()])
         .await;
-    assert!(put.stderr.contains("draining ones do not count"), "{put:?}");
+    assert!(
+        put.stderr.contains("draining and faulty ones do not count"),
+        "{put:?}"
+    );
     network.end().await;
 }
 
