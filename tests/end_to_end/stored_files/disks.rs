@@ -412,6 +412,29 @@ async fn scrub_continues_at_its_position_after_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn search_for_damage_continues_after_a_restart() {
+    let mut network = StorageNetwork::start(1).await;
+    network.create("f", 8 << 12);
+    network
+        .put("f", &["--chunk-size", "4KiB", "--durability", "1"])
+        .await;
+    let store = &mut network.stores[0];
+    store.kill().await;
+    store.chunks().values().for_each(|path| flip_bit(path));
+    let saved = store.disk(0).join("scrub");
+    fs::write(&saved, format!("0000\n{:016x}\n", 2)).unwrap();
+    store.start_again().await;
+    until("all chunks were read, and the search has ended", async || {
+        let has_ended = fs::read_to_string(&saved)
+            .unwrap()
+            .ends_with(&format!("{:016x}\n", 0));
+        (has_ended && store.chunks().is_empty()).then_some(())
+    })
+    .await;
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn truncated_and_deleted_chunks_are_replaced_without_a_read() {
     let mut network = StorageNetwork::start(3).await;
     let content = network.create("f", 1_000);

@@ -28,8 +28,9 @@ const MAX_UNREADABLE: usize = 10_000;
 /// Number of moved chunks to remember. The disk must not count as failed if all are put back.
 const MAX_MOVED: usize = MAX_UNREADABLE / 2;
 
-/// File with the position of the scrub.
+/// File with the position of the scrub, and after it the number of damaged chunks that no sample covers yet.
 const SCRUB: &str = "scrub";
+const DAMAGE_OFFSET: u64 = 5;
 /// File with the ids of bad copies that are still in place or may be put back, so that they do not count after a restart.
 const UNREADABLE: &str = "unreadable";
 /// Average number of chunks that a patrol lists. It keeps the load on a large disk low.
@@ -46,6 +47,8 @@ pub(crate) struct Directory {
     has_news: AtomicBool,
     /// Number of damaged chunks that were found since the disk last passed a sample.
     damaged: AtomicU64,
+    /// Locked while that number is saved, so that the last write has the latest one.
+    saving_damage: Mutex<()>,
     /// Bad copies that are still in place. They do not count.
     unreadable: Mutex<BTreeMap<ChunkId, Cause>>,
     /// Damaged chunks that were moved away. A file that is put in their place counts only once it was read.
@@ -109,6 +112,7 @@ impl Directory {
             is_usable: AtomicBool::new(false),
             has_news: AtomicBool::new(false),
             damaged: AtomicU64::new(0),
+            saving_damage: Mutex::default(),
             unreadable: Mutex::default(),
             moved: Mutex::default(),
             unlisted: Mutex::default(),
@@ -146,6 +150,15 @@ impl Directory {
     /// Records that a sample found no damage beyond this number of chunks.
     pub(crate) fn pass_sample(&self, damaged: u64) {
         self.damaged.fetch_sub(damaged, Ordering::Relaxed);
+        self.save_damage();
+    }
+
+    /// Without this, a restart would end the search for further damage, and the disk would count as healthy.
+    fn save_damage(&self) {
+        let _saving = self.saving_damage.lock();
+        if let Err(error) = self.write_scrub(DAMAGE_OFFSET, &format!("{:016x}\n", self.damaged())) {
+            tracing::warn!(%error, "Cannot record the damage of a disk, so a restart may forget it");
+        }
     }
 
     /// Checks if the disk is there and can be written, and logs changes. The error says why it cannot be used.
@@ -175,6 +188,8 @@ impl Directory {
     fn attach_and_probe(&self, node_id: &OnceLock<String>) -> Result<(), DiskError> {
         if self.volume.attach(node_id)? {
             self.set_usable(false);
+            let damaged = self.read_scrub::<16>(DAMAGE_OFFSET).unwrap_or_default();
+            self.damaged.fetch_max(damaged, Ordering::Relaxed);
             let saved = self.saved_unreadable().unwrap_or_else(|error| {
                 tracing::warn!(%error, "Cannot read the list of bad chunks; the scrub will find them again");
                 String::new()
@@ -422,6 +437,7 @@ impl Directory {
         }
         tracing::error!(%error, chunk_id = %id, "A chunk is damaged, and is replaced if another node has it; if this happens often, replace the disk");
         self.damaged.fetch_add(1, Ordering::Relaxed);
+        self.save_damage();
         Ok(Finding::Damaged)
     }
 
@@ -565,19 +581,29 @@ impl Directory {
 
     /// Returns the [position](ChunkId::position) at which the scrub continues; `None` if it is unknown.
     pub(crate) fn scrub_position(&self) -> Option<u16> {
-        let mut digits = [0; 4];
-        let file = self.files().open(&self.volume.root.join(SCRUB)).ok()?;
-        file.read_exact_at(&mut digits, 0).ok()?;
-        u16::from_str_radix(str::from_utf8(&digits).ok()?, 16).ok()
+        self.read_scrub::<4>(0)?.try_into().ok()
     }
 
-    /// Overwrites the position in place, which also works on a full disk. Losing the write only repeats some work.
+    /// Losing this write only repeats some work.
     pub(crate) fn save_scrub_position(&self, position: u16) -> Result<(), DiskError> {
+        self.write_scrub(0, &format!("{position:04x}\n"))
+    }
+
+    /// Reads a hexadecimal number from the file [`SCRUB`].
+    fn read_scrub<const DIGITS: usize>(&self, offset: u64) -> Option<u64> {
+        let mut digits = [0; DIGITS];
+        let file = self.files().open(&self.volume.root.join(SCRUB)).ok()?;
+        file.read_exact_at(&mut digits, offset).ok()?;
+        u64::from_str_radix(str::from_utf8(&digits).ok()?, 16).ok()
+    }
+
+    /// Overwrites a part of that file in place, which also works on a full disk.
+    fn write_scrub(&self, offset: u64, text: &str) -> Result<(), DiskError> {
         if !self.is_current() {
             return Err(self.volume.missing());
         }
         let file = self.files().create(&self.volume.root.join(SCRUB));
-        file.and_then(|file| file.write_all_at(format!("{position:04x}\n").as_bytes(), 0))
+        file.and_then(|file| file.write_all_at(text.as_bytes(), offset))
             .map_err(self.volume.error())
     }
 

@@ -107,36 +107,38 @@ async fn scrub_while_usable(
 async fn sample_after_damage(node: &Node, directory: &Arc<Directory>) {
     let mut damage = node.damage.subscribe();
     loop {
-        while directory.damaged() == 0 {
-            // Damage on a disk that cannot be used is not announced.
-            let _has_changed = timeout(DEFAULT_HEARTBEAT, damage.changed()).await;
+        while directory.damaged() == 0 || !directory.is_usable() {
+            // Damage from before a restart, or on a disk that cannot be used, is not announced.
+            let _has_changed = timeout(RETRY_DELAY, damage.changed()).await;
         }
-        match sample(node, directory).await {
-            Ok(damaged) => directory.pass_sample(damaged),
-            Err(error) => {
-                tracing::warn!(%error, "Cannot look for further damage yet");
-                sleep(RETRY_DELAY).await;
-            }
+        if let Err(error) = sample(node, directory).await {
+            tracing::warn!(%error, "Cannot look for further damage yet");
+            sleep(RETRY_DELAY).await;
         }
     }
 }
 
-/// Reads chunks until enough in a row are good, or all were read. Returns the amount of damage that this covers.
-async fn sample(node: &Node, directory: &Arc<Directory>) -> Result<u64, NodeError> {
+/// Reads chunks until enough in a row are good, or all were read, and records the amount of damage that this covers.
+async fn sample(node: &Node, directory: &Arc<Directory>) -> Result<(), NodeError> {
     let first: u8 = node.disks.random.draw(|rng| rng.random());
     let (mut damaged, mut good) = (directory.damaged(), 0);
-    for prefix in (0..=u8::MAX).map(|step| first.wrapping_add(step)) {
+    'disk: for prefix in (0..=u8::MAX).map(|step| first.wrapping_add(step)) {
         let disk = Arc::clone(directory);
         for chunk in blocking(move || disk.scan(prefix)).await?? {
             examine(node, chunk.id).await;
             let before = std::mem::replace(&mut damaged, directory.damaged());
             good = if damaged == before { good + 1 } else { 0 };
             if good >= SAMPLE.saturating_mul(damaged) {
-                return Ok(damaged);
+                break 'disk;
             }
         }
+        // Such a disk lists no chunks, which proves nothing.
+        if !directory.is_usable() {
+            return Ok(());
+        }
     }
-    Ok(damaged)
+    let disk = Arc::clone(directory);
+    Ok(blocking(move || disk.pass_sample(damaged)).await?)
 }
 
 async fn examine_suspects(node: &Node) {

@@ -294,6 +294,17 @@ fn series_of_damaged_chunks_is_a_fault_of_the_disk() {
         assert_eq!(disks.verify(id).unwrap(), [Finding::Damaged]);
         assert_eq!(disks.fault(), fault);
     }
+    disks.directories()[0].save_scrub_position(0xabcd).unwrap();
+    drop(disks);
+    let restarted = start(&machine);
+    assert_eq!(restarted.fault(), Some("damaged"), "only a sample ends it");
+    restarted.directories()[0].pass_sample(2);
+    drop(restarted);
+    let restarted = start(&machine);
+    assert_eq!(
+        (restarted.fault(), restarted.directories()[0].scrub_position()),
+        (None, Some(0xabcd))
+    );
 }
 
 #[test]
