@@ -5,11 +5,8 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use zephyrfs_client::testing::{FakeServer, Reaction};
 
-use super::{run, run_against};
-use crate::arguments::ClientArgs;
+use super::{run, run_against, session_with};
 use crate::drain::wait_until_interrupted;
-use crate::output::{Format, Streams};
-use crate::session::Session;
 
 const DRAINING: &str = r#"{"success":true,"message":"Drain started","status":"draining"}"#;
 
@@ -330,19 +327,8 @@ fn explanation_starts_with_the_summary() {
 #[tokio::test]
 async fn interrupted_wait_reports_that_the_drain_continues() {
     let server = FakeServer::start([progress(2, false, &json!([]))]);
-    let client = ClientArgs {
-        endpoint: server.url().parse().unwrap(),
-        output: Some(Format::Table),
-        timeout: None,
-        credentials: zephyrfs_client::CredentialArgs::default(),
-    };
     let (mut results, mut messages) = (Vec::new(), Vec::new());
-    let streams = Streams {
-        results: &mut results,
-        messages: &mut messages,
-        is_terminal: false,
-    };
-    let mut session = Session::new(&client, streams).unwrap();
+    let mut session = session_with(&server, &mut results, &mut messages);
     let interrupted = async { Ok(()) };
     let interval = Duration::from_secs(3_600);
     let error = wait_until_interrupted(&mut session, "n1", interval, interrupted).await;

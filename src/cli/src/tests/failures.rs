@@ -3,11 +3,8 @@
 use zephyrfs_client::testing::{FakeServer, Reaction};
 use zephyrfs_client::{ClientError, RetrySafety, TransferError};
 
-use super::{run, run_against};
-use crate::arguments::ClientArgs;
+use super::{run, run_against, session_with};
 use crate::file::report::fail;
-use crate::output::{Format, Streams};
-use crate::session::Session;
 
 #[test]
 fn failed_write_exits_with_the_code_of_its_error() {
@@ -168,19 +165,8 @@ fn status_without_leader_shows_the_cluster_and_fails() {
 #[tokio::test]
 async fn file_with_unknown_outcome_decides_the_exit_code_and_is_not_called_missing() {
     let server = FakeServer::start([]);
-    let client = ClientArgs {
-        endpoint: server.url().parse().unwrap(),
-        output: Some(Format::Table),
-        timeout: None,
-        credentials: zephyrfs_client::CredentialArgs::default(),
-    };
     let (mut results, mut messages) = (Vec::new(), Vec::new());
-    let streams = Streams {
-        results: &mut results,
-        messages: &mut messages,
-        is_terminal: false,
-    };
-    let mut session = Session::new(&client, streams).unwrap();
+    let mut session = session_with(&server, &mut results, &mut messages);
     let unknown = ClientError::UnknownOutcome {
         attempts: "no answer in time; no leader, nothing was changed".to_owned(),
         retry_safety: RetrySafety::Idempotent,

@@ -15,7 +15,9 @@ use clap::Parser;
 use zephyrfs_client::testing::FakeServer;
 
 use crate::Command;
-use crate::output::Streams;
+use crate::arguments::ClientArgs;
+use crate::output::{Format, Streams};
+use crate::session::Session;
 
 #[derive(Parser)]
 struct Cli {
@@ -66,4 +68,20 @@ fn run_against(server: &FakeServer, format: &str, line: &str) -> CommandOutput {
     let url = server.url();
     let options = ["--endpoint", &url, "-o", format, "--timeout", "5s"];
     run(line.split(' ').chain(options))
+}
+
+/// Returns a session that prints tables, for tests of a part of a command.
+fn session_with<'w>(server: &FakeServer, results: &'w mut Vec<u8>, messages: &'w mut Vec<u8>) -> Session<'w> {
+    let client = ClientArgs {
+        endpoint: server.url().parse().unwrap(),
+        output: Some(Format::Table),
+        timeout: None,
+        credentials: zephyrfs_client::CredentialArgs::default(),
+    };
+    let streams = Streams {
+        results,
+        messages,
+        is_terminal: false,
+    };
+    Session::new(&client, streams).unwrap()
 }
