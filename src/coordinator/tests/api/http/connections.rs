@@ -2,11 +2,13 @@
 
 use std::time::{Duration, Instant};
 
+use reqwest::Method;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::advance;
 
 use crate::harness::clock::StoppedClock;
+use crate::harness::requests::file;
 use crate::harness::rest::{exchange, read_until_closed};
 use crate::harness::{Replica, TIMEOUT};
 
@@ -178,17 +180,18 @@ async fn stalled_large_bodies_do_not_block_small_requests() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn slow_reader_of_a_large_response_delays_only_other_large_reads() {
-    let replica = Replica::start_with(|settings| settings.rest.max_body_memory = 4 << 20).await;
+    let replica = Replica::start_with(|settings| {
+        settings.rest.max_body_memory = 4 << 20;
+        settings.rest.server.write_timeout = Duration::from_secs(3_600);
+    })
+    .await;
     // With these ids, the response is larger than the buffers of the kernel.
     for number in 0..3 {
         replica.register_node(&format!("{number:0>250}")).await;
     }
     let chunks: Vec<String> = (0..12_000).map(|number| number.to_string()).collect();
     let chunks: Vec<&str> = chunks.iter().map(String::as_str).collect();
-    assert_eq!(
-        replica.register_file("large", &chunks).await.body["success"],
-        true
-    );
+    replica.add_file(file("large", &chunks)).await;
     let mut slow = replica.connect().await;
     slow.write_all(b"GET /api/v1/files/large HTTP/1.1\r\nhost: a\r\n\r\n")
         .await
@@ -202,7 +205,8 @@ async fn slow_reader_of_a_large_response_delays_only_other_large_reads() {
     assert_eq!(replica.get("/api/v1/chunks/1/locations").await.status, 200);
     assert_eq!(replica.register_file("small", &["c"]).await.body["success"], true);
     drop(slow);
-    let retry = async { while replica.get("/api/v1/files/large").await.status != 200 {} };
+    let read = || replica.request(Method::GET, "/api/v1/files/large").send();
+    let retry = async { while read().await.unwrap().status() != 200 {} };
     tokio::time::timeout(TIMEOUT, retry).await.unwrap();
     replica.stop().await;
 }
