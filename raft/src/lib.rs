@@ -1,6 +1,7 @@
 //! The embedded engine: openraft orders commands; redb stores the log and the rows.
 
 mod disk;
+mod durable;
 mod engine;
 mod error;
 mod exchange;
@@ -21,7 +22,8 @@ mod workers;
 #[cfg(test)]
 mod tests;
 
-pub use disk::{DatabaseFile, DatabaseKind, Disk, DiskSpace, Files, Memory};
+pub use disk::{Backend, DatabaseFile, DatabaseKind, Disk, DiskSpace, Files, Memory};
+pub use durable::DurableEngine;
 pub use engine::{Clock, Formation, Options, RaftEngine, StartError, Timing};
 pub use error::StoreError;
 pub use exchange::{Imported, Importer, StoppedReplica};
@@ -35,9 +37,6 @@ pub use responder::CommandResponder;
 pub use types::{LogCommand, LogData, Outcome, Peer, RaftTypes};
 pub use workers::{Tasks, Threads, Work, Workers};
 
-/// The production engine: tokio runtime, databases in files.
-pub type DurableEngine = RaftEngine<openraft::TokioRuntime, Files>;
-
 /// Turns the data of a stopped replica into a cluster of one replica, after its cluster has lost its quorum for good.
 /// All entries of its log count as committed, and the cluster gets a new id. Without `accept_data_loss`, this only
 /// reports what would happen.
@@ -45,5 +44,5 @@ pub type DurableEngine = RaftEngine<openraft::TokioRuntime, Files>;
 /// # Errors
 /// If the data cannot be recovered. It is unchanged then.
 pub fn recover_files(disk: &Files, peer: &Peer, accept_data_loss: bool) -> Result<Recovered, StoreError> {
-    log::recover::<openraft::TokioRuntime, _>(disk, peer, accept_data_loss)
+    log::recover::<openraft::TokioRuntime>(disk, peer, accept_data_loss)
 }

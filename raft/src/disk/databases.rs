@@ -1,57 +1,44 @@
-//! Object-safe operations on the databases of a disk.
+//! Operations that involve several files of a disk.
 
 use super::open::{CheckedDatabase, open_checked};
 use super::{DatabaseKind, Disk};
 use crate::error::StoreError;
 
-/// Operations on whole databases.
-pub(crate) trait Databases: Send + Sync {
+impl dyn Disk {
     /// Opens the database of an incoming snapshot; creates it if it does not exist.
     ///
     /// # Errors
     /// The reason, with advice for the operator.
-    fn open_incoming(&self, cache_size: usize) -> Result<CheckedDatabase, StoreError>;
+    pub(crate) fn open_incoming(&self, cache_size: usize) -> Result<CheckedDatabase, StoreError> {
+        open_checked(self, DatabaseKind::Incoming, cache_size)
+    }
 
     /// Deletes the database of an incoming snapshot.
     ///
     /// # Errors
     /// [`StoreError::File`].
-    fn discard_incoming(&self) -> Result<(), StoreError>;
+    pub(crate) fn discard_incoming(&self) -> Result<(), StoreError> {
+        self.remove(DatabaseKind::Incoming)?;
+        self.remove(DatabaseKind::IncomingChecksums)
+    }
 
     /// Replaces the state by the received snapshot. When this returns, a power cut cannot undo it. Open readers of the
     /// old state continue to read it.
     ///
     /// # Errors
     /// [`StoreError::File`]. After a power cut, the state is then either the old or the new one.
-    fn promote_incoming(&self) -> Result<(), StoreError>;
-
-    /// Deletes the files that keep a replica from starting on its data.
-    ///
-    /// # Errors
-    /// [`StoreError::File`].
-    fn remove_marks(&self) -> Result<(), StoreError>;
-
-    fn database_name(&self, kind: DatabaseKind) -> String;
-}
-
-impl<D: Disk> Databases for D {
-    fn open_incoming(&self, cache_size: usize) -> Result<CheckedDatabase, StoreError> {
-        open_checked(self, DatabaseKind::Incoming, cache_size)
-    }
-
-    fn discard_incoming(&self) -> Result<(), StoreError> {
-        self.remove(DatabaseKind::Incoming)?;
-        self.remove(DatabaseKind::IncomingChecksums)
-    }
-
-    fn promote_incoming(&self) -> Result<(), StoreError> {
+    pub(crate) fn promote_incoming(&self) -> Result<(), StoreError> {
         self.rename(DatabaseKind::Incoming, DatabaseKind::State)?;
         // After a crash in between, the checksums are those of another database, which the next start notices.
         self.rename(DatabaseKind::IncomingChecksums, DatabaseKind::Checksums)?;
         self.sync_directory()
     }
 
-    fn remove_marks(&self) -> Result<(), StoreError> {
+    /// Deletes the files that keep a replica from starting on its data.
+    ///
+    /// # Errors
+    /// [`StoreError::File`].
+    pub(crate) fn remove_marks(&self) -> Result<(), StoreError> {
         let marks = [
             DatabaseKind::Outvoted,
             DatabaseKind::Yielded,
@@ -59,9 +46,5 @@ impl<D: Disk> Databases for D {
             DatabaseKind::Reached,
         ];
         marks.into_iter().try_for_each(|mark| self.remove(mark))
-    }
-
-    fn database_name(&self, kind: DatabaseKind) -> String {
-        self.name(kind)
     }
 }

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use zephyrfs_journal::Directory;
+use zephyrfs_journal::{Directory, Storage};
 
-use super::{DatabaseFile, DatabaseKind, Disk, DiskSpace, JournalKind};
+use super::{Backend, DatabaseFile, DatabaseKind, Disk, DiskSpace, JournalKind};
 use crate::error::{Doing, StoreError};
 
 /// Time for which a measurement of free space is used again. Every write asks, and the reserve lasts much longer.
@@ -111,8 +111,9 @@ impl Files {
 }
 
 impl Disk for Files {
-    type Backend = DatabaseFile;
-    type Directory = Directory;
+    fn shared(&self) -> Arc<dyn Disk> {
+        Arc::new(self.clone())
+    }
 
     fn space(&self) -> DiskSpace {
         let last = *self.space.lock();
@@ -133,7 +134,7 @@ impl Disk for Files {
         })
     }
 
-    fn open(&self, kind: DatabaseKind) -> Result<DatabaseFile, StoreError> {
+    fn open(&self, kind: DatabaseKind) -> Result<Backend, StoreError> {
         let path = self.path(kind);
         let file = File::options()
             .read(true)
@@ -148,7 +149,9 @@ impl Disk for Files {
         if kind == DatabaseKind::State {
             *self.state_inode.lock() = inode(path).ok();
         }
-        DatabaseFile::new(file).doing("open a database file")
+        DatabaseFile::new(file)
+            .map(Backend::new)
+            .doing("open a database file")
     }
 
     fn exists(&self, kind: DatabaseKind) -> Result<bool, StoreError> {
@@ -192,18 +195,18 @@ impl Disk for Files {
         }
     }
 
-    fn journal(&self, kind: JournalKind) -> Result<Option<Directory>, StoreError> {
+    fn journal(&self, kind: JournalKind) -> Result<Option<Box<dyn Storage>>, StoreError> {
         let path = self.journal_path(kind);
         let exists = path
             .try_exists()
             .map_err(|source| file_error("look for", path, source))?;
-        Ok(exists.then(|| Directory::new(path)))
+        Ok(exists.then(|| Box::new(Directory::new(path)) as _))
     }
 
-    fn create_journal(&self, kind: JournalKind) -> Result<Directory, StoreError> {
+    fn create_journal(&self, kind: JournalKind) -> Result<Box<dyn Storage>, StoreError> {
         let path = self.journal_path(kind);
         std::fs::create_dir(path).map_err(|source| file_error("create", path, source))?;
-        Ok(Directory::new(path))
+        Ok(Box::new(Directory::new(path)))
     }
 
     fn rename_journal(&self, from: JournalKind, to: JournalKind) -> Result<(), StoreError> {

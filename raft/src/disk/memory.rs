@@ -8,7 +8,7 @@ use redb::backends::InMemoryBackend;
 use zephyrfs_journal::{Access, Storage, StorageFile};
 
 use super::journal_file::JournalFile;
-use super::{DatabaseKind, Disk, JournalKind};
+use super::{Backend, DatabaseKind, Disk, JournalKind};
 use crate::error::StoreError;
 
 /// Small, so that tests use several segments.
@@ -41,11 +41,12 @@ impl Memory {
 }
 
 impl Disk for Memory {
-    type Backend = SharedBackend;
-    type Directory = MemoryDirectory;
+    fn shared(&self) -> Arc<dyn Disk> {
+        Arc::new(self.clone())
+    }
 
-    fn open(&self, kind: DatabaseKind) -> Result<SharedBackend, StoreError> {
-        Ok(self.named().entry(kind).or_default().clone())
+    fn open(&self, kind: DatabaseKind) -> Result<Backend, StoreError> {
+        Ok(Backend::new(self.named().entry(kind).or_default().clone()))
     }
 
     fn exists(&self, kind: DatabaseKind) -> Result<bool, StoreError> {
@@ -81,14 +82,17 @@ impl Disk for Memory {
         backend.map_or(0, |backend| backend.len().unwrap_or(0))
     }
 
-    fn journal(&self, kind: JournalKind) -> Result<Option<MemoryDirectory>, StoreError> {
-        Ok(self.journals().get(&kind).cloned())
+    fn journal(&self, kind: JournalKind) -> Result<Option<Box<dyn Storage>>, StoreError> {
+        Ok(self
+            .journals()
+            .get(&kind)
+            .map(|found| Box::new(found.clone()) as _))
     }
 
-    fn create_journal(&self, kind: JournalKind) -> Result<MemoryDirectory, StoreError> {
+    fn create_journal(&self, kind: JournalKind) -> Result<Box<dyn Storage>, StoreError> {
         let directory = MemoryDirectory::default();
         self.journals().insert(kind, directory.clone());
-        Ok(directory)
+        Ok(Box::new(directory))
     }
 
     fn rename_journal(&self, from: JournalKind, to: JournalKind) -> Result<(), StoreError> {
@@ -110,7 +114,7 @@ impl Disk for Memory {
 
 /// Storage in memory that outlives the database that uses it.
 #[derive(Debug, Clone)]
-pub struct SharedBackend(Arc<InMemoryBackend>);
+struct SharedBackend(Arc<InMemoryBackend>);
 
 impl Default for SharedBackend {
     fn default() -> Self {
@@ -142,7 +146,7 @@ impl StorageBackend for SharedBackend {
 
 /// Directory of a journal in memory. Clones share it.
 #[derive(Debug, Clone, Default)]
-pub struct MemoryDirectory {
+struct MemoryDirectory {
     files: Arc<Mutex<BTreeMap<String, SharedBackend>>>,
 }
 

@@ -14,6 +14,7 @@ macro_rules! forward_locks {
     )*};
 }
 
+mod backend;
 mod checked;
 mod checksums;
 mod copy_on_write;
@@ -25,18 +26,17 @@ mod memory;
 mod open;
 mod space;
 
-use redb::StorageBackend;
+use std::sync::Arc;
+
 use zephyrfs_journal::{SEGMENT_BYTES, Storage};
 
+pub use backend::Backend;
 pub(crate) use checked::CheckedFile;
 pub use database_file::DatabaseFile;
-pub(crate) use databases::Databases;
 pub use files::Files;
 #[cfg(test)]
 pub(crate) use journal_file::JournalFile;
 pub use memory::Memory;
-#[cfg(test)]
-pub(crate) use memory::{MemoryDirectory, SharedBackend};
 pub(crate) use open::{CheckedDatabase, open_checked, open_database, open_database_read_only, refuse_bbolt};
 pub use space::DiskSpace;
 
@@ -102,21 +102,18 @@ pub enum JournalKind {
     Damaged,
 }
 
-/// Storage of the databases and the journal of one replica. Clones share the same disk. Simulations use an implementation that loses
+/// Storage of the databases and the journal of one replica. Simulations use an implementation that loses
 /// unsynced data.
-pub trait Disk: Clone + Send + Sync + 'static {
-    /// Storage of one database.
-    type Backend: StorageBackend;
-
-    /// Directory of one journal.
-    type Directory: Storage + 'static;
+pub trait Disk: Send + Sync + 'static {
+    /// Returns another handle of this disk.
+    fn shared(&self) -> Arc<dyn Disk>;
 
     /// Opens the storage of a database; creates an empty one if it does not exist. When this returns, a power cut
     /// cannot remove it.
     ///
     /// # Errors
     /// [`StoreError::File`].
-    fn open(&self, kind: DatabaseKind) -> Result<Self::Backend, StoreError>;
+    fn open(&self, kind: DatabaseKind) -> Result<Backend, StoreError>;
 
     /// Returns true if the database exists, even if it is empty.
     ///
@@ -154,13 +151,13 @@ pub trait Disk: Clone + Send + Sync + 'static {
     ///
     /// # Errors
     /// [`StoreError::File`].
-    fn journal(&self, kind: JournalKind) -> Result<Option<Self::Directory>, StoreError>;
+    fn journal(&self, kind: JournalKind) -> Result<Option<Box<dyn Storage>>, StoreError>;
 
     /// Creates an empty directory for a journal, which must not exist.
     ///
     /// # Errors
     /// [`StoreError::File`].
-    fn create_journal(&self, kind: JournalKind) -> Result<Self::Directory, StoreError>;
+    fn create_journal(&self, kind: JournalKind) -> Result<Box<dyn Storage>, StoreError>;
 
     /// Renames the directory of a closed journal. The target must not exist. A power cut can undo this until
     /// [`Disk::sync_directory`].

@@ -29,8 +29,8 @@ pub(crate) struct CheckedDatabase {
 ///
 /// # Errors
 /// The reason, with advice for the operator.
-pub(crate) fn open_database<D: Disk>(
-    disk: &D,
+pub(crate) fn open_database(
+    disk: &dyn Disk,
     kind: DatabaseKind,
     cache_size: usize,
 ) -> Result<Database, StoreError> {
@@ -44,8 +44,8 @@ pub(crate) fn open_database<D: Disk>(
 ///
 /// # Errors
 /// The reason, with advice for the operator.
-pub(crate) fn open_checked<D: Disk>(
-    disk: &D,
+pub(crate) fn open_checked(
+    disk: &dyn Disk,
     kind: DatabaseKind,
     cache_size: usize,
 ) -> Result<CheckedDatabase, StoreError> {
@@ -77,8 +77,8 @@ pub(crate) fn open_checked<D: Disk>(
 ///
 /// # Errors
 /// The reason, with advice for the operator.
-pub(crate) fn open_database_read_only<D: Disk>(
-    disk: &D,
+pub(crate) fn open_database_read_only(
+    disk: &dyn Disk,
     kind: DatabaseKind,
     cache_size: usize,
 ) -> Result<Option<Database>, StoreError> {
@@ -97,7 +97,7 @@ pub(crate) fn open_database_read_only<D: Disk>(
     Ok(Some(opened.database))
 }
 
-fn create_if_missing<D: Disk>(disk: &D, kind: DatabaseKind, cache_size: usize) -> Result<(), StoreError> {
+fn create_if_missing(disk: &dyn Disk, kind: DatabaseKind, cache_size: usize) -> Result<(), StoreError> {
     if disk.exists(kind)? {
         return Ok(());
     }
@@ -116,7 +116,7 @@ fn create_if_missing<D: Disk>(disk: &D, kind: DatabaseKind, cache_size: usize) -
 }
 
 /// Tells a state that has lost its beginning from the file of another program, which must never be replaced.
-fn check_magic<D: Disk>(disk: &D, kind: DatabaseKind) -> Result<(), StoreError> {
+fn check_magic(disk: &dyn Disk, kind: DatabaseKind) -> Result<(), StoreError> {
     let (file, path) = (disk.open(kind)?, disk.name(kind));
     let head = read_start(&file, HEAD_BYTES, &path)?;
     if head.is_empty() || head.starts_with(REDB_MAGIC) {
@@ -290,7 +290,7 @@ fn read_start(backend: &impl StorageBackend, max_bytes: u64, path: &str) -> Resu
 const BBOLT_MAGIC: [u8; 4] = 0xED0C_DAEDu32.to_le_bytes();
 
 /// Fails if the previous server's file is in the place of the state.
-pub(crate) fn refuse_bbolt<D: Disk>(disk: &D) -> Result<(), StoreError> {
+pub(crate) fn refuse_bbolt(disk: &dyn Disk) -> Result<(), StoreError> {
     if !disk.exists(DatabaseKind::State)? {
         return Ok(());
     }

@@ -10,7 +10,7 @@ use openraft::type_config::AsyncRuntime;
 use zephyrfs_proto::peer::Compaction;
 
 use super::RaftEngine;
-use crate::disk::{DatabaseKind, Disk};
+use crate::disk::DatabaseKind;
 use crate::error::StoreError;
 use crate::kv::Table;
 use crate::machine::CompactionStep;
@@ -34,7 +34,7 @@ const MIN_GAIN: u64 = if cfg!(test) { 3 << 20 } else { 32 << 20 };
 /// Number of rows and bytes of each table when it was last measured.
 type Sizes = [(u64, u64); Table::ALL.len()];
 
-impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
+impl<R: AsyncRuntime> RaftEngine<R> {
     /// Starts the task. It runs until the engine stops.
     pub(super) fn start_compacting(self: &Arc<Self>) {
         let engine = Arc::downgrade(self);

@@ -19,7 +19,6 @@ use zephyrfs_core::{Proposal, ReadSet, Response, Totals, View};
 use zephyrfs_trace::Stage;
 
 use super::RaftEngine;
-use crate::disk::Disk;
 use crate::error::StoreError;
 use crate::machine::WatchError;
 use crate::state::State;
@@ -40,7 +39,7 @@ const LOCAL: Freshness = Freshness {
 /// Number of nodes to check per lock. This takes less than a millisecond.
 const NODES_AT_ONCE: usize = 10_000;
 
-impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
+impl<R: AsyncRuntime> RaftEngine<R> {
     fn read<T>(&self, read: impl FnOnce(&State) -> Result<T, StoreError>) -> Result<At<T>, EngineError> {
         self.check_trusted()?;
         let _reading = self.log.meter().stage(Stage::Reading);
@@ -94,7 +93,7 @@ fn to_page<K: Clone, V>(mut items: Vec<(K, V)>, limit: usize) -> Page<K, V> {
 }
 
 #[async_trait]
-impl<R: AsyncRuntime, D: Disk> Engine for RaftEngine<R, D> {
+impl<R: AsyncRuntime> Engine for RaftEngine<R> {
     async fn execute(&self, proposal: Proposal, within: Duration) -> Result<At<Response>, EngineError> {
         self.propose(proposal, within).await
     }

@@ -8,7 +8,6 @@ use openraft::type_config::AsyncRuntime;
 use zephyrfs_core::encoding::Version;
 
 use super::RaftEngine;
-use crate::disk::Disk;
 use crate::log::delete_replaced_data;
 
 /// Size of the log entries after which a snapshot is created, unless `snapshot_every` entries come first. Commands
@@ -25,7 +24,7 @@ const KEEP_BYTES: u64 = 2 << 30;
 const JOURNAL_VERSION: Version = Version(3);
 
 /// Starts the periodic disk tasks. They run until the engine is dropped.
-pub(super) fn start_housekeeping<R: AsyncRuntime, D: Disk>(engine: &Arc<RaftEngine<R, D>>, every: Duration) {
+pub(super) fn start_housekeeping<R: AsyncRuntime>(engine: &Arc<RaftEngine<R>>, every: Duration) {
     let engine = Arc::downgrade(engine);
     drop(R::spawn(async move {
         let mut grown = 0;
@@ -51,7 +50,7 @@ pub(super) fn start_housekeeping<R: AsyncRuntime, D: Disk>(engine: &Arc<RaftEngi
     }));
 }
 
-impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
+impl<R: AsyncRuntime> RaftEngine<R> {
     /// Lets the log move to a journal if no older program can open the data any more. Returns true if it does.
     async fn move_log(&self) -> bool {
         if self.store.read().header().version() < JOURNAL_VERSION {
@@ -76,7 +75,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         }
         let disk = self.disk.clone();
         let deletion = async move {
-            if let Err(error) = delete_replaced_data(&disk) {
+            if let Err(error) = delete_replaced_data(&*disk) {
                 tracing::warn!(%error, "Cannot delete the replaced data of this replica; the next start tries again");
             }
         };

@@ -12,7 +12,7 @@ use zephyrfs_proto::peer::install_request::Step;
 use zephyrfs_proto::peer::{Ballot, InstallReply, InstallRequest, InstallStart};
 
 use super::RaftEngine;
-use crate::disk::{DatabaseKind, Disk};
+use crate::disk::DatabaseKind;
 use crate::machine::{Position, ReceiveError, SnapshotId};
 use crate::peers::{PeerError, Replies, Requests, wire};
 use crate::state::LogIdRecord;
@@ -28,7 +28,7 @@ pub(super) struct OversizedSnapshot {
     was_tried: bool,
 }
 
-impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
+impl<R: AsyncRuntime> RaftEngine<R> {
     /// Returns true if the last snapshot did not fit, and the next one will not either.
     pub(super) fn lacks_space_for_snapshot(&self) -> bool {
         let failed = *self.oversized_snapshot.lock();

@@ -11,7 +11,6 @@ use openraft::type_config::AsyncRuntime;
 use zephyrfs_core::engine::EngineError;
 
 use super::RaftEngine;
-use crate::disk::Disk;
 
 /// Time without a leader that is tolerated in addition to an election timeout, so that heartbeats do not fail during an
 /// election.
@@ -28,7 +27,7 @@ const MAX_UNREACHABLE: Duration = Duration::from_secs(10);
 /// Interval between checks for a leader while a request waits.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
+impl<R: AsyncRuntime> RaftEngine<R> {
     /// Waits for `within`, but stops after [`MAX_LEADER_WAIT`] without a leader that reaches a majority.
     pub(super) async fn wait_while_led(&self, within: Duration) {
         let started = R::Instant::now();

@@ -51,7 +51,7 @@ use reading::ReadRounds;
 use takeover::Stalls;
 
 /// A replica of the embedded engine.
-pub struct RaftEngine<R: AsyncRuntime, D> {
+pub struct RaftEngine<R: AsyncRuntime> {
     /// Reference to this engine for background tasks.
     weak_self: Weak<Self>,
     raft: Raft<RaftTypes<R>, Machine<R>>,
@@ -88,7 +88,7 @@ pub struct RaftEngine<R: AsyncRuntime, D> {
     settings: String,
     pub(crate) store: Arc<StateStore>,
     pub(crate) log: LogStore<R>,
-    pub(crate) disk: D,
+    disk: Arc<dyn Disk>,
     clock: Clock,
     /// Limits the bytes of pending commands, in units of [`proposing::ADMISSION_UNIT`].
     admission: Arc<Semaphore>,
@@ -106,7 +106,7 @@ pub struct RaftEngine<R: AsyncRuntime, D> {
     recovered: AtomicBool,
 }
 
-impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
+impl<R: AsyncRuntime> RaftEngine<R> {
     /// Returns the time of the cluster.
     fn cluster_time(&self) -> Timestamp {
         let leads = self.raft.server_metrics().borrow_watched().current_leader == Some(self.raft_id);
@@ -171,7 +171,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
         if self.storage_failure().is_some()
             && !self.disk.is_state_gone()
             && let Err(error) =
-                record_reached(&self.disk, self.log.identity().raft_id, self.log.durable_index())
+                record_reached(&*self.disk, self.log.identity().raft_id, self.log.durable_index())
         {
             tracing::warn!(%error, "Cannot record the end of the Raft log; the next start may accept an older copy of it");
         }

@@ -11,7 +11,7 @@ use openraft::type_config::AsyncRuntime;
 
 use super::cluster::FormerPeers;
 use super::{Options, StartError};
-use crate::disk::{DatabaseKind, Disk};
+use crate::disk::DatabaseKind;
 use crate::error::StoreError;
 use crate::log::{
     Identity, LogStore, StoppedLog, check_same_replica, forget_reached, older_log, reached, replace_data,
@@ -31,16 +31,14 @@ pub(super) struct OpenedData<R: AsyncRuntime> {
 ///
 /// # Errors
 /// [`StartError`]; the message says what to do.
-pub(super) async fn open_data<R: AsyncRuntime, D: Disk>(
-    options: &Options<D>,
-) -> Result<OpenedData<R>, StartError> {
+pub(super) async fn open_data<R: AsyncRuntime>(options: &Options) -> Result<OpenedData<R>, StartError> {
     if options.disk.exists(DatabaseKind::Ahead)? {
         let path = options.disk.name(DatabaseKind::State);
         return Err(StoreError::Forgotten { path }.into());
     }
-    let mut opened = open_files::<R, D>(options).await;
+    let mut opened = open_files::<R>(options).await;
     if let Err(StartError::Store(StoreError::Suspect { .. })) = opened {
-        opened = open_files::<R, D>(options).await;
+        opened = open_files::<R>(options).await;
     }
     let (error, peers) = match opened {
         Ok(data) => match check_with_peers(options, &data).await {
@@ -53,7 +51,7 @@ pub(super) async fn open_data<R: AsyncRuntime, D: Disk>(
                 }
             }
         },
-        Err(StartError::Store(error)) if error.is_loss() => match former_peers::<R, D>(options).await {
+        Err(StartError::Store(error)) if error.is_loss() => match former_peers::<R>(options).await {
             Some(peers) => (error, peers),
             None => return Err(error.into()),
         },
@@ -63,7 +61,7 @@ pub(super) async fn open_data<R: AsyncRuntime, D: Disk>(
     if !peers.has_leader::<R>(&*options.transport).await {
         return Err(error.into());
     }
-    replace_data::<R, D>(&options.disk, &peers.cluster_id)?;
+    replace_data::<R>(&*options.disk, &peers.cluster_id)?;
     tracing::warn!(
         kept = options.disk.name(DatabaseKind::DamagedState),
         "Replaced the data of this replica; it joins its cluster with a new identity"
@@ -71,9 +69,9 @@ pub(super) async fn open_data<R: AsyncRuntime, D: Disk>(
     open_files(options).await
 }
 
-async fn open_files<R: AsyncRuntime, D: Disk>(options: &Options<D>) -> Result<OpenedData<R>, StartError> {
+async fn open_files<R: AsyncRuntime>(options: &Options) -> Result<OpenedData<R>, StartError> {
     let meter = Meter::new::<R>(Arc::clone(&options.observer));
-    let log = LogStore::<R>::open(&options.disk, &*options.workers, meter)?;
+    let log = LogStore::<R>::open(&*options.disk, &*options.workers, meter)?;
     // The database library panics on some damage.
     let opening = AssertUnwindSafe(async { open_state_of(options, &log) });
     let opened = opening.catch_unwind().await.unwrap_or_else(|_| {
@@ -105,11 +103,11 @@ async fn open_files<R: AsyncRuntime, D: Disk>(options: &Options<D>) -> Result<Op
     Ok(data)
 }
 
-fn open_state_of<R: AsyncRuntime, D: Disk>(
-    options: &Options<D>,
+fn open_state_of<R: AsyncRuntime>(
+    options: &Options,
     log: &LogStore<R>,
 ) -> Result<Arc<StateStore>, StoreError> {
-    let disk = &options.disk;
+    let disk = &*options.disk;
     let identity = log.identity();
     if log.is_empty() && identity.is_joining() {
         // The replacement of lost data was interrupted before its last step.
@@ -136,10 +134,10 @@ fn open_state_of<R: AsyncRuntime, D: Disk>(
 
 impl<R: AsyncRuntime> OpenedData<R> {
     /// Checks that the state belongs to the log, and that this program supports its version.
-    fn check_pair<D: Disk>(&self, options: &Options<D>) -> Result<(), StoreError> {
+    fn check_pair(&self, options: &Options) -> Result<(), StoreError> {
         let header = self.store.read().header().clone();
         check_same_replica(
-            &options.disk,
+            &*options.disk,
             self.log.identity().raft_id,
             self.log.is_purged(),
             header.raft_id,
@@ -155,11 +153,11 @@ impl<R: AsyncRuntime> OpenedData<R> {
             });
         }
         let last = self.log.last_index().max(purged.unwrap_or_default());
-        let reached = reached(&options.disk, self.log.identity().raft_id)?;
+        let reached = reached(&*options.disk, self.log.identity().raft_id)?;
         if let Some(stored) = header.logged_index().max(reached).filter(|stored| *stored > last) {
-            return Err(older_log(&options.disk, last, stored));
+            return Err(older_log(&*options.disk, last, stored));
         }
-        forget_reached(&options.disk)
+        forget_reached(&*options.disk)
     }
 
     async fn close(&self) {
@@ -179,10 +177,7 @@ enum Problem {
 }
 
 /// Compares the data with the membership and with what the other replicas know.
-async fn check_with_peers<R: AsyncRuntime, D: Disk>(
-    options: &Options<D>,
-    data: &OpenedData<R>,
-) -> Result<(), Problem> {
+async fn check_with_peers<R: AsyncRuntime>(options: &Options, data: &OpenedData<R>) -> Result<(), Problem> {
     let identity = data.log.identity();
     if identity.cluster_id.is_empty() || data.log.is_empty() {
         return Ok(());
@@ -199,7 +194,7 @@ async fn check_with_peers<R: AsyncRuntime, D: Disk>(
         }));
     }
     let own = options.describe(&identity);
-    let Some(peers) = FormerPeers::find::<R, D>(options, own, membership).await else {
+    let Some(peers) = FormerPeers::find::<R>(options, own, membership).await else {
         return Ok(());
     };
     let stored = peers
@@ -213,15 +208,15 @@ async fn check_with_peers<R: AsyncRuntime, D: Disk>(
         return Ok(());
     }
     Err(Problem::Loss(
-        older_log(&options.disk, last, stored),
+        older_log(&*options.disk, last, stored),
         Box::new(peers),
     ))
 }
 
 /// Reads the cluster to which damaged data belongs from the intact part.
-async fn former_peers<R: AsyncRuntime, D: Disk>(options: &Options<D>) -> Option<FormerPeers> {
-    let header = readable(|| read_header(&options.disk)).unwrap_or_default();
-    let log = readable(|| StoppedLog::<R>::open(&options.disk)).flatten();
+async fn former_peers<R: AsyncRuntime>(options: &Options) -> Option<FormerPeers> {
+    let header = readable(|| read_header(&*options.disk)).unwrap_or_default();
+    let log = readable(|| StoppedLog::<R>::open(&*options.disk)).flatten();
     let log = log.map(|log| (log.cluster_id().to_owned(), log.raft_id()));
     let (log_cluster_id, log_raft_id) = log.unwrap_or_default();
     let membership = header.membership.as_ref().map(|(_, membership)| membership);
@@ -239,7 +234,7 @@ async fn former_peers<R: AsyncRuntime, D: Disk>(options: &Options<D>) -> Option<
         is_founder: false,
     };
     let own = options.describe(&identity);
-    FormerPeers::find::<R, D>(options, own, membership).await
+    FormerPeers::find::<R>(options, own, membership).await
 }
 
 /// Reads something from damaged data. The database library panics on some damage.

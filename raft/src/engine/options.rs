@@ -8,6 +8,7 @@ use zephyrfs_proto::peer::Replica;
 use super::Clock;
 use super::cluster::{Formation, describe};
 use super::timing::Timing;
+use crate::disk::Disk;
 use crate::error::StoreError;
 use crate::log::Identity;
 use crate::meter::Observer;
@@ -16,7 +17,7 @@ use crate::types::Peer;
 use crate::workers::Workers;
 
 /// Parameters of a replica.
-pub struct Options<D> {
+pub struct Options {
     /// Stable name and addresses of the replica.
     pub peer: Peer,
     /// Discovery of the other replicas.
@@ -24,7 +25,7 @@ pub struct Options<D> {
     /// Connections to the other replicas.
     pub transport: Arc<dyn Transport>,
     /// Storage of the databases.
-    pub disk: D,
+    pub disk: Arc<dyn Disk>,
     /// Execution of blocking disk work.
     pub workers: Arc<dyn Workers>,
     /// Clock for the time in commands.
@@ -90,7 +91,7 @@ pub enum StartError {
     Raft(String),
 }
 
-impl<D> Options<D> {
+impl Options {
     /// Describes a replica with a log to others.
     pub(super) fn describe(&self, identity: &Identity) -> Replica {
         describe(&self.peer, identity, true, self.newest_version, &self.settings)

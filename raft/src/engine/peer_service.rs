@@ -18,7 +18,7 @@ use zephyrfs_proto::peer::{
 };
 
 use super::RaftEngine;
-use crate::disk::{DatabaseKind, Disk};
+use crate::disk::DatabaseKind;
 use crate::error::StoreError;
 use crate::log::log_id_to_record;
 use crate::peers::{PeerError, PeerService, Replies, Requests, wire};
@@ -26,9 +26,9 @@ use crate::state::LogIdRecord;
 use crate::types::RaftTypes;
 
 /// Implements the peer service for an engine.
-struct LocalPeerService<R: AsyncRuntime, D>(Arc<RaftEngine<R, D>>);
+struct LocalPeerService<R: AsyncRuntime>(Arc<RaftEngine<R>>);
 
-impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
+impl<R: AsyncRuntime> RaftEngine<R> {
     /// The service that answers the other replicas.
     pub fn peer_service(self: &Arc<Self>) -> Arc<dyn PeerService>
     where
@@ -60,7 +60,7 @@ fn lacks_applied_entry<R: AsyncRuntime>(
 }
 
 #[async_trait]
-impl<R: AsyncRuntime, D: Disk> PeerService for LocalPeerService<R, D>
+impl<R: AsyncRuntime> PeerService for LocalPeerService<R>
 where
     R::Instant: Sync,
 {

@@ -29,7 +29,7 @@ enum Stage {
     Log { index: u64, end: u64 },
 }
 
-impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
+impl<R: AsyncRuntime> RaftEngine<R> {
     /// Starts the scrub. It runs until the engine stops.
     pub(super) fn start_scrub(self: &Arc<Self>) {
         let engine = Arc::downgrade(self);
@@ -70,14 +70,14 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
 }
 
 /// What a step needs. It does not keep the engine, whose log must be closed before the process exits.
-struct Scrub<R: AsyncRuntime, D> {
+struct Scrub<R: AsyncRuntime> {
     store: Arc<StateStore>,
-    disk: D,
+    disk: Arc<dyn Disk>,
     /// Only while the log is read. A stop waits for the guard, which is dropped last.
     log: Option<(LogStore<R>, OwnedMutexGuard<()>)>,
 }
 
-impl<R: AsyncRuntime, D: Disk> Scrub<R, D> {
+impl<R: AsyncRuntime> Scrub<R> {
     /// Takes a step. Blocks.
     fn step(self, stage: Stage) -> Stage {
         let next = match (self.check_files(), stage) {

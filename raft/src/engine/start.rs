@@ -17,20 +17,19 @@ use super::reading::ReadRounds;
 use super::takeover::Stalls;
 
 use super::{Options, RaftEngine, StartError};
-use crate::disk::Disk;
 use crate::machine::Machine;
 use crate::peers::{AddressBook, ConnectionTimeouts, Connections, PeerNetwork, Routes};
 use crate::recent::Recent;
 
-impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
+impl<R: AsyncRuntime> RaftEngine<R> {
     /// Starts a replica. If it belongs to a cluster, it takes part immediately, so its peers must be able to reach it:
     /// see [`RaftEngine::peer_service`]. The engine reports that it is not ready until [`RaftEngine::recovered`]
     /// returns.
     ///
     /// # Errors
     /// [`StartError`]; the message says what to do.
-    pub async fn start(options: Options<D>) -> Result<Arc<Self>, StartError> {
-        let OpenedData { log, store } = open_data::<R, D>(&options).await?;
+    pub async fn start(options: Options) -> Result<Arc<Self>, StartError> {
+        let OpenedData { log, store } = open_data::<R>(&options).await?;
         let Options {
             peer,
             formation,
@@ -132,7 +131,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
             compaction: Mutex::default(),
             recovered: AtomicBool::new(false),
         });
-        start_housekeeping::<R, D>(&engine, flush_every);
+        start_housekeeping::<R>(&engine, flush_every);
         engine.start_scrub();
         engine.start_compacting();
         engine.maintain_membership();

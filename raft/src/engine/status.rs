@@ -12,14 +12,13 @@ use zephyrfs_proto::peer::Replica;
 
 use super::RaftEngine;
 use super::cluster::{Members, newest_version};
-use crate::disk::Disk;
 use crate::types::RaftTypes;
 
 /// A replica without contact to a leader for this long is not ready. This is well above an election timeout, so that a
 /// change of leader does not make replicas unready.
 const CONTACT_TIMEOUT: Duration = Duration::from_secs(3);
 
-impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
+impl<R: AsyncRuntime> RaftEngine<R> {
     pub(super) fn engine_status(&self) -> EngineStatus {
         // Clone immediately: the Raft task blocks while the original is borrowed.
         let metrics = self.raft.metrics().borrow_watched().clone();

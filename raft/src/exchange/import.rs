@@ -23,7 +23,7 @@ use zephyrfs_core::{DumpDigest, Dumper, Mutation, ReadSet};
 
 use super::sorter::Sorter;
 use super::staging::{Staged, StagedRows, StagingWriter};
-use crate::disk::{DatabaseKind, Databases, Disk, Files};
+use crate::disk::{DatabaseKind, Disk, Files};
 use crate::error::StoreError;
 use crate::kv::Base;
 use crate::log::{NewLog, log_id_from_record};
@@ -49,7 +49,7 @@ pub struct Imported {
 }
 
 /// Imports rows, which must be sorted by kind.
-pub struct Importer<D: Disk = Files> {
+pub struct Importer {
     // Dropped before the database that it reads.
     state: State,
     database: Database,
@@ -58,14 +58,14 @@ pub struct Importer<D: Disk = Files> {
     added: u64,
     latest: Timestamp,
     // Dropped after the databases, because it deletes their files.
-    temporary: TemporaryFiles<D>,
+    temporary: TemporaryFiles,
     log: NewLog,
 }
 
 /// Temporary databases. They are deleted on drop, unless the import has renamed them.
-struct TemporaryFiles<D: Disk>(D);
+struct TemporaryFiles(Arc<dyn Disk>);
 
-impl<D: Disk> Drop for TemporaryFiles<D> {
+impl Drop for TemporaryFiles {
     fn drop(&mut self) {
         for kind in [
             DatabaseKind::Incoming,
@@ -96,7 +96,7 @@ impl Importer {
     /// # Errors
     /// [`StoreError::NotEmpty`], or another problem with the directory.
     pub fn begin(disk: Files) -> Result<Self, StoreError> {
-        Self::begin_on::<TokioRuntime>(disk)
+        Self::begin_on::<TokioRuntime>(Arc::new(disk))
     }
 
     /// Makes the imported rows the durable state of a new cluster with one member. Their index is the one after
@@ -113,13 +113,11 @@ impl Importer {
     ) -> Result<Imported, StoreError> {
         self.finish_on::<TokioRuntime>(index, digest, peer)
     }
-}
 
-impl<D: Disk> Importer<D> {
-    pub(crate) fn begin_on<R: AsyncRuntime>(disk: D) -> Result<Self, StoreError> {
-        let log = NewLog::take::<R, D>(&disk)?;
+    pub(crate) fn begin_on<R: AsyncRuntime>(disk: Arc<dyn Disk>) -> Result<Self, StoreError> {
+        let log = NewLog::take::<R>(&*disk)?;
         let temporary = TemporaryFiles(disk);
-        let disk = &temporary.0;
+        let disk = &*temporary.0;
         disk.discard_incoming()?;
         disk.remove_marks()?;
         let database = disk.open_incoming(CACHE_BYTES)?.database;

@@ -34,7 +34,7 @@ pub(super) struct StagedRows(Sorted);
 
 impl StagingWriter {
     /// Creates an empty staging database.
-    pub(super) fn begin<D: Disk>(disk: &D) -> Result<Self, StoreError> {
+    pub(super) fn begin(disk: &dyn Disk) -> Result<Self, StoreError> {
         disk.remove(DatabaseKind::Staging)?;
         let database = open_database(disk, DatabaseKind::Staging, CACHE_BYTES)?;
         Sorter::begin(Arc::new(database), Table::Files).map(Self)

@@ -42,7 +42,7 @@ impl StoppedReplica {
     /// # Errors
     /// [`StoreError::NothingToExport`], or the reason why the data cannot be read.
     pub fn open(disk: &Files) -> Result<Self, StoreError> {
-        Self::open_on::<TokioRuntime, _>(disk)
+        Self::open_on::<TokioRuntime>(disk)
     }
 
     /// Opens only the state, for a replica whose log is damaged. The latest writes may be missing.
@@ -50,20 +50,17 @@ impl StoppedReplica {
     /// # Errors
     /// As [`Self::open`].
     pub fn open_without_log(disk: &Files) -> Result<Self, StoreError> {
-        Self::open_with::<TokioRuntime, _>(disk, None)
+        Self::open_with::<TokioRuntime>(disk, None)
     }
 
-    pub(crate) fn open_on<R: AsyncRuntime, D: Disk>(disk: &D) -> Result<Self, StoreError> {
+    pub(crate) fn open_on<R: AsyncRuntime>(disk: &dyn Disk) -> Result<Self, StoreError> {
         let log = StoppedLog::<R>::open(disk)?.ok_or_else(|| StoreError::NothingToExport {
             path: disk.name(DatabaseKind::State),
         })?;
         Self::open_with(disk, Some(&log))
     }
 
-    fn open_with<R: AsyncRuntime, D: Disk>(
-        disk: &D,
-        log: Option<&StoppedLog<R>>,
-    ) -> Result<Self, StoreError> {
+    fn open_with<R: AsyncRuntime>(disk: &dyn Disk, log: Option<&StoppedLog<R>>) -> Result<Self, StoreError> {
         let no_rows = || StoreError::NothingToExport {
             path: disk.name(DatabaseKind::State),
         };

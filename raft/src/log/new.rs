@@ -23,7 +23,7 @@ impl NewLog {
     ///
     /// # Errors
     /// [`StoreError::NotEmpty`] if it is a replica's or a state is there, or why it cannot be opened.
-    pub(crate) fn take<R: AsyncRuntime, D: Disk>(disk: &D) -> Result<Self, StoreError> {
+    pub(crate) fn take<R: AsyncRuntime>(disk: &dyn Disk) -> Result<Self, StoreError> {
         if let Some(journal) = disk.journal(JournalKind::Log)? {
             return Err(StoreError::NotEmpty {
                 path: journal.path(""),

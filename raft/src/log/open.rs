@@ -15,9 +15,9 @@ use crate::error::StoreError;
 ///
 /// # Errors
 /// The reason why it cannot be opened.
-pub(super) fn open_log<R: AsyncRuntime, D: Disk>(disk: &D) -> Result<OpenedLog<R>, StoreError> {
-    let Some(opened) = open_journal::<R, D>(disk)? else {
-        return open_log_database::<R, D>(disk);
+pub(super) fn open_log<R: AsyncRuntime>(disk: &dyn Disk) -> Result<OpenedLog<R>, StoreError> {
+    let Some(opened) = open_journal::<R>(disk)? else {
+        return open_log_database::<R>(disk);
     };
     // Left by a migration that was interrupted after its last step, or created by an older program that did not find a log.
     if disk.exists(DatabaseKind::Log)? {
@@ -26,7 +26,7 @@ pub(super) fn open_log<R: AsyncRuntime, D: Disk>(disk: &D) -> Result<OpenedLog<R
     Ok(opened)
 }
 
-fn open_log_database<R: AsyncRuntime, D: Disk>(disk: &D) -> Result<OpenedLog<R>, StoreError> {
+fn open_log_database<R: AsyncRuntime>(disk: &dyn Disk) -> Result<OpenedLog<R>, StoreError> {
     if !disk.exists(DatabaseKind::Log)? {
         // A new log would prevent the import of that file.
         refuse_bbolt(disk)?;
@@ -40,15 +40,18 @@ fn open_log_database<R: AsyncRuntime, D: Disk>(disk: &D) -> Result<OpenedLog<R>,
     Ok(OpenedLog {
         identity,
         tail,
-        migration: Some(Box::new(ToJournal::new::<R>(disk.clone(), Arc::clone(&database)))),
+        migration: Some(Box::new(ToJournal::new::<R>(
+            disk.shared(),
+            Arc::clone(&database),
+        ))),
         backend: Box::new(DatabaseBackend::new(database, purged)),
     })
 }
 
 /// Moves the log of a replica that is not running to a journal. Creates a log if there is none.
 #[cfg(test)]
-pub(crate) fn prepare_journal<R: AsyncRuntime, D: Disk>(disk: &D) {
-    if let Some(mut migration) = open_log::<R, D>(disk).unwrap().migration {
+pub(crate) fn prepare_journal<R: AsyncRuntime>(disk: &dyn Disk) {
+    if let Some(mut migration) = open_log::<R>(disk).unwrap().migration {
         while !migration.copy_step().unwrap() {}
         drop(migration.finish().unwrap());
     }
@@ -68,7 +71,7 @@ mod tests {
     fn migration_changes_nothing_in_a_directory_that_has_replaced_its_own() {
         let open = |disk: &Files| {
             drop(disk.open(DatabaseKind::State).unwrap());
-            open_log::<TokioRuntime, _>(disk).unwrap().migration.unwrap()
+            open_log::<TokioRuntime>(disk).unwrap().migration.unwrap()
         };
         for is_copied in [false, true] {
             let directory = TempDir::new().unwrap();

@@ -5,8 +5,8 @@ use crate::error::StoreError;
 
 /// Both databases must be of one replica: a state without its log has forgotten votes, a log without its state has
 /// forgotten what it purged. An empty state has zero for a raft id.
-pub(crate) fn check_same_replica<D: Disk>(
-    disk: &D,
+pub(crate) fn check_same_replica(
+    disk: &dyn Disk,
     raft_id: u64,
     is_purged: bool,
     raft_id_of_state: u64,

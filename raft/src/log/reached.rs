@@ -12,7 +12,7 @@ use crate::error::StoreError;
 ///
 /// # Errors
 /// The reason why it cannot be written.
-pub(crate) fn record_reached<D: Disk>(disk: &D, raft_id: u64, index: u64) -> Result<(), StoreError> {
+pub(crate) fn record_reached(disk: &dyn Disk, raft_id: u64, index: u64) -> Result<(), StoreError> {
     let file = disk.open(DatabaseKind::Reached)?;
     let content = [raft_id, index].map(u64::to_le_bytes);
     let content = content.as_flattened();
@@ -26,7 +26,7 @@ pub(crate) fn record_reached<D: Disk>(disk: &D, raft_id: u64, index: u64) -> Res
 ///
 /// # Errors
 /// The reason why it cannot be read.
-pub(crate) fn reached<D: Disk>(disk: &D, raft_id: u64) -> Result<Option<u64>, StoreError> {
+pub(crate) fn reached(disk: &dyn Disk, raft_id: u64) -> Result<Option<u64>, StoreError> {
     if !disk.exists(DatabaseKind::Reached)? {
         return Ok(None);
     }
@@ -46,7 +46,7 @@ pub(crate) fn reached<D: Disk>(disk: &D, raft_id: u64) -> Result<Option<u64>, St
 ///
 /// # Errors
 /// The reason why it cannot be deleted.
-pub(crate) fn forget_reached<D: Disk>(disk: &D) -> Result<(), StoreError> {
+pub(crate) fn forget_reached(disk: &dyn Disk) -> Result<(), StoreError> {
     if disk.exists(DatabaseKind::Reached)? {
         disk.remove(DatabaseKind::Reached)?;
         disk.sync_directory()?;
@@ -55,12 +55,12 @@ pub(crate) fn forget_reached<D: Disk>(disk: &D) -> Result<(), StoreError> {
 }
 
 /// Returns the error for a log that ends at `last`, although the replica has stored all entries up to `stored`.
-pub(crate) fn older_log(disk: &impl Disk, last: u64, stored: u64) -> StoreError {
+pub(crate) fn older_log(disk: &dyn Disk, last: u64, stored: u64) -> StoreError {
     let path = format!("the Raft log beside {}", disk.name(DatabaseKind::State));
     StoreError::OlderCopy { path, last, stored }
 }
 
-fn file_error(disk: &impl Disk, doing: &'static str, source: std::io::Error) -> StoreError {
+fn file_error(disk: &dyn Disk, doing: &'static str, source: std::io::Error) -> StoreError {
     let path = disk.name(DatabaseKind::Reached);
     StoreError::File { doing, path, source }
 }

@@ -24,7 +24,7 @@ use super::stopped::stopped_journal;
 use super::tail::Tail;
 use super::write::Change;
 use super::{Entry, LogId, Vote};
-use crate::disk::{DatabaseKind, Databases as _, Disk, open_database, open_database_read_only};
+use crate::disk::{DatabaseKind, Disk, open_database, open_database_read_only};
 use crate::error::{Doing, StoreError};
 use crate::state::read_header;
 use crate::types::{LeaderTerm, Peer};
@@ -49,8 +49,8 @@ pub struct Recovered {
 ///
 /// # Errors
 /// Why that cannot be done; nothing is changed then.
-pub(crate) fn recover<R: AsyncRuntime, D: Disk>(
-    disk: &D,
+pub(crate) fn recover<R: AsyncRuntime>(
+    disk: &dyn Disk,
     peer: &Peer,
     really: bool,
 ) -> Result<Recovered, StoreError> {
@@ -131,7 +131,7 @@ enum Target {
 
 impl<R: AsyncRuntime> StoppedStorage<R> {
     /// Returns `None` if there is no log of a cluster. Changes nothing on disk unless `writable`.
-    fn open<D: Disk>(disk: &D, writable: bool) -> Result<Option<Self>, StoreError> {
+    fn open(disk: &dyn Disk, writable: bool) -> Result<Option<Self>, StoreError> {
         let opened = match stopped_journal(disk)? {
             Some(directory) => Some(Self::open_journal(disk, directory, writable)?),
             None => Self::open_database(disk, writable)?,
@@ -139,7 +139,11 @@ impl<R: AsyncRuntime> StoppedStorage<R> {
         Ok(opened.filter(|opened| !opened.identity.cluster_id.is_empty()))
     }
 
-    fn open_journal<D: Disk>(disk: &D, directory: D::Directory, writable: bool) -> Result<Self, StoreError> {
+    fn open_journal(
+        disk: &dyn Disk,
+        directory: Box<dyn Storage>,
+        writable: bool,
+    ) -> Result<Self, StoreError> {
         let path = directory.path("");
         let (header, tail, target) = if writable {
             let journal = Journal::open(directory, disk.segment_bytes())?;
@@ -157,7 +161,7 @@ impl<R: AsyncRuntime> StoppedStorage<R> {
         })
     }
 
-    fn open_database<D: Disk>(disk: &D, writable: bool) -> Result<Option<Self>, StoreError> {
+    fn open_database(disk: &dyn Disk, writable: bool) -> Result<Option<Self>, StoreError> {
         let path = disk.name(DatabaseKind::Log);
         let database = if writable && disk.exists(DatabaseKind::Log)? {
             Some(open_database(disk, DatabaseKind::Log, CACHE_BYTES)?)

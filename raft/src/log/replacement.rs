@@ -7,7 +7,7 @@ use openraft::type_config::AsyncRuntime;
 
 use super::database::CACHE_BYTES;
 use super::identity::Identity;
-use crate::disk::{DatabaseKind, Databases as _, Disk, JournalKind, open_database};
+use crate::disk::{DatabaseKind, Disk, JournalKind, open_database};
 use crate::error::StoreError;
 
 /// Renames the data of a replica and creates an empty log that belongs to the cluster `cluster_id`.
@@ -17,7 +17,7 @@ use crate::error::StoreError;
 ///
 /// # Errors
 /// The reason why the files cannot be replaced.
-pub(crate) fn replace_data<R: AsyncRuntime, D: Disk>(disk: &D, cluster_id: &str) -> Result<(), StoreError> {
+pub(crate) fn replace_data<R: AsyncRuntime>(disk: &dyn Disk, cluster_id: &str) -> Result<(), StoreError> {
     let has_journal = disk.journal(JournalKind::Log)?.is_some();
     if has_journal {
         // A database beside a journal is outdated.
@@ -51,7 +51,7 @@ pub(crate) fn replace_data<R: AsyncRuntime, D: Disk>(disk: &D, cluster_id: &str)
 ///
 /// # Errors
 /// The reason why it cannot be renamed.
-pub(crate) fn replace_state<D: Disk>(disk: &D) -> Result<(), StoreError> {
+pub(crate) fn replace_state(disk: &dyn Disk) -> Result<(), StoreError> {
     replace(disk, DatabaseKind::State, DatabaseKind::DamagedState)?;
     disk.remove(DatabaseKind::Checksums)?;
     disk.remove_marks()?;
@@ -62,7 +62,7 @@ pub(crate) fn replace_state<D: Disk>(disk: &D) -> Result<(), StoreError> {
 ///
 /// # Errors
 /// The reason why this cannot be found out.
-pub(crate) fn has_replaced_data<D: Disk>(disk: &D) -> Result<bool, StoreError> {
+pub(crate) fn has_replaced_data(disk: &dyn Disk) -> Result<bool, StoreError> {
     Ok(disk.journal(JournalKind::Damaged)?.is_some()
         || disk.exists(DatabaseKind::DamagedLog)?
         || disk.exists(DatabaseKind::DamagedState)?)
@@ -72,7 +72,7 @@ pub(crate) fn has_replaced_data<D: Disk>(disk: &D) -> Result<bool, StoreError> {
 ///
 /// # Errors
 /// The reason why it cannot be deleted.
-pub(crate) fn delete_replaced_data<D: Disk>(disk: &D) -> Result<(), StoreError> {
+pub(crate) fn delete_replaced_data(disk: &dyn Disk) -> Result<(), StoreError> {
     disk.remove_journal(JournalKind::Damaged)?;
     disk.remove(DatabaseKind::DamagedLog)?;
     disk.remove(DatabaseKind::DamagedState)?;
@@ -81,7 +81,7 @@ pub(crate) fn delete_replaced_data<D: Disk>(disk: &D) -> Result<(), StoreError> 
 
 /// Renames a database if it exists. If there is an earlier replaced one, it is kept instead: the replica has not been complete
 /// since then.
-fn replace<D: Disk>(disk: &D, from: DatabaseKind, to: DatabaseKind) -> Result<(), StoreError> {
+fn replace(disk: &dyn Disk, from: DatabaseKind, to: DatabaseKind) -> Result<(), StoreError> {
     if !disk.exists(from)? {
         return Ok(());
     }

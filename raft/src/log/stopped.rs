@@ -17,7 +17,9 @@ use crate::error::{Doing, StoreError};
 ///
 /// A replica that moves its log to a journal has to close and reopen it, and holds only the lock of the database meanwhile.
 /// A tool that locked the journal then would stop the replica.
-pub(super) fn stopped_journal<D: Disk>(disk: &D) -> Result<Option<D::Directory>, StoreError> {
+pub(super) fn stopped_journal(
+    disk: &dyn Disk,
+) -> Result<Option<Box<dyn zephyrfs_journal::Storage>>, StoreError> {
     let Some(directory) = disk.journal(JournalKind::Log)? else {
         return Ok(None);
     };
@@ -49,7 +51,7 @@ impl<R: AsyncRuntime> StoppedLog<R> {
     ///
     /// # Errors
     /// Why it cannot be read.
-    pub(crate) fn open<D: Disk>(disk: &D) -> Result<Option<Self>, StoreError> {
+    pub(crate) fn open(disk: &dyn Disk) -> Result<Option<Self>, StoreError> {
         if let Some(directory) = stopped_journal(disk)? {
             let path = directory.path("");
             let reader = Reader::open(directory)?;
@@ -90,7 +92,7 @@ impl<R: AsyncRuntime> StoppedLog<R> {
     ///
     /// # Errors
     /// [`StoreError::Mismatched`].
-    pub(crate) fn check_pair<D: Disk>(&self, disk: &D, raft_id_of_state: u64) -> Result<(), StoreError> {
+    pub(crate) fn check_pair(&self, disk: &dyn Disk, raft_id_of_state: u64) -> Result<(), StoreError> {
         check_same_replica(disk, self.raft_id(), self.tail.purged.is_some(), raft_id_of_state)
     }
 

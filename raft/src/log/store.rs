@@ -57,13 +57,13 @@ impl<R: AsyncRuntime> LogStore<R> {
     ///
     /// # Errors
     /// The reason why it cannot be opened.
-    pub(crate) fn open<D: Disk>(disk: &D, workers: &dyn Workers, meter: Meter) -> Result<Self, StoreError> {
+    pub(crate) fn open(disk: &dyn Disk, workers: &dyn Workers, meter: Meter) -> Result<Self, StoreError> {
         let OpenedLog {
             identity,
             tail,
             backend,
             migration,
-        } = open_log::<R, D>(disk)?;
+        } = open_log::<R>(disk)?;
         let last = tail.last.map(|last| last.index);
         let stored = CurrentEntries::new(&*backend);
         let shared = Arc::new(Shared::new(tail));

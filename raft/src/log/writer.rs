@@ -254,8 +254,8 @@ mod tests {
         check_committed(Box::new(backend), || load::<Runtime>(&database).unwrap());
 
         let disk = Memory::default();
-        prepare_journal::<Runtime, _>(&disk);
-        let backend = open_journal::<Runtime, _>(&disk).unwrap().unwrap().backend;
+        prepare_journal::<Runtime>(&disk);
+        let backend = open_journal::<Runtime>(&disk).unwrap().unwrap().backend;
         check_committed(backend, || {
             let reader = Reader::open(disk.journal(JournalKind::Log).unwrap().unwrap()).unwrap();
             journal::load::<Runtime>(&reader, "log").unwrap().1

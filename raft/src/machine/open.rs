@@ -4,7 +4,7 @@ use super::log_durability::LogDurability;
 use super::snapshot::SnapshotReceiver;
 use super::store::StateStore;
 use super::writer::StateWriter;
-use crate::disk::{CheckedDatabase, DatabaseKind, Databases, Disk, open_checked};
+use crate::disk::{CheckedDatabase, DatabaseKind, Disk, open_checked};
 use crate::error::StoreError;
 use crate::kv::{Base, RetiredDatabase};
 use crate::meter::Meter;
@@ -16,8 +16,8 @@ use crate::workers::Workers;
 ///
 /// # Errors
 /// The reason why the state cannot be opened.
-pub(crate) fn open_state<D: Disk>(
-    disk: &D,
+pub(crate) fn open_state(
+    disk: &dyn Disk,
     cache_size: usize,
     workers: &Arc<dyn Workers>,
     log: Arc<dyn LogDurability>,
@@ -40,7 +40,7 @@ pub(crate) fn open_state<D: Disk>(
             reason: reason.to_owned(),
         })
     })?;
-    let receiver = SnapshotReceiver::new(Arc::new(disk.clone()), Arc::clone(workers), cache_size);
+    let receiver = SnapshotReceiver::new(disk.shared(), Arc::clone(workers), cache_size);
     let store = Arc::new(StateStore::new(
         state,
         file,

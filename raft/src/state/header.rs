@@ -98,12 +98,7 @@ impl Header {
         let found: u32 = decode(Table::Meta, &format)?;
         let program = tables.get(Table::Meta, PROGRAM_KEY)?;
         let program = program.map(|program| String::from_utf8_lossy(&program).into_owned());
-        StoreError::check_format(
-            path,
-            found,
-            FIRST_FORMAT..=format_of(Version::NEWEST_DEFINED),
-            program,
-        )?;
+        StoreError::check_format(path, found, FIRST_FORMAT..=format_of(Version::NEWEST), program)?;
         let header = tables
             .get(Table::Meta, HEADER_KEY)?
             .ok_or_else(|| StoreError::corrupt(Table::Meta.name(), "the header is missing"))?;

@@ -66,7 +66,7 @@ const HEADER_CACHE_BYTES: usize = 8 << 20;
 ///
 /// # Errors
 /// The reason why it cannot be read.
-pub(crate) fn read_header<D: Disk>(disk: &D) -> Result<Header, StoreError> {
+pub(crate) fn read_header(disk: &dyn Disk) -> Result<Header, StoreError> {
     let Some(state) = open_database_read_only(disk, DatabaseKind::State, HEADER_CACHE_BYTES)? else {
         return Ok(Header::default());
     };

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use zephyrfs_core::command::{BeginUpload, RegisterFile};
-use zephyrfs_core::conformance::{Sequence, StoreUnderTest, check, run};
 use zephyrfs_core::encoding::Version;
 use zephyrfs_core::event::Change;
 use zephyrfs_core::id::{ChunkId, FileId, NodeId, Stage};
@@ -11,6 +10,7 @@ use zephyrfs_core::row::{ChunkRow, Row};
 use zephyrfs_core::store::RowStore;
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
 use zephyrfs_core::{Command, Context, Envelope, ReadSet, Rejection, Response, Totals, View, decide};
+use zephyrfs_testkit::conformance::{Sequence, StoreUnderTest, check, run};
 
 use super::support::{deletion, file, node, proposal};
 use crate::disk::{DatabaseKind, Memory, open_database};

@@ -13,7 +13,7 @@ use zephyrfs_core::engine::Engine;
 use super::support::{
     TIMEOUT, TestEngine, content, disk, file, node, release, start, try_start, write_files,
 };
-use crate::disk::{DatabaseKind, Files, Memory, open_checked, open_database};
+use crate::disk::{DatabaseKind, Memory, open_checked, open_database};
 use crate::engine::StartError;
 use crate::error::StoreError;
 use crate::exchange::StoppedReplica;
@@ -24,7 +24,7 @@ const STATE: &str = "coordinator.db";
 const CHECKSUMS: &str = "coordinator.checksums";
 const PAGE: usize = 4096;
 
-async fn filled(directory: &Path) -> TestEngine<Files> {
+async fn filled(directory: &Path) -> TestEngine {
     let engine = start(disk(directory)).await;
     let files = (0..200).map(|number| file(&format!("file-{number}"), 4));
     for proposal in ["n1", "n2", "n3"].map(node).into_iter().chain(files) {
@@ -67,7 +67,7 @@ fn damage_name(directory: &Path) {
     }
 }
 
-async fn failure_of(engine: &TestEngine<Files>) -> String {
+async fn failure_of(engine: &TestEngine) -> String {
     let began = Instant::now();
     loop {
         if let Some(failure) = engine.failure() {

@@ -7,35 +7,35 @@ use openraft::TokioRuntime;
 use proptest::test_runner::{Config, TestRunner};
 use tempfile::TempDir;
 use zephyrfs_core::command::DeleteFile;
-use zephyrfs_core::conformance::sequences;
 use zephyrfs_core::engine::{Engine, Freshness};
 use zephyrfs_core::id::{ChunkId, FileId};
 use zephyrfs_core::model::Model;
 use zephyrfs_core::row::Row;
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
 use zephyrfs_core::{Command, DumpDigest, Dumper, ReadSet};
+use zephyrfs_testkit::conformance::sequences;
 
 use super::support::{
     TIMEOUT, TestEngine, content, disk, file, new_directory, node, options, proposal, release, start,
     start_with, timing, try_start, write_files,
 };
-use crate::disk::{DatabaseKind, Disk, Files, Memory};
+use crate::disk::{DatabaseKind, Disk, Memory};
 use crate::error::StoreError;
 use crate::exchange::{Imported, Importer, StoppedReplica};
 use crate::recover_files;
 
-fn import<D: Disk>(disk: &D, rows: &[Row], index: u64) -> Result<Imported, StoreError> {
-    let mut importer = Importer::begin_on::<TokioRuntime>(disk.clone())?;
+fn import(disk: &dyn Disk, rows: &[Row], index: u64) -> Result<Imported, StoreError> {
+    let mut importer = Importer::begin_on::<TokioRuntime>(disk.shared())?;
     for row in rows {
         importer.add(row.clone())?;
     }
-    let peer = options((), timing()).peer;
+    let peer = options(Memory::default(), timing()).peer;
     importer.finish_on::<TokioRuntime>(AppliedIndex::new(index), digest_of(rows), &peer)
 }
 
-fn rows_of<D: Disk>(disk: &D) -> Vec<Row> {
+fn rows_of(disk: &dyn Disk) -> Vec<Row> {
     let mut rows = Vec::new();
-    let replica = StoppedReplica::open_on::<TokioRuntime, _>(disk).unwrap();
+    let replica = StoppedReplica::open_on::<TokioRuntime>(disk).unwrap();
     let mut take = |row| {
         rows.push(row);
         true
@@ -52,7 +52,7 @@ fn digest_of(rows: &[Row]) -> DumpDigest {
     dumper.digest()
 }
 
-async fn rows_in(engine: &TestEngine<Files>) -> Vec<Row> {
+async fn rows_in(engine: &TestEngine) -> Vec<Row> {
     let mut rows = Vec::new();
     let mut take = |row| {
         rows.push(row);
@@ -63,7 +63,7 @@ async fn rows_in(engine: &TestEngine<Files>) -> Vec<Row> {
 }
 
 /// Starts a replica with files whose state on disk is far behind its log.
-async fn start_with_rows(directory: &Path) -> TestEngine<Files> {
+async fn start_with_rows(directory: &Path) -> TestEngine {
     let engine = start_with(disk(directory), |timing| timing.flush = TIMEOUT * 60).await;
     for id in ["n1", "n2", "n3"] {
         engine.execute(node(id), TIMEOUT).await.unwrap();
@@ -114,7 +114,7 @@ async fn export_whole_log(in_journal: bool) {
 
 #[test]
 fn export_from_an_empty_directory_fails() {
-    let empty = StoppedReplica::open_on::<TokioRuntime, _>(&Memory::default()).err();
+    let empty = StoppedReplica::open_on::<TokioRuntime>(&Memory::default()).err();
     let empty = empty.unwrap();
     assert!(matches!(empty, StoreError::NothingToExport { .. }), "{empty}");
 }
@@ -135,7 +135,7 @@ fn imported_rows_equal_exported_rows() {
         let rows = model.rows();
         let disk = Memory::default();
         import(&disk, &rows, 7).unwrap();
-        let replica = StoppedReplica::open_on::<TokioRuntime, _>(&disk).unwrap();
+        let replica = StoppedReplica::open_on::<TokioRuntime>(&disk).unwrap();
         // One index for the import, and one for the membership.
         assert_eq!(replica.index(), AppliedIndex::new(9));
         assert_eq!(replica.totals(), model.totals());
@@ -240,7 +240,7 @@ async fn incomplete_rows_are_rejected_and_deleted() {
     assert!(server.contains("run `coordinator import` or"), "{server}");
     let export = StoppedReplica::open(&disk).err().unwrap();
     assert!(matches!(export, StoreError::Importing { .. }), "{export}");
-    let recovery = recover_files(&disk, &options((), timing()).peer, false)
+    let recovery = recover_files(&disk, &options(Memory::default(), timing()).peer, false)
         .err()
         .unwrap();
     assert!(matches!(recovery, StoreError::Importing { .. }), "{recovery}");
@@ -322,7 +322,7 @@ async fn import_locks_the_data_directory() {
     assert!(matches!(second, StoreError::Locked { .. }), "{second}");
     let server = try_start(disk.clone()).await.err().unwrap().to_string();
     assert!(server.contains("is locked"), "{server}");
-    let peer = options((), timing()).peer;
+    let peer = options(Memory::default(), timing()).peer;
     importer
         .finish(AppliedIndex::new(9), digest_of(&rows), &peer)
         .unwrap();

@@ -13,6 +13,7 @@ use openraft_rt_sim::SimRuntime;
 use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::Engine;
 
+use super::process::ProcessRuntime;
 use super::simulated_disk::SimulatedDisk;
 use super::support::{options, timing};
 use crate::engine::RaftEngine;
@@ -22,7 +23,7 @@ use crate::meter::Meter;
 use crate::types::{LeaderTerm, RaftTypes};
 use crate::workers::{Tasks, Work, Workers};
 
-type Entry = EntryOf<RaftTypes<SimRuntime>>;
+type Entry = EntryOf<RaftTypes<ProcessRuntime>>;
 
 fn log_id(term: u64, index: u64) -> LogId<LeaderTerm> {
     LogId {
@@ -55,27 +56,27 @@ impl Workers for HeldLogWriter {
             *self.0.lock().unwrap() = Some(work);
             return Ok(());
         }
-        Tasks::<SimRuntime>::default().start(name, work)
+        Tasks::<ProcessRuntime>::default().start(name, work)
     }
 }
 
 /// A replica without openraft.
 struct Replica {
-    log: LogStore<SimRuntime>,
+    log: LogStore<ProcessRuntime>,
     store: Arc<StateStore>,
-    machine: Machine<SimRuntime>,
+    machine: Machine<ProcessRuntime>,
 }
 
 impl Replica {
     fn open(disk: &SimulatedDisk, log_writer: &HeldLogWriter) -> Self {
-        let workers: Arc<dyn Workers> = Arc::new(Tasks::<SimRuntime>::default());
-        let log = LogStore::open(disk, log_writer, Meter::off::<SimRuntime>()).unwrap();
+        let workers: Arc<dyn Workers> = Arc::new(Tasks::<ProcessRuntime>::default());
+        let log = LogStore::open(disk, log_writer, Meter::off::<ProcessRuntime>()).unwrap();
         let store = open_state(
             disk,
             1 << 20,
             &workers,
             Arc::new(log.clone()),
-            Meter::off::<SimRuntime>(),
+            Meter::off::<ProcessRuntime>(),
         )
         .unwrap();
         let raft_id = log.identity().raft_id;
@@ -127,17 +128,17 @@ async fn with_truncated_log(disk: &SimulatedDisk) -> (Replica, HeldLogWriter) {
 /// Returns a disk whose log is in a database, and one whose log is in a journal.
 fn disks() -> [SimulatedDisk; 2] {
     let disks = [SimulatedDisk::default(), SimulatedDisk::default()];
-    prepare_journal::<SimRuntime, _>(&disks[1]);
+    prepare_journal::<ProcessRuntime>(&disks[1]);
     disks
 }
 
 /// Starts an engine on the disk and returns the applied index.
 async fn restart(disk: SimulatedDisk) -> Result<u64, String> {
     let options = crate::engine::Options {
-        workers: Arc::new(Tasks::<SimRuntime>::default()),
+        workers: Arc::new(Tasks::<ProcessRuntime>::default()),
         ..options(disk, timing())
     };
-    let engine = RaftEngine::<SimRuntime, _>::start(options)
+    let engine = RaftEngine::<ProcessRuntime>::start(options)
         .await
         .map_err(|error| error.to_string())?;
     let applied = engine.status().applied.get();
@@ -172,7 +173,7 @@ fn snapshot_on_disk_never_contradicts_the_log() {
                 sender.append([blanks(1, 0..=5), blanks(2, 6..=8)].concat()).await;
                 sender.apply(0..=8).await;
                 sender.store.flush().await.unwrap();
-                let snapshot = SnapshotView::last::<SimRuntime>(&sender.store).unwrap();
+                let snapshot = SnapshotView::last::<ProcessRuntime>(&sender.store).unwrap();
                 assert_eq!(snapshot.meta.last_log_id, Some(log_id(2, 8)));
                 drop(SimRuntime::spawn(async move {
                     replica

@@ -7,6 +7,7 @@ use openraft::type_config::alias::{EntryOf, VoteOf};
 use openraft::{LogId, RaftLogReader};
 use openraft_rt_sim::SimRuntime;
 
+use super::process::ProcessRuntime;
 use super::simulated_disk::SimulatedDisk;
 use crate::disk::{DatabaseKind, Disk, JournalKind};
 use crate::log::LogStore;
@@ -14,8 +15,8 @@ use crate::meter::Meter;
 use crate::types::{LeaderTerm, RaftTypes};
 use crate::workers::Tasks;
 
-type Log = LogStore<SimRuntime>;
-type Entry = EntryOf<RaftTypes<SimRuntime>>;
+type Log = LogStore<ProcessRuntime>;
+type Entry = EntryOf<RaftTypes<ProcessRuntime>>;
 
 fn log_id(term: u64, index: u64) -> LogId<LeaderTerm> {
     LogId {
@@ -32,12 +33,17 @@ fn blanks(term: u64, indexes: std::ops::RangeInclusive<u64>) -> Vec<Entry> {
     indexes.map(blank).collect()
 }
 
-fn vote(term: u64) -> VoteOf<RaftTypes<SimRuntime>> {
+fn vote(term: u64) -> VoteOf<RaftTypes<ProcessRuntime>> {
     openraft::Vote::new(term, 1)
 }
 
 fn open(disk: &SimulatedDisk) -> Log {
-    LogStore::open(disk, &Tasks::<SimRuntime>::default(), Meter::off::<SimRuntime>()).unwrap()
+    LogStore::open(
+        disk,
+        &Tasks::<ProcessRuntime>::default(),
+        Meter::off::<ProcessRuntime>(),
+    )
+    .unwrap()
 }
 
 /// Everything that a replica reads from its log when it starts.

@@ -12,6 +12,7 @@ mod leader_change;
 mod log_migration;
 mod node_index;
 mod panics;
+mod process;
 mod purged;
 mod recovery;
 mod simulated_directory;

@@ -9,9 +9,10 @@ use openraft::TokioRuntime;
 use redb::StorageBackend;
 use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::Engine;
+use zephyrfs_journal::Storage;
 
 use super::support::{TIMEOUT, node, options, timing};
-use crate::disk::{DatabaseKind, Disk, JournalKind, Memory, MemoryDirectory, SharedBackend};
+use crate::disk::{Backend, DatabaseKind, Disk, JournalKind, Memory};
 use crate::engine::{Options, RaftEngine};
 use crate::error::StoreError;
 
@@ -25,24 +26,25 @@ struct FaultyDisk {
 
 #[derive(Debug)]
 struct FaultyBackend {
-    memory: SharedBackend,
+    memory: Backend,
     faulty: Arc<AtomicU8>,
     database: u8,
 }
 
 impl Disk for FaultyDisk {
-    type Backend = FaultyBackend;
-    type Directory = MemoryDirectory;
+    fn shared(&self) -> Arc<dyn Disk> {
+        Arc::new(self.clone())
+    }
 
-    fn open(&self, kind: DatabaseKind) -> Result<FaultyBackend, StoreError> {
-        Ok(FaultyBackend {
+    fn open(&self, kind: DatabaseKind) -> Result<Backend, StoreError> {
+        Ok(Backend::new(FaultyBackend {
             memory: self.memory.open(kind)?,
             faulty: Arc::clone(&self.faulty),
             database: match kind {
                 DatabaseKind::Log => 1,
                 _ => 2,
             },
-        })
+        }))
     }
 
     fn exists(&self, kind: DatabaseKind) -> Result<bool, StoreError> {
@@ -69,11 +71,11 @@ impl Disk for FaultyDisk {
         self.memory.size(kind)
     }
 
-    fn journal(&self, kind: JournalKind) -> Result<Option<MemoryDirectory>, StoreError> {
+    fn journal(&self, kind: JournalKind) -> Result<Option<Box<dyn Storage>>, StoreError> {
         self.memory.journal(kind)
     }
 
-    fn create_journal(&self, kind: JournalKind) -> Result<MemoryDirectory, StoreError> {
+    fn create_journal(&self, kind: JournalKind) -> Result<Box<dyn Storage>, StoreError> {
         self.memory.create_journal(kind)
     }
 
@@ -122,7 +124,7 @@ async fn writer_panic_is_reported_and_ends_acknowledgements() {
             newest_version: Version(2),
             ..options(disk.clone(), timing())
         };
-        let engine = RaftEngine::<TokioRuntime, _>::start(options).await.unwrap();
+        let engine = RaftEngine::<TokioRuntime>::start(options).await.unwrap();
         engine.recovered().await.unwrap();
         engine.execute(node("n1"), TIMEOUT).await.unwrap();
         disk.faulty.store(faulty, Ordering::Relaxed);

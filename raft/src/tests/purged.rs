@@ -6,6 +6,7 @@ use openraft::type_config::AsyncRuntime;
 use openraft::{LogId, RaftLogReader};
 use openraft_rt_sim::SimRuntime;
 
+use super::process::ProcessRuntime;
 use super::simulated_disk::SimulatedDisk;
 use crate::disk::Memory;
 use crate::log::{LogStore, prepare_journal};
@@ -31,11 +32,14 @@ fn check_batches(in_journal: bool) {
     SimRuntime::with_seed(1).block_on(async {
         let disk = Memory::default();
         if in_journal {
-            prepare_journal::<SimRuntime, _>(&disk);
+            prepare_journal::<ProcessRuntime>(&disk);
         }
-        let mut log =
-            LogStore::<SimRuntime>::open(&disk, &Tasks::<SimRuntime>::default(), Meter::off::<SimRuntime>())
-                .unwrap();
+        let mut log = LogStore::<ProcessRuntime>::open(
+            &disk,
+            &Tasks::<ProcessRuntime>::default(),
+            Meter::off::<ProcessRuntime>(),
+        )
+        .unwrap();
         let entries = (0..=10).map(|index| openraft::impls::Entry {
             log_id: log_id(index),
             payload: EntryPayload::Blank,
@@ -59,10 +63,14 @@ fn check_batches(in_journal: bool) {
 fn damage_is_found_in_all_segments() {
     SimRuntime::with_seed(1).block_on(async {
         let disk = SimulatedDisk::default();
-        prepare_journal::<SimRuntime, _>(&disk);
+        prepare_journal::<ProcessRuntime>(&disk);
         let open = |disk| {
-            LogStore::<SimRuntime>::open(disk, &Tasks::<SimRuntime>::default(), Meter::off::<SimRuntime>())
-                .unwrap()
+            LogStore::<ProcessRuntime>::open(
+                disk,
+                &Tasks::<ProcessRuntime>::default(),
+                Meter::off::<ProcessRuntime>(),
+            )
+            .unwrap()
         };
         let mut log = open(&disk);
         for index in 0..100 {

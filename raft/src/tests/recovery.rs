@@ -10,17 +10,17 @@ use super::support::{
     TIMEOUT, TestEngine, content, disk, new_directory, node, options, release, start, start_with, timing,
     write_files,
 };
-use crate::disk::{DatabaseKind, Disk, Files, open_database};
+use crate::disk::{DatabaseKind, Disk, open_database};
 use crate::error::StoreError;
 use crate::{StoppedReplica, recover_files};
 
 fn recover(directory: &Path, accept_data_loss: bool) -> Result<u64, StoreError> {
     let disk = disk(directory);
-    let peer = options((), timing()).peer;
+    let peer = options(crate::Memory::default(), timing()).peer;
     recover_files(&disk, &peer, accept_data_loss).map(|recovered| recovered.last_index)
 }
 
-async fn fill(engine: &TestEngine<Files>, nodes: u32) {
+async fn fill(engine: &TestEngine, nodes: u32) {
     for number in 0..nodes {
         engine
             .execute(node(&format!("n{number}")), TIMEOUT)

@@ -14,7 +14,7 @@ use redb::StorageBackend;
 use zephyrfs_journal::{Access, Storage};
 
 use super::simulated_directory::SimulatedDirectory;
-use crate::disk::{DatabaseKind, Disk, JournalKind};
+use crate::disk::{Backend, DatabaseKind, Disk, JournalKind};
 use crate::error::StoreError;
 
 /// Sectors are written atomically.
@@ -183,15 +183,16 @@ impl SimulatedDisk {
     }
 
     fn log_directory(&self) -> SimulatedDirectory {
-        self.journal(JournalKind::Log).unwrap().unwrap()
+        self.names().last().unwrap().journals[&JournalKind::Log].clone()
     }
 }
 
 impl Disk for SimulatedDisk {
-    type Backend = SimulatedBackend;
-    type Directory = SimulatedDirectory;
+    fn shared(&self) -> Arc<dyn Disk> {
+        Arc::new(self.clone())
+    }
 
-    fn open(&self, kind: DatabaseKind) -> Result<SimulatedBackend, StoreError> {
+    fn open(&self, kind: DatabaseKind) -> Result<Backend, StoreError> {
         if kind == DatabaseKind::Incoming && self.refuses_snapshots.load(Ordering::Relaxed) {
             return Err(StoreError::File {
                 doing: "create",
@@ -204,12 +205,12 @@ impl Disk for SimulatedDisk {
             .last()
             .and_then(|names| names.databases.get(&kind).cloned());
         if let Some(known) = known {
-            return Ok(known);
+            return Ok(Backend::new(known));
         }
         let created = SimulatedBackend::new(&self.supply);
         self.change_names(|names| drop(names.databases.insert(kind, created.clone())))?;
         self.sync_directory()?;
-        Ok(created)
+        Ok(Backend::new(created))
     }
 
     fn exists(&self, kind: DatabaseKind) -> Result<bool, StoreError> {
@@ -250,15 +251,16 @@ impl Disk for SimulatedDisk {
         file.and_then(|file| file.len().ok()).unwrap_or(0)
     }
 
-    fn journal(&self, kind: JournalKind) -> Result<Option<SimulatedDirectory>, StoreError> {
+    fn journal(&self, kind: JournalKind) -> Result<Option<Box<dyn Storage>>, StoreError> {
         let names = self.names();
-        Ok(names.last().and_then(|names| names.journals.get(&kind).cloned()))
+        let found = names.last().and_then(|names| names.journals.get(&kind));
+        Ok(found.map(|found| Box::new(found.clone()) as _))
     }
 
-    fn create_journal(&self, kind: JournalKind) -> Result<SimulatedDirectory, StoreError> {
+    fn create_journal(&self, kind: JournalKind) -> Result<Box<dyn Storage>, StoreError> {
         let created = SimulatedDirectory::new(&self.supply);
         self.change_names(|names| assert!(names.journals.insert(kind, created.clone()).is_none()))?;
-        Ok(created)
+        Ok(Box::new(created))
     }
 
     fn rename_journal(&self, from: JournalKind, to: JournalKind) -> Result<(), StoreError> {

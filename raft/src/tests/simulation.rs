@@ -10,6 +10,7 @@ use zephyrfs_core::id::FileId;
 use zephyrfs_core::units::Timestamp;
 use zephyrfs_core::{Dumper, ReadSet};
 
+use super::process::ProcessRuntime;
 use super::simulated_disk::SimulatedDisk;
 use super::support::{TIMEOUT, file, node, options, timing};
 use crate::disk::Disk;
@@ -17,14 +18,14 @@ use crate::engine::{Clock, Options, RaftEngine};
 use crate::log::prepare_journal;
 use crate::workers::Tasks;
 
-type SimEngine<D> = Arc<RaftEngine<SimRuntime, D>>;
+type SimEngine = Arc<RaftEngine<ProcessRuntime>>;
 
-async fn start<D: Disk>(disk: D) -> SimEngine<D> {
+async fn start(disk: impl Disk) -> SimEngine {
     let mut timing = timing();
     timing.flush = Duration::from_millis(7);
     timing.snapshot_every = 40;
-    let options: Options<D> = Options {
-        workers: Arc::new(Tasks::<SimRuntime>::default()),
+    let options: Options = Options {
+        workers: Arc::new(Tasks::<ProcessRuntime>::default()),
         clock: Clock::new(|| Timestamp::from_millis(1)),
         ..options(disk, timing)
     };
@@ -33,7 +34,7 @@ async fn start<D: Disk>(disk: D) -> SimEngine<D> {
     engine
 }
 
-async fn register_nodes<D: Disk>(engine: &SimEngine<D>) {
+async fn register_nodes(engine: &SimEngine) {
     for id in ["n1", "n2", "n3"] {
         engine.execute(node(id), TIMEOUT).await.unwrap();
     }
@@ -43,7 +44,7 @@ async fn register_nodes<D: Disk>(engine: &SimEngine<D>) {
 fn new_disk(in_journal: bool) -> SimulatedDisk {
     let disk = SimulatedDisk::default();
     if in_journal {
-        prepare_journal::<SimRuntime, _>(&disk);
+        prepare_journal::<ProcessRuntime>(&disk);
     }
     disk
 }
@@ -131,12 +132,7 @@ async fn write_with_power_cuts(seed: u64, in_journal: bool) {
     engine.stop().await.unwrap();
 }
 
-async fn write_until_refused(
-    engine: SimEngine<SimulatedDisk>,
-    done: Arc<Mutex<Vec<String>>>,
-    run: u64,
-    writer: usize,
-) {
+async fn write_until_refused(engine: SimEngine, done: Arc<Mutex<Vec<String>>>, run: u64, writer: usize) {
     for number in 0..400 {
         let id = format!("f-{run}-{writer}-{number}");
         if engine.execute(file(&id, 2), TIMEOUT).await.is_err() {
@@ -148,7 +144,7 @@ async fn write_until_refused(
     }
 }
 
-async fn assert_present(engine: &SimEngine<SimulatedDisk>, acknowledged: &[String], seed: u64) {
+async fn assert_present(engine: &SimEngine, acknowledged: &[String], seed: u64) {
     let files: Vec<FileId> = acknowledged.iter().map(|id| FileId::from(id.as_str())).collect();
     let fresh = Freshness {
         consistency: Consistency::Linearizable,

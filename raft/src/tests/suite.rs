@@ -23,9 +23,9 @@ enum Log {
     Journal,
 }
 
-fn open<D: Disk>(disk: &D, log: Log) -> Stores {
+fn open(disk: &dyn Disk, log: Log) -> Stores {
     if let Log::Journal = log {
-        prepare_journal::<TokioRuntime, D>(disk);
+        prepare_journal::<TokioRuntime>(disk);
     }
     let workers: Arc<dyn Workers> = Arc::new(Threads);
     let log = LogStore::open(disk, &*workers, Meter::off::<TokioRuntime>()).unwrap();

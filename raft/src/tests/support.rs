@@ -28,15 +28,15 @@ use crate::workers::Threads;
 /// Timeout of writes in tests.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
 
-pub(crate) type TestEngine<D> = Arc<RaftEngine<TokioRuntime, D>>;
+pub(crate) type TestEngine = Arc<RaftEngine<TokioRuntime>>;
 
 /// Starts an engine with a fixed clock and waits until it is ready.
-pub(crate) async fn start<D: Disk>(disk: D) -> TestEngine<D> {
+pub(crate) async fn start(disk: impl Disk) -> TestEngine {
     start_with(disk, |_| {}).await
 }
 
 /// Starts an engine with changed timing.
-pub(super) async fn start_with<D: Disk>(disk: D, change: impl FnOnce(&mut Timing)) -> TestEngine<D> {
+pub(super) async fn start_with(disk: impl Disk, change: impl FnOnce(&mut Timing)) -> TestEngine {
     let mut timing = timing();
     change(&mut timing);
     let engine = RaftEngine::start(options(disk, timing)).await.unwrap();
@@ -45,12 +45,12 @@ pub(super) async fn start_with<D: Disk>(disk: D, change: impl FnOnce(&mut Timing
 }
 
 /// Starts an engine and returns its error, if any.
-pub(super) async fn try_start<D: Disk>(disk: D) -> Result<TestEngine<D>, StartError> {
+pub(super) async fn try_start(disk: impl Disk) -> Result<TestEngine, StartError> {
     RaftEngine::start(options(disk, timing())).await
 }
 
 /// Drops a stopped engine, and waits until its files are unlocked. Tasks of openraft read them until they notice the stop.
-pub(super) async fn release(engine: TestEngine<Files>, directory: &Path) {
+pub(super) async fn release(engine: TestEngine, directory: &Path) {
     drop(engine);
     let is_locked = || {
         matches!(
@@ -77,7 +77,7 @@ pub(super) fn timing() -> Timing {
     }
 }
 
-pub(super) fn options<D>(disk: D, timing: Timing) -> Options<D> {
+pub(super) fn options(disk: impl Disk, timing: Timing) -> Options {
     Options {
         peer: Peer {
             name: "alone".to_owned(),
@@ -86,7 +86,7 @@ pub(super) fn options<D>(disk: D, timing: Timing) -> Options<D> {
         },
         formation: Formation::default(),
         transport: Arc::new(NoTransport),
-        disk,
+        disk: Arc::new(disk),
         workers: Arc::new(Threads),
         clock: Clock::new(|| Timestamp::from_millis(1_700_000_000_000)),
         cache_size: 16 << 20,
@@ -169,7 +169,7 @@ pub(crate) fn disk(directory: &Path) -> Files {
 pub(super) fn new_directory(in_journal: bool) -> TempDir {
     let directory = TempDir::new().unwrap();
     if in_journal {
-        prepare_journal::<TokioRuntime, _>(&disk(directory.path()));
+        prepare_journal::<TokioRuntime>(&disk(directory.path()));
     }
     directory
 }

@@ -54,6 +54,36 @@ pub trait Storage: Send + Sync {
     fn path(&self, name: &str) -> String;
 }
 
+impl Storage for Box<dyn Storage> {
+    fn open(&self, name: &str, access: Access) -> io::Result<Arc<dyn StorageFile>> {
+        (**self).open(name, access)
+    }
+
+    fn create(&self, name: &str) -> io::Result<Arc<dyn StorageFile>> {
+        (**self).create(name)
+    }
+
+    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        (**self).rename(from, to)
+    }
+
+    fn remove(&self, name: &str) -> io::Result<()> {
+        (**self).remove(name)
+    }
+
+    fn list(&self) -> io::Result<Vec<String>> {
+        (**self).list()
+    }
+
+    fn sync_directory(&self) -> io::Result<()> {
+        (**self).sync_directory()
+    }
+
+    fn path(&self, name: &str) -> String {
+        (**self).path(name)
+    }
+}
+
 /// An open file.
 pub trait StorageFile: Send + Sync {
     /// Size in bytes.

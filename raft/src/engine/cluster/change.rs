@@ -11,7 +11,6 @@ use zephyrfs_proto::peer::change_cluster_request::Change;
 use zephyrfs_proto::peer::{ChangeClusterReply, ChangeClusterRequest, NoSuchMember, Started, TransferTo};
 
 use super::members::{MemberView, Members};
-use crate::disk::Disk;
 use crate::engine::RaftEngine;
 use crate::peers::PeerError;
 
@@ -29,7 +28,7 @@ enum ChangeStep {
     AtNewLeader,
 }
 
-impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
+impl<R: AsyncRuntime> RaftEngine<R> {
     /// Makes a change at the current leader.
     pub(in crate::engine) async fn make_change(
         &self,

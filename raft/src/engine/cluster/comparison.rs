@@ -12,7 +12,7 @@ use zephyrfs_proto::peer::{Replica, StateDigest};
 
 use super::CHANGE_TIMEOUT;
 use super::members::{MemberView, Members};
-use crate::disk::{DatabaseKind, Disk};
+use crate::disk::DatabaseKind;
 use crate::engine::RaftEngine;
 use crate::error::StoreError;
 use crate::types::LogData;
@@ -111,7 +111,7 @@ impl Verdict {
     }
 }
 
-impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
+impl<R: AsyncRuntime> RaftEngine<R> {
     /// Returns one of the digests of each member at a checkpoint, if the member has reported it.
     fn digests_at<'m>(
         &self,

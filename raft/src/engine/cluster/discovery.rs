@@ -8,7 +8,7 @@ use zephyrfs_core::encoding::Version;
 use zephyrfs_proto::peer::{Compaction, GreetReply, GreetRequest, Replica};
 
 use super::GREET_TIMEOUT;
-use crate::disk::{DatabaseKind, Disk};
+use crate::disk::DatabaseKind;
 use crate::engine::RaftEngine;
 use crate::log::Identity;
 use crate::peers::{PeerService, Transport};
@@ -80,7 +80,7 @@ pub(super) async fn resolve_peers<R: AsyncRuntime>(
     }
 }
 
-impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
+impl<R: AsyncRuntime> RaftEngine<R> {
     /// Describes this replica to others.
     pub(in crate::engine) fn describe_self(&self) -> Replica {
         let (has_log, digests) = (!self.log.is_empty(), self.store.digests().latest());

@@ -15,7 +15,7 @@ use zephyrfs_proto::peer::{FormReply, FormRequest, GreetReply, Replica};
 use super::GREET_TIMEOUT;
 use super::discovery::DiscoveredPeers;
 use super::foreign::is_foreign;
-use crate::disk::{DatabaseKind, Disk};
+use crate::disk::DatabaseKind;
 use crate::engine::{RaftEngine, StartError};
 use crate::log::mint_cluster_id;
 use crate::types::Peer;
@@ -35,7 +35,7 @@ enum NextStep {
     Refuse(String),
 }
 
-impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
+impl<R: AsyncRuntime> RaftEngine<R> {
     /// Joins or forms a cluster unless this replica is already a member of one. There is no time limit.
     pub(in crate::engine) async fn become_member(&self) -> Result<(), StartError> {
         if self.log_has_membership().await? {

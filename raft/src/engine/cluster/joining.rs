@@ -11,14 +11,13 @@ use super::forming::peer_of;
 use super::members::Members;
 use super::versions::newest_version;
 use super::{CHANGE_TIMEOUT, GREET_TIMEOUT};
-use crate::disk::Disk;
 use crate::engine::RaftEngine;
 use crate::log::has_replaced_data;
 
 /// Maximum number of replicas to ask for the leader.
 const MAX_HOPS: usize = 4;
 
-impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
+impl<R: AsyncRuntime> RaftEngine<R> {
     /// Asks the leader to add this replica. `addresses` belong to the leader or to replicas that may know it.
     pub(super) async fn request_join(&self, mut addresses: Vec<String>) {
         for hop in 0..MAX_HOPS {
@@ -56,7 +55,7 @@ impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
     async fn join_cluster(&self, cluster_id: String) {
         if self.log.identity().cluster_id != cluster_id {
             // Replaced data is deleted once this replica has all data of its cluster, so it must be the same cluster.
-            let has_data = match has_replaced_data(&self.disk) {
+            let has_data = match has_replaced_data(&*self.disk) {
                 Ok(has_replaced) => has_replaced || !self.log.is_empty(),
                 Err(error) => return self.join_status.set_reason(error.to_string()),
             };

@@ -8,13 +8,12 @@ use openraft::type_config::AsyncRuntime;
 use zephyrfs_core::engine::ClusterError;
 
 use super::members::{MemberView, Members};
-use crate::disk::Disk;
 use crate::engine::RaftEngine;
 
 /// Timeout of a leadership transfer. A successful one takes milliseconds; a failed one ends in an election.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(5);
 
-impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
+impl<R: AsyncRuntime> RaftEngine<R> {
     /// Starts a task that logs every change of leader until the engine is dropped.
     pub(in crate::engine) fn log_leader_changes(self: &Arc<Self>) {
         let engine = Arc::downgrade(self);

@@ -17,7 +17,7 @@ use super::comparison::Checkpoints;
 use super::discovery::DiscoveredPeers;
 use super::foreign::is_foreign;
 use super::members::{MemberView, Members};
-use crate::disk::{DatabaseKind, Disk};
+use crate::disk::DatabaseKind;
 use crate::engine::RaftEngine;
 use crate::error::StoreError;
 use crate::state::LogIdRecord;
@@ -92,7 +92,7 @@ fn lost_majority<'a>(members: &'a Members, discovered: &DiscoveredPeers) -> Opti
     (!lost.is_empty() && lost.len() * 2 >= members.voters().count()).then_some(lost)
 }
 
-impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
+impl<R: AsyncRuntime> RaftEngine<R> {
     /// Starts the maintenance task. It runs until the engine is dropped or fails.
     pub(in crate::engine) fn maintain_membership(self: &Arc<Self>) {
         let engine = Arc::downgrade(self);

@@ -11,7 +11,6 @@ use zephyrfs_core::engine::ClusterError;
 use zephyrfs_proto::peer::{DescribeReply, DescribeRequest, MemberReport};
 
 use super::{CHANGE_TIMEOUT, GREET_TIMEOUT};
-use crate::disk::Disk;
 use crate::engine::RaftEngine;
 use crate::peers::PeerError;
 use crate::state::LogIdRecord;
@@ -98,7 +97,7 @@ impl Members {
     }
 }
 
-impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
+impl<R: AsyncRuntime> RaftEngine<R> {
     /// Returns the current members.
     pub(in crate::engine) fn members(&self) -> Members {
         // Clone immediately: the Raft task blocks while the original is borrowed.

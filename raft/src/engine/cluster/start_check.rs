@@ -33,8 +33,8 @@ pub(in crate::engine) struct FormerPeers {
 
 impl FormerPeers {
     /// Finds the peers that are configured or in the membership. Returns `None` if there are none.
-    pub(in crate::engine) async fn find<R: AsyncRuntime, D>(
-        options: &Options<D>,
+    pub(in crate::engine) async fn find<R: AsyncRuntime>(
+        options: &Options,
         own: Replica,
         membership: Option<&MembershipRecord>,
     ) -> Option<Self> {

@@ -14,7 +14,6 @@ use zephyrfs_core::upgrade::UpgradeStep;
 
 use super::CHANGE_TIMEOUT;
 use super::members::Members;
-use crate::disk::Disk;
 use crate::engine::RaftEngine;
 use crate::types::LogData;
 
@@ -27,7 +26,7 @@ fn names(members: &Members) -> BTreeMap<u64, &str> {
     names.collect()
 }
 
-impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
+impl<R: AsyncRuntime> RaftEngine<R> {
     /// Data version of the cluster, as far as this replica has applied the log.
     pub(in crate::engine) fn version(&self) -> Version {
         self.store.read().header().version()

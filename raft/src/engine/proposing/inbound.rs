@@ -16,14 +16,13 @@ use super::batches::batches;
 use super::decode_error;
 use super::leader_stages::{report, warn_if_slow};
 use super::outcome::{ProposalOutcome, encode_decision};
-use crate::disk::Disk;
 use crate::engine::RaftEngine;
 use crate::peers::{PeerError, Replies, Requests};
 
 /// Maximum number of pending commands per stream. Further ones wait in the stream.
 const MAX_IN_FLIGHT: usize = 4_096;
 
-impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
+impl<R: AsyncRuntime> RaftEngine<R> {
     /// Proposes the commands of a stream and returns each result as soon as it is known.
     ///
     /// # Errors

@@ -7,10 +7,9 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::type_config::AsyncRuntime;
 
 use super::leader::Leader;
-use crate::disk::Disk;
 use crate::engine::RaftEngine;
 
-impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
+impl<R: AsyncRuntime> RaftEngine<R> {
     /// Returns the current leader, as far as this replica knows.
     pub(in crate::engine) fn leader(&self) -> Option<Leader> {
         let metrics = self.raft.server_metrics();

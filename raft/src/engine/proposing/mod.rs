@@ -31,7 +31,6 @@ use send_state::SendState;
 
 use super::RaftEngine;
 use super::leader_outage::MAX_LEADER_WAIT;
-use crate::disk::Disk;
 use crate::recent::{Decision, Lookup};
 use crate::responder::CommandResponder;
 use crate::timeline::{ReportOnDrop, Timeline};
@@ -58,7 +57,7 @@ struct OutgoingCommand {
     send_state: Arc<SendState>,
 }
 
-impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
+impl<R: AsyncRuntime> RaftEngine<R> {
     /// Proposes a command and waits for its result, even during elections.
     pub(super) async fn propose(
         &self,

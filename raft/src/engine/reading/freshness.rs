@@ -12,7 +12,6 @@ use zephyrfs_proto::peer::{ReadIndexReply, ReadIndexRequest, read_index_reply};
 use zephyrfs_trace::Stage;
 
 use super::ReadRound;
-use crate::disk::Disk;
 use crate::engine::RaftEngine;
 use crate::engine::leader_outage::MAX_LEADER_WAIT;
 use crate::engine::proposing::no_leader;
@@ -21,7 +20,7 @@ use crate::peers::{ConnectionPurpose, retry_delay};
 /// Maximum time that a read waits for an index to be applied. Callers with a shorter deadline stop waiting earlier.
 const MAX_APPLY_WAIT: Duration = Duration::from_secs(30);
 
-impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
+impl<R: AsyncRuntime> RaftEngine<R> {
     /// Waits until the local state is as fresh as requested.
     pub(in crate::engine) async fn wait_until_fresh(&self, freshness: Freshness) -> Result<(), EngineError> {
         let Freshness {

@@ -18,7 +18,6 @@ use openraft::{Instant, ServerState};
 use zephyrfs_proto::peer::{Ballot, StallReport};
 
 use super::{RaftEngine, proposing};
-use crate::disk::Disk;
 use crate::peers::wire;
 use backoff::TakeoverBackoff;
 pub(super) use stall::Stalls;
@@ -52,7 +51,7 @@ struct Attempts<I> {
     last: I,
 }
 
-impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
+impl<R: AsyncRuntime> RaftEngine<R> {
     /// Starts a task that sends heartbeats as the leader and monitors the leader as a follower.
     pub(super) fn monitor_leader(self: &Arc<Self>) {
         let (engine, interval) = (Arc::downgrade(self), self.timing.heartbeat);

@@ -13,7 +13,6 @@ use zephyrfs_proto::peer::support_takeover_reply::Outcome;
 use zephyrfs_proto::peer::{Started, SupportTakeoverReply, SupportTakeoverRequest};
 
 use super::{Attempts, Monitor, StalledLeader};
-use crate::disk::Disk;
 use crate::engine::RaftEngine;
 use crate::peers::{PeerError, wire};
 use crate::types::RaftTypes;
@@ -34,7 +33,7 @@ struct Electorate<R: AsyncRuntime> {
     others: Vec<(u64, String)>,
 }
 
-impl<R: AsyncRuntime, D: Disk> RaftEngine<R, D> {
+impl<R: AsyncRuntime> RaftEngine<R> {
     /// Takes over from the leader if it has stalled and a quorum without it responds faster.
     pub(super) async fn check_leader(&self, monitor: &mut Monitor<R::Instant>) {
         let Some(leader) = self.stalled_leader() else {

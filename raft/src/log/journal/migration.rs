@@ -23,8 +23,8 @@ use crate::state::LogIdRecord;
 const STEP_BYTES: usize = 1 << 20;
 
 /// Copies a log database to a journal.
-pub(in crate::log) struct ToJournal<D> {
-    disk: D,
+pub(in crate::log) struct ToJournal {
+    disk: Arc<dyn Disk>,
     path: String,
     database: Arc<Database>,
     id: [u8; 16],
@@ -34,8 +34,8 @@ pub(in crate::log) struct ToJournal<D> {
     copied: Option<LogIdRecord>,
 }
 
-impl<D: Disk> ToJournal<D> {
-    pub(in crate::log) fn new<R: AsyncRuntime>(disk: D, database: Arc<Database>) -> Self {
+impl ToJournal {
+    pub(in crate::log) fn new<R: AsyncRuntime>(disk: Arc<dyn Disk>, database: Arc<Database>) -> Self {
         let mut id = [0; 16];
         rand::Rng::fill_bytes(&mut R::thread_rng(), &mut id);
         Self {
@@ -62,7 +62,7 @@ impl<D: Disk> ToJournal<D> {
         self.confirm_directory()?;
         self.disk.rename_journal(JournalKind::Copy, JournalKind::Log)?;
         self.disk.sync_directory()?;
-        let opened = open_journal::<R, D>(&self.disk)?.ok_or_else(|| StoreError::File {
+        let opened = open_journal::<R>(&*self.disk)?.ok_or_else(|| StoreError::File {
             doing: "find the journal that replaces",
             path: self.path.clone(),
             source: std::io::ErrorKind::NotFound.into(),
@@ -100,7 +100,7 @@ impl<D: Disk> ToJournal<D> {
     }
 }
 
-impl<R: AsyncRuntime, D: Disk> Migration<R> for ToJournal<D> {
+impl<R: AsyncRuntime> Migration<R> for ToJournal {
     fn copy_step(&mut self) -> Result<bool, StoreError> {
         self.confirm_directory()?;
         let header = read_header::<R>(&self.database, &self.path)?;

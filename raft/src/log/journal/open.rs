@@ -12,8 +12,8 @@ use crate::error::StoreError;
 ///
 /// # Errors
 /// The reason why it cannot be opened.
-pub(in crate::log) fn open_journal<R: AsyncRuntime, D: Disk>(
-    disk: &D,
+pub(in crate::log) fn open_journal<R: AsyncRuntime>(
+    disk: &dyn Disk,
 ) -> Result<Option<OpenedLog<R>>, StoreError> {
     let Some(directory) = disk.journal(JournalKind::Log)? else {
         return Ok(None);

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::error::ReceiveError;
-use crate::disk::{CheckedDatabase, DatabaseKind, Databases};
+use crate::disk::{CheckedDatabase, DatabaseKind, Disk};
 use crate::error::StoreError;
 
 /// The file of incoming snapshots. A newer snapshot takes it from an older one.
 pub(super) struct IncomingFile {
-    databases: Arc<dyn Databases>,
+    disk: Arc<dyn Disk>,
     current: Mutex<Current>,
 }
 
@@ -30,20 +30,20 @@ enum Stage {
 }
 
 impl IncomingFile {
-    pub(super) fn new(databases: Arc<dyn Databases>) -> Self {
+    pub(super) fn new(disk: Arc<dyn Disk>) -> Self {
         let current = Current {
             number: 0,
             stage: Stage::Empty,
         };
         Self {
-            databases,
+            disk,
             current: Mutex::new(current),
         }
     }
 
     /// Name of the file in messages.
     pub(super) fn path(&self) -> String {
-        self.databases.database_name(DatabaseKind::Incoming)
+        self.disk.name(DatabaseKind::Incoming)
     }
 
     /// Returns true if a snapshot is being received.
@@ -71,7 +71,7 @@ impl IncomingFile {
         }
         current.number += 1;
         current.stage = Stage::Empty;
-        self.databases.discard_incoming()?;
+        self.disk.discard_incoming()?;
         current.stage = Stage::Receiving;
         Ok(FileLease {
             file: Arc::clone(self),
@@ -84,7 +84,7 @@ impl IncomingFile {
         let mut current = self.current();
         current.number += 1;
         current.stage = Stage::Closed;
-        self.databases.discard_incoming()
+        self.disk.discard_incoming()
     }
 
     fn current(&self) -> MutexGuard<'_, Current> {
@@ -112,7 +112,7 @@ impl FileLease {
     /// Opens the file, which is empty or has the content written so far.
     pub(in crate::machine) fn open(&self, cache_size: usize) -> Result<CheckedDatabase, ReceiveError> {
         let _current = self.valid()?;
-        Ok(self.file.databases.open_incoming(cache_size)?)
+        Ok(self.file.disk.open_incoming(cache_size)?)
     }
 
     /// Marks the snapshot as complete. No other snapshot can start until this one is installed or dropped.
@@ -126,7 +126,7 @@ impl FileLease {
         let mut current = self
             .valid()
             .map_err(|error| StoreError::Stopped(error.to_string()))?;
-        self.file.databases.promote_incoming()?;
+        self.file.disk.promote_incoming()?;
         current.number += 1;
         current.stage = Stage::Empty;
         Ok(())
@@ -146,7 +146,7 @@ impl Drop for FileLease {
     fn drop(&mut self) {
         let Ok(mut current) = self.valid() else { return };
         current.stage = Stage::Empty;
-        if let Err(error) = self.file.databases.discard_incoming() {
+        if let Err(error) = self.file.disk.discard_incoming() {
             tracing::warn!(%error, "Cannot delete a partial snapshot; the next start retries");
         }
     }

@@ -10,7 +10,7 @@ use super::incoming::{IncomingSnapshot, WriterHandle};
 use super::incoming_file::{FileLease, IncomingFile};
 use super::part::SnapshotId;
 use super::writer::{SnapshotWriter, StateOptions};
-use crate::disk::Databases;
+use crate::disk::Disk;
 use crate::error::StoreError;
 use crate::workers::Workers;
 
@@ -28,9 +28,9 @@ pub(crate) struct SnapshotReceiver {
 }
 
 impl SnapshotReceiver {
-    pub(crate) fn new(databases: Arc<dyn Databases>, workers: Arc<dyn Workers>, cache_size: usize) -> Self {
+    pub(crate) fn new(disk: Arc<dyn Disk>, workers: Arc<dyn Workers>, cache_size: usize) -> Self {
         Self {
-            file: Arc::new(IncomingFile::new(databases)),
+            file: Arc::new(IncomingFile::new(disk)),
             workers,
             cache_size,
             last: Mutex::default(),

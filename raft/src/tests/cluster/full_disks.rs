@@ -36,7 +36,7 @@ fn follower_without_space_is_not_ready_and_does_not_count() {
             sim.start(&full).await;
             (40, "the snapshot")
         };
-        sim.engine(&full).disk.set_available(available);
+        sim.running_disk(&full).set_available(available);
         sim.advance(Duration::from_secs(5)).await;
         let reason = sim.status(&full).not_ready.unwrap();
         assert!(reason.contains(&format!("no space for {needed}")), "{reason}");
@@ -51,7 +51,7 @@ fn follower_without_space_is_not_ready_and_does_not_count() {
             refused.to_string().contains("cannot store new entries"),
             "{refused}"
         );
-        sim.engine(&full).disk.set_available(1 << 30);
+        sim.running_disk(&full).set_available(1 << 30);
         sim.wait_ready(LONG).await;
         sim.wait_until("it counts again", LONG, |sim| {
             sim.status(&leader).failure_tolerance == 1
@@ -81,7 +81,7 @@ fn follower_that_cannot_write_its_snapshot_says_so_and_does_not_count() {
         let reason = sim.status(&broken).not_ready.unwrap();
         assert!(reason.contains("cannot write the snapshot"), "{reason}");
         assert_eq!(sim.status(&leader).failure_tolerance, 0);
-        sim.engine(&broken).disk.refuse_snapshots(false);
+        sim.running_disk(&broken).refuse_snapshots(false);
         sim.wait_ready(LONG).await;
         assert_equal_rows(&sim).await;
     });
@@ -104,7 +104,7 @@ fn no_replica_is_ready_while_a_majority_is_full() {
             .filter(|name| *name != with_space)
             .collect();
         for name in &full {
-            sim.engine(name).disk.set_available(10);
+            sim.running_disk(name).set_available(10);
         }
         sim.wait_until("no replica is ready", Duration::from_secs(5), |sim| {
             sim.names()
@@ -122,7 +122,7 @@ fn no_replica_is_ready_while_a_majority_is_full() {
             sim.advance(Duration::from_millis(20)).await;
         }
         for name in &full {
-            sim.engine(name).disk.set_available(1 << 30);
+            sim.running_disk(name).set_available(1 << 30);
         }
         sim.wait_ready(LONG).await;
     });
@@ -173,7 +173,7 @@ fn snapshot_that_cannot_fit_is_refused_before_its_rows_are_sent() {
         sim.advance(Duration::from_secs(5)).await;
         let reason = sim.status(&full).not_ready.unwrap();
         assert!(reason.contains("no space for the snapshot"), "{reason}");
-        sim.engine(&full).disk.set_available(2_000_000);
+        sim.running_disk(&full).set_available(2_000_000);
         sim.wait_ready(LONG).await;
         assert_equal_rows(&sim).await;
     });
@@ -191,7 +191,7 @@ fn snapshot_that_the_quorum_needs_is_not_delayed() {
         for name in sim.running() {
             assert!(sim.status(&name).not_ready.is_some(), "{name}");
         }
-        sim.engine(&full).disk.set_available(1 << 30);
+        sim.running_disk(&full).set_available(1 << 30);
         sim.wait_ready(Duration::from_secs(15)).await;
         write_everywhere(&sim, 0).await;
     });
@@ -207,7 +207,7 @@ fn replicas_give_space_back_one_at_a_time_while_they_serve() {
         register_large_files(&sim, &leader, 200).await;
         sim.advance(Duration::from_secs(20)).await;
         let names = sim.names();
-        let size = |name: &String| sim.engine(name).disk.size(DatabaseKind::State);
+        let size = |name: &String| sim.running_disk(name).size(DatabaseKind::State);
         let before: Vec<_> = names.iter().map(size).collect();
         for number in (0..200).filter(|number| number % 20 != 0) {
             execute(&sim, &leader, deletion(&format!("f{number}"))).await;

@@ -20,8 +20,8 @@ use zephyrfs_proto::peer::{
 };
 
 use super::network::{Endpoint, Lookup, Network, now};
-use super::process::Process;
 use crate::peers::{PeerError, PeerService, Replies, Requests};
+use crate::tests::process::Process;
 
 /// Keepalive timeout of servers.
 const SERVER_TIMEOUT: Duration = Duration::from_secs(10);

@@ -58,7 +58,7 @@ pub(super) async fn wait_rejoined(
     );
     // Replaced data is deleted.
     sim.advance(Duration::from_secs(1)).await;
-    let disk = &sim.engine(name).disk;
+    let disk = sim.running_disk(name);
     assert!(disk.journal(JournalKind::Damaged).unwrap().is_none());
     assert!(!disk.exists(DatabaseKind::DamagedState).unwrap());
 }
@@ -241,7 +241,7 @@ fn replica_does_not_start_on_a_copy_of_another_replica() {
             name: twin.clone(),
             ..Peer::default()
         };
-        let refused = recover::<TokioRuntime, _>(&copy.copy(), &peer, true).unwrap_err();
+        let refused = recover::<TokioRuntime>(&copy.copy(), &peer, true).unwrap_err();
         assert!(matches!(refused, StoreError::Copied { .. }), "{refused}");
 
         // A container host may have a new name, so only a running replica proves that the data is a copy.

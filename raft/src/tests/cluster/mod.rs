@@ -15,7 +15,6 @@ mod membership;
 mod nemesis;
 mod network;
 mod partitions;
-mod process;
 mod reads;
 mod reported_changes;
 mod safety_checker;

@@ -17,9 +17,9 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
 use super::link::Link;
-use super::process::Process;
 use super::uplinks::Uplinks;
 use crate::peers::{ConnectionPurpose, PeerError, PeerService, Transport};
+use crate::tests::process::Process;
 
 /// Polling interval of connections over a broken link.
 const POLL_INTERVAL: Duration = Duration::from_millis(15);

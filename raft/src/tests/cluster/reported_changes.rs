@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use zephyrfs_core::conformance::in_order_of_ids;
 use zephyrfs_core::engine::{Engine, Events, EventsError};
 use zephyrfs_core::event::{Change, ChangeKind, ClusterChanged, EventGroup};
 use zephyrfs_core::units::AppliedIndex;
+use zephyrfs_testkit::conformance::in_order_of_ids;
 
 use super::simulation::Replica;
 

@@ -15,16 +15,16 @@ use zephyrfs_core::engine::{Engine, EngineStatus};
 use zephyrfs_core::units::Timestamp;
 
 use super::network::{ALL_REPLICAS, Endpoint, Network, SimulatedTransport, now};
-use super::process::{Process, ProcessEnded, ProcessRuntime};
 use super::safety_checker::SafetyChecker;
 use super::slow_disk::{SlowDisk, Slowness};
 use crate::engine::{Clock, Formation, Options, RaftEngine, StartError, Timing};
 use crate::meter::NoopObserver;
+use crate::tests::process::{Process, ProcessEnded, ProcessRuntime};
 use crate::tests::simulated_disk::SimulatedDisk;
 use crate::tests::support::options;
 use crate::types::Peer;
 
-pub(super) type Replica = RaftEngine<ProcessRuntime, SimulatedDisk>;
+pub(super) type Replica = RaftEngine<ProcessRuntime>;
 
 /// Ways in which a replica ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -218,7 +218,7 @@ impl Simulation {
             host: name.to_owned(),
             process: Arc::clone(&process),
         };
-        let options: Options<SimulatedDisk> = Options {
+        let options = Options {
             peer: Peer {
                 name: host.name.clone(),
                 address: host.address.clone(),
@@ -309,6 +309,12 @@ impl Simulation {
     /// Replaces the disk of a stopped replica by an empty one.
     pub(super) fn wipe(&mut self, name: &str) {
         self.replace_disk(name, SimulatedDisk::default());
+    }
+
+    /// Returns the disk of a running replica.
+    pub(super) fn running_disk(&self, name: &str) -> &SimulatedDisk {
+        assert!(self.is_running(name), "{name} is stopped");
+        &self.hosts[name].disk
     }
 
     /// Returns the disk of a stopped replica.

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
-use super::process::ProcessRuntime;
+use crate::tests::process::ProcessRuntime;
 use crate::workers::{Work, Workers};
 
 /// Factor by which a disk is slowed down.

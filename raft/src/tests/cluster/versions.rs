@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use openraft::type_config::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
+use zephyrfs_core::command::{ChangePolicy, NodeStateChange, SetNodeState};
 use zephyrfs_core::encoding::Version;
 use zephyrfs_core::id::RequestId;
-use zephyrfs_core::next_version::ForgetRequest;
 use zephyrfs_core::row::Fingerprint;
 use zephyrfs_core::units::Millis;
-use zephyrfs_core::{Command, Idempotency, Proposal, Response};
+use zephyrfs_core::{Command, Idempotency, Proposal, Usage};
 
 use super::committed_log::CommittedLog;
 use super::each_seed;
@@ -65,31 +65,36 @@ async fn propose(sim: &mut Simulation, client: &mut Client, number: u128, comman
     }
 }
 
-/// Commands that only the next version can represent: with new content in an existing command, and a new command.
-fn new_commands() -> [Proposal; 2] {
-    let key = |key: &str| Idempotency {
-        note: Some("a note".to_owned()),
-        ..Idempotency::new(
-            key.to_owned(),
+/// Commands with the versions that they need: a new command, and a new field in an existing one.
+fn new_commands() -> [(Version, Proposal); 2] {
+    let policy = Command::ChangePolicy(ChangePolicy {
+        prefix: "other/".to_owned(),
+        copies: Some(Some(2)),
+        ..ChangePolicy::default()
+    });
+    let state = Command::SetNodeState(SetNodeState {
+        node: "n1".into(),
+        change: NodeStateChange::Activate,
+        missing: Usage {
+            copies: 1,
+            ..Usage::default()
+        },
+    });
+    [(Version(10), policy), (Version(14), state)].map(|(version, command)| {
+        let key = Idempotency::new(
+            format!("new in {version}"),
             Fingerprint::from_bytes([1; 32]),
             Millis::new(u64::MAX),
+        );
+        (
+            version,
+            Proposal {
+                idempotency: Some(key),
+                command,
+                ..node("n1")
+            },
         )
-    };
-    let register = node("n1");
-    let forget = Command::ForgetRequest(ForgetRequest {
-        key: "noted".to_owned(),
-    });
-    [
-        Proposal {
-            idempotency: Some(key("noted")),
-            ..register.clone()
-        },
-        Proposal {
-            idempotency: Some(key("forgotten")),
-            command: forget,
-            ..register
-        },
-    ]
+    })
 }
 
 #[test]
@@ -99,8 +104,12 @@ fn rolling_upgrade_under_load_raises_the_version_and_loses_no_write() {
         let old = if seed % 2 == 0 {
             Version::FIRST
         } else {
-            Version::NEWEST
+            Version(Version::NEWEST.0 - 1)
         };
+        assert!(
+            new_commands().iter().any(|(needed, _)| *needed > old),
+            "add a command of the newest version"
+        );
         let mut sim = start(seed, old).await;
         let history = CallHistory::default();
         for number in 1..=CLIENTS {
@@ -109,6 +118,7 @@ fn rolling_upgrade_under_load_raises_the_version_and_loses_no_write() {
         }
         let mut client = Client::new(seed, CLIENTS + 1, sim.replicas(), history.clone());
         let mut names = sim.names();
+        let mut number = 0;
         while !names.is_empty() {
             let next = usize::try_from(random_below(sim.random(), names.len() as u64)).unwrap();
             let name = names.swap_remove(next);
@@ -126,26 +136,24 @@ fn rolling_upgrade_under_load_raises_the_version_and_loses_no_write() {
                     "the version rose too early"
                 );
             }
-            let [noted, _] = new_commands();
-            let outcome = propose(&mut sim, &mut client, names.len() as u128, noted).await;
-            let expected = format!("needs data version {}", Version::NEXT_IN_TESTS);
-            assert!(
-                matches!(&outcome, WriteResult::Refused(reason) if reason.contains(&expected)),
-                "{outcome:?}"
-            );
-            sim.set_newest_version(&name, Version::NEXT_IN_TESTS);
+            for (needed, command) in new_commands().into_iter().filter(|(needed, _)| *needed > old) {
+                number += 1;
+                let outcome = propose(&mut sim, &mut client, number, command).await;
+                let expected = format!("needs data version {needed}");
+                assert!(
+                    matches!(&outcome, WriteResult::Refused(reason) if reason.contains(&expected)),
+                    "{outcome:?}"
+                );
+            }
+            sim.set_newest_version(&name, Version::NEWEST);
             sim.start(&name).await;
             sim.wait_ready(LONG).await;
         }
-        wait_for_version(&sim, Version::NEXT_IN_TESTS).await;
-        for (number, command) in (10..).zip(new_commands()) {
+        wait_for_version(&sim, Version::NEWEST).await;
+        for (_, command) in new_commands() {
+            number += 1;
             let outcome = propose(&mut sim, &mut client, number, command).await;
-            let forgotten = Response::Forgotten { requests: 1 };
-            match outcome {
-                WriteResult::Decided(_, Ok(Response::NodeRegistered { .. })) if number == 10 => {}
-                WriteResult::Decided(_, Ok(response)) if number == 11 && response == forgotten => {}
-                outcome => panic!("{outcome:?}"),
-            }
+            assert!(matches!(outcome, WriteResult::Decided(_, Ok(_))), "{outcome:?}");
         }
         // Rows of all versions are read again.
         sim.crash("a", Crash::Kill);

@@ -16,8 +16,8 @@ use zephyrfs_core::units::{AppliedIndex, Millis};
 use zephyrfs_core::{Command, Idempotency, Proposal, ReadSet, Rejection, Response};
 
 use super::network::now;
-use super::process::ProcessEnded;
 use super::simulation::{RunningReplica, RunningReplicas, Simulation, random_below};
+use crate::tests::process::ProcessEnded;
 use crate::tests::support::{file, node};
 
 /// Timeout of client calls.

@@ -35,7 +35,7 @@ fn threads() -> Arc<dyn Workers> {
     Arc::new(Threads)
 }
 
-fn open(disk: &impl Disk, raft_id: u64, workers: &Arc<dyn Workers>) -> Arc<StateStore> {
+fn open(disk: &dyn Disk, raft_id: u64, workers: &Arc<dyn Workers>) -> Arc<StateStore> {
     let store = open_state(
         disk,
         8 << 20,

@@ -61,7 +61,7 @@ impl zephyrfs_raft::Observer for Observed<WriteStages> {
 /// An open engine.
 pub(super) enum OpenedEngine {
     /// Embedded engine, replicated with Raft.
-    Raft(Arc<DurableEngine>),
+    Raft(DurableEngine),
     /// PostgreSQL engine.
     Postgres(Arc<PostgresEngine>),
 }
@@ -88,7 +88,7 @@ impl OpenedEngine {
     /// Returns the engine for the service.
     pub(super) fn engine(&self) -> Arc<dyn Engine> {
         match self {
-            Self::Raft(engine) => Arc::clone(engine) as Arc<dyn Engine>,
+            Self::Raft(engine) => engine.engine(),
             Self::Postgres(engine) => Arc::clone(engine) as Arc<dyn Engine>,
         }
     }
@@ -128,7 +128,7 @@ async fn open_raft(
     ports: settings::BoundPorts,
     metrics: &Metrics,
     tls: &Tls,
-) -> Result<Arc<DurableEngine>, AppError> {
+) -> Result<DurableEngine, AppError> {
     tracing::info!(data = %config.database_path().display(), "Opening the database");
     let opening = DurableEngine::start(settings::raft_options(
         config,

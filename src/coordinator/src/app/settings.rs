@@ -58,7 +58,7 @@ pub(super) fn raft_options(
     ports: BoundPorts,
     metrics: &Metrics,
     tls: &Tls,
-) -> Result<Options<Files>, AppError> {
+) -> Result<Options, AppError> {
     let address = config
         .cluster
         .advertised(ports.peers.unwrap_or(config.cluster.peer_port));
@@ -80,7 +80,7 @@ pub(super) fn raft_options(
             expected: usize::try_from(config.cluster.replicas).unwrap_or(usize::MAX),
         },
         transport,
-        disk,
+        disk: Arc::new(disk),
         workers: Arc::new(Threads),
         clock,
         cache_size: config

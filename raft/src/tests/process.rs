@@ -189,7 +189,8 @@ fn panic_message(panic: &(dyn Any + Send)) -> String {
     text.unwrap_or("panic without a message").to_owned()
 }
 
-/// The simulator's runtime. New tasks belong to the current process.
+/// The simulator's runtime. New tasks belong to the current process. Tests without processes use it too, because each
+/// further runtime compiles openraft again.
 #[derive(Debug)]
 pub(super) struct ProcessRuntime;
 
