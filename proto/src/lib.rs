@@ -1,6 +1,6 @@
 //! Wire types of the coordinator: REST bodies, the `.proto` files and the code generated from them.
 //!
-//! The code is generated at build time, so it can never disagree with the `.proto` files beside it.
+//! `scripts/generate-proto` writes that code, so builds need not compile the generator. CI checks that it is current.
 
 pub mod rest;
 pub mod task;
@@ -8,14 +8,14 @@ pub mod task;
 /// The public API, package `zephyrfs.coordinator`.
 #[allow(missing_docs, unreachable_pub, clippy::all, clippy::pedantic)]
 pub mod coordinator {
-    tonic::include_proto!("zephyrfs.coordinator");
+    include!("../generated/zephyrfs.coordinator.rs");
 }
 
 /// What replicas say to each other, package `zephyrfs.peer`.
 #[allow(missing_docs, unreachable_pub, clippy::all, clippy::pedantic)]
 pub mod peer {
-    tonic::include_proto!("zephyrfs.peer");
+    include!("../generated/zephyrfs.peer.rs");
 }
 
 /// The encoded descriptors of the public API, for the gRPC reflection service.
-pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
+pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!("../generated/descriptors.bin");

@@ -31,6 +31,9 @@ target_directory() {
         sed -n 's/.*"target_directory":"\([^"]*\)".*/\1/p'
 }
 
+# Builds targets as the tests do. A selection of packages would change the features of dependencies, and compile them again.
+build_dev() { (cd "$repository" && cargo build --workspace --locked "$@"); }
+
 # Installs scripts/NAME/requirements.txt into the cache, once. Prints the directory of the virtual environment.
 python_tools() {
     local requirements=$repository/scripts/$1/requirements.txt venv

@@ -66,12 +66,17 @@ const KEY_FIELDS: [&str; 15] = [
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {
-    println!("cargo:rerun-if-changed=zephyrfs");
     let mut public = protox::compile(["zephyrfs/coordinator.proto"], ["."])?;
-    let out = PathBuf::from(std::env::var("OUT_DIR")?);
+    let out = PathBuf::from(
+        std::env::args_os()
+            .nth(1)
+            .ok_or("no output directory; run scripts/generate-proto")?,
+    );
     std::fs::write(out.join("descriptors.bin"), public.encode_to_vec())?;
     let peer = protox::compile(["zephyrfs/peer.proto"], ["."])?;
-    let mut builder = tonic_prost_build::configure().emit_rerun_if_changed(false);
+    let mut builder = tonic_prost_build::configure()
+        .emit_rerun_if_changed(false)
+        .out_dir(out);
     let file = public
         .file
         .last_mut()
