@@ -1,14 +1,14 @@
 //! Tokens of an OpenID Connect provider, from the request to the audit log.
 
+use std::time::UNIX_EPOCH;
+
 use axum::routing::get;
 use axum::{Json, Router};
-use jsonwebtoken::jwk::Jwk;
-use jsonwebtoken::{Algorithm, EncodingKey, Header, encode, get_current_timestamp};
-use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::task::AbortHandle;
 use tonic::{Code, Request};
+use zephyrfs_fixtures::jwt::Key;
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::coordinator::coordinator_service_client::CoordinatorServiceClient;
 use zephyrfs_tests::TestAuthority;
@@ -19,17 +19,16 @@ use super::tokens::send;
 /// A provider with one key.
 struct TestProvider {
     issuer: String,
-    key: EncodingKey,
+    key: Key,
     server: AbortHandle,
 }
 
 impl TestProvider {
     async fn start() -> Self {
-        let pair = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap();
-        let key = EncodingKey::from_ec_der(&pair.serialize_der());
+        let key = Key::new("a");
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let issuer = format!("http://{}", listener.local_addr().unwrap());
-        let public = Jwk::from_encoding_key(&key, Algorithm::ES256).unwrap();
+        let public = key.public();
         let description = json!({"issuer": issuer, "jwks_uri": format!("{issuer}/keys")});
         let app = Router::new()
             .route(
@@ -48,8 +47,8 @@ impl TestProvider {
     /// Creates a token of a user with a role.
     fn token(&self, user: &str, role: &str, audience: &str) -> String {
         let claims = json!({"iss": self.issuer, "aud": audience, "sub": user, "groups": ["staff", role],
-            "exp": get_current_timestamp() + 600});
-        encode(&Header::new(Algorithm::ES256), &claims, &self.key).unwrap()
+            "exp": UNIX_EPOCH.elapsed().unwrap().as_secs() + 600});
+        self.key.sign_with_header(&json!({"alg": "ES256"}), &claims)
     }
 }
 

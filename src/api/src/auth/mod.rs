@@ -9,6 +9,7 @@ mod gate;
 mod lapse;
 mod operations;
 mod provider;
+mod signatures;
 #[cfg(test)]
 mod tests;
 mod tokens;

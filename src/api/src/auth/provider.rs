@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jsonwebtoken::jwk::Jwk;
-use jsonwebtoken::{Algorithm, DecodingKey, get_current_timestamp};
+use jsonwebtoken::{Algorithm, get_current_timestamp};
 use parking_lot::RwLock;
 use reqwest::redirect::Policy;
 use serde::Deserialize;
@@ -23,6 +23,7 @@ use zephyrfs_service::{Credential, Identity};
 use zephyrfs_tls::{ClientFiles, Grant, TlsError};
 
 use super::gate::Denied;
+use super::signatures;
 
 /// Interval between requests for keys. A key that the provider withdraws is accepted for this long.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(15);
@@ -164,12 +165,7 @@ impl Provider {
         };
         keys.iter()
             .filter(is_named)
-            .filter_map(|key| DecodingKey::from_jwk(key).ok())
-            .any(|key| {
-                key.family().algorithms().contains(&header.alg)
-                    && jsonwebtoken::crypto::verify(signature, signed.as_bytes(), &key, header.alg)
-                        .unwrap_or(false)
-            })
+            .any(|key| signatures::is_valid(key, header.alg, signed, signature))
     }
 
     /// Fetches the keys regularly. Never completes.
@@ -360,12 +356,11 @@ mod tests {
     use axum::extract::State;
     use axum::routing::get;
     use axum::{Json, Router};
-    use jsonwebtoken::jwk::Jwk;
-    use jsonwebtoken::{Algorithm, EncodingKey, Header, encode, get_current_timestamp};
-    use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256};
+    use jsonwebtoken::get_current_timestamp;
+    use ring::hmac;
     use serde_json::{Value, json};
     use tokio::net::TcpListener;
-
+    use zephyrfs_fixtures::jwt::{Key, token};
     use zephyrfs_tls::Role;
 
     use super::{Denied, FETCH_INTERVAL, Provider, ProviderOptions, find_claim};
@@ -374,29 +369,6 @@ mod tests {
     struct TestProvider {
         issuer: String,
         keys: Arc<Mutex<Vec<Value>>>,
-    }
-
-    struct Key(EncodingKey, &'static str);
-
-    impl Key {
-        fn new(id: &'static str) -> Self {
-            let pair = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap();
-            Self(EncodingKey::from_ec_der(&pair.serialize_der()), id)
-        }
-
-        fn public(&self) -> Value {
-            let mut key = Jwk::from_encoding_key(&self.0, Algorithm::ES256).unwrap();
-            key.common.key_id = Some(self.1.to_owned());
-            serde_json::to_value(key).unwrap()
-        }
-
-        fn sign(&self, claims: &Value) -> String {
-            let header = Header {
-                kid: Some(self.1.to_owned()),
-                ..Header::new(Algorithm::ES256)
-            };
-            encode(&header, claims, &self.0).unwrap()
-        }
     }
 
     impl TestProvider {
@@ -479,12 +451,9 @@ mod tests {
         let forged = Key::new("a").sign(&provider.claims());
         assert_eq!(check.holder_of(&forged).await, Err(Denied::invalid_token()));
         // The public key as the secret of a symmetric signature.
-        let secret = EncodingKey::from_secret(key.public().to_string().as_bytes());
-        let header = Header {
-            kid: Some("a".to_owned()),
-            ..Header::new(Algorithm::HS256)
-        };
-        let forged = encode(&header, &provider.claims(), &secret).unwrap();
+        let secret = hmac::Key::new(hmac::HMAC_SHA256, key.public().to_string().as_bytes());
+        let header = json!({"alg": "HS256", "kid": "a"});
+        let forged = token(&header, &provider.claims(), |signed| hmac::sign(&secret, signed));
         assert_eq!(check.holder_of(&forged).await, Err(Denied::invalid_token()));
         for text in ["", "a.b.c", "..", "zfs_1_2"] {
             assert_eq!(
@@ -531,22 +500,11 @@ mod tests {
 
     #[tokio::test]
     async fn header_may_contain_lists() {
-        use base64::Engine as _;
         let key = Key::new("a");
         let provider = TestProvider::start(&key).await;
-        let parts = [
-            json!({"alg": "ES256", "kid": "a", "gty": ["x"]}),
-            provider.claims(),
-        ];
-        let signed = parts
-            .map(|part| super::URL_SAFE_NO_PAD.encode(part.to_string()))
-            .join(".");
-        let signature = jsonwebtoken::crypto::sign(signed.as_bytes(), &key.0, Algorithm::ES256).unwrap();
-        provider
-            .check()
-            .holder_of(&format!("{signed}.{signature}"))
-            .await
-            .unwrap();
+        let header = json!({"alg": "ES256", "kid": "a", "gty": ["x"]});
+        let token = key.sign_with_header(&header, &provider.claims());
+        provider.check().holder_of(&token).await.unwrap();
     }
 
     #[test]
