@@ -40,9 +40,6 @@ pub enum RestError {
     /// `http.cors_origins` is invalid.
     #[error(transparent)]
     Origin(#[from] OriginError),
-    /// The OpenAPI description cannot be serialized: a defect of the build.
-    #[error("cannot serialize the OpenAPI description: {0}")]
-    Description(#[from] serde_json::Error),
 }
 
 /// The REST API with all routes and middleware.
@@ -89,7 +86,7 @@ impl Rest {
             .route_layer(map_request(refuse_unsupported_conditions))
             .layer(from_fn_with_state(BodyMemory::new(max_body_memory), count_memory))
             .layer(from_fn_with_state(access, check_access))
-            .merge(openapi::routes(&description)?)
+            .merge(openapi::routes(description))
             .merge(page::routes())
             .method_not_allowed_fallback(unknown_method)
             .fallback(unknown_route)

@@ -4,6 +4,8 @@
 mod links;
 mod responses;
 
+use std::sync::{Arc, LazyLock};
+
 use axum::Router;
 use axum::body::Bytes;
 use axum::extract::Request;
@@ -18,6 +20,7 @@ use utoipa::openapi::{Components, OpenApi, Ref, RefOr, Required, ServerBuilder};
 use utoipa_swagger_ui::{Config, SwaggerUi};
 use zephyrfs_service::Limits;
 
+use super::api_error::ApiError;
 use super::dto;
 use super::fallback::unknown_route;
 
@@ -102,7 +105,7 @@ pub(super) fn complete(description: &mut OpenApi, limits: &Limits) {
 }
 
 /// Returns the routes of the description and of the page to browse it. The page loads nothing from other servers.
-pub(super) fn routes(description: &OpenApi) -> Result<Router, serde_json::Error> {
+pub(super) fn routes(description: OpenApi) -> Router {
     // By default, the page sends the description to a public service for validation.
     let config = Config::new([DESCRIPTION_FROM_PAGE]).validator_url("none");
     let page: Router = SwaggerUi::new(PAGE).config(config).into();
@@ -110,17 +113,30 @@ pub(super) fn routes(description: &OpenApi) -> Result<Router, serde_json::Error>
         .layer(from_fn(complete_page))
         .route("/api", get(async || Redirect::to("docs/")))
         .route("/api/", get(async || Redirect::to("../docs/")));
+    let description = Arc::new(description);
     for (path, root) in DESCRIPTIONS {
-        let mut description = description.clone();
-        let server = ServerBuilder::new().url(root);
-        let server = server.description(Some("The replica that serves this description"));
-        description.servers = Some(vec![server.build()]);
-        let json = Bytes::from(serde_json::to_vec(&description)?);
-        let serve =
-            async move || ([(header::CONTENT_TYPE, "application/json")], json.clone()).into_response();
+        let description = Arc::clone(&description);
+        // Serializing it is a large part of a start, and most replicas are never asked for it.
+        let json = Arc::new(LazyLock::new(move || serialize(&description, root)));
+        let serve = async move || match &**json {
+            Ok(json) => Ok(([(header::CONTENT_TYPE, "application/json")], json.clone())),
+            Err(error) => Err(ApiError::new(
+                StatusCode::INTERNAL_SERVER_ERROR,
+                "internal error",
+                format!("cannot serialize the OpenAPI description: {error}"),
+            )),
+        };
         routes = routes.route(path, get(serve));
     }
-    Ok(routes)
+    routes
+}
+
+fn serialize(description: &OpenApi, root: &str) -> serde_json::Result<Bytes> {
+    let mut description = description.clone();
+    let server = ServerBuilder::new().url(root);
+    let server = server.description(Some("The replica that serves this description"));
+    description.servers = Some(vec![server.build()]);
+    serde_json::to_vec(&description).map(Bytes::from)
 }
 
 /// Middleware that adds an error body to the page's empty response for unknown files, and makes its redirect relative.
