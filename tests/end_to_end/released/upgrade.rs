@@ -21,6 +21,9 @@ const UPGRADE_AFTER: &str = "cluster.upgrade_after=20s";
 /// Data version of this program.
 const NEWEST_VERSION: u32 = Version::NEWEST.0;
 
+/// First data version with `If-Match` on deletions.
+const CONDITIONAL_DELETION: u32 = 6;
+
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Restarts a replica with another program.
@@ -78,21 +81,26 @@ async fn assert_cluster_upgrades(old: &Path) {
     // Until the version rises, the old program can be started again.
     restart(&mut cluster, &names[1], true, Some(old)).await;
     load.until_acknowledged(20, &cluster.names()).await;
-    let reason = until("the new programs wait for the old one", async || {
-        let status = cluster.replica(&names[0]).status().await.ok()?;
-        status
-            .upgrade
-            .filter(|reason| reason.contains("start the new program"))
-    });
-    assert!(reason.await.contains(&names[1]));
-    // The old replica could not apply this command.
-    let api = cluster.replica(&names[0]).rest();
-    let conditional = api
-        .http()
-        .delete(format!("{}/api/v1/files/any", api.base()))
-        .header("If-Match", "\"1\"");
-    let refused = conditional.send().await.unwrap().text().await.unwrap();
-    assert!(refused.contains("needs data version"), "{refused}");
+    let is_older = old_version < NEWEST_VERSION;
+    if is_older {
+        let reason = until("the new programs wait for the old one", async || {
+            let status = cluster.replica(&names[0]).status().await.ok()?;
+            status
+                .upgrade
+                .filter(|reason| reason.contains("start the new program"))
+        });
+        assert!(reason.await.contains(&names[1]));
+    }
+    if old_version < CONDITIONAL_DELETION {
+        // The old replica could not apply this command.
+        let api = cluster.replica(&names[0]).rest();
+        let conditional = api
+            .http()
+            .delete(format!("{}/api/v1/files/any", api.base()))
+            .header("If-Match", "\"1\"");
+        let refused = conditional.send().await.unwrap().text().await.unwrap();
+        assert!(refused.contains("needs data version"), "{refused}");
+    }
     restart(&mut cluster, &names[1], false, None).await;
     until_version(&cluster, NEWEST_VERSION).await;
     load.until_acknowledged(20, &cluster.names()).await;
@@ -105,14 +113,16 @@ async fn assert_cluster_upgrades(old: &Path) {
     let files: Vec<_> = acknowledged.map(|attempt| attempt.file.clone()).collect();
     assert_all_registered(&cluster, &files).await;
 
-    // From now on, the old program refuses the data, and changes nothing.
+    // From now on, a program with an older data version refuses the data, and changes nothing.
     let replica = cluster.replica_mut("c");
     assert_eq!(replica.stop().await, Some(0));
     replica.set_program(Some(old), &[]);
     let dump = TempDir::new().unwrap();
     let path = dump.path().join("dump");
-    let refused = replica.command(&["export", &path.display().to_string()]).await;
-    assert_eq!(refused.code, Some(2), "{refused:?}");
+    let by_old = replica
+        .command(&["export", &format!("{}.old", path.display())])
+        .await;
+    assert_eq!(by_old.code, Some(if is_older { 2 } else { 0 }), "{by_old:?}");
     replica.set_program(None, &[]);
     let exported = replica.command(&["export", &path.display().to_string()]).await;
     assert_eq!(exported.code, Some(0), "{exported:?}");
@@ -173,12 +183,14 @@ async fn assert_instances_upgrade(old: &Path) {
     let settings = ["--set", "cluster.upgrade_after=3s"];
     let mut second = TestNode::start_with(&environment("second"), &settings).await;
     write([&first, &second]).await;
-    until("the new instance waits for the old one", async || {
-        let status = second.rest().get("/api/v1/cluster").await.body;
-        let reason = status["upgrade"].as_str()?;
-        reason.contains("start the new program on first").then_some(())
-    })
-    .await;
+    if old_version.trim() != NEWEST_VERSION.to_string() {
+        until("the new instance waits for the old one", async || {
+            let status = second.rest().get("/api/v1/cluster").await.body;
+            let reason = status["upgrade"].as_str()?;
+            reason.contains("start the new program on first").then_some(())
+        })
+        .await;
+    }
     assert_eq!(version(), old_version);
     first.kill().await;
     let mut first = TestNode::start_with(&environment("first"), &settings).await;
