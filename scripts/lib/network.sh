@@ -67,7 +67,11 @@ find_binaries() {
     if [[ -z $bin ]]; then
         has cargo cc || fail "install Rust (https://rustup.rs) and a C compiler"
         step "Building (the first build takes several minutes)"
-        (cd "$repository" && cargo build --locked --profile "$2" -p zephyrfs-coordinator -p zephyrfs-store)
+        if [[ $2 == dev ]]; then
+            build_dev --bin coordinator --bin store
+        else
+            (cd "$repository" && cargo build --locked --profile "$2" -p zephyrfs-coordinator -p zephyrfs-store)
+        fi
         bin=$(target_directory)/${2/dev/debug}
     fi
     [[ -x $bin/coordinator && -x $bin/store ]] || fail "$bin does not contain coordinator and store"

@@ -7,7 +7,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
-use zephyrfs_postgres::testing::Server;
+use zephyrfs_fixtures::postgres::Server;
 
 /// Returns the environment variable that selects a new PostgreSQL database, or `None` for the embedded engine.
 pub(crate) fn environment() -> Option<(String, String)> {

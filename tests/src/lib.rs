@@ -35,7 +35,7 @@ pub use small_disk::SmallDisk;
 pub use storage::StorageNodes;
 pub use store::TestStore;
 pub use wait::{until, until_ok};
-pub use zephyrfs_postgres::testing::Server as PostgresServer;
+pub use zephyrfs_fixtures::postgres::Server as PostgresServer;
 
 /// The generated gRPC client of the public API.
 pub type GrpcClient = zephyrfs_proto::coordinator::coordinator_service_client::CoordinatorServiceClient<

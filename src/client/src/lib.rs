@@ -28,8 +28,6 @@ mod request;
 mod response;
 mod stall;
 mod stream;
-#[cfg(any(test, feature = "testing"))]
-pub mod testing;
 #[cfg(test)]
 mod tests;
 mod transport;

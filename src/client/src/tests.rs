@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+use zephyrfs_fixtures::http::{FakeServer, Reaction};
 
-use crate::testing::{FakeServer, Reaction};
 use crate::{ApiResponse, Client, ClientError, IdempotencyKey, Request, RetrySafety};
 
 const DONE: &str = r#"{"success":true}"#;

@@ -3,7 +3,7 @@
 use crate::context::Context;
 use crate::effects::{Effects, Mutation};
 use crate::envelope::Envelope;
-#[cfg(any(test, feature = "next-version"))]
+#[cfg(test)]
 use crate::envelope::Idempotency;
 use crate::rejection::Rejection;
 use crate::row::RequestRow;
@@ -43,7 +43,7 @@ pub fn decide(envelope: &Envelope, view: &View, context: &Context) -> Result<Eff
         .retain(|mutation| !matches!(mutation, Mutation::DeleteRequest(key) if *key == idempotency.key));
     let expires_at = context.now.plus(idempotency.keep_for);
     let request = RequestRow::new(idempotency.fingerprint, effects.response.clone(), expires_at);
-    #[cfg(any(test, feature = "next-version"))]
+    #[cfg(test)]
     let request = next_version(request, idempotency, context);
     effects
         .mutations
@@ -52,7 +52,7 @@ pub fn decide(envelope: &Envelope, view: &View, context: &Context) -> Result<Eff
 }
 
 /// Adds what only the next version can store.
-#[cfg(any(test, feature = "next-version"))]
+#[cfg(test)]
 fn next_version(request: RequestRow, idempotency: &Idempotency, context: &Context) -> RequestRow {
     use crate::encoding::Version;
     use crate::next_version::NEVER;

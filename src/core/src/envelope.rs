@@ -29,7 +29,7 @@ pub struct Idempotency {
     /// Retention period of the response.
     pub keep_for: Millis,
     /// Text to remember with the response.
-    #[cfg(any(test, feature = "next-version"))]
+    #[cfg(test)]
     #[serde(default, rename = "note@15")]
     pub note: Option<String>,
 }
@@ -49,7 +49,7 @@ impl Idempotency {
             key,
             fingerprint,
             keep_for,
-            #[cfg(any(test, feature = "next-version"))]
+            #[cfg(test)]
             note: None,
         }
     }

@@ -8,15 +8,13 @@
 //! calls [`decide`], and writes the resulting mutations. Engines handle kinds of rows, but never individual commands.
 
 pub mod command;
-#[cfg(any(test, feature = "conformance"))]
-pub mod conformance;
 pub mod encoding;
 pub mod engine;
 pub mod envelope;
 pub mod event;
 pub mod id;
 pub mod model;
-#[cfg(any(test, feature = "next-version"))]
+#[cfg(test)]
 pub mod next_version;
 pub mod placement;
 pub mod repair;

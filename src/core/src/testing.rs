@@ -7,12 +7,12 @@ use crate::command::{
     NodeStateChange, RecordHeartbeats, RegisterFile, RegisterNode, ReleaseChunks, ReviewDisks, SetNodeState,
     UnregisterNode, UpdateChunkLocations, UpdateCluster,
 };
-use crate::conformance::invariants;
 use crate::encoding::Version;
 use crate::envelope::{Envelope, Idempotency, Proposal};
 use crate::event::Change;
 use crate::id::{ChunkId, ContentHash, FileId, NodeId, RequestId};
 use crate::model::Model;
+use crate::model::invariants;
 use crate::rejection::Rejection;
 use crate::response::Response;
 use crate::row::Usage;

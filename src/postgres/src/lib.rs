@@ -14,8 +14,6 @@ mod session;
 mod statement;
 mod statement_timer;
 mod tables;
-#[cfg(any(test, feature = "testing"))]
-pub mod testing;
 mod url;
 mod write;
 

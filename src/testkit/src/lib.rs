@@ -10,6 +10,7 @@
     reason = "a failure of the kit fails the test"
 )]
 
+pub mod conformance;
 pub mod dishonest;
 pub mod disks;
 pub mod simulation;

@@ -2,7 +2,7 @@
 
 use clap::Parser;
 use serde_json::{Value, json};
-use zephyrfs_client::testing::{FakeServer, Reaction};
+use zephyrfs_fixtures::http::{FakeServer, Reaction};
 
 use super::Cli;
 use super::closing_pipe::ClosingPipe;

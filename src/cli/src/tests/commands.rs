@@ -1,7 +1,7 @@
 //! Request of each command, and formatting of the response.
 
 use serde_json::{Value, json};
-use zephyrfs_client::testing::{FakeServer, Reaction};
+use zephyrfs_fixtures::http::{FakeServer, Reaction};
 
 use super::run_against;
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use zephyrfs_client::testing::{FakeServer, Reaction};
+use zephyrfs_fixtures::http::{FakeServer, Reaction};
 
 use super::{run, run_against, session_with};
 use crate::drain::wait_until_interrupted;

@@ -1,7 +1,7 @@
 //! Exit codes and messages of failed commands.
 
-use zephyrfs_client::testing::{FakeServer, Reaction};
 use zephyrfs_client::{ClientError, RetrySafety, TransferError};
+use zephyrfs_fixtures::http::{FakeServer, Reaction};
 
 use super::{run, run_against, session_with};
 use crate::file::report::fail;

@@ -1,7 +1,7 @@
 //! `coordinator file`: registration, display and lists of files.
 
 use serde_json::{Value, json};
-use zephyrfs_client::testing::{FakeServer, Reaction};
+use zephyrfs_fixtures::http::{FakeServer, Reaction};
 
 use super::{run, run_against};
 

@@ -1,7 +1,7 @@
 //! Commands about the health of data, and the controls of repair.
 
 use serde_json::{Value, json};
-use zephyrfs_client::testing::{FakeServer, Reaction};
+use zephyrfs_fixtures::http::{FakeServer, Reaction};
 
 use super::run_against;
 

@@ -12,7 +12,7 @@ mod watch;
 use std::ffi::OsString;
 
 use clap::Parser;
-use zephyrfs_client::testing::FakeServer;
+use zephyrfs_fixtures::http::FakeServer;
 
 use crate::Command;
 use crate::arguments::ClientArgs;

@@ -73,7 +73,7 @@ pub use write_off_nodes::WriteOffNodes;
 use crate::context::Context;
 use crate::effects::Effects;
 use crate::id::RequestId;
-#[cfg(any(test, feature = "next-version"))]
+#[cfg(test)]
 use crate::next_version::ForgetRequest;
 use crate::rejection::Rejection;
 use crate::view::{ReadSet, View};
@@ -163,7 +163,7 @@ pub enum Command {
     #[serde(rename = "ApplyPolicies@10")]
     ApplyPolicies(ApplyPolicies),
     /// Deletes a remembered request.
-    #[cfg(any(test, feature = "next-version"))]
+    #[cfg(test)]
     #[serde(rename = "ForgetRequest@15")]
     ForgetRequest(ForgetRequest),
 }
@@ -204,7 +204,7 @@ impl Command {
             Self::DiscardFiles(command) => command.reads(),
             Self::ChangePolicy(_) => ChangePolicy::reads(),
             Self::ApplyPolicies(command) => command.reads(),
-            #[cfg(any(test, feature = "next-version"))]
+            #[cfg(test)]
             Self::ForgetRequest(command) => command.reads(),
         }
     }
@@ -243,7 +243,7 @@ impl Command {
             Self::DiscardFiles(_) => "discard_files",
             Self::ChangePolicy(_) => "change_policy",
             Self::ApplyPolicies(_) => "apply_policies",
-            #[cfg(any(test, feature = "next-version"))]
+            #[cfg(test)]
             Self::ForgetRequest(_) => "forget_request",
         }
     }
@@ -300,7 +300,7 @@ impl Command {
             Self::DiscardFiles(command) => command.decide(view, context),
             Self::ChangePolicy(command) => command.decide(id, view),
             Self::ApplyPolicies(command) => command.decide(view, context),
-            #[cfg(any(test, feature = "next-version"))]
+            #[cfg(test)]
             Self::ForgetRequest(command) => Ok(command.decide(view)),
         }
     }

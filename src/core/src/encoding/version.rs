@@ -17,14 +17,14 @@ impl Version {
     /// The newest version that this program supports.
     pub const NEWEST: Self = Self(14);
     /// The next version, which only tests support.
-    #[cfg(any(test, feature = "next-version"))]
+    #[cfg(test)]
     pub const NEXT_IN_TESTS: Self = Self(15);
 
     /// The newest version that the code can represent. Programs write and accept it only if they are started with it.
-    #[cfg(any(test, feature = "next-version"))]
+    #[cfg(test)]
     pub const NEWEST_DEFINED: Self = Self::NEXT_IN_TESTS;
     /// The newest version that the code can represent.
-    #[cfg(not(any(test, feature = "next-version")))]
+    #[cfg(not(test))]
     pub const NEWEST_DEFINED: Self = Self::NEWEST;
 }
 

@@ -1,8 +1,9 @@
 //! In-memory state on which the rules run: simple rather than fast.
 //!
-//! It is the reference for stores (see the `conformance` feature) and the basis for tests of the rules. It is not used
+//! It is the reference for stores (see `conformance` in the testkit) and the basis for tests of the rules. It is not used
 //! in production: it has no durability and no concurrency.
 
+pub mod invariants;
 mod load;
 mod write;
 

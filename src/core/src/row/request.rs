@@ -11,7 +11,7 @@ use crate::units::Timestamp;
 /// Response to a request with an idempotency key. It is stored together with the effect of the request.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(
-    any(test, feature = "next-version"),
+    test,
     serde(
         from = "crate::next_version::RequestForms",
         into = "crate::next_version::RequestForms"
@@ -25,7 +25,7 @@ pub struct RequestRow {
     /// Time after which the row may be deleted.
     pub expires_at: Timestamp,
     /// Text that came with the request.
-    #[cfg(any(test, feature = "next-version"))]
+    #[cfg(test)]
     pub note: Option<String>,
 }
 
@@ -36,7 +36,7 @@ impl RequestRow {
             fingerprint,
             response,
             expires_at,
-            #[cfg(any(test, feature = "next-version"))]
+            #[cfg(test)]
             note: None,
         }
     }

@@ -214,7 +214,6 @@ golden!(commands, "command", Command {
         files: vec![file_id()],
         finished: Some(("photos/".to_owned(), request())),
     }),
-    #[cfg(feature = "next-version")] Command::ForgetRequest(_),
 });
 
 fn registration() -> RegisterFile {

@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use proptest::strategy::{Strategy as _, ValueTree as _};
 use proptest::test_runner::TestRunner;
-use zephyrfs_core::conformance::{invariants, sequences};
 use zephyrfs_core::engine::{Engine, EngineError};
 use zephyrfs_core::event::{Change, ChunkChanged, FileChanged, TaskChanged};
 use zephyrfs_core::id::{ChunkId, FileId, NodeId, TaskId};
+use zephyrfs_core::model::invariants;
 use zephyrfs_core::row::{Replica, Row};
 use zephyrfs_core::units::AppliedIndex;
 use zephyrfs_core::{Proposal, Totals};
+use zephyrfs_testkit::conformance::sequences;
 
 use super::support::{
     MAX_WAIT, database, file, leader, options_with_counts, proposal, register_nodes, sql, start, start_with,

@@ -5,13 +5,13 @@ use std::sync::{Arc, Mutex};
 use sqlx::postgres::PgConnection;
 use sqlx::{Connection as _, Executor as _, query_scalar};
 use tokio::runtime::Runtime;
-use zephyrfs_core::conformance::{StoreUnderTest, check, run};
 use zephyrfs_core::encoding::Version;
 use zephyrfs_core::event::Change;
 use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::row::{ChunkRow, Row};
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
 use zephyrfs_core::{Context, Envelope, ReadSet, Rejection, Response, Totals, View, decide};
+use zephyrfs_testkit::conformance::{StoreUnderTest, check, run};
 
 use super::support::database;
 use crate::dump::dump;

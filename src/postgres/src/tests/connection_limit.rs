@@ -4,10 +4,10 @@ use std::time::{Duration, Instant};
 
 use sqlx::Connection as _;
 use zephyrfs_core::engine::{Engine as _, EngineError, Freshness};
+use zephyrfs_fixtures::postgres::Server;
 
 use super::support::{MAX_WAIT, file, options, options_with_counts, register_nodes, start_with, wait_until};
 use crate::PostgresEngine;
-use crate::testing::Server;
 
 /// Starts a server that accepts five connections of ordinary users. Returns the URL of a database for such a user.
 fn limited_server() -> (Server, String) {

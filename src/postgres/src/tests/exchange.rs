@@ -6,12 +6,12 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use proptest::test_runner::{Config, TestRunner};
-use zephyrfs_core::conformance::sequences;
 use zephyrfs_core::engine::{Engine as _, EventsError};
 use zephyrfs_core::model::Model;
 use zephyrfs_core::row::{Row, users};
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
 use zephyrfs_core::{DumpDigest, Dumper, Totals};
+use zephyrfs_testkit::conformance::sequences;
 
 use super::proxy::{HeldCommits, faulty_proxy};
 use super::support::{

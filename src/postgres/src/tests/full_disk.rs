@@ -6,6 +6,7 @@ use sqlx::Connection as _;
 use sqlx::postgres::PgConnection;
 use zephyrfs_core::Engine as _;
 use zephyrfs_core::engine::EngineError;
+use zephyrfs_fixtures::postgres::{Server, SmallDisk};
 
 use super::support::{
     CountingObserver, MAX_WAIT, database, file, has_file, leader, options_with_counts, register_nodes, sql,
@@ -13,7 +14,6 @@ use super::support::{
 };
 use crate::PostgresEngine;
 use crate::error::StoreError;
-use crate::testing::{Server, SmallDisk};
 
 /// Size of the disk in megabytes: a little more than the tables or the log of an empty server.
 const SIZE: u32 = 64;

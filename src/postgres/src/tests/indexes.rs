@@ -6,16 +6,16 @@ use proptest::strategy::{Strategy as _, ValueTree as _};
 use proptest::test_runner::TestRunner;
 use zephyrfs_core::Command;
 use zephyrfs_core::command::{ChangePolicy, DeleteFile};
-use zephyrfs_core::conformance::sequences;
 use zephyrfs_core::engine::{Engine as _, EngineError};
 use zephyrfs_core::id::FileId;
+use zephyrfs_fixtures::postgres::Server;
+use zephyrfs_testkit::conformance::sequences;
 
 use super::support::{
     FAST_SETTINGS, MAX_WAIT, file, options, proposal, register_nodes, start_with, wait_until,
 };
 use super::unresponsive_server::all_operations;
 use crate::PostgresEngine;
-use crate::testing::Server;
 
 const NAME: &str = "indexes";
 

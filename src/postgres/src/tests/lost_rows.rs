@@ -6,6 +6,7 @@ use std::time::Duration;
 use zephyrfs_core::ReadSet;
 use zephyrfs_core::engine::{Engine as _, EngineError, EventsError, Freshness};
 use zephyrfs_core::units::AppliedIndex;
+use zephyrfs_fixtures::postgres::Server;
 
 use super::proxy::faulty_proxy;
 use super::support::{
@@ -13,7 +14,6 @@ use super::support::{
     start_with, wait_until,
 };
 use crate::PostgresEngine;
-use crate::testing::Server;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "scripts/test postgres"]

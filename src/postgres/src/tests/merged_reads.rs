@@ -5,10 +5,10 @@ use proptest::prelude::{Strategy, any};
 use proptest::sample::{select, subsequence};
 use proptest::test_runner::{Config, TestCaseError, TestRunner};
 use proptest::{option, prop_assert_eq};
-use zephyrfs_core::conformance::{Sequence, sequences};
 use zephyrfs_core::id::{ChunkId, FileId, NodeId};
 use zephyrfs_core::model::Model;
 use zephyrfs_core::{Command, ReadSet};
+use zephyrfs_testkit::conformance::{Sequence, sequences};
 
 use crate::load::{Loaded, merge_read_sets};
 

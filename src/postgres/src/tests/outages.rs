@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 use sqlx::Connection as _;
 use zephyrfs_core::ReadSet;
 use zephyrfs_core::engine::{Engine as _, EngineError, Freshness};
+use zephyrfs_fixtures::postgres::Server;
 
 use super::support::{
     MAX_WAIT, database, file, has_file, log_of, options, options_with_counts, register_nodes, sql, start,
     start_with, wait_until,
 };
-use crate::testing::Server;
 use crate::{PostgresEngine, StartError};
 
 #[tokio::test(flavor = "multi_thread")]

@@ -6,11 +6,11 @@ use futures::future::join_all;
 use sqlx::{ConnectOptions as _, Executor as _, Row as _};
 use zephyrfs_core::Engine as _;
 use zephyrfs_core::units::AppliedIndex;
+use zephyrfs_fixtures::postgres::Server;
 
 use super::support::{FAST_SETTINGS, MAX_WAIT, file, has_file, leader, register_nodes, start};
 use crate::connect::Connector;
 use crate::exchange::{Access, ExchangeError, Export, Import};
-use crate::testing::Server;
 use crate::url::from_url;
 
 /// Writes and reads concurrently through two instances, and checks that no response is wrong.

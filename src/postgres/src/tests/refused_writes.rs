@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use zephyrfs_core::Engine as _;
 use zephyrfs_core::engine::EngineError;
+use zephyrfs_fixtures::postgres::Server;
 
 use super::support::{FAST_SETTINGS, MAX_WAIT, file, has_file, register_nodes, start, wait_until};
-use crate::testing::Server;
 
 /// A deadline that leaves time to notice that the database accepts no writes.
 const SOON: Duration = Duration::from_secs(5);

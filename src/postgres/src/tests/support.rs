@@ -9,8 +9,8 @@ use zephyrfs_core::engine::Freshness;
 use zephyrfs_core::id::{ChunkId, ContentHash, FileId, NodeId, RequestId};
 use zephyrfs_core::units::{ByteSize, Millis};
 use zephyrfs_core::{Command, Engine as _, Proposal, ReadSet};
+use zephyrfs_fixtures::postgres::Server;
 
-use crate::testing::Server;
 use crate::{NoopObserver, Observer, Options, PostgresEngine, StartError};
 
 /// Maximum time that a test waits for anything.

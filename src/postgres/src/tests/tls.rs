@@ -3,10 +3,10 @@
 use std::path::Path;
 
 use zephyrfs_core::engine::{Engine as _, EngineError};
+use zephyrfs_fixtures::postgres::Server;
 
 use super::support::{MAX_WAIT, file, options, register_nodes, start, wait_until};
 use crate::PostgresEngine;
-use crate::testing::Server;
 
 /// Log entry of the server for an accepted connection.
 const ACCEPTED: &str =

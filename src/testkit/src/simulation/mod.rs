@@ -11,8 +11,8 @@ use std::cell::Cell;
 use std::sync::Once;
 
 use zephyrfs_core::Envelope;
-use zephyrfs_core::conformance::Sequence;
 
+use crate::conformance::Sequence;
 use crate::story::{self, Finding, Kind, Plan, Report};
 pub use world::Simulation;
 

@@ -1,7 +1,8 @@
-//! Stories in the simulation.
+//! Stories in the simulation, and random commands on the model.
 
 #![cfg(test)]
 
+mod conformance;
 mod dishonest;
 mod random;
 mod scene;

@@ -8,12 +8,12 @@ use std::time::Duration;
 use futures::{FutureExt as _, poll};
 use tokio::net::TcpListener;
 use tokio::time::{Instant, timeout};
+use zephyrfs_fixtures::postgres::Server;
 
 use super::{ConnectionPool, PooledConnection, RETRY_AFTER_CLOSE};
 use crate::connect::Connector;
 use crate::error::StoreError;
 use crate::options::{NoopObserver, Options};
-use crate::testing::Server;
 use crate::url::from_url;
 
 const MAX_WAIT: Duration = Duration::from_secs(60);

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::command::{Command, LocationChange};
-use crate::id::ChunkId;
-use crate::row::{ChunkRow, ClusterRow, ReplicaState, Row};
+use zephyrfs_core::command::{Command, LocationChange};
+use zephyrfs_core::id::ChunkId;
+use zephyrfs_core::row::{ChunkRow, ClusterRow, ReplicaState, Row};
 
 /// Checks that every chunk that had a stored copy, and belongs to a file before and after the command, still has one.
 ///
@@ -56,7 +56,7 @@ fn chunks(rows: &[Row]) -> impl Iterator<Item = (&ChunkId, &ChunkRow)> {
     })
 }
 
-fn stored(chunk: &ChunkRow) -> impl Iterator<Item = &crate::id::NodeId> {
+fn stored(chunk: &ChunkRow) -> impl Iterator<Item = &zephyrfs_core::id::NodeId> {
     chunk
         .replicas
         .iter()

@@ -6,21 +6,21 @@ use proptest::option;
 use proptest::prelude::{Just, Strategy, any};
 use proptest::prop_oneof;
 use proptest::sample::select;
-
-use super::sample_ids::{self, CHUNK_COUNT, chunk, file, key, node, some_chunk, some_chunks};
-use crate::command::{
+use zephyrfs_core::command::{
     AssignReplicas, Author, BeginUpload, ChangePolicy, ChangeToken, ChunkPlan, Command, CopyPlan, DeleteFile,
     DeleteFileIf, FinishDrains, Heartbeat, HeldChunk, LocationChange, NodeStateChange, RecordHeartbeats,
     RecordInventory, RegisterFile, RegisterNode, Repeat, ReportOrder, ReviewDisks, SetNodeState, TokenChange,
     UnregisterNode, UpdateChunkLocations, UpdateCluster, WriteOffNodes,
 };
-use crate::envelope::Idempotency;
-use crate::id::{FileId, NodeId, Stage};
-use crate::row::{
+use zephyrfs_core::envelope::Idempotency;
+use zephyrfs_core::id::{FileId, NodeId, Stage};
+use zephyrfs_core::row::{
     AfterDrain, Attributes, CHUNKS_HTTP, DISK_FAULT, DataSettings, FileKind, Fingerprint, INCARNATION,
     NodeStats, READ_ONLY, TaskReason, TokenKind, VERIFIES,
 };
-use crate::units::{ByteSize, Millis, Timestamp};
+use zephyrfs_core::units::{ByteSize, Millis, Timestamp};
+
+use super::sample_ids::{self, CHUNK_COUNT, chunk, file, key, node, some_chunk, some_chunks};
 
 /// Time after which a silent node becomes inactive.
 const INACTIVE_AFTER: Millis = Millis::new(5_000);
@@ -414,7 +414,7 @@ fn set_node_state() -> impl Strategy<Value = Action> {
     ];
     (node(), change).prop_map(|(node, change)| {
         Action::Command(Command::SetNodeState(SetNodeState {
-            missing: crate::Usage::default(),
+            missing: zephyrfs_core::Usage::default(),
             node,
             change,
         }))
@@ -530,7 +530,7 @@ impl FileFields {
         RegisterFile {
             // The version that has an owner, sometimes with that node's credentials.
             author: if self.version == 1 && self.wanted == 1 {
-                Author::Node("owner".into(), crate::units::Timestamp::default())
+                Author::Node("owner".into(), zephyrfs_core::units::Timestamp::default())
             } else {
                 Author::Trusted
             },

@@ -2,21 +2,19 @@ use std::collections::BTreeSet;
 
 use proptest::strategy::{Strategy, ValueTree};
 use proptest::test_runner::{Config, RngSeed, TestRunner};
-
-use super::runner::run_with;
-use super::{StoreUnderTest, run, sequences};
-use crate::command::Command;
-use crate::effects::Mutation;
-use crate::envelope::Envelope;
-use crate::event::{Change, TaskChanged};
-use crate::model::Model;
-use crate::rejection::Rejection;
-use crate::response::Response;
-use crate::row::{NodeStatus, Row};
-use crate::store::RowStore;
-use crate::totals::Totals;
-use crate::units::AppliedIndex;
-use crate::view::{ReadSet, View};
+use zephyrfs_core::Mutation;
+use zephyrfs_core::Rejection;
+use zephyrfs_core::Response;
+use zephyrfs_core::Totals;
+use zephyrfs_core::command::Command;
+use zephyrfs_core::envelope::Envelope;
+use zephyrfs_core::event::{Change, TaskChanged};
+use zephyrfs_core::model::Model;
+use zephyrfs_core::row::{NodeStatus, Row};
+use zephyrfs_core::store::RowStore;
+use zephyrfs_core::units::AppliedIndex;
+use zephyrfs_core::view::{ReadSet, View};
+use zephyrfs_testkit::conformance::{StoreUnderTest, run, run_with, sequences};
 
 #[test]
 fn model_keeps_every_invariant() {

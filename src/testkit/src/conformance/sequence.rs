@@ -5,20 +5,20 @@ use std::fmt;
 use proptest::collection::vec;
 use proptest::prelude::Strategy;
 use proptest::prop_oneof;
-
-use super::actions::{self, Action};
-use super::sample_ids::{chunk, nodes};
-use crate::command::{
+use zephyrfs_core::command::{
     AbandonTasks, ApplyPolicies, AssignVerifications, Command, DeleteCopies, DiscardFiles, ExpireNodes,
     ForgetExpired, ForgetReplicas, HeldChunk, Lifetimes, LocationChange, PAGE, PromoteFile, RecordInventory,
     RecordVerifications, ReleaseChunks, RenewTasks, RevokeDeletions, StartDeletions, TaskRef, TrimCopies,
     TrimPlan, UnregisterNode, UpdateChunkLocations, Verification, VerificationPlan,
 };
-use crate::envelope::{Envelope, Idempotency, Proposal};
-use crate::id::{ChunkId, FileId, NodeId, RequestId, TaskId};
-use crate::model::Model;
-use crate::row::{Replica, Row, TaskKind, TaskReason};
-use crate::units::{AppliedIndex, Millis, Timestamp};
+use zephyrfs_core::envelope::{Envelope, Idempotency, Proposal};
+use zephyrfs_core::id::{ChunkId, FileId, NodeId, RequestId, TaskId};
+use zephyrfs_core::model::Model;
+use zephyrfs_core::row::{Replica, Row, TaskKind, TaskReason};
+use zephyrfs_core::units::{AppliedIndex, Millis, Timestamp};
+
+use super::actions::{self, Action};
+use super::sample_ids::{chunk, nodes};
 
 /// Commands in the order in which they are applied.
 #[derive(Clone)]
@@ -151,7 +151,7 @@ fn command(action: Action, now: Timestamp, model: &Model) -> Command {
         }),
         Action::ConfirmAll { node } => confirm_all(node, model),
         Action::PromoteFile { pick, keep_for } => Command::PromoteFile(PromoteFile {
-            author: crate::command::Author::Trusted,
+            author: zephyrfs_core::command::Author::Trusted,
             source: staged_files(model)
                 .take(pick + 1)
                 .last()
@@ -365,7 +365,7 @@ impl fmt::Display for EnvelopeSummary<'_> {
         match &proposal.command {
             Command::RegisterFile(file) if file.chunks.len() > 10 => {
                 let ends = (file.chunks.first(), file.chunks.last());
-                let without_chunks = crate::command::RegisterFile {
+                let without_chunks = zephyrfs_core::command::RegisterFile {
                     chunks: Vec::new(),
                     ..file.clone()
                 };

@@ -1,15 +1,15 @@
 //! Interface of a store under test.
 
-use crate::envelope::Envelope;
-use crate::event::Change;
-use crate::id::{ChunkId, NodeId};
-use crate::model::Model;
-use crate::rejection::Rejection;
-use crate::response::Response;
-use crate::row::{ChunkRow, Row};
-use crate::totals::Totals;
-use crate::units::AppliedIndex;
-use crate::view::{ReadSet, View};
+use zephyrfs_core::Rejection;
+use zephyrfs_core::Response;
+use zephyrfs_core::Totals;
+use zephyrfs_core::envelope::Envelope;
+use zephyrfs_core::event::Change;
+use zephyrfs_core::id::{ChunkId, NodeId};
+use zephyrfs_core::model::Model;
+use zephyrfs_core::row::{ChunkRow, Row};
+use zephyrfs_core::units::AppliedIndex;
+use zephyrfs_core::view::{ReadSet, View};
 
 /// A store under test. It is empty at first.
 pub trait StoreUnderTest {

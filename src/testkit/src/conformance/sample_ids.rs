@@ -5,9 +5,8 @@
 
 use proptest::prelude::{Strategy, any};
 use proptest::sample::{select, subsequence};
-
-use crate::id::{ChunkId, FileId, NodeId};
-use crate::view::ReadSet;
+use zephyrfs_core::id::{ChunkId, FileId, NodeId};
+use zephyrfs_core::view::ReadSet;
 
 const NODES: [&str; 7] = [
     "a",

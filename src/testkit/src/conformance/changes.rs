@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::event::{Change, PreviousFile, Recorder};
-use crate::row::Row;
-use crate::totals::Totals;
+use zephyrfs_core::Totals;
+use zephyrfs_core::event::{Change, PreviousFile, Recorder};
+use zephyrfs_core::row::Row;
 
 /// Sorts changes by kind and id, so that the order of writing does not matter.
 pub fn in_order_of_ids(mut changes: Vec<Change>) -> Vec<Change> {

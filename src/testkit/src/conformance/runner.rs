@@ -6,18 +6,18 @@ use std::fmt;
 use proptest::prelude::any;
 use proptest::strategy::{Strategy, ValueTree};
 use proptest::test_runner::{Config, RngSeed, TestCaseError, TestError, TestRunner};
+use zephyrfs_core::Mutation;
+use zephyrfs_core::Totals;
+use zephyrfs_core::envelope::Envelope;
+use zephyrfs_core::id::NodeId;
+use zephyrfs_core::model::{Model, invariants};
+use zephyrfs_core::row::Row;
+use zephyrfs_core::units::{AppliedIndex, Timestamp};
+use zephyrfs_core::view::ReadSet;
 
 use super::sequence::{EnvelopeSummary, Sequence, sequences};
 use super::subject::StoreUnderTest;
-use super::{changes, invariants, kept_copies, sample_ids};
-use crate::effects::Mutation;
-use crate::envelope::Envelope;
-use crate::id::NodeId;
-use crate::model::Model;
-use crate::row::Row;
-use crate::totals::Totals;
-use crate::units::{AppliedIndex, Timestamp};
-use crate::view::ReadSet;
+use super::{changes, kept_copies, sample_ids};
 
 /// Number of commands between comparisons of all rows. Responses are compared after every command.
 const COMPARE_ROWS_EVERY: u64 = 8;
@@ -61,7 +61,8 @@ pub fn run<S: StoreUnderTest>(subject: impl Fn() -> S) -> Result<(), Failure> {
     run_with(config, subject)
 }
 
-pub(super) fn run_with<S: StoreUnderTest>(config: Config, subject: impl Fn() -> S) -> Result<(), Failure> {
+/// Like [`run`], with the given settings of proptest.
+pub fn run_with<S: StoreUnderTest>(config: Config, subject: impl Fn() -> S) -> Result<(), Failure> {
     let seed = match config.rng_seed {
         RngSeed::Fixed(seed) => seed,
         RngSeed::Random => any::<u64>()
@@ -218,7 +219,7 @@ impl<S: StoreUnderTest> Comparison<'_, S> {
         Ok(())
     }
 
-    fn compare_views(&self, read_sets: &[crate::view::ReadSet]) -> Result<(), String> {
+    fn compare_views(&self, read_sets: &[zephyrfs_core::view::ReadSet]) -> Result<(), String> {
         for reads in read_sets {
             let Some(view) = self.subject.view(reads) else {
                 return Ok(());
