@@ -41,9 +41,11 @@ impl Log {
 
     /// Returns the events with a message.
     pub(crate) fn events(&self, message: &str) -> Vec<Value> {
+        let quoted = Value::from(message).to_string();
         let parsed = self
             .lines()
             .into_iter()
+            .filter(|line| line.contains(&quoted))
             .filter_map(|line| serde_json::from_str::<Value>(&line).ok());
         parsed.filter(|event| event["msg"] == message).collect()
     }

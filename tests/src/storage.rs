@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use crate::rest::Rest;
 
 /// Heartbeat interval of each node.
-const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(200);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The simulated nodes. They stop when this is dropped.
 pub struct StorageNodes {

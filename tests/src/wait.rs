@@ -7,8 +7,9 @@ use tokio::time::Instant;
 /// Maximum time to wait, generous enough for a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Polling interval.
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The polling interval grows between these, so that long waits leave the processor to other tests.
+const FIRST_INTERVAL: Duration = Duration::from_millis(20);
+const LAST_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Polls until `condition` returns a value.
 ///
@@ -30,14 +31,14 @@ pub async fn until_ok<T, E: std::fmt::Display>(
     reason: &str,
     mut condition: impl AsyncFnMut() -> Result<T, E>,
 ) -> T {
-    let deadline = Instant::now() + TIMEOUT;
+    let began = Instant::now();
     loop {
         match condition().await {
             Ok(value) => return value,
-            Err(error) if Instant::now() > deadline => {
+            Err(error) if began.elapsed() > TIMEOUT => {
                 panic!("timed out after a minute: {reason}; last result: {error}")
             }
-            Err(_) => tokio::time::sleep(POLL_INTERVAL).await,
+            Err(_) => tokio::time::sleep((began.elapsed() / 8).clamp(FIRST_INTERVAL, LAST_INTERVAL)).await,
         }
     }
 }

@@ -6,11 +6,11 @@ use zephyrfs_tests::{ClusterOptions, Load, TestCluster, longest_gap};
 
 use super::files::assert_all_registered;
 
-/// Request timeout of the coordinators.
-const DEADLINE: &str = "5s";
+/// Request timeout of the coordinators. It outlasts [`LONGEST_GAP`].
+const DEADLINE: &str = "15s";
 
 /// Request timeout of clients, a little longer than that of the coordinators.
-const CLIENT_TIMEOUT: Duration = Duration::from_secs(8);
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(18);
 
 /// Limit for the time without an acknowledged write. It catches only gross outliers on any machine; the measured time
 /// is printed.

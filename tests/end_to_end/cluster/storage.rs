@@ -11,10 +11,10 @@ const CLIENT_TIMEOUT: Duration = Duration::from_secs(8);
 fn options() -> ClusterOptions {
     ClusterOptions::new(3)
         .with_long_election_timeout()
-        .set("coordinator.heartbeat_interval", "200ms")
-        .set("coordinator.heartbeat_flush", "100ms")
+        .set("coordinator.heartbeat_interval", "500ms")
+        .set("coordinator.heartbeat_flush", "250ms")
         .set("coordinator.node_inactive_after", "5s")
-        .set("coordinator.node_timeout", "1s")
+        .set("coordinator.node_timeout", "2s")
         .set("coordinator.repair_delay", "1s")
         .set("coordinator.repair_delay_few", "1s")
         .set("coordinator.repair_delay_last", "1s")

@@ -25,9 +25,9 @@ async fn until_summary(page: &Browser, expected: &[&str]) {
 #[ignore = "scripts/test browser"]
 async fn summary_follows_files_from_healthy_to_lost() {
     let settings = [
-        "--set=coordinator.heartbeat_interval=200ms",
+        "--set=coordinator.heartbeat_interval=500ms",
         "--set=coordinator.heartbeat_flush=100ms",
-        "--set=coordinator.node_inactive_after=2s",
+        "--set=coordinator.node_inactive_after=5s",
     ];
     let mut node = TestNode::start_with(&[], &settings).await;
     let apis = [node.rest()];

@@ -1,6 +1,6 @@
 //! A cluster of coordinators as real processes, with the operations that tests need.
 //!
-//! A test process runs one cluster at a time, since three coordinators and their clients keep a machine busy. A test
+//! A test process runs two clusters at a time, since three coordinators and their clients keep a core busy. A test
 //! ends its cluster with [`TestCluster::end`], which stops every replica cleanly and checks all logs. After a failed
 //! test the logs and data are kept, and their path is printed.
 
@@ -27,7 +27,7 @@ use crate::process::LaunchOptions;
 use crate::rest::Rest;
 use crate::wait::until_ok;
 
-static RUNNING_CLUSTER: Semaphore = Semaphore::const_new(1);
+static RUNNING_CLUSTERS: Semaphore = Semaphore::const_new(2);
 
 /// A cluster of replicas named `a`, `b`, `c` and so on.
 pub struct TestCluster {
@@ -56,7 +56,7 @@ impl TestCluster {
     /// If the machine lacks a requirement. The message says what to install.
     #[allow(clippy::panic, reason = "a test without its cluster fails")]
     pub async fn prepare(options: ClusterOptions) -> Self {
-        let permit = RUNNING_CLUSTER.acquire().await;
+        let permit = RUNNING_CLUSTERS.acquire().await;
         let permit = permit.unwrap_or_else(|closed| panic!("{closed}"));
         let names = options.names();
         let network = if options.has_links {
