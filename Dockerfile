@@ -9,8 +9,6 @@
 FROM rust:1.95.0-slim-trixie@sha256:e14e87345b4d5964ddcc3491d27ee046a0f23820f340c3c1e24da6880141f7c0 AS build
 WORKDIR /source
 COPY . .
-# Keeps the function names for backtraces, but not the line tables, which are three quarters of the program's size.
-ENV CARGO_PROFILE_RELEASE_STRIP=debuginfo
 # The build directory is a cache mount, which exists only during this step. So the same step copies the program.
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/source/target,sharing=locked \
