@@ -91,6 +91,24 @@ mod tests {
     }
 
     #[test]
+    fn truncated_keys_verify_nothing() {
+        for (algorithm, key) in [
+            (
+                Algorithm::EdDSA,
+                r#"{"kty": "OKP", "crv": "Ed25519", "x": "AAAA"}"#,
+            ),
+            (
+                Algorithm::ES256,
+                r#"{"kty": "EC", "crv": "P-256", "x": "AAAA", "y": ""}"#,
+            ),
+            (Algorithm::RS256, r#"{"kty": "RSA", "n": "AAAA", "e": ""}"#),
+        ] {
+            let key = serde_json::from_str(key).unwrap();
+            assert!(!is_valid(&key, algorithm, "signed", &"A".repeat(86)), "{key:?}");
+        }
+    }
+
+    #[test]
     fn signature_is_valid_only_for_its_text_key_and_algorithm() {
         let examples: BTreeMap<String, Example> =
             serde_json::from_str(include_str!("signatures.json")).unwrap();
