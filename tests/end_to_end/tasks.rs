@@ -23,7 +23,8 @@ fn config(text: &str) -> (TempDir, String) {
 
 async fn heartbeat(rest: &Rest, node: &str) -> Vec<Value> {
     let path = format!("/api/v1/nodes/{node}/heartbeat");
-    let response = rest.post(&path, &json!({"stats": {"uptime_seconds": 1}})).await;
+    let stats = json!({"uptime_seconds": 1, "storage_available": 1_u64 << 40});
+    let response = rest.post(&path, &json!({"stats": stats})).await;
     assert_eq!(response.status, 200, "{response:?}");
     let tasks = response.body["tasks"].as_array().unwrap();
     tasks

@@ -181,6 +181,8 @@ async fn node_above_its_capacity_is_shown_as_completely_full() {
     let mut small = node("n0");
     small.storage_capacity = 100;
     replica.service.register_node(small, plain()).await.unwrap();
+    // A heartbeat is dated back by the real time that it waited, and is ignored if that is before the registration.
+    replica.advance_clock(Duration::from_secs(20));
     record_heartbeats(&mut replica, &["n0"]).await;
     let why = replica
         .service
