@@ -273,7 +273,9 @@ async fn log_that_was_replaced_while_running_is_refused_if_it_lacks_the_last_wri
 async fn older_copy_over_the_state_takes_no_commit_and_is_completed_from_the_log() {
     let directory = super::support::new_directory(true);
     let state = directory.path().join(STATE);
-    let engine = start(disk(directory.path())).await;
+    // A periodic commit during one of the copies would tear it.
+    let engine =
+        super::support::start_with(disk(directory.path()), |timing| timing.flush = TIMEOUT * 10).await;
     engine.execute(node("old"), TIMEOUT).await.unwrap();
     engine.store.flush().await.unwrap();
     let older = std::fs::read(&state).unwrap();
@@ -282,6 +284,7 @@ async fn older_copy_over_the_state_takes_no_commit_and_is_completed_from_the_log
     std::fs::write(&state, older).unwrap();
     // The scrub may be first.
     let nodes = 2 + u64::from(engine.execute(node("last"), TIMEOUT).await.is_ok());
+    engine.store.flush_soon();
     let failure = failure_of(&engine).await;
     // The copy has other content at that page, or ends before it.
     assert!(failure.contains("may be damaged: the page at"), "{failure}");

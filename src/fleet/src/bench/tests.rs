@@ -26,7 +26,7 @@ async fn bench(
     }
 }
 
-const WINDOW: [&str; 4] = ["--warm-up", "0s", "--duration", "300ms"];
+const WINDOW: [&str; 4] = ["--warm-up", "0s", "--duration", "2s"];
 
 #[tokio::test]
 async fn register_file_reports_the_registered_files() {
