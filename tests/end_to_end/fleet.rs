@@ -21,6 +21,8 @@ async fn fleet_registers_files_and_finds_every_chunk() {
         "50",
         "--total-files",
         "40",
+        "--chunks-per-file",
+        "2",
         "--chunk-size",
         "64KiB",
         "--verify",
