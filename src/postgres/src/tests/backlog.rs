@@ -5,7 +5,8 @@ use std::time::Duration;
 use sqlx::{Connection as _, Executor as _, PgConnection};
 use zephyrfs_core::engine::Engine as _;
 
-use super::support::{database, let_another_lead, sql, start, wait_until};
+use super::support::{database, let_another_lead, options, sql, start, start_with, wait_until};
+use crate::Options;
 use crate::engine::{SearchScope, assign_sequence_numbers};
 use crate::error::StoreError;
 use crate::session::Session;
@@ -31,15 +32,22 @@ async fn backlog_is_counted_and_numbered_in_order_of_time() {
     old.execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT count(*) FROM events")
         .await
         .unwrap();
-    let engine = start(&url, "other").await;
+    // A short lease would also shorten the time that the search for old events may take.
+    let engine = start_with(Options {
+        lease: Duration::from_secs(10),
+        ..options(&url, "other")
+    })
+    .await;
     wait_until("some events are counted", || engine.totals().value.files > 0).await;
     let files = engine.totals().value.files;
     assert!(files < EVENTS / 2, "a poll counts too many events: {files}");
     sql("backlog", "UPDATE coordinator SET leader_until = now()");
-    wait_until("all events have a sequence number", || {
-        engine.totals().index.get() > EVENTS
-    })
-    .await;
+    for numbered in (0..=EVENTS).step_by(20_000) {
+        wait_until(&format!("{numbered} events have a sequence number"), || {
+            engine.totals().index.get() > numbered
+        })
+        .await;
+    }
     assert_eq!(engine.totals().value.files, EVENTS);
     let first = "SELECT written_at < now() - interval '30 minutes', min(place), max(place) FROM events GROUP BY 1 ORDER BY 2";
     assert_eq!(sql("backlog", first), "t|2|100001\nf|100002|200001");
