@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import functools
+import json
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -90,6 +92,16 @@ def render(folder: Path) -> tuple[list[dict[str, Any]], str | None]:
 
 
 def schema_problems(document: dict[str, Any]) -> Iterator[str]:
+    yield from known_problems(json.dumps(document))
+
+
+@functools.cache
+def known_problems(text: str) -> tuple[str, ...]:
+    """Validation is slow, and overlays and self-tests repeat most documents."""
+    return tuple(validate(json.loads(text)))
+
+
+def validate(document: dict[str, Any]) -> Iterator[str]:
     name = f"{document.get('kind')} {document.get('metadata', {}).get('name')}"
     if document.get("kind") in WITHOUT_SCHEMA:
         return
