@@ -35,9 +35,17 @@ pub(super) fn open(bucket: &str, location: String) -> Result<AmazonS3, BackupErr
         for variable in variables.iter().filter(|variable| Some(variable.key) != omitted) {
             builder = builder.with_config(variable.key, &variable.value);
         }
-        builder
-            .with_bucket_name(bucket)
+        let builder = builder.with_bucket_name(bucket);
+        // Only a complete client tells which credentials the variables select.
+        let credentials = builder
+            .clone()
             .with_http_connector(connector.clone())
+            .build()?
+            .credentials()
+            .clone();
+        builder
+            .with_http_connector(connector.clone().signing(credentials.clone()))
+            .with_credentials(credentials)
             .build()
     };
     build_without(None).map_err(|source| {

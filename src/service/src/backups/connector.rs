@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
+use object_store::aws::AwsCredentialProvider;
+
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 use http::header::CONTENT_LENGTH;
@@ -21,6 +21,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use zephyrfs_tls::{ClientFiles, TlsError};
 
+use super::checksum::with_checksum;
 use super::error::BackupError;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -44,6 +45,8 @@ pub(super) struct Connector {
     /// Without a read timeout, which would include the time for sending.
     uploads: reqwest::Client,
     upload_timeout: Duration,
+    /// With these, uploads get a checksum.
+    credentials: Option<AwsCredentialProvider>,
 }
 
 impl Connector {
@@ -65,7 +68,16 @@ impl Connector {
             requests: builder().read_timeout(READ_TIMEOUT).build().map_err(failed)?,
             uploads: builder().build().map_err(failed)?,
             upload_timeout: UPLOAD_TIMEOUT,
+            credentials: None,
         })
+    }
+
+    /// Lets the connector sign requests again, with the credentials of the client.
+    pub(super) fn signing(self, credentials: AwsCredentialProvider) -> Self {
+        Self {
+            credentials: Some(credentials),
+            ..self
+        }
     }
 
     async fn upload(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
@@ -78,6 +90,11 @@ impl Connector {
                 pieces.push(bytes.split_to(bytes.len().min(PIECE_BYTES)));
             }
         }
+        if let Some(credentials) = &self.credentials {
+            head = with_checksum(head, &digest.finalize(), credentials)
+                .await
+                .map_err(|error| HttpError::new_boxed(HttpErrorKind::Unknown, error))?;
+        }
         let (progress, mut has_progressed) = watch::channel(());
         let sent = progress.clone();
         let frames = stream::iter(pieces).map(move |piece| {
@@ -89,8 +106,7 @@ impl Connector {
                 .uploads
                 .request(head.method, head.uri.to_string())
                 .headers(head.headers);
-            // Buckets with object lock require a checksum, and all servers accept this one.
-            let request = request.header("content-md5", BASE64_STANDARD.encode(digest.finalize()));
+
             let response = request
                 .body(reqwest::Body::wrap(StreamBody::new(frames)))
                 .send()
@@ -141,6 +157,7 @@ impl HttpConnector for Connector {
 
 #[cfg(test)]
 mod tests {
+    use object_store::aws::{AwsAuthorizer, AwsCredential};
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::TcpSocket;
     use tokio::time::sleep;
@@ -156,10 +173,20 @@ mod tests {
         socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
         let listener = socket.listen(1).unwrap();
         let request = http::Request::put(format!("http://{}/", listener.local_addr().unwrap()));
-        let request = request.body(vec![0; 32 * MIB].into()).unwrap();
+        let mut request = request.body(vec![0; 32 * MIB].into()).unwrap();
+        let key = AwsCredential {
+            key_id: "key".to_owned(),
+            secret_key: "secret".to_owned(),
+            token: Some("token".to_owned()),
+        };
+        AwsAuthorizer::new(&key, "s3", "eu-north-1")
+            .try_authorize(&mut request, None)
+            .unwrap();
         let connector = Connector {
             upload_timeout: Duration::from_secs(4),
-            ..Connector::new().unwrap()
+            ..Connector::new().unwrap().signing(std::sync::Arc::new(
+                object_store::StaticCredentialProvider::new(key),
+            ))
         };
         let server = async {
             let (mut connection, _) = listener.accept().await.unwrap();
@@ -167,7 +194,7 @@ mod tests {
             for _ in 0..read {
                 connection.read_exact(&mut step).await.unwrap();
                 if head.is_empty() {
-                    head = String::from_utf8_lossy(&step[..300]).into_owned();
+                    head = String::from_utf8_lossy(&step[..700]).into_owned();
                 }
                 sleep(Duration::from_millis(150)).await;
             }
@@ -184,12 +211,18 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn upload_has_a_checksum_and_may_take_longer_than_the_timeout_but_must_not_stall() {
+    async fn upload_has_a_signed_checksum_and_may_take_longer_than_the_timeout_but_must_not_stall() {
         // One after the other: computing the checksum of one would stall the other.
         let (slow, head) = upload(32).await;
         let (stalled, _) = upload(1).await;
         assert_eq!(slow.unwrap().status(), 200);
         assert!(head.contains("content-md5: WPBt1YjY/7O+tGraYwlDaw=="), "{head}");
+        // Amazon S3 refuses a request unless all of these are signed.
+        let signed = "/eu-north-1/s3/aws4_request, SignedHeaders=content-md5;host;x-amz-content-sha256;x-amz-date;x-amz-security-token,";
+        assert!(
+            head.contains(signed) && head.matches("\nx-amz-").count() == 3,
+            "{head}"
+        );
         assert_eq!(stalled.unwrap_err().kind(), HttpErrorKind::Timeout);
     }
 }

@@ -5,6 +5,7 @@
 //! last, after the dump was read back completely. So a dump without one is not verified.
 
 mod bucket;
+mod checksum;
 mod connector;
 mod description;
 mod error;
