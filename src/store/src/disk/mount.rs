@@ -113,18 +113,50 @@ pub(super) fn level(path: &Path) -> io::Result<usize> {
 
 /// Finds the level in the mount table of Linux, which also shows bind mounts.
 fn level_in(table: &str, path: &Path) -> usize {
-    let levels = table.lines().filter_map(|line| {
+    let mounts: Vec<_> = table
+        .lines()
+        .filter_map(Entry::parse)
+        .filter(|mount| path.starts_with(&mount.point))
+        .collect();
+    // systemd mounts writable directories onto themselves, with or without their disk.
+    let real = mounts
+        .iter()
+        .filter(|mount| !mounts.iter().any(|outer| mount.repeats(outer)));
+    real.map(|mount| level_of(&mount.point, mount.source == Path::new("/")))
+        .max()
+        .unwrap_or_default()
+}
+
+/// A line of the mount table.
+struct Entry {
+    device: String,
+    /// The mounted directory, as a path within its file system.
+    source: PathBuf,
+    point: PathBuf,
+}
+
+impl Entry {
+    fn parse(line: &str) -> Option<Self> {
         let mut fields = line
             .split(' ')
-            .skip(3)
+            .skip(2)
             .map(|field| field.replace(r"\040", " ").replace(r"\134", r"\"));
-        let (source, point) = (fields.next()?, fields.next()?);
-        let is_whole = source == "/";
-        // systemd mounts writable directories onto themselves, with or without their disk.
-        let is_onto_itself = !is_whole && point.ends_with(&source);
-        (path.starts_with(&point) && !is_onto_itself).then(|| level_of(Path::new(&point), is_whole))
-    });
-    levels.max().unwrap_or_default()
+        Some(Self {
+            device: fields.next()?,
+            source: fields.next()?.into(),
+            point: fields.next()?.into(),
+        })
+    }
+
+    /// Returns true if an outer mount shows the same directory at this place.
+    fn repeats(&self, outer: &Self) -> bool {
+        self.device == outer.device
+            && self.point != outer.point
+            && self
+                .point
+                .strip_prefix(&outer.point)
+                .is_ok_and(|below| outer.source.join(below) == self.source)
+    }
 }
 
 /// A whole file system ranks above a directory of one: that is all a container sees of a disk that its host has not mounted.
@@ -154,6 +186,7 @@ mod tests {
             ("plain", &[disk][..], &[][..]),
             ("nested", &["/ /mnt", disk], &["/ /mnt"]),
             ("bind mount", &[r"/other /mnt/a\040b"], &[]),
+            ("bind mount of the same name", &[r"/data /mnt/a\040b/data"], &[]),
             ("container", &[disk], &[r"/host/disk /mnt/a\040b"]),
             (
                 "systemd",
@@ -177,5 +210,16 @@ mod tests {
         read.read(&capabilities);
         assert_eq!(read, mounts);
         assert_eq!(read.of(Path::new("//disk7/")), Mount::new(12, "id"));
+    }
+
+    #[test]
+    fn same_path_on_another_disk_is_a_mount() {
+        let level = |device| {
+            level_in(
+                &format!("1 0 8:1 / / rw\n2 1 {device} /srv/data /srv/data rw"),
+                Path::new("/srv/data"),
+            )
+        };
+        assert_eq!((level("8:1"), level("8:2")), (0, 3));
     }
 }
