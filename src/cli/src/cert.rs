@@ -66,12 +66,15 @@ enum Subject {
         /// Name of the client
         #[arg(value_parser = values::id)]
         name: String,
-        /// Role of the client
-        #[arg(long, value_enum, default_value = "client")]
-        role: Role,
+        /// Role of the client; a renewal keeps the old one [default: client]
+        #[arg(long, value_enum)]
+        role: Option<Role>,
         /// Limit a viewer or a client to the files whose ids start with this, such as photos/; can be repeated
         #[arg(long = "prefix", value_name = "PREFIX", value_parser = NonEmptyStringValueParser::new())]
         prefixes: Vec<String>,
+        /// In a renewal, drop the prefixes of the old certificate
+        #[arg(long, conflicts_with = "prefixes")]
+        all_files: bool,
         #[command(flatten)]
         options: IssueArgs,
     },
@@ -108,7 +111,7 @@ struct IssueArgs {
     /// Validity period
     #[arg(long, value_name = "DURATION", default_value = "365d", value_parser = values::validity)]
     valid_for: Duration,
-    /// Replace an existing certificate with this name
+    /// Renew an existing certificate with this name. It keeps its role, prefixes and hosts unless you give others
     #[arg(long)]
     replace: bool,
 }
@@ -169,23 +172,20 @@ async fn revoke(
 fn create(dir: &Path, subject: Subject, output: &mut Output<'_>) -> Result<(), CliError> {
     let (name, issued, replace) = match subject {
         Subject::Ca { name, valid_for } => (AUTHORITY.to_owned(), Authority::create(&name, valid_for), false),
-        Subject::Replica { name, mut options } => {
-            let own = [&name, "localhost", "127.0.0.1", "::1"].map(str::to_owned);
-            options.hosts.extend(own);
-            issue(dir, name, REPLICA, options)?
-        }
-        Subject::Node { name, options } => issue(dir, name, Role::Node.as_str(), options)?,
-        Subject::Client { role, prefixes, .. } if !prefixes.is_empty() && !role.takes_prefixes() => {
-            return Err(CliError::Rejected(
-                "--prefix needs the role viewer or client".to_owned(),
-            ));
+        Subject::Replica { name, options } => issue(dir, name, options, |old| same_role(old, REPLICA))?,
+        Subject::Node { name, options } => {
+            issue(dir, name, options, |old| same_role(old, Role::Node.as_str()))?
         }
         Subject::Client {
             name,
             role,
             prefixes,
+            all_files,
             options,
-        } => issue(dir, name, &Grant { role, prefixes }.to_string(), options)?,
+        } => {
+            let prefixes = Some(prefixes).filter(|prefixes| all_files || !prefixes.is_empty());
+            issue(dir, name, options, |old| client_role(old, role, prefixes))?
+        }
     };
     let Issued { certificate, key } = issued.map_err(|error| CliError::Rejected(error.to_string()))?;
     let files = [("crt", certificate, 0o644), ("key", key, 0o600)]
@@ -211,7 +211,52 @@ fn create(dir: &Path, subject: Subject, output: &mut Output<'_>) -> Result<(), C
 
 type Named = (String, Result<Issued, TlsError>, bool);
 
-fn issue(dir: &Path, name: String, role: &str, options: IssueArgs) -> Result<Named, CliError> {
+/// Refuses a renewal with the command for another kind of certificate.
+fn same_role(old: Option<&str>, role: &str) -> Result<String, CliError> {
+    match old {
+        Some(old) if old != role => Err(other_kind(old)),
+        _ => Ok(role.to_owned()),
+    }
+}
+
+fn other_kind(old: &str) -> CliError {
+    CliError::Rejected(format!(
+        "the existing certificate has the role {}; renew it with the command for that role, or move it away",
+        display::text(old)
+    ))
+}
+
+/// Returns the role with its prefixes. What is not given comes from the `old` one.
+fn client_role(
+    old: Option<&str>,
+    role: Option<Role>,
+    prefixes: Option<Vec<String>>,
+) -> Result<String, CliError> {
+    let old = old.map_or(Ok(Role::Client.into()), |old| {
+        Grant::parse(old).ok_or_else(|| other_kind(old))
+    })?;
+    let problem = if prefixes.is_some() {
+        "--prefix needs the role viewer or client"
+    } else {
+        "the existing certificate has prefixes, which this role cannot have; add --all-files to drop them"
+    };
+    let grant = Grant {
+        role: role.unwrap_or(old.role),
+        prefixes: prefixes.unwrap_or(old.prefixes),
+    };
+    if !grant.prefixes.is_empty() && !grant.role.takes_prefixes() {
+        return Err(CliError::Rejected(problem.to_owned()));
+    }
+    Ok(grant.to_string())
+}
+
+/// `role` gets the role of the certificate that is renewed, if there is one.
+fn issue(
+    dir: &Path,
+    name: String,
+    options: IssueArgs,
+    role: impl FnOnce(Option<&str>) -> Result<String, CliError>,
+) -> Result<Named, CliError> {
     if name == AUTHORITY || name.contains('/') {
         return Err(CliError::Rejected(format!(
             "`{name}` cannot be used as a file name here"
@@ -232,11 +277,26 @@ fn issue(dir: &Path, name: String, role: &str, options: IssueArgs) -> Result<Nam
         valid_for,
         replace,
     } = options;
+    let [certificate, key] = ["crt", "key"].map(|kind| dir.join(format!("{name}.{kind}")));
+    let old = (replace && (certificate.exists() || key.exists()))
+        .then(|| Request::renewing(&certificate, valid_for));
+    let old = old.transpose().map_err(|error| {
+        CliError::Rejected(format!(
+            "cannot renew {name}: {error}; move its files away, and create it again"
+        ))
+    })?;
+    let role = role(old.as_ref().map(|old| old.role.as_str()))?;
+    if let Some(old) = old.filter(|_| hosts.is_empty()) {
+        hosts = old.hosts;
+    }
+    if role == REPLICA {
+        hosts.extend([&name, "localhost", "127.0.0.1", "::1"].map(str::to_owned));
+    }
     hosts.sort();
     hosts.dedup();
     let request = Request {
         name: name.clone(),
-        role: role.to_owned(),
+        role,
         hosts,
         valid_for,
     };

@@ -1,6 +1,8 @@
 //! Creates certificates, so that operators need no other program for it.
 
 use std::error::Error;
+use std::net::IpAddr;
+use std::path::Path;
 use std::time::Duration;
 
 use rcgen::{
@@ -13,9 +15,12 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
 use time::OffsetDateTime;
+use x509_parser::extensions::GeneralName;
+use x509_parser::parse_x509_certificate;
 
 use crate::error::TlsError;
-use crate::subject::ORGANIZATION_PREFIX;
+use crate::files::{certificates, read};
+use crate::subject::{ORGANIZATION_PREFIX, Subject};
 
 /// New certificates are valid from this long ago, because clocks differ.
 const CLOCK_TOLERANCE: Duration = Duration::from_hours(1);
@@ -39,6 +44,45 @@ pub struct Request {
     pub hosts: Vec<String>,
     /// Time until it expires.
     pub valid_for: Duration,
+}
+
+impl Request {
+    /// Returns the request that renews the first certificate in a file.
+    ///
+    /// # Errors
+    /// If the file has no certificate with exactly one role.
+    pub fn renewing(path: &Path, valid_for: Duration) -> Result<Self, TlsError> {
+        let unusable = |reason: &dyn ToString| TlsError::Certificate {
+            path: path.to_owned(),
+            reason: reason.to_string(),
+        };
+        let Subject { name, roles, .. } = Subject::in_file(path)?;
+        let [role] = roles
+            .try_into()
+            .map_err(|_| unusable(&"it has no role, or several"))?;
+        let chain = certificates(path, &read(path)?)?;
+        let (_, certificate) = parse_x509_certificate(&chain[0]).map_err(|error| unusable(&error))?;
+        let names = certificate
+            .subject_alternative_name()
+            .map_err(|error| unusable(&error))?;
+        let hosts = names
+            .iter()
+            .flat_map(|names| &names.value.general_names)
+            .filter_map(|name| match *name {
+                GeneralName::DNSName(name) => Some(name.to_owned()),
+                GeneralName::IPAddress(&[a, b, c, d]) => Some(IpAddr::from([a, b, c, d]).to_string()),
+                GeneralName::IPAddress(bytes) => {
+                    Some(IpAddr::from(<[u8; 16]>::try_from(bytes).ok()?).to_string())
+                }
+                _ => None,
+            });
+        Ok(Self {
+            name,
+            role,
+            hosts: hosts.collect(),
+            valid_for,
+        })
+    }
 }
 
 /// An authority that issues certificates.
