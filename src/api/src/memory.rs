@@ -13,6 +13,17 @@ pub const DEFAULT_BODY_MEMORY: usize = 64 << 20;
 /// Bodies up to this size are small, like heartbeats and lookups.
 pub(crate) const SMALL_BODY: usize = 16 << 10;
 
+/// Number of list entries that every request may have.
+pub(crate) const MIN_ENTRY_LIMIT: u64 = 1 << 16;
+
+/// Longer requests may have one entry per this number of bytes. A decoded entry takes about as much memory.
+pub(crate) const BYTES_PER_ENTRY: u64 = 32;
+
+/// Returns the number of list entries, or of protobuf fields, that a request of this length may have.
+pub(crate) fn max_entries(length: u64) -> u64 {
+    MIN_ENTRY_LIMIT.max(length / BYTES_PER_ENTRY)
+}
+
 /// There is no memory for a body now.
 #[derive(Debug, thiserror::Error)]
 #[error("too many large requests or responses are in progress; nothing was changed, retry later")]

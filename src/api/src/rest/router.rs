@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::extract::Request;
 use axum::http::Method;
-use axum::middleware::{from_fn, from_fn_with_state, map_request};
+use axum::middleware::{from_fn, from_fn_with_state, map_request, map_request_with_state};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tower::Layer as _;
@@ -20,7 +20,7 @@ use super::cors::{self, OriginError};
 use super::fallback::{reject_long_targets, unknown_method, unknown_route};
 use super::foreign_pages::{Writers, refuse_foreign_pages};
 use super::memory::count_memory;
-use super::request::{refuse_unsupported_conditions, set_deadline};
+use super::request::{receive, set_deadline};
 use super::response::add_leader_header;
 use super::routes::{
     admin, checks, chunks, cluster, deletions, files, network, node_states, nodes, policies, repair, tasks,
@@ -83,7 +83,7 @@ impl Rest {
         // The last layer sees a request first. So all requests are counted, and error responses have CORS headers too.
         let router = router
             .with_state(state.clone())
-            .route_layer(map_request(refuse_unsupported_conditions))
+            .route_layer(map_request_with_state(state.clone(), receive))
             .layer(from_fn_with_state(BodyMemory::new(max_body_memory), count_memory))
             .layer(from_fn_with_state(access, check_access))
             .merge(openapi::routes(description))

@@ -3,11 +3,7 @@
 //! Depends only on the gRPC framing and the protobuf encoding. Invalid protobuf is not rejected here, because the
 //! decoder reports better errors.
 
-/// Number of fields that every message may have.
-const MIN_FIELD_LIMIT: u64 = 1 << 16;
-
-/// Longer messages may have one field per this number of bytes. A decoded field takes about as much memory.
-const BYTES_PER_FIELD: u64 = 32;
+use crate::memory::max_entries;
 
 /// Length of the prefix of a message: one byte for the compression flag, four for the length.
 const PREFIX_LENGTH: u8 = 5;
@@ -164,7 +160,7 @@ impl FieldCounter {
         }
         self.remaining = length;
         self.nested_remaining = 0;
-        self.allowed = MIN_FIELD_LIMIT.max(length / BYTES_PER_FIELD);
+        self.allowed = max_entries(length);
         self.fields_left = self.allowed;
         self.length = length + u64::from(PREFIX_LENGTH);
         self.expected = Expected::FIELD;
@@ -253,7 +249,8 @@ impl Varint {
 
 #[cfg(test)]
 mod tests {
-    use super::{BYTES_PER_FIELD, FieldCounter, MIN_FIELD_LIMIT, TooManyFields};
+    use super::{FieldCounter, TooManyFields};
+    use crate::memory::{BYTES_PER_ENTRY, MIN_ENTRY_LIMIT};
 
     fn framed(message: &[u8]) -> Vec<u8> {
         let length = u32::try_from(message.len()).unwrap();
@@ -345,12 +342,12 @@ mod tests {
     #[test]
     fn field_over_the_limit_is_reported_by_number() {
         let empty_text = b"\x2a\x00";
-        let most = usize::try_from(MIN_FIELD_LIMIT).unwrap();
+        let most = usize::try_from(MIN_ENTRY_LIMIT).unwrap();
         assert!(count_of(&[&framed(&empty_text.repeat(most))]).is_ok());
         let rejected = count_of(&[&framed(&empty_text.repeat(most + 1))]);
         let expected = TooManyFields {
             field: 5,
-            allowed: MIN_FIELD_LIMIT,
+            allowed: MIN_ENTRY_LIMIT,
         };
         assert_eq!(rejected, Err(expected));
     }
@@ -379,13 +376,13 @@ mod tests {
 
     #[test]
     fn nested_field_over_the_limit_is_reported_by_the_outer_number() {
-        let inner = b"\x2a\x00".repeat(usize::try_from(MIN_FIELD_LIMIT).unwrap());
+        let inner = b"\x2a\x00".repeat(usize::try_from(MIN_ENTRY_LIMIT).unwrap());
         // 2 * 65,536 bytes as a varint.
         let message = [&b"\x1a\x80\x80\x08"[..], &inner].concat();
         let rejected = FieldCounter::with_nested(vec![3]).push(&framed(&message), |_| {});
         let expected = TooManyFields {
             field: 3,
-            allowed: MIN_FIELD_LIMIT,
+            allowed: MIN_ENTRY_LIMIT,
         };
         assert_eq!(rejected, Err(expected));
     }
@@ -393,8 +390,8 @@ mod tests {
     #[test]
     fn longer_messages_may_have_more_fields() {
         let field = [&b"\x2a\x1e"[..], &[8; 30]].concat();
-        assert_eq!(field.len() as u64, BYTES_PER_FIELD);
-        let count = 2 * MIN_FIELD_LIMIT;
+        assert_eq!(field.len() as u64, BYTES_PER_ENTRY);
+        let count = 2 * MIN_ENTRY_LIMIT;
         let bytes = framed(&field.repeat(count.try_into().unwrap()));
         assert_eq!(count_of(&[&bytes]), Ok(count));
     }

@@ -4,17 +4,21 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use axum::body::{Body, Bytes};
-use axum::extract::{FromRequest, Request};
+use axum::extract::{FromRequest, Request, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use http_body::Body as _;
 use http_body_util::BodyExt as _;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, timeout_at};
+use zephyrfs_runtime::text;
 use zephyrfs_service::{Scope, ServiceError};
 use zephyrfs_trace::{Stage, StageTimer};
 
 use super::deadline::Deadline;
-use super::json;
+use super::outline::{self, Field};
+use super::query::QueryPairs;
+use super::{json, safeguards};
+use crate::auth::Operation;
 use crate::memory::{Reservation, SMALL_BODY};
 use crate::rest::api_error::ApiError;
 use crate::rest::dto::Object;
@@ -31,8 +35,8 @@ pub(in crate::rest) struct OptionalJsonBody<T>(pub(in crate::rest) T);
 impl<T: DeserializeOwned> FromRequest<RestState> for JsonBody<T> {
     type Rejection = ApiError;
 
-    async fn from_request(request: Request, state: &RestState) -> Result<Self, ApiError> {
-        match read(request, state).await? {
+    async fn from_request(request: Request, _: &RestState) -> Result<Self, ApiError> {
+        match parse(request)? {
             Some(Object(value)) => Ok(Self(value)),
             None => Err(ApiError::invalid("body: is missing; send a JSON object")),
         }
@@ -42,8 +46,8 @@ impl<T: DeserializeOwned> FromRequest<RestState> for JsonBody<T> {
 impl<T: DeserializeOwned + Default> FromRequest<RestState> for OptionalJsonBody<T> {
     type Rejection = ApiError;
 
-    async fn from_request(request: Request, state: &RestState) -> Result<Self, ApiError> {
-        let value: Option<Option<Object<T>>> = read(request, state).await?;
+    async fn from_request(request: Request, _: &RestState) -> Result<Self, ApiError> {
+        let value: Option<Option<Object<T>>> = parse(request)?;
         Ok(Self(
             value.flatten().map(|Object(value)| value).unwrap_or_default(),
         ))
@@ -53,10 +57,25 @@ impl<T: DeserializeOwned + Default> FromRequest<RestState> for OptionalJsonBody<
 /// Part of a body that the audit log may show, in bytes.
 const MAX_DESCRIBED: usize = 500;
 
-/// Reads and parses a body. `None` if it is empty.
-async fn read<T: DeserializeOwned>(request: Request, state: &RestState) -> Result<Option<T>, ApiError> {
-    let (parts, body) = request.into_parts();
-    let Deadline(deadline) = Deadline::of(&parts, state);
+/// The complete body of a request.
+#[derive(Clone)]
+struct Received(Bytes);
+
+/// Middleware that reads and checks the body of each write, also if its route takes none.
+pub(in crate::rest) async fn receive(
+    State(state): State<RestState>,
+    request: Request,
+) -> Result<Request, ApiError> {
+    if request.method().is_safe() {
+        return Ok(request);
+    }
+    let (mut parts, body) = request.into_parts();
+    let operation = *parts
+        .extensions
+        .get::<Operation>()
+        .ok_or(ServiceError::Internal)?;
+    safeguards::check_head(operation, &parts)?;
+    let Deadline(deadline) = Deadline::of(&parts, &state);
     let announced = body.size_hint().exact().unwrap_or(0);
     if announced > state.max_body_size as u64 {
         return Err(too_large(state.max_body_size));
@@ -68,6 +87,29 @@ async fn read<T: DeserializeOwned>(request: Request, state: &RestState) -> Resul
     let receiving = StageTimer::start(Stage::RequestBody);
     let bytes = read_all(body, state.max_body_size, reservation, deadline.into()).await?;
     drop(receiving);
+    // The parser reports a wrong encoding.
+    if let Ok(text) = text::decode(&bytes) {
+        let check = |field: Field<'_>| safeguards::check_field(operation, &field);
+        outline::walk(&text, check)?;
+        // A form, as from `curl -d dry_run=true`.
+        if !text.trim_start().starts_with('{') {
+            QueryPairs::new(&text).encoded().try_for_each(|(name, value)| {
+                check(Field {
+                    list: "",
+                    name,
+                    value,
+                })
+            })?;
+        }
+    }
+    parts.extensions.insert(Received(bytes));
+    Ok(Request::from_parts(parts, Body::empty()))
+}
+
+/// Parses the received body. `None` if it is empty.
+fn parse<T: DeserializeOwned>(request: Request) -> Result<Option<T>, ApiError> {
+    let (mut parts, _) = request.into_parts();
+    let Received(bytes) = parts.extensions.remove().ok_or(ServiceError::Internal)?;
     if bytes.is_empty() {
         return Ok(None);
     }

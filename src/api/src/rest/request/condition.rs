@@ -1,6 +1,6 @@
 //! Conditional writes with `If-Match` and `If-None-Match`. A write either checks its condition or is refused.
 
-use axum::extract::{FromRequestParts, Request};
+use axum::extract::FromRequestParts;
 use axum::http::header::{IF_MATCH, IF_NONE_MATCH};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, StatusCode};
@@ -87,20 +87,6 @@ impl<S: Sync> FromRequestParts<S> for Condition {
             }
         }
     }
-}
-
-/// Refuses conditional writes to anything but files, because only files have versions.
-pub(in crate::rest) async fn refuse_unsupported_conditions(request: Request) -> Result<Request, ApiError> {
-    let has = |name| request.headers().contains_key(name);
-    if (has(IF_MATCH) || has(IF_NONE_MATCH))
-        && !request.method().is_safe()
-        && !request.uri().path().starts_with("/api/v1/files")
-    {
-        return Err(ApiError::invalid(
-            "If-Match and If-None-Match are supported only for files; nothing was changed",
-        ));
-    }
-    Ok(request)
 }
 
 fn header<'h>(headers: &'h HeaderMap, name: &HeaderName) -> Result<Option<&'h str>, ApiError> {

@@ -5,10 +5,12 @@ mod condition;
 mod context;
 mod deadline;
 mod json;
+mod outline;
 mod query;
+mod safeguards;
 
-pub(super) use body::{JsonBody, OptionalJsonBody};
-pub(super) use condition::{Condition, ConditionParams, refuse_unsupported_conditions};
+pub(super) use body::{JsonBody, OptionalJsonBody, receive};
+pub(super) use condition::{Condition, ConditionParams};
 pub(super) use context::{
     BatchIdempotencyParams, FreshnessParams, IdempotencyParams, ReadContext, WriteContext,
 };

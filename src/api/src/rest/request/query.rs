@@ -41,11 +41,18 @@ impl<'a> QueryPairs<'a> {
         Self(query)
     }
 
+    /// Returns the names and values as they were sent.
+    pub(super) fn encoded(self) -> impl Iterator<Item = (&'a str, &'a str)> {
+        let pairs = self
+            .0
+            .split('&')
+            .map(|pair| pair.split_once('=').unwrap_or((pair, "")));
+        pairs.filter(|(key, _)| !key.is_empty())
+    }
+
     /// Returns all decoded values of a parameter.
     pub(in crate::rest) fn all(&self, name: &str) -> Result<Vec<String>, ApiError> {
-        self.0
-            .split('&')
-            .map(|pair| pair.split_once('=').unwrap_or((pair, "")))
+        self.encoded()
             .filter(|(key, _)| decode(key).is_some_and(|key| key == name))
             .map(|(_, value)| decode(value).ok_or_else(|| ApiError::invalid(format!("{name}: is not UTF-8"))))
             .collect()
@@ -53,12 +60,8 @@ impl<'a> QueryPairs<'a> {
 
     /// Rejects all parameters but these, where a misspelled one must not go unnoticed.
     pub(in crate::rest) fn allow_only(&self, names: &[&str]) -> Result<(), ApiError> {
-        let keys = self
-            .0
-            .split('&')
-            .map(|pair| pair.split_once('=').map_or(pair, |(key, _)| key));
-        let mut others = keys
-            .filter(|key| !key.is_empty() && !decode(key).is_some_and(|key| names.contains(&key.as_str())));
+        let keys = self.encoded().map(|(key, _)| key);
+        let mut others = keys.filter(|key| !decode(key).is_some_and(|key| names.contains(&key.as_str())));
         others.next().map_or(Ok(()), |key| {
             Err(ApiError::invalid(format!(
                 "{key}: is not a parameter; use {}",

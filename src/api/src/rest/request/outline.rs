@@ -1,0 +1,89 @@
+//! Walks through a JSON body before it is parsed, without building anything.
+//!
+//! Three bytes of a list can become a structure of hundreds, before any limit on that list is checked. A second parser could
+//! give up where the real one goes on, so this only looks at brackets, commas and quotes, and accepts any text.
+
+use axum::http::StatusCode;
+
+use crate::memory::max_entries;
+use crate::rest::api_error::ApiError;
+
+/// More fields or levels than any request has count as entries too.
+const USUAL_SIZE: usize = 32;
+
+/// A field of the body, or of an entry of one of its lists.
+pub(super) struct Field<'t> {
+    /// Name of the list; empty for a field of the body.
+    pub(super) list: &'t str,
+    pub(super) name: &'t str,
+    /// The rest of the body, which begins with the value.
+    pub(super) value: &'t str,
+}
+
+enum Open {
+    List,
+    Object { fields: usize },
+}
+
+/// Passes the fields to `check`, and refuses a body with more list entries than its length allows.
+pub(super) fn walk(
+    text: &str,
+    mut check: impl FnMut(Field<'_>) -> Result<(), ApiError>,
+) -> Result<(), ApiError> {
+    let allowed = max_entries(text.len() as u64);
+    let (mut open, mut entries, mut string, mut list) = (Vec::new(), 0, "", "body");
+    let mut bytes = text.bytes().enumerate();
+    while let Some((at, byte)) = bytes.next() {
+        match (byte, open.as_mut_slice()) {
+            (b'"', _) => {
+                while let Some((end, byte)) = bytes.next() {
+                    if byte == b'"' {
+                        string = &text[at + 1..end];
+                        break;
+                    } else if byte == b'\\' {
+                        bytes.next();
+                    }
+                }
+            }
+            (b'[' | b'{', outer) => {
+                entries += u64::from(outer.len() >= USUAL_SIZE);
+                open.push(if byte == b'[' {
+                    Open::List
+                } else {
+                    Open::Object { fields: 0 }
+                });
+            }
+            (b']' | b'}', _) => {
+                open.pop();
+            }
+            (b',', [.., Open::List]) => entries += 1,
+            (b':', [outer @ .., Open::Object { fields }]) => {
+                *fields += 1;
+                entries += u64::from(*fields > USUAL_SIZE);
+                let (name, value) = (string, &text[at + 1..]);
+                match outer {
+                    [] => {
+                        list = name;
+                        check(Field {
+                            list: "",
+                            name,
+                            value,
+                        })?;
+                    }
+                    [Open::Object { .. }, Open::List] => check(Field { list, name, value })?,
+                    _ => {}
+                }
+            }
+            _ => {}
+        }
+        if entries > allowed {
+            let details = format!("{list:.100}: too many entries; a body of this length may have {allowed}");
+            return Err(ApiError::new(
+                StatusCode::PAYLOAD_TOO_LARGE,
+                "request too large",
+                details,
+            ));
+        }
+    }
+    Ok(())
+}
