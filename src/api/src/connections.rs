@@ -1,9 +1,9 @@
 //! Incoming connections with a limit and a timeout for the first bytes. Connections above the limit wait in the queue
-//! of the operating system until others close.
+//! of the operating system until others close, or a stranger gives way.
 
 use std::future::Future;
 use std::io;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -18,9 +18,10 @@ use tonic::transport::server::Connected;
 use tracing::warn;
 use zephyrfs_runtime::Throttle;
 use zephyrfs_runtime::clock;
-use zephyrfs_tls::{Acceptor as TlsAcceptor, ClientInfo, ServerStream};
+use zephyrfs_tls::{Acceptor as TlsAcceptor, ClientInfo, Port, ServerStream};
 
 use crate::batched_writes::BatchedWrites;
+use crate::strangers::{Eviction, Strangers};
 
 /// Length of the HTTP/2 connection preface, in bytes.
 const PREFACE_LENGTH: usize = 24;
@@ -47,10 +48,11 @@ pub fn incoming(
         permits: Arc::new(Semaphore::new(max)),
         max,
         preface_timeout,
+        strangers: Strangers::default(),
         at_limit: Throttle::new(LOG_INTERVAL),
         accept_errors: Throttle::new(LOG_INTERVAL),
     };
-    unfold(acceptor, |acceptor| async move {
+    unfold(acceptor, |mut acceptor| async move {
         let connection = acceptor.next().await;
         Some((Ok(connection), acceptor))
     })
@@ -63,13 +65,13 @@ struct Acceptor {
     permits: Arc<Semaphore>,
     max: usize,
     preface_timeout: Duration,
+    strangers: Strangers,
     at_limit: Throttle,
     accept_errors: Throttle,
 }
 
 impl Acceptor {
-    async fn next(&self) -> Connection {
-        let permit = self.acquire_permit().await;
+    async fn next(&mut self) -> Connection {
         loop {
             match self
                 .listener
@@ -78,7 +80,10 @@ impl Acceptor {
                 .and_then(|(stream, _)| without_delay(stream))
             {
                 Ok(stream) => {
-                    return Connection::new(self.tls.accept(stream), permit, self.preface_timeout);
+                    let permit = self.acquire_permit().await;
+                    let stream = self.tls.accept(stream);
+                    let eviction = self.strangers.add(stream.client());
+                    return Connection::new(stream, permit, eviction, self.preface_timeout);
                 }
                 Err(error) => {
                     if self.accept_errors.allows(clock::now()) {
@@ -90,7 +95,7 @@ impl Acceptor {
         }
     }
 
-    async fn acquire_permit(&self) -> Option<OwnedSemaphorePermit> {
+    async fn acquire_permit(&mut self) -> Option<OwnedSemaphorePermit> {
         if let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() {
             return Some(permit);
         }
@@ -101,8 +106,14 @@ impl Acceptor {
                 "Connection limit reached; new connections are queued"
             );
         }
+        let mut permit = pin!(Arc::clone(&self.permits).acquire_owned());
         // The semaphore is never closed, so this always returns a permit.
-        Arc::clone(&self.permits).acquire_owned().await.ok()
+        tokio::select! {
+            permit = &mut permit => return permit.ok(),
+            // Without TLS, replicas have no credentials to show.
+            () = self.strangers.evict_one(), if self.tls.port() != Port::Peers => {}
+        }
+        permit.await.ok()
     }
 }
 
@@ -116,14 +127,21 @@ pub struct Connection {
     stream: BatchedWrites<ServerStream>,
     /// Number of missing bytes of the preface and its timeout; `None` once it is complete.
     preface: Option<(usize, Pin<Box<Sleep>>)>,
+    eviction: Arc<Eviction>,
     _permit: Option<OwnedSemaphorePermit>,
 }
 
 impl Connection {
-    fn new(stream: ServerStream, permit: Option<OwnedSemaphorePermit>, preface_timeout: Duration) -> Self {
+    fn new(
+        stream: ServerStream,
+        permit: Option<OwnedSemaphorePermit>,
+        eviction: Arc<Eviction>,
+        preface_timeout: Duration,
+    ) -> Self {
         Self {
             stream: BatchedWrites::new(stream),
             preface: Some((PREFACE_LENGTH, Box::pin(sleep(preface_timeout)))),
+            eviction,
             _permit: permit,
         }
     }
@@ -151,6 +169,7 @@ impl AsyncRead for Connection {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        self.eviction.check(context)?;
         let before = buffer.filled().len();
         match Pin::new(&mut self.stream).poll_read(context, buffer) {
             Poll::Ready(result) => {
@@ -174,14 +193,17 @@ impl AsyncWrite for Connection {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
+        self.eviction.check(context)?;
         Pin::new(&mut self.stream).poll_write(context, bytes)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.eviction.check(context)?;
         Pin::new(&mut self.stream).poll_flush(context)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.eviction.check(context)?;
         Pin::new(&mut self.stream).poll_shutdown(context)
     }
 }
@@ -229,5 +251,31 @@ mod tests {
         client.write_all(&[0]).await.unwrap();
         server.read_exact(&mut [0]).await.unwrap();
         assert!(server.preface.is_none());
+    }
+
+    #[tokio::test]
+    async fn oldest_stranger_gives_way_at_the_limit() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let mut accepted = pin!(incoming("grpc", listener, plain(), 3, Duration::from_secs(60)));
+        let mut open = async || {
+            (
+                TcpStream::connect(address).await.unwrap(),
+                accepted.next().await.unwrap().unwrap(),
+            )
+        };
+        let [mut known, mut oldest, mut younger] = [open().await, open().await, open().await];
+        known.1.stream.get_ref().client().note_admission();
+        let serving = async move {
+            let error = oldest.1.read_u8().await.unwrap_err();
+            drop(oldest);
+            error
+        };
+        let (_, error) = tokio::join!(open(), serving);
+        assert_eq!(error.kind(), std::io::ErrorKind::ConnectionAborted);
+        for (client, server) in [&mut known, &mut younger] {
+            client.write_u8(7).await.unwrap();
+            assert_eq!(server.read_u8().await.unwrap(), 7);
+        }
     }
 }

@@ -20,3 +20,4 @@ pub mod rest;
 pub mod saturate;
 mod slow;
 pub mod spans;
+mod strangers;

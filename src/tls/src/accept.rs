@@ -73,6 +73,11 @@ impl Acceptor {
         }
     }
 
+    /// Returns the port that it is for.
+    pub const fn port(&self) -> Port {
+        self.port
+    }
+
     /// Accepts a connection. The handshake takes place when it is first used, so a slow client delays no other.
     pub fn accept(&self, stream: TcpStream) -> ServerStream {
         let client = ClientInfo {

@@ -180,6 +180,9 @@ impl Gate {
                 return Err(denied);
             }
         }
+        if let Some(client) = client.filter(|_| !operation.permission.is_nothing()) {
+            client.note_admission();
+        }
         Ok(Admitted {
             origin,
             is_unrecorded: operation.is_administrative(),
