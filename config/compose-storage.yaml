@@ -11,7 +11,7 @@
 name: zephyrfs-coordinator
 
 x-store: &store
-  image: zephyrfs/coordinator:0.17.0
+  image: zephyrfs/coordinator:0.18.0
   # coordinator-1 builds the image for all services.
   pull_policy: never
   entrypoint: [store]
@@ -79,7 +79,7 @@ services:
     volumes: [store-3:/data]
 
   client:
-    image: zephyrfs/coordinator:0.17.0
+    image: zephyrfs/coordinator:0.18.0
     pull_policy: never
     profiles: [client]
     entrypoint: [coordinator]

@@ -141,6 +141,8 @@ backup:
   interval: 0s
   # Number of scheduled backups to keep (BACKUP_KEEP).
   keep: 7
+  # Let the group read the directory and its backups, for a backup agent (BACKUP_GROUP_READABLE).
+  group_readable: false
 
 # TLS on all ports except the health port, see docs/security.md.
 tls:

@@ -574,6 +574,11 @@ pub struct FileSummary {
     #[serde(default)]
     #[schema(required)]
     pub is_restored: bool,
+    /// The file has exactly one chunk, and `file_hash` is its id.
+    #[prost(bool, tag = "11")]
+    #[serde(default)]
+    #[schema(required)]
+    pub hash_is_chunk_id: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetNodeRequest {
@@ -1656,6 +1661,7 @@ pub struct ReportChunksResponse {
         )
     )
 )]
+#[serde(deny_unknown_fields)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct IssueTicketsRequest {
     /// `read`, `write` or `delete`.
@@ -1677,6 +1683,7 @@ pub struct IssueTicketsRequest {
 }
 /// A chunk on a storage node.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[serde(deny_unknown_fields)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ChunkOnNode {
     #[prost(string, tag = "1")]

@@ -268,7 +268,7 @@ pub(crate) fn copied(path: &str, name: &str, owner: &str) -> String {
 
 impl StoreError {
     /// The data on disk is incomplete, so the replica may have forgotten votes or acknowledged entries.
-    pub(crate) const fn is_loss(&self) -> bool {
+    pub const fn is_loss(&self) -> bool {
         matches!(
             self,
             Self::Damaged { .. }

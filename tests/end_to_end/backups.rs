@@ -1,5 +1,6 @@
 //! Backups with the command line, in a directory and on a real S3 server.
 
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use serde_json::{Value, json};
@@ -33,7 +34,7 @@ fn succeeded(output: &ProcessOutput) -> &str {
     &output.stdout
 }
 
-async fn list(environment: &[(&str, &str)]) -> Vec<Value> {
+pub(crate) async fn list(environment: &[(&str, &str)]) -> Vec<Value> {
     let listed = backup(&["list"], environment).await;
     serde_json::from_str(succeeded(&listed)).unwrap()
 }
@@ -426,4 +427,76 @@ async fn every_replica_shows_failing_backups_until_they_work_again() {
         }
     }
     cluster.end_expecting_error("ackup").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn backups_are_private_unless_their_group_may_read_them() {
+    for (is_readable, folder, file) in [("false", 0, 0), ("true", 0o50, 0o40)] {
+        let node = TestNode::start_with(&[("BACKUP_GROUP_READABLE", is_readable)], &[]).await;
+        let written = node
+            .rest()
+            .post("/api/v1/admin/database/backup", &json!({}))
+            .await;
+        let dump = Path::new(written.body["path"].as_str().unwrap());
+        let access = [dump.parent().unwrap(), dump].map(|path| path.metadata().unwrap().mode() & 0o77);
+        assert_eq!(access, [folder, file]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test root"]
+async fn new_container_on_the_same_volume_owns_the_backups() {
+    let data = TempDir::new().unwrap();
+    let program = Path::new(env!("CARGO_MANIFEST_DIR")).join("end_to_end/with-host-name");
+    let coordinator = zephyrfs_tests::binary("coordinator");
+    let place = ("DATA_PATH", data.path().to_str().unwrap());
+    let mut earlier = Vec::new();
+    for (host, interval) in [("first", "1h"), ("second", "2s")] {
+        let environment = [
+            place,
+            ("PROGRAM", coordinator.to_str().unwrap()),
+            ("HOST", host),
+            ("BACKUP_INTERVAL", interval),
+            ("BACKUP_KEEP", "1"),
+        ];
+        let mut node = TestNode::start_program(&program, &environment).await;
+        until("the directory exists", async || {
+            data.path().join("backups").exists().then_some(())
+        })
+        .await;
+        earlier = until("only a new backup is left", async || {
+            Some(list(&[place]).await)
+                .filter(|now| now.len() == 1 && now[0]["is_verified"] == true && *now != earlier)
+        })
+        .await;
+        assert_eq!(node.stop().await, Some(0));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replica_with_incomplete_files_names_the_backup_to_restore() {
+    let mut node = TestNode::start().await;
+    node.register_nodes(1).await;
+    succeeded(&backup(&["create"], &[("COORDINATOR_ENDPOINT", node.rest().base())]).await);
+    until("the log has its final format", async || {
+        (!node.data().join("coordinator.log.db").exists()).then_some(())
+    })
+    .await;
+    assert_eq!(node.stop().await, Some(0));
+    std::fs::remove_dir_all(node.data().join("coordinator.journal")).unwrap();
+    let environment = [
+        ("DATA_PATH", node.data().to_str().unwrap()),
+        ("GRPC_PORT", "0"),
+        ("HTTP_PORT", "0"),
+        ("METRICS_PORT", "0"),
+    ];
+    let refused = run_to_end("coordinator", &[], &environment).await;
+    let command = format!(
+        "coordinator backup restore {}",
+        names(&node.data().join("backups")).await[0]
+    );
+    assert!(
+        refused.code != Some(0) && refused.stderr.contains(&command),
+        "{refused:?}"
+    );
 }

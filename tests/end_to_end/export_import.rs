@@ -264,3 +264,29 @@ async fn data_of_the_previous_server_is_imported() {
     );
     assert_eq!(file["file_info"]["created_at"], 1_700_000_000);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn server_does_not_start_empty_beside_the_database_of_the_previous_one() {
+    let data = TempDir::new().unwrap();
+    let old = data.path().join("coordinator.db");
+    let packed = concat!(env!("CARGO_MANIFEST_DIR"), "/end_to_end/bbolt/closed.db.gz");
+    std::fs::write(
+        &old,
+        std::process::Command::new("gzip")
+            .args(["-cd", packed])
+            .output()
+            .unwrap()
+            .stdout,
+    )
+    .unwrap();
+    let environment = [("DATA_PATH", data.path().to_str().unwrap())];
+    let refused = run_to_end("coordinator", &["--set=database.path=new.db"], &environment).await;
+    assert!(
+        refused.code == Some(1)
+            && refused
+                .stderr
+                .contains(&format!("import --previous-server {}", old.display())),
+        "{refused:?}"
+    );
+    assert_eq!(data.path().read_dir().unwrap().count(), 1);
+}

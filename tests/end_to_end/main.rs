@@ -23,6 +23,7 @@ mod memory;
 mod postgres;
 mod released;
 mod security;
+mod slips;
 mod spans;
 mod start_up;
 mod status_page;

@@ -7,11 +7,15 @@ use zephyrfs_tests::{ClusterOptions, PostgresServer, Rest, TestCluster, TestNode
 const NODES: [&str; 3] = ["n1", "n2", "n3"];
 
 async fn register_nodes(rest: &Rest) {
+    register_nodes_with(rest, 1 << 50).await;
+}
+
+async fn register_nodes_with(rest: &Rest, capacity: u64) {
     for node in NODES {
         let body = json!({
             "node_id": node,
             "addresses": [format!("{node}.invalid:7000")],
-            "storage_capacity": 1_u64 << 50,
+            "storage_capacity": capacity,
             "capabilities": {"chunks-http": "1"},
         });
         assert_eq!(rest.post("/api/v1/nodes/register", &body).await.status, 200);
@@ -30,7 +34,7 @@ async fn post_one(rest: &Rest, path: &str, upload: Value) -> Value {
 }
 
 /// Begins an upload whose chunks have the hashes of these texts.
-async fn begin(rest: &Rest, id: &str, texts: &[String], chunk_size: u64) -> Value {
+pub(crate) async fn begin(rest: &Rest, id: &str, texts: &[String], chunk_size: u64) -> Value {
     let chunks: Vec<_> = texts
         .iter()
         .map(|text| json!({"hash": hash(text), "size": chunk_size}))
@@ -52,7 +56,7 @@ async fn confirm(rest: &Rest, text: &str, nodes: &[&str]) {
     assert_eq!(response.status, 200, "{response:?}");
 }
 
-async fn commit(rest: &Rest, id: &str, begun: &Value) -> Value {
+pub(crate) async fn commit(rest: &Rest, id: &str, begun: &Value) -> Value {
     post_one(
         rest,
         "/api/v1/uploads/commit",
@@ -221,4 +225,51 @@ async fn quota_holds_under_commits_through_two_instances() {
     let (mut one, mut other) = (start("one").await, start("other").await);
     assert_quota_holds(&[one.rest(), other.rest()]).await;
     assert_eq!((one.stop().await, other.stop().await), (Some(0), Some(0)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn condition_of_an_upload_holds_at_its_commit() {
+    let node = TestNode::start().await;
+    let rest = &node.rest();
+    register_nodes(rest).await;
+    let begun = post_one(
+        rest,
+        "/api/v1/uploads",
+        json!({"file_id": "f", "file_name": "f", "replaces": ""}),
+    )
+    .await;
+    let other = begin(rest, "f", &["other".to_owned()], 10).await;
+    confirm(rest, "other", &NODES).await;
+    assert_eq!(commit(rest, "f", &other).await["outcome"], "new");
+    assert_eq!(
+        commit(rest, "f", &begun).await["refusal"]["error"],
+        "file changed"
+    );
+    assert_eq!(
+        rest.get("/api/v1/files/f").await.body["file_info"]["file_size"],
+        10
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn abort_through_another_replica_frees_the_reserved_space() {
+    let mut cluster = TestCluster::start(ClusterOptions::new(3)).await;
+    cluster.until_healthy().await;
+    let [one, other] = ["a", "b"].map(|name| cluster.replica(name).rest());
+    register_nodes_with(one, 300 << 20).await;
+    let begin_large = async |id: &str| begin(one, id, &[id.to_owned()], 200 << 20).await;
+    let first = begin_large("first").await;
+    assert!(begin_large("second").await["refusal"].is_object());
+    let aborted = other
+        .post(
+            "/api/v1/uploads/abort",
+            &json!({"file_id": "first", "upload_id": first["upload_id"]}),
+        )
+        .await;
+    assert_eq!(aborted.status, 200, "{aborted:?}");
+    until("there is room", async || {
+        begin_large("second").await["refusal"].as_null()
+    })
+    .await;
+    cluster.end().await;
 }

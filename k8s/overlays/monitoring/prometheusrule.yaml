@@ -102,7 +102,7 @@ spec:
           annotations:
             summary: "{{ $value }} chunks have too few copies, and repair has not caught up."
         - alert: CoordinatorNeedsOperator
-          expr: coordinator_problems{severity="warning", kind!~"nodes_dead|under_replicated"} > 0
+          expr: coordinator_problems{severity="warning", kind!~"nodes_dead|under_replicated"} > 0 or coordinator_problems{kind="database_refuses_writes"} > 0
           for: 15m
           labels: {severity: warning}
           annotations:

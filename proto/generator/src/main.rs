@@ -102,8 +102,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         if let Some((_, example)) = EXAMPLES.iter().find(|(name, _)| *name == message.name()) {
             builder = builder.message_attribute(&path, format!("#[schema(examples(json!({example})))]"));
         }
-        if message.name() == "SetPolicyRequest" {
-            // A misspelled dry run must not take effect.
+        if ["SetPolicyRequest", "IssueTicketsRequest", "ChunkOnNode"].contains(&message.name()) {
+            // A misspelled field must not delete copies or widen access.
             builder = builder.message_attribute(&path, "#[serde(deny_unknown_fields)]");
         }
         for field in &message.field {

@@ -158,6 +158,7 @@ pub struct CleanupResponse {
 /// A token to create.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[schema(examples(json!({"name": "backup job", "role": "viewer", "valid_for": "90d"})))]
+#[serde(deny_unknown_fields)]
 pub struct CreateTokenRequest {
     /// Name of the client, for the audit log.
     #[schema(value_type = Id)]

@@ -158,13 +158,14 @@ impl<R: AsyncRuntime> Engine for RaftEngine<R> {
 
     async fn files(
         &self,
+        prefix: &str,
         after: Option<FileId>,
         limit: usize,
         freshness: Freshness,
     ) -> Result<At<Page<FileId, FileRow>>, EngineError> {
         self.wait_until_fresh(freshness).await?;
         self.read(|state| {
-            let (items, more) = state.pages().files_after(after.as_ref(), limit)?;
+            let (items, more) = state.pages().files_after(prefix, after.as_ref(), limit)?;
             let next = items.last().filter(|_| more).map(|(id, _)| id.clone());
             Ok(Page { items, next })
         })

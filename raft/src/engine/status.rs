@@ -57,6 +57,7 @@ impl<R: AsyncRuntime> RaftEngine<R> {
             version,
             settings: String::new(),
             not_ready,
+            database_problem: None,
             failed,
         }
     }

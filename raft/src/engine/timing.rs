@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use openraft::{Config, SnapshotPolicy};
+use zephyrfs_core::upgrade::UpgradeGate;
 
 /// Intervals, timeouts and log retention.
 #[derive(Debug, Clone)]
@@ -19,6 +20,8 @@ pub struct Timing {
     pub keep_entries: u64,
     /// Delay before the cluster's version rises, after all replicas support a newer one.
     pub upgrade_after: Duration,
+    /// Holds the version back after that delay.
+    pub upgrade_gate: UpgradeGate,
 }
 
 impl Timing {

@@ -1,6 +1,7 @@
 //! gRPC client for other replicas.
 
 use std::error::Error;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -19,24 +20,34 @@ use zephyrfs_proto::peer::{
     SupportTakeoverReply, SupportTakeoverRequest, TransferLeaderReply, TransferLeaderRequest, VoteReply,
     VoteRequest,
 };
-use zephyrfs_tls::Connector;
+use zephyrfs_tls::{Connector, dns};
 
-use super::encryption::Encryption;
+use super::dialer::Dialer;
 use super::{CONNECTION_WINDOW, MAX_MESSAGE, STREAM_WINDOW};
 use crate::peers::{ConnectionPurpose, PeerError, PeerService, Replies, Requests, Transport};
 
+/// Longest time to find and reach a peer. Discovery gives up after a second, and should learn the cause.
+const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// Connects to peers over gRPC.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone)]
 pub struct Grpc {
-    /// Encrypts connections; `None` for plain ones.
-    tls: Option<Encryption>,
+    dialer: Dialer,
+}
+
+impl Default for Grpc {
+    fn default() -> Self {
+        Self {
+            dialer: Dialer::new(Connector::plain()),
+        }
+    }
 }
 
 impl Grpc {
     /// Encrypts all connections.
     pub fn encrypted(connector: Connector) -> Self {
         Self {
-            tls: Some(Encryption::new(connector)),
+            dialer: Dialer::new(connector),
         }
     }
 }
@@ -55,20 +66,16 @@ impl Transport for Grpc {
         // Keepalive messages detect a dead peer, even while nothing else is sent. `timeout` is below the election
         // timeout for heartbeats.
         let endpoint = endpoint
-            .tcp_nodelay(true)
             .connect_timeout(timeout)
             .http2_keep_alive_interval(timeout / 2)
             .keep_alive_timeout(timeout)
             .keep_alive_while_idle(true)
             .initial_stream_window_size(STREAM_WINDOW)
             .initial_connection_window_size(CONNECTION_WINDOW);
-        let channel = match &self.tls {
-            None => endpoint.connect_lazy(),
-            Some(tls) => {
-                let tls = tls.clone();
-                endpoint.connect_with_connector_lazy(service_fn(move |uri| tls.clone().open(uri)))
-            }
-        };
+        let dialer = self.dialer.clone();
+        let channel = endpoint.connect_with_connector_lazy(service_fn(move |uri| {
+            dialer.clone().open(uri, timeout.min(DIAL_TIMEOUT))
+        }));
         let client = PeersClient::new(channel)
             .max_decoding_message_size(MAX_MESSAGE)
             .max_encoding_message_size(MAX_MESSAGE);
@@ -79,15 +86,20 @@ impl Transport for Grpc {
     }
 
     async fn resolve(&self, name: &str) -> Result<Vec<String>, PeerError> {
-        let found = tokio::net::lookup_host(name)
+        let parts = name
+            .rsplit_once(':')
+            .and_then(|(host, port)| Some((host, port.parse().ok()?)));
+        let (host, port) = parts.ok_or_else(|| PeerError::Unreachable(format!("{name} has no port")))?;
+        let found = dns::resolve(host, DIAL_TIMEOUT)
             .await
-            .map_err(|error| PeerError::Unreachable(format!("cannot resolve {name}: {error}")))?;
-        let mut addresses: Vec<String> = found.map(|address| address.to_string()).collect();
+            .map_err(|error| PeerError::Unreachable(error.to_string()))?;
+        let mut addresses: Vec<String> = found
+            .into_iter()
+            .map(|ip| SocketAddr::new(ip, port).to_string())
+            .collect();
         addresses.sort();
         addresses.dedup();
-        if let Some(tls) = &self.tls {
-            tls.record_names(name, &addresses);
-        }
+        self.dialer.record_names(name, &addresses);
         Ok(addresses)
     }
 }
@@ -119,8 +131,8 @@ fn error(address: &str, status: Status) -> PeerError {
         Code::FailedPrecondition => PeerError::WrongReceiver(message),
         Code::InvalidArgument => PeerError::Malformed(message),
         Code::Aborted => PeerError::Stopped(message),
-        _ if was_not_connected(&status) && message.contains("dns error") => PeerError::Unreachable(format!(
-            "the host name of {address} cannot be resolved; check CLUSTER_PEERS here and PEER_ADVERTISE there"
+        _ if was_not_connected(&status) && message.contains("DNS") => PeerError::Unreachable(format!(
+            "{message}; check the name server, CLUSTER_PEERS here and PEER_ADVERTISE of {address}"
         )),
         _ if was_not_connected(&status) => PeerError::Unreachable(format!("not connected: {message}")),
         code => PeerError::Broken(format!("{code:?}: {message}")),

@@ -1,7 +1,7 @@
 //! The production transport: gRPC between replicas, on a separate port.
 
 mod client;
-mod encryption;
+mod dialer;
 mod server;
 
 pub use client::Grpc;

@@ -23,7 +23,7 @@ pub(super) fn rows<'a>(
     let beats = registry
         .iter()
         .filter_map(|(id, entry)| entry.beat.map(|beat| Ok(Row::Beat(id.clone(), beat))));
-    let files = files::page(tables, None)?.map(|file| file.map(|(id, row)| Row::File(id, row)));
+    let files = files::page(tables, "", None)?.map(|file| file.map(|(id, row)| Row::File(id, row)));
     let chunks = tables
         .range(Table::Segments, ALL_KEYS)?
         .flat_map(|pair| match chunks_of(pair, registry) {

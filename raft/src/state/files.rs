@@ -47,10 +47,19 @@ pub(super) fn count_chunks(tables: &LayeredTables, id: &FileId) -> Result<usize,
 /// All files after an id.
 pub(super) fn page<'a>(
     tables: &'a LayeredTables,
+    prefix: &'a str,
     after: Option<&'a FileId>,
 ) -> Result<impl Iterator<Item = Result<(FileId, FileRow), StoreError>> + 'a, StoreError> {
-    let from = after.map_or(Bound::Unbounded, |id| Bound::Excluded(id.as_str().as_bytes()));
-    Ok(tables.range(Table::Files, (from, Bound::Unbounded))?.map(|pair| {
+    let after = after.map(FileId::as_str).filter(|after| *after >= prefix);
+    let from = after
+        .map_or(Bound::Included(prefix), Bound::Excluded)
+        .map(str::as_bytes);
+    let pairs = tables.range(Table::Files, (from, Bound::Unbounded))?;
+    let below = pairs.take_while(move |pair| {
+        pair.as_ref()
+            .map_or(true, |(key, _)| key.starts_with(prefix.as_bytes()))
+    });
+    Ok(below.map(|pair| {
         let (key, value) = pair?;
         let id = FileId::from(super::text_key(Table::Files, &key)?);
         Ok((id, to_row(tables, decode(Table::Files, &value)?)?))

@@ -39,15 +39,16 @@ impl Pages<'_> {
         ids.map(|id| files::count_chunks(self.tables, id)).sum()
     }
 
-    /// Returns files after an id, and true if there are more. A page with very many chunks ends early to limit memory.
+    /// Returns files with a prefix after an id, and true if there are more. A page with very many chunks ends early to limit memory.
     pub(crate) fn files_after(
         &self,
+        prefix: &str,
         after: Option<&FileId>,
         limit: usize,
     ) -> Result<(Vec<(FileId, FileRow)>, bool), StoreError> {
         let mut page = Vec::new();
         let mut chunks = 0;
-        for file in files::page(self.tables, after)? {
+        for file in files::page(self.tables, prefix, after)? {
             if page.len() >= limit || chunks >= MAX_CHUNKS_PER_PAGE {
                 return Ok((page, true));
             }

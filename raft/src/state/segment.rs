@@ -1,7 +1,7 @@
 //! Stored form of chunks: segments of up to [`SEGMENT_CHUNKS`].
 
 use serde::{Deserialize, Serialize};
-use zephyrfs_core::id::{ChunkId, ContentHash, FileId, Stage};
+use zephyrfs_core::id::{ChunkId, ContentHash, FileId, NodeId, Stage};
 use zephyrfs_core::row::{ChunkRow, Replica, ReplicaState};
 use zephyrfs_core::units::{ByteSize, Timestamp};
 
@@ -110,6 +110,8 @@ pub(crate) struct Record {
     /// Index in the segment's file, if that may still list the chunk although it has a home with another index.
     #[serde(default, rename = "listed_at@10")]
     listed_at: Option<u32>,
+    #[serde(default, rename = "other_sizes@15")]
+    other_sizes: Vec<(NodeId, ByteSize)>,
 }
 
 /// File that the chunk's row names as its home.
@@ -208,6 +210,7 @@ impl Segment {
             replicas,
             is_lost,
             needs,
+            other_sizes,
         } = row;
         let states = replicas.iter().map(|replica| replica.state);
         Ok(Record {
@@ -232,6 +235,7 @@ impl Segment {
             other_states: states.filter(|state| number_of(*state) == OTHER).collect(),
             is_lost: *is_lost,
             needs: needs.clone(),
+            other_sizes: other_sizes.clone(),
             listed_at: None,
         })
     }
@@ -251,6 +255,7 @@ impl Segment {
             other_states,
             is_lost,
             needs,
+            other_sizes,
             listed_at: _,
         } = record;
         let mut other_states = other_states.iter().copied();
@@ -272,6 +277,7 @@ impl Segment {
                 .collect::<Result<_, _>>()?,
             is_lost: *is_lost,
             needs: needs.clone(),
+            other_sizes: other_sizes.clone(),
         })
     }
 }

@@ -274,7 +274,7 @@ async fn page_of_files_with_many_chunks_ends_early() {
     let mut seen = Vec::new();
     let mut after = None;
     loop {
-        let page = engine.files(after.clone(), 1_000, FRESH).await.unwrap().value;
+        let page = engine.files("", after.clone(), 1_000, FRESH).await.unwrap().value;
         assert!(
             page.items.len() <= 3,
             "a page has {} files of 30,000 chunks",
@@ -287,6 +287,12 @@ async fn page_of_files_with_many_chunks_ends_early() {
         }
     }
     assert_eq!(seen, ["f0", "f1", "f2", "f3"]);
+    let below = engine.files("f1", None, 1_000, FRESH).await.unwrap().value;
+    assert_eq!(
+        (below.items.len(), below.next),
+        (1, None),
+        "the scan ends with its prefix"
+    );
     engine.stop().await.unwrap();
 }
 

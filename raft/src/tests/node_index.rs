@@ -62,6 +62,7 @@ fn put_chunk(number: u64, nodes: &[u64]) -> Mutation {
         replicas: nodes.iter().map(replica).collect(),
         is_lost: false,
         needs: Vec::new(),
+        other_sizes: Vec::new(),
     };
     Mutation::PutChunk(format!("c{number}").into(), row)
 }

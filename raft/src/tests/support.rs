@@ -74,6 +74,7 @@ pub(super) fn timing() -> Timing {
         snapshot_every: 100_000,
         keep_entries: 0,
         upgrade_after: Duration::ZERO,
+        upgrade_gate: Default::default(),
     }
 }
 

@@ -204,6 +204,9 @@ const fn rejected(rejection: &Rejection) -> ErrorStatus {
         Rejection::TooFewCopies { .. } => {
             domain_error(Code::FailedPrecondition, StatusCode::CONFLICT, "too few copies")
         }
+        Rejection::WrongSize { .. } => {
+            domain_error(Code::FailedPrecondition, StatusCode::CONFLICT, "wrong size")
+        }
         Rejection::TooManyPolicies => domain_error(
             Code::FailedPrecondition,
             StatusCode::CONFLICT,

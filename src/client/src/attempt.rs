@@ -9,7 +9,7 @@ use reqwest::{Client, StatusCode, Url};
 
 use crate::access::Access;
 use crate::request::{Request, RetrySafety};
-use crate::transport::{Http, TransportError};
+use crate::transport::{Http, Resolver, TransportError};
 
 /// Sends the timeout to the coordinator. It responds before the client gives up, and so can report the outcome of a
 /// write.
@@ -62,6 +62,7 @@ pub(crate) fn http_client(
         .no_proxy()
         .redirect(Policy::none())
         .connect_timeout(connect_timeout)
+        .dns_resolver(Resolver(connect_timeout))
         .pool_max_idle_per_host(if reuse_for.is_zero() { 0 } else { usize::MAX })
         .pool_idle_timeout(reuse_for)
         .user_agent(user_agent)

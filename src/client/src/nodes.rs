@@ -15,7 +15,7 @@ use zephyrfs_tls::{ClientFiles, Token};
 
 use crate::error::ClientError;
 use crate::stall::{Stalls, Watch};
-use crate::transport::{Http, Transport, TransportError};
+use crate::transport::{Http, Resolver, Transport, TransportError};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -124,6 +124,7 @@ impl NodeClient {
                 .no_proxy()
                 .redirect(Policy::none())
                 .connect_timeout(CONNECT_TIMEOUT)
+                .dns_resolver(Resolver(CONNECT_TIMEOUT))
                 .user_agent(user_agent)
                 .build()
                 .map_err(ClientError::HttpClient)

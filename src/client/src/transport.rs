@@ -2,12 +2,16 @@
 
 use std::error::Error;
 use std::fmt::Debug;
+use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use http_body_util::BodyExt as _;
+use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::{RequestBuilder, Response};
 use tonic::body::Body;
+use zephyrfs_tls::dns;
 
 /// Replaces the network, for example with a simulated one. It carries HTTP and gRPC requests, and has no credentials.
 pub trait Transport: Debug + Send + Sync {
@@ -45,7 +49,7 @@ impl Http {
             return Ok(request.send().await?);
         };
         let request = request.build()?;
-        let limit = request.timeout().copied().unwrap_or(std::time::Duration::MAX);
+        let limit = request.timeout().copied().unwrap_or(Duration::MAX);
         let sending = transport.send(http::Request::try_from(request)?.map(Body::new));
         let response = tokio::time::timeout(limit, sending)
             .await
@@ -69,5 +73,18 @@ impl From<reqwest::Error> for TransportError {
             (false, true) => Self::TimedOut,
             (false, false) => Self::NoResponse(cause.to_string()),
         }
+    }
+}
+
+/// Finds the addresses for HTTP connections that have this timeout.
+pub(crate) struct Resolver(pub(crate) Duration);
+
+impl Resolve for Resolver {
+    fn resolve(&self, name: Name) -> Resolving {
+        let limit = self.0;
+        Box::pin(async move {
+            let found = dns::resolve(name.as_str(), limit).await?;
+            Ok(Box::new(found.into_iter().map(|ip| SocketAddr::new(ip, 0))) as Addrs)
+        })
     }
 }

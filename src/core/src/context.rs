@@ -48,7 +48,7 @@ impl Context {
 
     /// Returns true if files record their [`Provenance`](crate::row::Provenance).
     pub fn records_provenance(&self) -> bool {
-        self.version >= Version(11)
+        self.version >= Version::AUTHORS
     }
 
     /// Returns true if copies that no node has confirmed are protected: their file can be restored after a deletion, and an owner
@@ -65,6 +65,11 @@ impl Context {
     /// Returns true if a lost disk stays lost when its node registers again, and a drain counts the copies on it.
     pub fn remembers_lost_disks(&self) -> bool {
         self.version >= Version(14)
+    }
+
+    /// Returns true if a commit checks what its upload has declared: the sizes of the chunks, and the condition.
+    pub fn checks_uploads(&self) -> bool {
+        self.version >= Version::SIZES
     }
 
     /// Returns true if a file with this hash meets the condition of a request. An empty `expected` means that the file must

@@ -145,6 +145,8 @@ pub struct EngineStatus {
     pub version: ClusterVersion,
     /// Settings of the cluster that decide about data. The service adds them; empty before the first leader.
     pub settings: String,
+    /// Reason why an external database takes no writes, although it may serve reads.
+    pub database_problem: Option<String>,
     /// Reason not to send requests to this replica now; `None` if it is ready.
     pub not_ready: Option<String>,
     /// Reason why this process cannot continue without intervention; `None` if it can.
@@ -386,12 +388,13 @@ pub trait Engine: Send + Sync + 'static {
     /// Same as [`Engine::view`].
     async fn due_nodes(&self, silent_since: Timestamp, now: Timestamp) -> Result<Vec<NodeId>, EngineError>;
 
-    /// Returns a page of files after an id.
+    /// Returns a page of the files whose ids start with a prefix, after an id. It reads no other files.
     ///
     /// # Errors
     /// Same as [`Engine::view`].
     async fn files(
         &self,
+        prefix: &str,
         after: Option<FileId>,
         limit: usize,
         freshness: Freshness,

@@ -14,16 +14,16 @@ pub(crate) const NEVER: Timestamp = Timestamp::from_millis(u64::MAX);
 
 /// Stored forms of a remembered request. Earlier versions had no requests that are remembered forever.
 #[derive(Serialize, Deserialize)]
-#[serde(rename = "RequestForms@15")]
+#[serde(rename = "RequestForms@16")]
 pub(crate) enum RequestForms {
     Expiring {
         fingerprint: Fingerprint,
         response: Response,
         expires_at: Timestamp,
-        #[serde(default, rename = "note@15")]
+        #[serde(default, rename = "note@16")]
         note: Option<String>,
     },
-    #[serde(rename = "Permanent@15")]
+    #[serde(rename = "Permanent@16")]
     Permanent(Option<String>, Response, Fingerprint),
 }
 

@@ -227,6 +227,20 @@ pub enum Rejection {
         /// Id of the file.
         file: FileId,
     },
+    /// The copies of an upload have other sizes than it declared.
+    #[error("{}file {file} was declared with {} bytes, but the storage nodes received {}; begin again with the sizes in bytes",
+    chunk.as_ref().map_or_else(String::new, |chunk| format!("chunk {chunk} of ")), declared.get(), measured.get())]
+    #[serde(rename = "WrongSize@15")]
+    WrongSize {
+        /// Id of the file.
+        file: FileId,
+        /// First such chunk; `None` if the sizes are those of the whole file.
+        chunk: Option<ChunkId>,
+        /// Size in the upload.
+        declared: ByteSize,
+        /// Size on the nodes.
+        measured: ByteSize,
+    },
 }
 
 impl Rejection {

@@ -1,6 +1,7 @@
 //! Decides when the data version of a cluster rises. The engines exchange the versions that replicas support, and measure
 //! the time.
 
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use crate::encoding::Version;
@@ -98,9 +99,59 @@ impl UpgradeStep {
         let pending = match self {
             Self::Done => None,
             Self::Wait(reason) => Some(reason),
-            Self::RaiseTo(version) => Some(format!("rising to {version}")),
+            Self::RaiseTo(version) => Some(format!("rising to {version} after a backup")),
         };
         ClusterVersion { current, pending }
+    }
+}
+
+/// Holds back an upgrade until a backup was attempted. The engine asks, and a job answers. Clones share their state; the
+/// default holds nothing back.
+#[derive(Debug, Clone, Default)]
+pub struct UpgradeGate(Option<Arc<Mutex<Request>>>);
+
+#[derive(Debug, Default)]
+struct Request {
+    term: Option<u64>,
+    is_granted: bool,
+}
+
+impl UpgradeGate {
+    /// Creates a gate that waits for [`Self::open`].
+    pub fn closed() -> Self {
+        Self(Some(Arc::default()))
+    }
+
+    /// Returns true if the version may rise. `due_in` is the leader's term if all other conditions are met. After an
+    /// interruption the backup would be old, so the gate closes again.
+    pub fn passes(&self, due_in: Option<u64>) -> bool {
+        let Some(mut request) = self.request() else {
+            return due_in.is_some();
+        };
+        if request.term != due_in {
+            *request = Request {
+                term: due_in,
+                is_granted: false,
+            };
+        }
+        request.is_granted
+    }
+
+    /// Returns true if an upgrade waits in this term.
+    pub fn is_awaited(&self, term: u64) -> bool {
+        self.request()
+            .is_some_and(|request| request.term == Some(term) && !request.is_granted)
+    }
+
+    /// Lets the waiting upgrade pass, if there is one.
+    pub fn open(&self) {
+        if let Some(mut request) = self.request() {
+            request.is_granted = request.term.is_some();
+        }
+    }
+
+    fn request(&self) -> Option<MutexGuard<'_, Request>> {
+        Some(self.0.as_ref()?.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
 
@@ -169,5 +220,17 @@ mod tests {
         assert_eq!(update([Some(2), Some(1), Some(2)], 30), None);
         assert_eq!(update([Some(2); 3], 40), Some((Version(2), 40)));
         assert_eq!(update([Some(3); 3], 50), Some((Version(3), 50)));
+    }
+
+    #[test]
+    fn gate_opens_only_for_the_upgrade_that_waits() {
+        let gate = super::UpgradeGate::closed();
+        gate.open();
+        assert!(!gate.passes(Some(1)) && gate.is_awaited(1));
+        gate.open();
+        assert!(gate.passes(Some(1)) && !gate.is_awaited(1));
+        assert!(!gate.passes(None) && !gate.passes(Some(1)));
+        gate.open();
+        assert!(!gate.passes(Some(2)));
     }
 }

@@ -2,11 +2,13 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use sqlx::postgres::{PgConnectOptions, PgConnection, PgSslMode};
 use sqlx::{AssertSqlSafe, ConnectOptions as _, Executor as _, Row as _, raw_sql};
+use zephyrfs_tls::dns;
 
 use crate::error::StoreError;
 use crate::options::PasswordFile;
@@ -16,6 +18,9 @@ use crate::url::{Servers, address};
 /// Maximum time to connect to the only server, and to each of several.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const CONNECT_TIMEOUT_EACH: Duration = Duration::from_secs(2);
+
+/// Maximum time to look up a server. It allows for a name server that does not answer, and a second one that does.
+const DNS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Settings of each session. Those that the database does not know are skipped.
 const SESSION_SETTINGS: [(&str, &str); 8] = [
@@ -42,8 +47,8 @@ pub(crate) struct Connector(Arc<State>);
 #[derive(Debug)]
 struct State {
     servers: Servers,
-    /// Number of the server that accepted the last connection.
-    last: AtomicUsize,
+    /// Number of the last server that accepted writes.
+    primary: Mutex<Option<usize>>,
     has_logged_pooler: AtomicBool,
 }
 
@@ -51,7 +56,7 @@ impl Connector {
     pub(crate) fn new(servers: Servers) -> Self {
         Self(Arc::new(State {
             servers,
-            last: AtomicUsize::new(0),
+            primary: Mutex::default(),
             has_logged_pooler: AtomicBool::new(false),
         }))
     }
@@ -68,24 +73,62 @@ impl Connector {
         Ok(session)
     }
 
-    /// Connects to the first server that accepts a connection, beginning with the one that did so last.
+    /// Connects to the first server that accepts writes, beginning with the one that did so last. If none does, a read-only
+    /// primary still serves reads, unless another server has replaced it.
     async fn open(&self) -> Result<Session, StoreError> {
         let servers = &self.0.servers.servers;
-        let first = self.0.last.load(Ordering::Relaxed);
-        let mut failures: Vec<(String, StoreError)> = Vec::new();
-        for number in (first..servers.len()).chain(0..first) {
-            let Some(server) = servers.get(number) else {
-                continue;
-            };
-            match self.with_timeout(self.open_one(server)).await {
-                Ok(connection) => {
-                    self.0.last.store(number, Ordering::Relaxed);
-                    return Ok(connection);
+        let primary = *self.0.primary.lock();
+        let (mut failures, mut read_only) = (Vec::new(), None);
+        for (number, server) in servers
+            .iter()
+            .enumerate()
+            .cycle()
+            .skip(primary.unwrap_or(0))
+            .take(servers.len())
+        {
+            let error = match self.open_any_address(number, server).await {
+                Ok((session, Role::Writable)) => {
+                    *self.0.primary.lock() = Some(number);
+                    return Ok(session);
                 }
-                Err(error) => failures.push((address(server), error)),
+                Ok((session, Role::ReadOnly)) if primary.is_none_or(|primary| primary == number) => {
+                    read_only.get_or_insert(session);
+                    continue;
+                }
+                Ok(_) => StoreError::ReadOnly("it is a standby, or configured as read-only".to_owned()),
+                Err(error) => error,
+            };
+            failures.push((address(server), error));
+        }
+        read_only.ok_or_else(|| joined(failures))
+    }
+
+    /// Connects to the first address of a server that responds.
+    async fn open_any_address(
+        &self,
+        number: usize,
+        server: &PgConnectOptions,
+    ) -> Result<(Session, Role), StoreError> {
+        let addresses = match self.0.servers.addresses.get(number) {
+            _ if !is_on_network(server) => return self.with_timeout(self.open_one(server)).await,
+            Some(Some(address)) => vec![*address],
+            _ => dns::resolve(server.get_host(), DNS_TIMEOUT)
+                .await
+                .map_err(|error| StoreError::ConnectionLost(error.to_string()))?,
+        };
+        let mut reasons = Vec::new();
+        for address in addresses {
+            match self
+                .with_timeout(self.open_one(&server.clone().hostaddr(address)))
+                .await
+            {
+                Err(StoreError::ConnectionLost(reason)) => reasons.push(reason),
+                opened => return opened,
             }
         }
-        Err(joined(failures))
+        reasons.dedup();
+        reasons.extend(dns::last_failure(server.get_host()).map(|error| error.to_string()));
+        Err(StoreError::ConnectionLost(reasons.join("; ")))
     }
 
     /// Uses the password that is in its file now, because secrets are replaced while the process runs.
@@ -101,7 +144,7 @@ impl Connector {
     }
 
     /// Opens a session. It keeps state on the server only with proof that it has a server process of its own.
-    async fn open_one(&self, server: &PgConnectOptions) -> Result<Session, StoreError> {
+    async fn open_one(&self, server: &PgConnectOptions) -> Result<(Session, Role), StoreError> {
         let name = server.get_application_name().unwrap_or_default();
         let nonce = format!("zephyrfs-coordinator connecting {:016x}", rand::random::<u64>());
         let server = &self
@@ -116,21 +159,23 @@ impl Connector {
             connected = server.clone().ssl_mode(PgSslMode::Require).connect().await;
         }
         let mut connection = connected.map_err(|error| classify(server, error))?;
-        if self.has_several() {
-            reject_read_only(&mut connection).await?;
-        }
+        let role = if self.has_several() {
+            role_of(&mut connection).await?
+        } else {
+            Role::Writable
+        };
         let is_direct = is_started_as(&mut connection, &nonce).await?;
         let name = name.replace('\\', "\\\\").replace('\'', "''");
         connection
             .execute(AssertSqlSafe(format!("SET application_name = E'{name}'")))
             .await?;
         if is_direct && !self.0.servers.has_pooler {
-            return Ok(Session::lasting(connection));
+            return Ok((Session::lasting(connection), role));
         }
         if !self.0.has_logged_pooler.swap(true, Ordering::Relaxed) {
             tracing::info!("There is a pooler in front of the database; a direct connection would be faster");
         }
-        Ok(Session::pooled(connection))
+        Ok((Session::pooled(connection), role))
     }
 
     fn has_several(&self) -> bool {
@@ -169,15 +214,51 @@ fn joined(mut failures: Vec<(String, StoreError)>) -> StoreError {
     StoreError::ConnectionLost(reasons.join("; "))
 }
 
-async fn reject_read_only(connection: &mut PgConnection) -> Result<(), StoreError> {
-    let row = connection
-        .fetch_one(raw_sql("SHOW transaction_read_only"))
-        .await?;
-    match row.try_get::<&str, _>(0)? {
-        "on" => Err(StoreError::ReadOnly(
-            "it is a standby, or configured as read-only".to_owned(),
-        )),
-        _ => Ok(()),
+/// Role of one of several servers.
+enum Role {
+    Writable,
+    /// It has the latest rows, but is configured to refuse writes.
+    ReadOnly,
+    Standby,
+}
+
+async fn role_of(connection: &mut PgConnection) -> Result<Role, StoreError> {
+    let question = raw_sql("SELECT pg_is_in_recovery(), current_setting('transaction_read_only')");
+    let row = connection.fetch_one(question).await?;
+    Ok(match (row.try_get(0)?, row.try_get(1)?) {
+        (true, _) => Role::Standby,
+        (_, "on") => Role::ReadOnly,
+        _ => Role::Writable,
+    })
+}
+
+fn is_on_network(server: &PgConnectOptions) -> bool {
+    server.get_socket().is_none() && !server.get_host().starts_with('/')
+}
+
+/// Adds the remedy for certificates that `psql` accepts, but our TLS library does not.
+fn with_remedy(problem: String) -> String {
+    const REMEDIES: [(&str, &str); 4] = [
+        (
+            "UnsupportedCertVersion",
+            "certificates must have X.509 version 3, so issue them again with a subjectAltName",
+        ),
+        (
+            "CaUsedAsEndEntity",
+            "the server's certificate is that of a CA, so issue it again with basicConstraints=CA:FALSE",
+        ),
+        (
+            "not valid for",
+            "the host must be in the certificate's subjectAltName; its common name does not count",
+        ),
+        (
+            "HandshakeFailure",
+            "the server needs TLS 1.2 or later, and a key of the type RSA, P-256, P-384 or Ed25519",
+        ),
+    ];
+    match REMEDIES.iter().find(|(sign, _)| problem.contains(sign)) {
+        Some((_, remedy)) => format!("{problem} ({remedy})"),
+        None => problem,
     }
 }
 
@@ -195,13 +276,13 @@ async fn is_started_as(connection: &mut PgConnection, name: &str) -> Result<bool
 /// Classifies a failed connection attempt. sqlx reports certificate errors as I/O errors, but waiting does not fix
 /// them.
 fn classify(connect: &PgConnectOptions, error: sqlx::Error) -> StoreError {
-    let is_on_network = connect.get_socket().is_none() && !connect.get_host().starts_with('/');
     match &error {
         sqlx::Error::Io(cause) if cause.kind() == io::ErrorKind::InvalidData => {
-            StoreError::Tls(cause.to_string())
+            StoreError::Tls(with_remedy(cause.to_string()))
         }
+        sqlx::Error::Tls(cause) => StoreError::Tls(with_remedy(cause.to_string())),
         // A server on the network never causes this error, so it is a certificate or key, the only files that are read.
-        sqlx::Error::Io(cause) if is_on_network && cause.kind() == io::ErrorKind::NotFound => {
+        sqlx::Error::Io(cause) if is_on_network(connect) && cause.kind() == io::ErrorKind::NotFound => {
             StoreError::Tls(format!(
                 "cannot read a certificate or key file of database.url: {cause}"
             ))

@@ -4,6 +4,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use zephyrfs_core::upgrade::UpgradeGate;
+
 /// Configuration of one instance and of its access to the database.
 #[derive(Clone)]
 pub struct Options {
@@ -29,6 +31,8 @@ pub struct Options {
     pub keep_events: Duration,
     /// Delay before the data version rises, after all instances support a newer one.
     pub upgrade_after: Duration,
+    /// Holds the version back after that delay.
+    pub upgrade_gate: UpgradeGate,
     /// Configured settings that decide about data. All instances should have the same.
     pub settings: String,
     /// Receives metrics of database operations.

@@ -257,6 +257,9 @@ async fn run_migrations(connection: &mut Session, service_id: &str) -> Result<()
         return Err(SchemaError::Newer { found });
     }
     if found == 0 {
+        if let Some(problem) = encoding_problem(&mut transaction).await? {
+            return Err(StoreError::Other(problem).into());
+        }
         tracing::info!("Creating the database tables");
         transaction
             .execute(raw_sql(TABLES))
@@ -317,6 +320,16 @@ pub(crate) async fn raise_version(
     .execute(connection)
     .await?;
     Ok(raised.rows_affected() > 0)
+}
+
+/// Describes an encoding that cannot represent all ids. `SQL_ASCII` stores any bytes unchanged.
+pub(crate) async fn encoding_problem(connection: &mut Session) -> Result<Option<String>, StoreError> {
+    let encoding: String = query_scalar("SELECT current_setting('server_encoding')")
+        .fetch_one(connection)
+        .await?;
+    Ok((!matches!(encoding.as_str(), "UTF8" | "SQL_ASCII")).then(|| format!(
+"the database has the encoding {encoding}, which cannot store uploads or all file names; create one with \
+             `CREATE DATABASE zephyrfs ENCODING 'UTF8' LOCALE 'C' TEMPLATE template0`")))
 }
 
 /// Returns true if the database has the table of the previous server.

@@ -2,6 +2,7 @@
 //!
 //! sqlx reads URLs with one server and few parameters. This reads what `psql` reads, as far as it makes sense here.
 
+use std::net::IpAddr;
 use std::path::Path;
 use std::str::FromStr as _;
 use std::time::Duration;
@@ -87,6 +88,8 @@ const IGNORED_PARAMETERS: [&str; 11] = [
 pub(crate) struct Servers {
     /// At least one.
     pub(crate) servers: Vec<PgConnectOptions>,
+    /// The `hostaddr` of each server, or nothing.
+    pub(crate) addresses: Vec<Option<IpAddr>>,
     /// Maximum time to connect to one server; `None` for the default.
     pub(crate) connect_timeout: Option<Duration>,
     /// The URL says that there is a pooler.
@@ -210,12 +213,10 @@ impl Parts {
         let has_host = self.hosts.iter().any(|host| !host.is_empty());
         let default_host = || {
             let host = variable("PGHOST").filter(|_| !has_host);
-            host.or_else(|| (!has_host && self.begin.ends_with('@')).then(|| "localhost".to_owned()))
+            host.or_else(|| hostaddr(url).filter(|_| !has_host))
+                .or_else(|| (!has_host && self.begin.ends_with('@')).then(|| "localhost".to_owned()))
         };
-        let named = parameter(url, &["hostaddr"])
-            .or_else(|| parameter(url, &["host"]))
-            .map(str::to_owned)
-            .or_else(default_host);
+        let named = parameter(url, &["host"]).map(str::to_owned).or_else(default_host);
         let ports = parameter(url, &["port"]).map(str::to_owned);
         let ports = ports.or_else(|| variable("PGPORT").filter(|ports| ports.contains(',')));
         let ports = ports.as_deref().map(list).unwrap_or_default();
@@ -231,11 +232,12 @@ impl Parts {
             ));
         }
         let url_of = |number: usize| {
-            let host = match named.is_empty() {
-                true => self.hosts.get(number),
-                // The parameter replaces it.
-                false => None,
-            };
+            // The parameter replaces only the name, not the port.
+            let host = self
+                .hosts
+                .get(number)
+                .or_else(|| self.hosts.first())
+                .filter(|host| named.is_empty() || !host.is_empty() && !host.starts_with([':', '%']));
             let host = host.map_or("localhost", String::as_str);
             let mut url = format!("{}{host}{}", self.begin, self.end);
             if let Some(host) = named.get(number) {
@@ -248,6 +250,28 @@ impl Parts {
         };
         Ok((0..count).map(url_of).collect())
     }
+}
+
+fn hostaddr(url: &str) -> Option<String> {
+    let given = parameter(url, &["hostaddr"]).map(|list| list.replace("%3A", ":").replace("%3a", ":"));
+    given
+        .or_else(|| std::env::var("PGHOSTADDR").ok())
+        .filter(|list| !list.is_empty())
+}
+
+/// Returns the addresses that replace a lookup. The names of the hosts still count for their certificates.
+fn addresses(url: &str, hosts: usize) -> Result<Vec<Option<IpAddr>>, UrlError> {
+    let Some(given) = hostaddr(url) else {
+        return Ok(Vec::new());
+    };
+    let parse = |text: &String| (!text.is_empty()).then(|| text.parse()).transpose().ok();
+    let parsed: Option<Vec<_>> = list(&given).iter().map(parse).collect();
+    parsed
+        .filter(|parsed| parsed.len() == hosts)
+        .ok_or(UrlError::Value {
+            name: "hostaddr",
+            instead: "give one IP address for each host",
+        })
 }
 
 /// `sslrootcert=system` means the authorities of the system, which are always trusted.
@@ -342,6 +366,7 @@ pub(crate) fn from_url(url: &str, password: Option<&str>, name: &str) -> Result<
     };
     let urls = Parts::of(url)?.urls(url)?;
     Ok(Servers {
+        addresses: addresses(url, urls.len())?,
         servers: urls.into_iter().map(options_of).collect::<Result<_, _>>()?,
         connect_timeout,
         has_pooler: parameter(url, &["pgbouncer"]) == Some("true"),

@@ -100,6 +100,26 @@ pub struct Space {
     pub available: u64,
 }
 
+impl Space {
+    /// Returns the space of the file system with `path`.
+    ///
+    /// # Errors
+    /// Those of the operating system.
+    pub fn of(path: &Path) -> io::Result<Self> {
+        let found = rustix::fs::statvfs(path)?;
+        let has_inodes = found.f_files == 0 || found.f_favail > 0;
+        Ok(Self {
+            file_system: path.metadata()?.dev(),
+            total: found.f_blocks.saturating_mul(found.f_frsize),
+            available: if has_inodes {
+                found.f_bavail.saturating_mul(found.f_frsize)
+            } else {
+                0
+            },
+        })
+    }
+}
+
 impl OpenFile for File {
     fn size(&self) -> io::Result<u64> {
         Ok(self.metadata()?.len())

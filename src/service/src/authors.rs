@@ -1,11 +1,11 @@
 //! Checks of callers that may only change some files: storage nodes, and credentials with prefixes.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::Ordering;
 
 use zephyrfs_core::ReadSet;
 use zephyrfs_core::View;
 use zephyrfs_core::command::Author;
+use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::{ChunkId, FileId, Stage};
 use zephyrfs_core::row::FileRow;
@@ -27,11 +27,7 @@ const MAX_DEPTH: usize = 16;
 impl Service {
     /// Returns true if the data version has authors, prefixes and tickets.
     pub(crate) fn has_authors(&self) -> bool {
-        // The version never falls, and the status is too costly for each write.
-        if !self.has_authors.load(Ordering::Relaxed) && self.rules_context().records_provenance() {
-            self.has_authors.store(true, Ordering::Relaxed);
-        }
-        self.has_authors.load(Ordering::Relaxed)
+        self.has_version(Version::AUTHORS)
     }
 
     /// Returns the author for a command that changes `files`. The rules check it together with the change. While they cannot, or

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio::runtime::Handle;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 use tracing::{error, info, warn};
 use zephyrfs_core::engine::{At, EngineError, Freshness};
@@ -23,6 +23,9 @@ use crate::state::Service;
 
 /// Time for a replica to apply all acknowledged writes before its backup counts as stale.
 const CATCH_UP_TIME: Duration = Duration::from_secs(10);
+
+/// Longest time for which a backup delays an upgrade.
+const UPGRADE_BACKUP_TIME: Duration = Duration::from_hours(1);
 
 /// Error that prevented the work with backups.
 #[derive(Debug, thiserror::Error)]
@@ -52,7 +55,8 @@ pub(crate) struct Backups {
     engine: Arc<dyn Engine>,
     location: Location,
     /// Where this replica runs.
-    origin: String,
+    origins: Vec<String>,
+    is_group_readable: bool,
     /// Allows one backup at a time.
     permit: Arc<Semaphore>,
 }
@@ -61,8 +65,15 @@ impl Service {
     /// Sets where this replica runs, usually its address. The schedule leaves the backups of other origins alone: they may belong to
     /// the cluster that this one was copied from.
     #[must_use]
-    pub fn with_backup_origin(mut self, origin: String) -> Self {
-        self.backups.origin = origin;
+    pub fn with_backup_origins(mut self, origins: Vec<String>) -> Self {
+        self.backups.origins = origins;
+        self
+    }
+
+    /// Lets the group read the backups in a directory.
+    #[must_use]
+    pub const fn with_group_readable_backups(mut self, is_readable: bool) -> Self {
+        self.backups.is_group_readable = is_readable;
         self
     }
 
@@ -111,13 +122,14 @@ impl Backups {
         Self {
             engine,
             location,
-            origin: String::new(),
+            origins: vec![String::new()],
+            is_group_readable: false,
             permit: Arc::new(Semaphore::new(1)),
         }
     }
 
     async fn last_scheduled(&self) -> Result<Option<Timestamp>, ServiceError> {
-        let (location, cluster_id, origin, now) = self.backup_context();
+        let (location, cluster_id, origins, now) = self.backup_context();
         in_thread(async move || {
             location.prepare()?;
             let stored = BackupStore::open(&location)?.list().await?;
@@ -125,7 +137,7 @@ impl Backups {
             let own = verified.filter(|description| {
                 description.is_scheduled
                     && description.cluster_id == cluster_id
-                    && description.is_from(&origin)
+                    && description.is_from(&origins)
             });
             let times = own.map(|description| description.created_at());
             Ok(times.filter(|time| *time <= now).max())
@@ -134,14 +146,14 @@ impl Backups {
     }
 
     async fn delete_surplus_backups(&self, keep: usize) -> Result<(), ServiceError> {
-        let (location, cluster_id, origin, now) = self.backup_context();
+        let (location, cluster_id, origins, now) = self.backup_context();
         in_thread(async move || {
             let store = BackupStore::open(&location)?;
             let mut stored = store.list().await?;
             let listed = stored.len();
             stored.retain(|backup| {
                 let description = backup.description.as_ref();
-                description.is_none_or(|found| !found.is_scheduled || found.cluster_id != cluster_id || found.is_from(&origin))
+                description.is_none_or(|found| !found.is_scheduled || found.cluster_id != cluster_id || found.is_from(&origins))
             });
             if stored.len() < listed {
                 warn!(
@@ -158,12 +170,12 @@ impl Backups {
         .await
     }
 
-    fn backup_context(&self) -> (Location, String, String, Timestamp) {
+    fn backup_context(&self) -> (Location, String, Vec<String>, Timestamp) {
         let cluster_id = self.engine.status().cluster_id;
         (
             self.location.clone(),
             cluster_id,
-            self.origin.clone(),
+            self.origins.clone(),
             self.engine.now(),
         )
     }
@@ -173,10 +185,38 @@ impl Backups {
         let mut description = Description::new(status.cluster_id, self.engine.now(), is_scheduled);
         description.origins = status.members.into_iter().map(|member| member.address).collect();
         // The members of a copy have the addresses of the original at first.
-        if !description.origins.contains(&self.origin) {
-            description.origins = vec![self.origin.clone()];
+        if !description.is_from(&self.origins) {
+            description.origins.clone_from(&self.origins);
         }
         description
+    }
+
+    /// Writes a backup that the schedule does not delete. Waits for one that is being written.
+    pub(crate) async fn write_before_upgrade(&self) -> Result<(), ServiceError> {
+        let writing = async {
+            // Nobody has asked for this backup, so it must not fill the disk of the replica.
+            let (engine, location) = (Arc::clone(&self.engine), self.location.clone());
+            in_thread(async move || {
+                let stored = engine.storage().await?.bytes_on_disk;
+                let rows = stored.iter().filter(|(content, _)| *content != "log");
+                location.prepare()?;
+                Ok(location.check_space(rows.map(|(_, bytes)| 2 * bytes).sum())?)
+            })
+            .await?;
+            // The semaphore is never closed.
+            let permit = Arc::clone(&self.permit)
+                .acquire_owned()
+                .await
+                .map_err(|_| ServiceError::Internal)?;
+            let mut description = self.describe(false);
+            description.is_before_upgrade = true;
+            self.write_with(permit, description).await.map(drop)
+        };
+        timeout(UPGRADE_BACKUP_TIME, writing)
+            .await
+            .map_err(|_| ServiceError::DeadlineExceeded {
+                reason: "the backup took more than an hour".to_owned(),
+            })?
     }
 
     async fn write_backup(&self, is_scheduled: bool) -> Result<At<WrittenBackup>, ServiceError> {
@@ -185,14 +225,26 @@ impl Backups {
             .map_err(|_| ServiceError::Overloaded {
                 reason: "another backup is being written; retry when it is complete".to_owned(),
             })?;
+        self.write_with(permit, self.describe(is_scheduled)).await
+    }
+
+    async fn write_with(
+        &self,
+        permit: OwnedSemaphorePermit,
+        description: Description,
+    ) -> Result<At<WrittenBackup>, ServiceError> {
         let (engine, location) = (Arc::clone(&self.engine), self.location.clone());
-        let description = self.describe(is_scheduled);
+        let is_group_readable = self.is_group_readable;
         let waiting = AbandonOnDrop::default();
         let abandoned = Arc::clone(&waiting.abandoned);
         let written = in_thread(async move || {
             // Held until the thread ends, even if the caller no longer waits.
             let _permit = permit;
-            write(&*engine, &location, description, &abandoned).await
+            let written = write(&*engine, &location, description, &abandoned).await?;
+            if is_group_readable && let Err(error) = location.let_group_read() {
+                error!(%error, "Cannot make the backups readable for their group");
+            }
+            Ok(written)
         })
         .await?;
         info!(

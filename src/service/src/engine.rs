@@ -1,9 +1,11 @@
 //! All access of the service to the engine. Applies deadlines, admission control and idempotency, and converts the
 //! engine's errors.
 
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use tokio::sync::{Semaphore, SemaphorePermit};
+use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{At, Consistency, EngineError, Freshness};
 use zephyrfs_core::row::Fingerprint;
 use zephyrfs_core::units::{AppliedIndex, Millis};
@@ -20,6 +22,16 @@ impl Service {
     /// Returns the context in which the rules would decide a command now.
     pub(crate) fn rules_context(&self) -> Context {
         rules_context(&*self.engine)
+    }
+
+    /// Returns true if the cluster has at least this data version.
+    pub(crate) fn has_version(&self, version: Version) -> bool {
+        // The version never falls, and the status is too costly for each write.
+        if self.known_version.load(Ordering::Relaxed) < version.0 {
+            self.known_version
+                .fetch_max(self.rules_context().version.0, Ordering::Relaxed);
+        }
+        self.known_version.load(Ordering::Relaxed) >= version.0
     }
 
     /// Proposes a command and waits for its response until the deadline.
@@ -72,6 +84,10 @@ impl Service {
         deadline: Option<Instant>,
         read: impl Future<Output = Result<T, EngineError>>,
     ) -> Result<T, ServiceError> {
+        // The embedded engine answers without waiting, so the loop of a job would keep its thread from Raft and the probes.
+        if deadline.is_none() {
+            tokio::task::yield_now().await;
+        }
         match run_before(deadline, read).await {
             Some(result) => result.map_err(|error| translate(error, false)),
             None => Err(self.deadline_error(what)),

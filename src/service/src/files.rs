@@ -234,21 +234,16 @@ impl Service {
             self.read(
                 "the list of files",
                 deadline,
-                self.engine.files(after, limit, freshness),
+                self.engine.files(&prefix, after, limit, freshness),
             )
         };
-        let after = after.or_else(|| just_before(&prefix).map(FileId::from));
+
         let At {
             index,
             value: mut page,
         } = read(after, limit, freshness).await?;
-        let is_past_prefix = |id: &FileId| !id.as_str().starts_with(&prefix) && *id.as_str() > *prefix;
-        if stage == Stage::Current
-            && page
-                .next
-                .as_ref()
-                .is_some_and(|id| !id.is_current() && !is_past_prefix(id))
-        {
+
+        if stage == Stage::Current && page.next.as_ref().is_some_and(|id| !id.is_current()) {
             // A few ids of clients sort after those of the other stages.
             page.items.retain(|(id, _)| id.is_current());
             let left = limit.saturating_sub(page.items.len()).max(1);
@@ -258,19 +253,10 @@ impl Service {
             page.items.extend(rest.items);
             page.next = rest.next;
         }
-        page.next.take_if(|id| is_past_prefix(id));
-        page.items
-            .retain(|(id, _)| id.stage() == stage && id.as_str().starts_with(&prefix));
+
+        page.items.retain(|(id, _)| id.stage() == stage);
         Ok(At { index, value: page })
     }
-}
-
-/// Returns a text after which all texts with the prefix follow, and hardly any other before them; `None` for an empty prefix.
-fn just_before(prefix: &str) -> Option<String> {
-    let last = prefix.chars().next_back()?;
-    let previous = ('\0'..last).next_back().unwrap_or_default();
-    let shared = &prefix[..prefix.len() - last.len_utf8()];
-    Some(format!("{shared}{previous}{}", char::MAX))
 }
 
 /// Returns the chunks of a file with their nodes.

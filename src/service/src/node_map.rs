@@ -130,6 +130,7 @@ impl NodeMap {
         registry_version: u64,
         policy: &BrakePolicy,
     ) -> Result<Arc<Self>, EngineError> {
+        reservations.release_abandoned(engine).await?;
         let nodes = engine.nodes(local()).await?.value;
         // Chunks may have arrived after the last heartbeat of a node that seems empty.
         let seem_empty = nodes.iter().filter(|(id, (row, beat))| {

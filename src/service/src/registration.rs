@@ -176,6 +176,17 @@ impl Service {
             // If the outcome is unknown, the space may be in use.
             if !matches!(result, Ok(_) | Err(ServiceError::UnknownOutcome { .. })) {
                 self.release_reservations(&reserved);
+            } else if let Ok(At {
+                index,
+                value: Response::UploadBegun { .. },
+            }) = result
+                && let Some(new) = file.chunks.iter().find(|chunk| !known.chunks.contains(&chunk.id))
+            {
+                let began = At {
+                    index,
+                    value: self.engine.now(),
+                };
+                self.reservations.watch(new.id.clone(), began, reserved);
             }
             let is_freed = match &result {
                 Err(ServiceError::Rejected {

@@ -1,22 +1,40 @@
 //! Space reserved on nodes for chunks that the nodes have not reported yet.
 //!
 //! Without reservations, all files registered before their chunks arrive would be placed as if the nodes were still empty. A
-//! reservation lasts until the used space that the node reports has grown by as much, or until the upload should have ended.
+//! reservation lasts until the used space that the node reports has grown by as much, until the upload should have ended,
+//! or until it is abandoned.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
 use parking_lot::{Mutex, MutexGuard};
-use zephyrfs_core::engine::NodeWithHeartbeat;
-use zephyrfs_core::id::NodeId;
-use zephyrfs_core::row::{HeartbeatRow, NodeStats};
+use zephyrfs_core::engine::{At, EngineError, NodeWithHeartbeat};
+use zephyrfs_core::id::{ChunkId, NodeId, Stage};
+use zephyrfs_core::row::{ChunkRow, HeartbeatRow, NodeStats};
 use zephyrfs_core::units::{ByteSize, Millis, Timestamp};
+use zephyrfs_core::{Engine, ReadSet};
+
+use crate::engine::local;
 
 /// A client is expected to upload a chunk within this time.
 const UPLOAD_TIME: Millis = Millis::from_seconds(600);
 
+/// Number of uploads that are watched: the largest ones. Each costs a row for every node map.
+const MAX_WATCHED: usize = 1_000;
+
 /// Reserved space of all nodes.
 #[derive(Debug, Default)]
-pub(crate) struct Reservations(Mutex<Ledger>);
+pub(crate) struct Reservations {
+    ledger: Mutex<Ledger>,
+    /// Open uploads by their reserved bytes and their first new chunk. Any replica may end an upload, and the row of that
+    /// chunk shows how it ended.
+    uploads: Mutex<BTreeMap<(ByteSize, ChunkId), OpenUpload>>,
+}
+
+#[derive(Debug)]
+struct OpenUpload {
+    began: At<Timestamp>,
+    reserved: Vec<(NodeId, ByteSize)>,
+}
 
 /// Reservations by node, accessed under the lock.
 #[derive(Debug, Default, Clone)]
@@ -85,7 +103,49 @@ impl Reservation {
 impl Reservations {
     /// Locks the reservations while a plan is made, so that no space is reserved twice.
     pub(crate) fn lock(&self) -> MutexGuard<'_, Ledger> {
-        self.0.lock()
+        self.ledger.lock()
+    }
+
+    /// Remembers what an upload has reserved. `chunk` is one that it has added.
+    pub(crate) fn watch(&self, chunk: ChunkId, began: At<Timestamp>, reserved: Vec<(NodeId, ByteSize)>) {
+        let bytes = reserved
+            .iter()
+            .fold(ByteSize::ZERO, |sum, (_, bytes)| sum.plus(*bytes));
+        let mut uploads = self.uploads.lock();
+        uploads.insert((bytes, chunk), OpenUpload { began, reserved });
+        if uploads.len() > MAX_WATCHED {
+            uploads.pop_first();
+        }
+    }
+
+    /// Releases the space of uploads that have ended without a commit.
+    pub(crate) async fn release_abandoned(&self, engine: &dyn Engine) -> Result<(), EngineError> {
+        let watched: Vec<_> = self.uploads.lock().keys().cloned().collect();
+        if watched.is_empty() {
+            return Ok(());
+        }
+        let reads = ReadSet {
+            chunks: watched.iter().map(|(_, chunk)| chunk.clone()).collect(),
+            ..ReadSet::default()
+        };
+        let (At { index, value: view }, now) = (engine.view(reads, local()).await?, engine.now());
+        let (mut uploads, mut ledger) = (self.uploads.lock(), self.lock());
+        for key in watched {
+            let Some(upload) = uploads.get(&key).filter(|upload| upload.began.index <= index) else {
+                continue;
+            };
+            match view.chunks.get(&key.1).and_then(ChunkRow::stage) {
+                _ if now.since(upload.began.value) >= UPLOAD_TIME => {}
+                Some(Stage::Upload) => continue,
+                Some(Stage::Current | Stage::Deleted) => {}
+                None => upload
+                    .reserved
+                    .iter()
+                    .for_each(|(node, bytes)| ledger.release(node, *bytes)),
+            }
+            uploads.remove(&key);
+        }
+        Ok(())
     }
 }
 

@@ -1,6 +1,5 @@
 //! What uploads and deleted versions have in common: they are listed, become the current file, or expire.
 
-use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use zephyrfs_core::command::{Author, DiscardFiles, Lifetimes, PAGE, PromoteFile};
@@ -47,11 +46,7 @@ pub(crate) struct ExpirySchedule {
 impl Service {
     /// Returns true if the data version has uploads, deleted versions and policies.
     pub(crate) fn has_stages(&self) -> bool {
-        // The version never falls, and the status is too costly for each write.
-        if !self.has_stages.load(Ordering::Relaxed) && self.rules_context().version >= Version::STAGES {
-            self.has_stages.store(true, Ordering::Relaxed);
-        }
-        self.has_stages.load(Ordering::Relaxed)
+        self.has_version(Version::STAGES)
     }
 
     pub(crate) fn require_stages(&self) -> Result<(), ServiceError> {

@@ -1,7 +1,7 @@
 //! The service and the state that its operations share.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::AtomicU32;
 
 use prometheus::IntCounterVec;
 use zephyrfs_core::Engine;
@@ -32,10 +32,8 @@ pub struct Service {
     /// Settings of this replica. [`Service::policy`] returns those in effect.
     pub(crate) configured: Arc<Policy>,
     pub(crate) cluster_state: ClusterState,
-    /// See [`Service::has_stages`].
-    pub(crate) has_stages: AtomicBool,
-    /// See [`Service::has_authors`].
-    pub(crate) has_authors: AtomicBool,
+    /// See [`Service::has_version`].
+    pub(crate) known_version: AtomicU32,
     /// Signs the tickets of this process. It is never stored.
     pub(crate) ticket_key: Option<TicketKey>,
     pub(crate) backups: Backups,
@@ -83,8 +81,7 @@ impl Service {
             limits,
             configured: Arc::new(policy),
             cluster_state: ClusterState::default(),
-            has_stages: AtomicBool::new(false),
-            has_authors: AtomicBool::new(false),
+            known_version: AtomicU32::new(0),
             ticket_key: TicketKey::new(&rand::random())
                 .inspect_err(|error| tracing::error!(%error, "Cannot create a key for tickets"))
                 .ok(),

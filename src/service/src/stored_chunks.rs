@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use zephyrfs_core::command::{HeldChunk, RecordInventory, RecordVerifications};
+use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::At;
 use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::row::ReplicaState;
@@ -99,6 +100,7 @@ impl Service {
             } else {
                 Vec::new()
             },
+            is_verified: self.has_version(Version::SIZES),
             order: self.order_of(context.process.as_deref())?,
             quarantine: policy.quarantine.into(),
             max_replicas: policy.max_nodes_per_chunk,

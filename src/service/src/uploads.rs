@@ -196,8 +196,20 @@ impl Service {
             {
                 author = Author::Trusted;
             }
-            self.promote((source, author), copies, commit.replaces, context)
-                .await
+            let deadline = context.deadline;
+            let promoted = self
+                .promote((source.clone(), author), copies, commit.replaces, context)
+                .await;
+            // No later commit can succeed.
+            if let Err(ServiceError::Rejected {
+                rejection: Rejection::WrongSize { .. },
+                ..
+            }) = promoted
+                && let Err(error) = self.propose(discard(source), None, deadline).await
+            {
+                tracing::debug!(%error, "Cannot end a refused upload; it will expire");
+            }
+            promoted
         };
         self.for_each_file(
             "uploads",
@@ -245,11 +257,10 @@ impl Service {
             Fingerprinter::of("abort_upload").text(upload.as_str()).finish()
         })?;
         let rejection = Rejection::missing(&upload);
-        let command = Command::DiscardFiles(DiscardFiles {
-            files: vec![upload],
-            lifetimes: None,
-        });
-        match self.propose(command, idempotency, context.deadline).await? {
+        match self
+            .propose(discard(upload), idempotency, context.deadline)
+            .await?
+        {
             At {
                 index,
                 value: Response::FilesDiscarded { files: 0 },
@@ -257,6 +268,13 @@ impl Service {
             At { index, .. } => Ok(At { index, value: () }),
         }
     }
+}
+
+fn discard(upload: FileId) -> Command {
+    Command::DiscardFiles(DiscardFiles {
+        files: vec![upload],
+        lifetimes: None,
+    })
 }
 
 /// Derives the id of an upload from its file, so that a client that starts again continues it.

@@ -1,34 +1,44 @@
 //! Connects to coordinators.
 
 use std::error::Error as _;
+use std::future::ready;
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use hyper::Uri;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::client::legacy::connect::dns::Name;
 use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
-use tower::Service;
+use tower::{Service, service_fn};
 
 use crate::certificates::Certificates;
+use crate::dns;
 use crate::socket::Socket;
 
-/// Encrypts connections to servers, which must have a certificate for the name that was connected to.
+/// Time to find and reach a server, unless [`Connector::with_timeout`] sets another.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Opens connections. With TLS, servers must have a certificate for the name that was connected to.
 #[derive(Debug, Clone)]
 pub struct Connector {
     config: Config,
     accepts_plain: bool,
+    timeout: Duration,
 }
 
 #[derive(Debug, Clone)]
 enum Config {
+    Plain,
     /// Certificates that may change.
     Files(Certificates),
     Fixed(Arc<ClientConfig>),
@@ -40,6 +50,7 @@ impl Connector {
         Self {
             config: Config::Files(certificates),
             accepts_plain,
+            timeout: TIMEOUT,
         }
     }
 
@@ -48,7 +59,23 @@ impl Connector {
         Self {
             config: Config::Fixed(Arc::new(config)),
             accepts_plain: false,
+            timeout: TIMEOUT,
         }
+    }
+
+    /// Connects without TLS.
+    pub const fn plain() -> Self {
+        Self {
+            config: Config::Plain,
+            accepts_plain: true,
+            timeout: TIMEOUT,
+        }
+    }
+
+    /// Sets the time to find and reach a server.
+    #[must_use]
+    pub fn with_timeout(self, timeout: Duration) -> Self {
+        Self { timeout, ..self }
     }
 
     /// Connects to `address` (`host:port`), where a server with a certificate for `host` must listen.
@@ -56,7 +83,7 @@ impl Connector {
     /// # Errors
     /// If there is no connection, or the other side has no valid certificate for `host`.
     pub async fn open(&self, host: &str, address: &str) -> io::Result<PeerStream> {
-        self.connect(host, || open_plain(address)).await
+        self.connect(host, || open_plain(address, self.timeout)).await
     }
 
     /// Connects to `host` with the streams that `connect` opens.
@@ -69,6 +96,7 @@ impl Connector {
         F: Future<Output = io::Result<TcpStream>>,
     {
         let config = match &self.config {
+            Config::Plain => return Ok(PeerStream(Socket::Plain(connect().await?))),
             Config::Files(certificates) => certificates
                 .client()
                 .ok_or_else(|| io::Error::other("tls.ca_file is not set, so no replica can be trusted"))?,
@@ -99,21 +127,38 @@ impl Service<Uri> for Connector {
     fn call(&mut self, uri: Uri) -> Self::Future {
         let connector = self.clone();
         Box::pin(async move {
-            let address = uri.authority().map_or("", |authority| authority.as_str());
             let host = uri.host().unwrap_or_default();
-            Ok(TokioIo::new(connector.open(host, address).await?))
+            let port = uri.port_u16().unwrap_or(if uri.scheme_str() == Some("https") {
+                443
+            } else {
+                80
+            });
+            Ok(TokioIo::new(
+                connector.open(host, &format!("{host}:{port}")).await?,
+            ))
         })
     }
 }
 
-async fn open_plain(address: &str) -> io::Result<TcpStream> {
-    let found = lookup_host(address)
-        .await
-        .map_err(|error| io::Error::other(format!("dns error: {error}")))?;
-    let found: Vec<_> = found.collect();
-    let stream = TcpStream::connect(&found[..]).await?;
-    stream.set_nodelay(true)?;
-    Ok(stream)
+async fn open_plain(address: &str, timeout: Duration) -> io::Result<TcpStream> {
+    let uri: Uri = format!("http://{address}").parse().map_err(io::Error::other)?;
+    let host = uri.host().unwrap_or_default();
+    let found = dns::resolve(host, timeout).await.map_err(io::Error::other)?;
+    let found: Vec<_> = found.into_iter().map(|ip| SocketAddr::new(ip, 0)).collect();
+    // It shares the time among the addresses, and tries IPv4 and IPv6 side by side.
+    let mut tcp = HttpConnector::new_with_resolver(service_fn(move |_: Name| {
+        ready(io::Result::Ok(found.clone().into_iter()))
+    }));
+    tcp.set_nodelay(true);
+    tcp.set_connect_timeout(Some(timeout / 10 * 9));
+    let connected = tcp.call(uri.clone()).await;
+    connected.map(TokioIo::into_inner).map_err(|error| {
+        let cause = error.source().unwrap_or(&error);
+        io::Error::other(match dns::last_failure(host) {
+            Some(failure) => format!("{cause} at the last known address; {failure}"),
+            None => cause.to_string(),
+        })
+    })
 }
 
 fn server_name(host: &str) -> io::Result<ServerName<'static>> {

@@ -12,6 +12,7 @@ mod client_files;
 mod client_info;
 mod connect;
 mod credential_args;
+pub mod dns;
 mod error;
 mod failure_log;
 mod failures;

@@ -95,9 +95,10 @@ impl fmt::Display for Release {
 }
 
 /// Fields that were added to answers since the first release. Existing clients ignore them.
-const ADDED_FIELDS: [&str; 11] = [
+const ADDED_FIELDS: [&str; 12] = [
     "attributes",
     "created_at_millis",
+    "hash_is_chunk_id",
     "is_restored",
     "legacy_node_access",
     "prefixes",

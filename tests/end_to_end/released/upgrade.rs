@@ -1,18 +1,20 @@
 //! Upgrades of running clusters from released programs. `RELEASED_DIR` names a directory with these programs.
 
-use std::path::Path;
-use std::process::Command;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use futures::future::join_all;
 use rand::seq::SliceRandom as _;
 use tempfile::TempDir;
 use zephyrfs_core::encoding::Version;
 use zephyrfs_tests::{
-    ClusterOptions, Load, PostgresServer, TestCluster, TestNode, longest_gap, until, until_ok,
+    ClusterOptions, Load, PostgresServer, TestCluster, TestNode, TestReplica, longest_gap, run_to_end, until,
+    until_ok,
 };
 
-use super::prepared_releases;
-use super::release::Rows;
+use super::release::{Rows, assert_accepts_writes};
+use super::{prepared_releases, recorded_releases};
+use crate::backups::list;
 use crate::cluster::assert_all_registered;
 
 /// Setting with the delay before the data version rises: long enough to roll back before.
@@ -128,24 +130,52 @@ async fn assert_cluster_upgrades(old: &Path) {
     assert_eq!(exported.code, Some(0), "{exported:?}");
     replica.start();
     cluster.until_healthy().await;
+    if is_older {
+        let directories: Vec<_> = cluster.replicas().iter().map(TestReplica::data).collect();
+        let target = dump.path().join("data");
+        assert_rolls_back(
+            old,
+            &directories,
+            ("DATA_PATH", target.to_str().unwrap()),
+            &files[..20],
+        )
+        .await;
+    }
     cluster.end().await;
-    // The way back is an export.
-    let mut import = Command::new(old);
-    import
-        .arg("import")
-        .arg(&path)
-        .env("DATA_PATH", dump.path().join("data"));
-    let imported = import.output().unwrap();
-    assert!(imported.status.success(), "{imported:?}");
-    let digest = |output: &str| {
-        output
-            .lines()
-            .find_map(|line| Some(line.trim().strip_prefix("digest  ")?[..64].to_owned()))
-    };
-    assert_eq!(
-        digest(&String::from_utf8_lossy(&imported.stdout)),
-        digest(&exported.stdout)
-    );
+}
+
+/// Returns the backup before the upgrade, if a data directory has it.
+async fn upgrade_backup(data: &Path) -> Option<PathBuf> {
+    let location = Some(data.join("backups")).filter(|location| location.exists())?;
+    let backups = list(&[("BACKUP_LOCATION", location.to_str()?)]).await;
+    let backup = backups
+        .iter()
+        .find(|backup| backup["is_before_upgrade"] == true)?;
+    Some(location.join(format!("{}.dump", backup["name"].as_str()?)))
+}
+
+/// Rolls back as the manual says, and reads files from before the upgrade.
+async fn assert_rolls_back(old: &Path, directories: &[&Path], target: (&str, &str), files: &[String]) {
+    let backups = join_all(directories.iter().map(|data| upgrade_backup(data))).await;
+    let backup = backups.into_iter().flatten().next().unwrap();
+    let imported = run_to_end(
+        old.to_str().unwrap(),
+        &["import", backup.to_str().unwrap()],
+        &[target],
+    )
+    .await;
+    assert_eq!(imported.code, Some(0), "{imported:?}");
+    let mut node = TestNode::start_program(old, &[target]).await;
+    for file in files {
+        assert_eq!(
+            node.rest().get(&format!("/api/v1/files/{file}")).await.status,
+            200,
+            "{file}"
+        );
+    }
+    node.register_nodes(4).await;
+    assert_accepts_writes(&node).await;
+    assert_eq!(node.stop().await, Some(0));
 }
 
 async fn assert_instances_upgrade(old: &Path) {
@@ -205,6 +235,15 @@ async fn assert_instances_upgrade(old: &Path) {
     }
     assert_eq!((first.stop().await, second.stop().await), (Some(0), Some(0)));
     drop(Rows::exported(("DATABASE_URL", &url)).await);
+    if old_version != version() {
+        assert_rolls_back(
+            old,
+            &[first.data(), second.data()],
+            ("DATABASE_URL", &server.url("back")),
+            &files[..20],
+        )
+        .await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -223,4 +262,45 @@ async fn instances_of_a_release_are_upgraded_on_postgres() {
         println!("Upgrading from {release}");
         assert_instances_upgrade(&release.program()).await;
     }
+}
+
+/// Starts on the data of the first release, and waits until its version has risen.
+async fn upgraded(settings: &[&str]) -> (TempDir, TestNode) {
+    let root = recorded_releases().next().unwrap().unpack("stopped.tar");
+    let data = root.path().join("data");
+    let node = TestNode::start_with(
+        &[("DATA_PATH", data.to_str().unwrap())],
+        &[&["--set=cluster.upgrade_after=0s"], settings].concat(),
+    )
+    .await;
+    until("the data version has risen", async || {
+        (node.rest().get("/api/v1/cluster").await.body["data_version"] == NEWEST_VERSION).then_some(())
+    })
+    .await;
+    (root, node)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn backup_before_an_upgrade_outlives_scheduled_ones() {
+    let (root, mut node) = upgraded(&["--set=backup.interval=200ms", "--set=backup.keep=1"]).await;
+    let deleted = || node.events("Old backup deleted").len();
+    let before = deleted();
+    until("newer backups are deleted", async || {
+        (deleted() > before + 2).then_some(())
+    })
+    .await;
+    assert_eq!(node.stop().await, Some(0));
+    assert!(upgrade_backup(&root.path().join("data")).await.is_some());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn upgrade_goes_on_without_its_backup_and_says_so() {
+    let (_root, node) = upgraded(&["--set=backup.location=/dev/null"]).await;
+    until("the status shows it", async || {
+        run_to_end("coordinator", &["status", "--endpoint", node.rest().base()], &[])
+            .await
+            .stdout
+            .find("no_upgrade_backup")
+    })
+    .await;
 }

@@ -286,6 +286,7 @@ async fn no_name_becomes_a_file_and_a_folder() {
     network.ask("file delete -r d").await;
     network.ask("file restore d").await;
     assert_eq!(network.ids().await, ["d/a/z"]);
+    network.ask("file put @d/a/z --id d/a/z/explicit").await;
     network.end().await;
 }
 
@@ -332,5 +333,36 @@ async fn dry_run_of_a_backup_counts_current_files_and_names_changed_policies() {
         assert!(shown.contains(line), "{ended:?}");
     }
     assert!(!shown.contains("unreadable"), "{ended:?}");
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn files_that_a_quota_refuses_give_back_their_space() {
+    let network = StorageNetwork::start(3).await;
+    network.ask("policy set d/ --quota 250").await;
+    zephyrfs_tests::until("the policy is applied", async || {
+        (network.rest().get("/api/v1/policies").await.body["items"][0]["is_pending"] == false).then_some(())
+    })
+    .await;
+    fs::create_dir(network.path("d")).unwrap();
+    for number in 0..10 {
+        network.create(&format!("d/{number}"), 100);
+    }
+    let refused = network
+        .run(&["file", "put", network.path("d").to_str().unwrap()])
+        .await;
+    assert_eq!(refused.code, Some(2), "{refused:?}");
+    assert_eq!(
+        network.rest().get("/api/v1/uploads").await.body["items"],
+        json!([])
+    );
+    zephyrfs_tests::until("only the stored files have chunks", async || {
+        network
+            .stores
+            .iter()
+            .all(|store| store.chunks().len() == 2)
+            .then_some(())
+    })
+    .await;
     network.end().await;
 }

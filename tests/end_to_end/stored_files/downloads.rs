@@ -310,3 +310,37 @@ async fn file_that_is_deleted_during_a_slow_read_is_reported_as_deleted() {
     assert_eq!(ended.status.code(), Some(3));
     network.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn repeated_get_updates_only_what_it_wrote_and_nobody_changed() {
+    let network = StorageNetwork::start(2).await;
+    fs::create_dir(network.path("d")).unwrap();
+    let store = async |target: &str| {
+        for (name, size) in [("large", 200_000), ("small", 10), ("edited", 10)] {
+            network.create(&format!("d/{name}"), size);
+        }
+        symlink(target, network.path("link")).unwrap();
+        fs::rename(network.path("link"), network.path("d/link")).unwrap();
+        network.put("d", &["--chunk-size", "64KiB"]).await;
+    };
+    store("large").await;
+    network.get_to("d", "copy", &[], 0).await;
+    let mine = network.create("copy/edited", 10);
+    store("small").await;
+    network.get_to("d", "copy", &[], 1).await;
+    assert_eq!(network.read("copy/edited"), mine);
+    for name in ["large", "small", "link"] {
+        assert!(
+            network.read(&format!("copy/{name}")) == network.read(&format!("d/{name}")),
+            "{name}"
+        );
+    }
+
+    // A file of another folder is no newer version.
+    fs::create_dir(network.path("other")).unwrap();
+    network.create("other/small", 10);
+    network.put("other", &[]).await;
+    network.get_to("other", "copy", &[], 1).await;
+    assert_eq!(network.read("copy/small"), network.read("d/small"));
+    network.end().await;
+}

@@ -11,6 +11,7 @@ mod stories;
 mod summary;
 mod transfers;
 mod trees;
+mod wrong_facts;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -38,7 +39,7 @@ struct StorageNetwork {
     coordinator: TestNode,
     stores: Vec<TestStore>,
     local: TempDir,
-    _settings: TempDir,
+    settings: TempDir,
 }
 
 impl StorageNetwork {
@@ -59,7 +60,7 @@ impl StorageNetwork {
             coordinator,
             stores: Vec::new(),
             local: TempDir::new().unwrap(),
-            _settings: settings,
+            settings,
         };
         for number in 0..stores {
             let store = TestStore::start(&network.urls(), &["--zone", &format!("z{}", number % 3)]).await;
@@ -94,7 +95,12 @@ impl StorageNetwork {
     }
 
     async fn run(&self, arguments: &[&str]) -> ProcessOutput {
-        run_client(&self.rest(), arguments).await
+        let rest = self.rest();
+        let environment = [
+            ("COORDINATOR_ENDPOINT", rest.base()),
+            ("HOME", self.settings.path().to_str().unwrap()),
+        ];
+        run_to_end("coordinator", arguments, &environment).await
     }
 
     async fn put(&self, name: &str, options: &[&str]) -> Value {

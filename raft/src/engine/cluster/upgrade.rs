@@ -67,7 +67,14 @@ impl<R: AsyncRuntime> RaftEngine<R> {
         self.versions.record(&self.describe_self());
         let current = self.version();
         self.versions.reports().update(current, &names(members));
-        if !members.leads || !matches!(self.upgrade_step(current, members), UpgradeStep::RaiseTo(_)) {
+        let is_due = members.leads && matches!(self.upgrade_step(current, members), UpgradeStep::RaiseTo(_));
+        let term = self.raft.server_metrics().borrow_watched().vote.leader_id.term;
+        let may_rise = if self.versions.reports().is_new_cluster() {
+            is_due
+        } else {
+            self.timing.upgrade_gate.passes(is_due.then_some(term))
+        };
+        if !may_rise {
             return;
         }
         // Otherwise a replica is joining. The next check follows soon.

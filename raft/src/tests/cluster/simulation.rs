@@ -113,6 +113,7 @@ pub(super) fn timing() -> Timing {
         snapshot_every: 1_000_000,
         keep_entries: 1_000_000,
         upgrade_after: Duration::ZERO,
+        upgrade_gate: Default::default(),
     }
 }
 

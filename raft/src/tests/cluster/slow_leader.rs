@@ -115,6 +115,7 @@ fn timing() -> Timing {
         snapshot_every: 100,
         keep_entries: 20,
         upgrade_after: Duration::ZERO,
+        upgrade_gate: Default::default(),
     }
 }
 

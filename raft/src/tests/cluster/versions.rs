@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use openraft::type_config::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
-use zephyrfs_core::command::{ChangePolicy, NodeStateChange, SetNodeState};
+use zephyrfs_core::command::{ChangePolicy, NodeStateChange, RecordInventory, SetNodeState};
 use zephyrfs_core::encoding::Version;
 use zephyrfs_core::id::RequestId;
 use zephyrfs_core::row::Fingerprint;
@@ -65,8 +65,8 @@ async fn propose(sim: &mut Simulation, client: &mut Client, number: u128, comman
     }
 }
 
-/// Commands with the versions that they need: a new command, and a new field in an existing one.
-fn new_commands() -> [(Version, Proposal); 2] {
+/// Commands with the versions that they need: a new command, and new fields in existing ones.
+fn new_commands() -> [(Version, Proposal); 3] {
     let policy = Command::ChangePolicy(ChangePolicy {
         prefix: "other/".to_owned(),
         copies: Some(Some(2)),
@@ -80,7 +80,17 @@ fn new_commands() -> [(Version, Proposal); 2] {
             ..Usage::default()
         },
     });
-    [(Version(10), policy), (Version(14), state)].map(|(version, command)| {
+    let report = Command::RecordInventory(RecordInventory {
+        node: "n1".into(),
+        held: Vec::new(),
+        missing: Vec::new(),
+        removed: Vec::new(),
+        quarantine: Millis::new(1),
+        max_replicas: 3,
+        order: None,
+        is_verified: true,
+    });
+    [(Version(10), policy), (Version(14), state), (Version(15), report)].map(|(version, command)| {
         let key = Idempotency::new(
             format!("new in {version}"),
             Fingerprint::from_bytes([1; 32]),

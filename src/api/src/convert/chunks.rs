@@ -93,6 +93,7 @@ impl Convert<ChunkDetails> for wire::ChunkDetails {
         let ChunkRow {
             is_lost: _,
             needs: _,
+            other_sizes: _,
             hash,
             size,
             created_at,
@@ -246,6 +247,7 @@ mod tests {
             ],
             is_lost: false,
             needs: Vec::new(),
+            other_sizes: Vec::new(),
         };
         let id = ChunkId::from("c");
         let response = wire::GetChunkResponse::success(ChunkDetails { id, chunk });

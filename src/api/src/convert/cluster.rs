@@ -20,6 +20,7 @@ use crate::saturate::{to_i32, to_millis};
 impl ResponseMessage<EngineStatus> for wire::GetClusterStatusResponse {
     fn success(status: EngineStatus) -> Self {
         let EngineStatus {
+            database_problem: _,
             engine,
             cluster_id,
             leader,
@@ -75,6 +76,7 @@ pub(crate) fn cluster_status(
     legacy_node_access: bool,
 ) -> ClusterStatus {
     let EngineStatus {
+        database_problem: _,
         engine,
         cluster_id,
         leader,

@@ -205,6 +205,7 @@ impl Convert<FileSummary> for wire::FileSummary {
             policies: _,
         } = file;
         Self {
+            hash_is_chunk_id: matches!(&*chunks, [only] if only.id.as_str() == hash.as_str()),
             file_id: id.into(),
             file_name: name,
             file_size: size.to_wire(),

@@ -15,6 +15,7 @@ mod leader_changes;
 mod registry;
 mod removed_nodes;
 mod repair_gauges;
+mod stalls;
 mod watcher_metrics;
 mod write_stages;
 
@@ -24,5 +25,6 @@ pub use database::DatabaseMetrics;
 pub use disk::DiskMetrics;
 pub use grpc_requests::{CountGrpcRequests, CountedBody, GrpcRequestsLayer, HeartbeatStreamCounter};
 pub use registry::{Metrics, MetricsError, count_rest_request};
+pub use stalls::Stalls;
 pub use write_stages::WriteStages;
 pub use zephyrfs_service::backups::BackupMetrics;

@@ -27,6 +27,7 @@ use super::labels::{self, Api};
 use super::leader_changes::LeaderChanges;
 use super::removed_nodes::RemovedNodes;
 use super::repair_gauges::RepairGauges;
+use super::stalls::Stalls;
 use super::watcher_metrics::WatcherMetrics;
 use super::write_stages::WriteStages;
 
@@ -117,6 +118,14 @@ impl Metrics {
         self.registry
             .register(Box::new(gauges))
             .map_err(MetricsError::Setup)
+    }
+
+    /// Adds the longest stall of the runtime. Call this once per process.
+    ///
+    /// # Errors
+    /// [`MetricsError::Setup`] on the second call.
+    pub fn stalls(&self) -> Result<Stalls, MetricsError> {
+        Stalls::register(&self.registry).map_err(MetricsError::Setup)
     }
 
     /// Adds the metrics of certificates. Call this once per process.

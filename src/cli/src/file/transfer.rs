@@ -169,7 +169,12 @@ fn find(args: &PutArgs) -> Result<LocalFiles, CliError> {
         }
     };
     if let [path] = &args.paths[..] {
-        return Ok(find_one(path)?);
+        let found = find_one(path)?;
+        return Ok(if args.id.is_some() {
+            found.with_literal_id()
+        } else {
+            found
+        });
     }
     // The shell has probably chosen them.
     let is_included = |path: &&PathBuf| {

@@ -57,10 +57,11 @@ impl Coordinators {
                 .connect_timeout(CONNECT_TIMEOUT)
                 .http2_keep_alive_interval(ATTEMPT_TIMEOUT)
                 .keep_alive_while_idle(true);
-            let channel = match connector.clone().filter(|_| is_encrypted(uri)) {
-                Some(connector) => endpoint.connect_with_connector_lazy(connector),
-                None => endpoint.connect_lazy(),
-            };
+            let connector = connector
+                .clone()
+                .filter(|_| is_encrypted(uri))
+                .unwrap_or_else(Connector::plain);
+            let channel = endpoint.connect_with_connector_lazy(connector.with_timeout(CONNECT_TIMEOUT));
             GrpcClient::new(BoxCloneSyncService::new(
                 channel.map_err(|error| Status::from_error(BoxError::from(error))),
             ))

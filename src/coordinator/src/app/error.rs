@@ -8,7 +8,8 @@ use zephyrfs_api::metrics::MetricsError;
 use zephyrfs_api::rest::RestError;
 use zephyrfs_raft::{StartError, StoreError};
 
-use crate::config::PasswordFileError;
+use crate::config::{Config, PasswordFileError};
+use crate::tools::restore_advice;
 
 /// Error that prevents the start of the server or stops it. Its message is the last line of the log.
 #[derive(Debug, thiserror::Error)]
@@ -61,6 +62,17 @@ pub(crate) enum AppError {
         /// Path of the database. The Raft log is in the same directory.
         path: PathBuf,
     },
+    /// A part of the data is lost.
+    #[error(
+        "{cause}. Copying the files of a running replica, as Velero and restic do, can cause this. {advice}"
+    )]
+    Lost { cause: Box<Self>, advice: String },
+    /// The server would start empty although the previous one has data.
+    #[error(
+        "{0} is a database of the previous server, and this one would start without its files; run `coordinator import \
+         --previous-server {0}` (see docs/migration.md), or move it away to start empty"
+    )]
+    NotImported(String),
     /// The metrics cannot be created, which is a bug.
     #[error(transparent)]
     Metrics(#[from] MetricsError),
@@ -79,4 +91,21 @@ pub(crate) enum AppError {
     /// The state could not be written during shutdown. The Raft log still contains it.
     #[error("cannot write the state during shutdown; the next start will restore it from the Raft log: {0}")]
     Close(#[from] StoreError),
+}
+
+impl AppError {
+    /// Adds the backup to restore if data is lost.
+    pub(super) async fn with_advice(self, config: &Config) -> Self {
+        let is_loss = match &self {
+            Self::Start(StartError::Store(error)) => error.is_loss(),
+            other => matches!(other, Self::Damaged { .. }),
+        };
+        if !is_loss {
+            return self;
+        }
+        Self::Lost {
+            cause: Box::new(self),
+            advice: restore_advice(config).await,
+        }
+    }
 }

@@ -8,6 +8,8 @@ mod error;
 mod listeners;
 mod memory;
 mod opened;
+mod origin;
+mod previous_server;
 mod server;
 mod settings;
 mod start_report;
@@ -68,7 +70,12 @@ fn run_logged(loaded: &Loaded, signals: StopSignals) -> Result<(), AppError> {
         .enable_all()
         .build()
         .map_err(AppError::Runtime)?;
-    let result = runtime.block_on(server::run(&loaded.config, signals));
+    let result = runtime.block_on(async {
+        match server::run(&loaded.config, signals).await {
+            Ok(()) => Ok(()),
+            Err(error) => Err(error.with_advice(&loaded.config).await),
+        }
+    });
     // Remaining tasks, such as a connection that its client keeps open, still have references to the databases, which
     // are closed only when these tasks are gone.
     runtime.shutdown_timeout(RUNTIME_SHUTDOWN_TIMEOUT);

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use zephyrfs_api::metrics::{DatabaseMetrics, Metrics, WriteStages};
 use zephyrfs_core::Engine;
 use zephyrfs_core::units::{Millis, Timestamp};
+use zephyrfs_core::upgrade::UpgradeGate;
 use zephyrfs_postgres::{Observer, PostgresEngine, StartError};
 use zephyrfs_raft::{Clock, DurableEngine};
 use zephyrfs_runtime::panics;
@@ -73,11 +74,14 @@ impl OpenedEngine {
         ports: settings::BoundPorts,
         metrics: &Metrics,
         tls: &Tls,
+        upgrade_gate: UpgradeGate,
     ) -> Result<Self, AppError> {
         match config.database.engine {
-            DatabaseEngine::Redb => open_raft(config, ports, metrics, tls).await.map(Self::Raft),
+            DatabaseEngine::Redb => open_raft(config, ports, metrics, tls, upgrade_gate)
+                .await
+                .map(Self::Raft),
             DatabaseEngine::Postgres => {
-                let options = settings::postgres_options(config, ports, metrics)?;
+                let options = settings::postgres_options(config, ports, metrics, upgrade_gate)?;
                 let data = zephyrfs_postgres::place(&options.url).map_err(StartError::from)?;
                 tracing::info!(data, "Using PostgreSQL");
                 Ok(Self::Postgres(PostgresEngine::start(options)?))
@@ -128,6 +132,7 @@ async fn open_raft(
     ports: settings::BoundPorts,
     metrics: &Metrics,
     tls: &Tls,
+    upgrade_gate: UpgradeGate,
 ) -> Result<DurableEngine, AppError> {
     tracing::info!(data = %config.database_path().display(), "Opening the database");
     let opening = DurableEngine::start(settings::raft_options(
@@ -136,6 +141,7 @@ async fn open_raft(
         ports,
         metrics,
         tls,
+        upgrade_gate,
     )?);
     match panics::isolate(opening).await {
         Ok(opened) => Ok(opened?),

@@ -13,9 +13,10 @@ use zephyrfs_api::metrics::{GrpcRequestsLayer, Metrics};
 use zephyrfs_api::rest::Rest;
 use zephyrfs_api::spans::SpanExport;
 use zephyrfs_core::Engine;
+use zephyrfs_core::upgrade::UpgradeGate;
 use zephyrfs_raft::{Files, StartError, serve_peers};
 use zephyrfs_server::{http, panics};
-use zephyrfs_service::jobs::{Jobs, ScheduledBackups};
+use zephyrfs_service::jobs::{Jobs, ScheduledBackups, UpgradeBackup};
 use zephyrfs_service::{IdSource, Service};
 use zephyrfs_tls::Port;
 
@@ -24,7 +25,7 @@ use super::listeners::{Listeners, port_of};
 use super::opened::OpenedEngine;
 use super::settings::DRAIN_TIMEOUT;
 use super::tls::Tls;
-use super::{descriptors, disk_space, memory, settings, start_report};
+use super::{descriptors, disk_space, memory, origin, previous_server, settings, start_report};
 use crate::config::Config;
 use crate::signals::{StopSignal, StopSignals};
 
@@ -44,6 +45,7 @@ pub(super) async fn run(config: &Config, mut signals: StopSignals) -> Result<(),
         descriptors::connection_limits(config.limits.max_connections, apis, !config.has_peers());
     let tls = Tls::load(config)?;
     config.backup_location().check_settings()?;
+    previous_server::refuse_new_state(config)?;
     let listeners = Listeners::bind(config)?;
     let metrics = Metrics::new()?;
     let spans = SpanExport::start(config.spans.collector.as_deref(), &config.cluster.name);
@@ -67,6 +69,7 @@ pub(super) async fn run(config: &Config, mut signals: StopSignals) -> Result<(),
 
     // Serve health checks from the beginning, so that the process is not killed during a long recovery.
     tasks.spawn(async move { watchdog.run_until(stop).await });
+    tasks.spawn(metrics.stalls()?.measure_until(tasks.stop.clone()));
     let shown = config.health.metrics_enabled.then(|| metrics.clone());
     let gate = settings::gate(config, metrics.access()?)?;
     let health_app = health::router(checks.clone(), shown, gate.clone());
@@ -86,7 +89,8 @@ pub(super) async fn run(config: &Config, mut signals: StopSignals) -> Result<(),
         grpc: port_of(&listeners.grpc),
         peers: listeners.peers.as_ref().and_then(port_of),
     };
-    let opened = OpenedEngine::open(config, ports, &metrics, &tls).await?;
+    let upgrade_gate = UpgradeGate::closed();
+    let opened = OpenedEngine::open(config, ports, &metrics, &tls, upgrade_gate.clone()).await?;
     signals.take_over();
     if let (Some(listener), OpenedEngine::Raft(raft)) = (listeners.peers, &opened) {
         let service = raft.peer_service();
@@ -140,7 +144,8 @@ pub(super) async fn run(config: &Config, mut signals: StopSignals) -> Result<(),
             IdSource::random(),
             metrics.commands(),
         )
-        .with_backup_origin(config.backup_origin()),
+        .with_backup_origins(origin::origins(config))
+        .with_group_readable_backups(config.backup.group_readable),
     );
     gate.read_tokens_from(Arc::clone(&service));
     tls.update_revocations(&service).await;
@@ -209,10 +214,14 @@ pub(super) async fn run(config: &Config, mut signals: StopSignals) -> Result<(),
     let serving = async {
         opened.wait_until_ready().await?;
         jobs.start_all(&service, config.coordinator.cleanup_interval);
+        jobs.start(UpgradeBackup::new(Arc::clone(&service), upgrade_gate));
         if !config.backup.interval.is_zero() {
             let (interval, keep) = (config.backup.interval, config.backup.keep);
             let shown = metrics.backups()?;
             jobs.start(ScheduledBackups::new(Arc::clone(&service), shown, interval, keep));
+        }
+        if engine.totals().value.files == 0 {
+            previous_server::warn_if_present(config);
         }
         lifecycle.enter(Phase::Serving);
         tracing::info!(

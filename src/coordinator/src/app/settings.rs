@@ -8,6 +8,7 @@ use zephyrfs_api::metrics::{AccessMetrics, Metrics};
 use zephyrfs_api::{grpc, rest};
 use zephyrfs_core::encoding::Version;
 use zephyrfs_core::repair::CopyRates;
+use zephyrfs_core::upgrade::UpgradeGate;
 use zephyrfs_postgres::PasswordFile;
 use zephyrfs_raft::{
     Clock, Files, Formation, Grpc, NoTransport, Options, Peer, StartError, Threads, Timing, Transport,
@@ -58,6 +59,7 @@ pub(super) fn raft_options(
     ports: BoundPorts,
     metrics: &Metrics,
     tls: &Tls,
+    upgrade_gate: UpgradeGate,
 ) -> Result<Options, AppError> {
     let address = config
         .cluster
@@ -103,6 +105,7 @@ pub(super) fn raft_options(
                 config.raft.keep_entries
             },
             upgrade_after: config.cluster.upgrade_after,
+            upgrade_gate,
         },
     })
 }
@@ -115,6 +118,7 @@ pub(super) fn postgres_options(
     config: &Config,
     ports: BoundPorts,
     metrics: &Metrics,
+    upgrade_gate: UpgradeGate,
 ) -> Result<zephyrfs_postgres::Options, AppError> {
     let database = &config.database;
     // Optional, because every instance can serve every request; clients do not need the address of the leader.
@@ -131,6 +135,7 @@ pub(super) fn postgres_options(
         lease: database.lease,
         keep_events: EVENT_RETENTION,
         upgrade_after: config.cluster.upgrade_after,
+        upgrade_gate,
         settings: policy(config).settings_text(),
         observer: Arc::new(Observed(metrics.database()?)),
     })

@@ -66,33 +66,6 @@ impl Config {
     pub(crate) fn backup_location(&self) -> Location {
         self.backup.location.clone().below(&self.data_path)
     }
-
-    /// Returns what tells this replica from a copy of it, which has the same state.
-    pub(crate) fn backup_origin(&self) -> String {
-        match (&self.database.url, &self.cluster) {
-            (Some(url), _) if self.database.engine == DatabaseEngine::Postgres => {
-                // Without the credentials, which may change. The hash hides the rest of a password with unusual characters.
-                let server = url
-                    .expose()
-                    .split('?')
-                    .next()
-                    .and_then(|url| url.rsplit('@').next());
-                format!(
-                    "database {:.16}",
-                    blake3::hash(server.unwrap_or_default().as_bytes()).to_hex()
-                )
-            }
-            (_, cluster) if cluster.advertise.is_none() && cluster.is_single_replica() => {
-                let path = std::path::absolute(&self.data_path).unwrap_or_else(|_| self.data_path.clone());
-                format!(
-                    "{}:{}",
-                    cluster.name,
-                    path.components().collect::<PathBuf>().display()
-                )
-            }
-            (_, cluster) => cluster.advertised(cluster.peer_port),
-        }
-    }
 }
 
 /// Database that stores the state.
@@ -301,6 +274,8 @@ pub(crate) struct Backup {
     pub(crate) interval: Duration,
     /// Number of scheduled backups to keep.
     pub(crate) keep: usize,
+    /// The group may read the backups in a directory.
+    pub(crate) group_readable: bool,
 }
 
 /// Encryption.

@@ -142,6 +142,8 @@ pub(crate) static SETTINGS: &[Setting] = &[
         .meaning("interval of scheduled backups by the leader, such as `6h`; 0 for none"),
     Setting::new("backup.keep", "7", count(1, 100_000)).env("BACKUP_KEEP")
         .meaning("number of scheduled backups to keep"),
+    Setting::new("backup.group_readable", "false", Kind::Boolean).env("BACKUP_GROUP_READABLE")
+        .meaning("let the group read the backup directory and its backups, for a backup agent"),
 
     Setting::new("tls.mode", "off", TLS_MODES).env("TLS_MODE")
         .meaning("TLS on all ports except the health port: `off`, `required`, or `optional` while a running cluster migrates between the two"),

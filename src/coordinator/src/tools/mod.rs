@@ -20,7 +20,9 @@ use zephyrfs_cli::session::Session;
 use zephyrfs_server::help_files::HelpFiles;
 
 use crate::config::{ConfigArgs, add_missing_dashes};
+pub(crate) use backup::restore_advice;
 use backup::{BackupAction, BackupCommand};
+pub(crate) use exchange::is_bbolt;
 use exchange::{ExportCommand, ImportCommand};
 use health::HealthCommand;
 use recover::RecoverCommand;

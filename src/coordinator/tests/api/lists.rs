@@ -56,6 +56,7 @@ async fn pages_cover_the_list_without_overlap() {
         "owner_node_id",
         "created_at",
         "created_at_millis",
+        "hash_is_chunk_id",
         "is_restored",
         "attributes",
     ];

@@ -164,7 +164,7 @@ pub enum Command {
     ApplyPolicies(ApplyPolicies),
     /// Deletes a remembered request.
     #[cfg(test)]
-    #[serde(rename = "ForgetRequest@15")]
+    #[serde(rename = "ForgetRequest@16")]
     ForgetRequest(ForgetRequest),
 }
 

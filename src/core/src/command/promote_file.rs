@@ -10,11 +10,11 @@ use super::draft::{Draft, is_kept};
 use super::register_file::check_replaced;
 use crate::context::Context;
 use crate::effects::Effects;
-use crate::id::{ContentHash, FileId, RequestId, Stage};
+use crate::id::{ChunkId, ContentHash, FileId, RequestId, Stage};
 use crate::rejection::Rejection;
 use crate::response::{FileOutcome, Response};
 use crate::row::{ChunkRow, FileRow, ReplicaState};
-use crate::units::Millis;
+use crate::units::{ByteSize, Millis};
 use crate::view::{ReadSet, View};
 
 /// Commits an upload, or restores a deleted version. The file that it replaces becomes a deleted version.
@@ -61,8 +61,13 @@ impl PromoteFile {
         let known = view.files.get(&file);
         self.author.check(&file, Some(source))?;
         self.author.check(&file, known)?;
-        check_replaced(&file, self.replaces.as_ref(), known, context)?;
+        for condition in [&self.replaces, &source.provenance.replaces] {
+            check_replaced(&file, condition.as_ref(), known, context)?;
+        }
         self.check_copies(view, context)?;
+        if context.checks_uploads() && self.source.stage() == Stage::Upload {
+            check_sizes(&file, source, view)?;
+        }
         let same = known.filter(|known| known.has_same_content(source) && known.kind() == source.kind());
         let mut draft = Draft::new(view, context);
         if let Some(old) =
@@ -81,6 +86,7 @@ impl PromoteFile {
             created_at,
             ..source.clone()
         };
+        row.provenance.replaces = None;
         // A trusted author vouches for the content, even if another caller began the upload.
         row.provenance.is_unproven &= is_restore || self.author != Author::Trusted;
         row.provenance.is_restored = is_restore && context.records_provenance()
@@ -136,6 +142,33 @@ impl PromoteFile {
         let addresses: BTreeSet<&str> = nodes.map(|node| node.first_address()).collect();
         u32::try_from(addresses.len()).unwrap_or(u32::MAX)
     }
+}
+
+/// Checks the sizes of an upload against those of the copies. Quotas count the declared size, and readers rely on it.
+fn check_sizes(file: &FileId, upload: &FileRow, view: &View) -> Result<(), Rejection> {
+    let check = |chunk: Option<&ChunkId>, declared, measured| {
+        if declared == measured {
+            return Ok(());
+        }
+        Err(Rejection::WrongSize {
+            file: file.clone(),
+            chunk: chunk.cloned(),
+            declared,
+            measured,
+        })
+    };
+    let mut total = ByteSize::ZERO;
+    for (id, row) in upload
+        .chunks
+        .iter()
+        .filter_map(|chunk| view.chunks.get_key_value(&chunk.id))
+    {
+        let declared = upload.size_of(id, row);
+        check(Some(id), declared, row.measured_size(declared))?;
+        total = total.plus(declared);
+    }
+    // Nodes may have corrected the rows of the chunks already.
+    check(None, upload.size, total)
 }
 
 #[cfg(test)]

@@ -40,6 +40,9 @@ pub struct RecordInventory {
     /// Position among the reports of the node, if it numbers them.
     #[serde(default, rename = "order@7")]
     pub order: Option<ReportOrder>,
+    /// The node has just checked the content of `held` against its hashes.
+    #[serde(default, rename = "is_verified@15")]
+    pub is_verified: bool,
 }
 
 /// Position of a report among those of a node.
@@ -234,7 +237,19 @@ impl RecordInventory {
             };
             is_known = true;
             if context.has_content(row, &held.hash, held.size) {
-                self.record_copy(id, row, node, (view, context), mutations, counts);
+                let mut changed = self.with_copy(id, row, node, (view, context), mutations, counts);
+                let is_measured = context.checks_uploads()
+                    && node.exchanges_over_http()
+                    && id.as_str() == held.hash.as_str();
+                if is_measured && (held.size != row.size || !row.other_sizes.is_empty()) {
+                    changed.get_or_insert_with(|| row.clone()).record_size(
+                        &self.node,
+                        held.size,
+                        self.is_verified,
+                    );
+                    changed.take_if(|changed| changed == row);
+                }
+                mutations.extend(changed.map(|row| Mutation::PutChunk(id.clone(), row)));
             } else {
                 // The content differs, so the node does not have this one.
                 self.record_missing(id, row, node, context, mutations, counts);
@@ -262,10 +277,12 @@ impl RecordInventory {
             }],
             is_lost: false,
             needs: Vec::new(),
+            other_sizes: Vec::new(),
         }
     }
 
-    fn record_copy(
+    /// Returns the row with the copy of the node, if that changes it.
+    fn with_copy(
         &self,
         id: &ChunkId,
         row: &ChunkRow,
@@ -273,18 +290,18 @@ impl RecordInventory {
         (view, context): (&View, &Context),
         mutations: &mut Vec<Mutation>,
         counts: &mut InventoryCounts,
-    ) {
+    ) -> Option<ChunkRow> {
         let was_drained = node.is_drained() && row.is_referenced();
         // Otherwise the state is older than the disk.
         let is_replaceable = || !context.requires_proof() || count_proven(row, view, context) > 0;
         // Only a verification shows that the other copies are good, so the drain continues.
         let is_verifiable = context.tracks_copies() && node.verifies();
         if was_drained && !is_verifiable && (row.replica_on(&self.node).is_some() || is_replaceable()) {
-            return;
+            return None;
         }
         let mut changed = row.clone();
         match row.replica_on(&self.node).map(|replica| replica.state) {
-            Some(ReplicaState::Stored | ReplicaState::Deleting) => return,
+            Some(ReplicaState::Stored | ReplicaState::Deleting) => return None,
             Some(ReplicaState::Assigned | ReplicaState::Fetching | ReplicaState::Missing) => {
                 changed.set_state(&self.node, ReplicaState::Stored);
                 mutations.push(Mutation::DeleteTask(self.node.clone(), id.clone()));
@@ -292,7 +309,7 @@ impl RecordInventory {
             None => {
                 let on_removed = |node| mutations.push(Mutation::DeleteTask(node, id.clone()));
                 if !make_room(&mut changed, self.max_replicas, view, on_removed) {
-                    return;
+                    return None;
                 }
                 changed.replicas.push(Replica {
                     node: self.node.clone(),
@@ -304,7 +321,7 @@ impl RecordInventory {
         counts.has_upload |=
             row.state_on(&self.node) == Some(ReplicaState::Assigned) && row.created_at > node.disk.since;
         counts.found += 1;
-        mutations.push(Mutation::PutChunk(id.clone(), changed));
+        Some(changed)
     }
 
     /// Records that the node does not have its copy. A deletion ends only when the node reports it.
@@ -392,6 +409,7 @@ mod tests {
             missing: missing.iter().map(|&chunk| chunk.into()).collect(),
             quarantine: DAY,
             max_replicas: 3,
+            is_verified: false,
             order: None,
             removed: Vec::new(),
         })

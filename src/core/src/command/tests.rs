@@ -119,6 +119,7 @@ fn report(world: &mut World, sequence: u64, last_removal: u64) -> Result<Respons
         missing: Vec::new(),
         quarantine: TASK_TIME,
         max_replicas: 10,
+        is_verified: false,
         order: Some(ReportOrder {
             incarnation: "1".to_owned(),
             sequence,
@@ -180,6 +181,7 @@ fn copy_that_another_cluster_may_need_is_kept_and_replaces_no_other() {
             missing: Vec::new(),
             quarantine: TASK_TIME,
             max_replicas: 10,
+            is_verified: false,
             order: None,
         };
         world.apply(Command::RecordInventory(inventory)).unwrap();
@@ -329,6 +331,7 @@ fn chunk_is_not_lost_before_a_returned_disk_is_listed() {
         missing: vec!["a".into()],
         quarantine: TASK_TIME,
         max_replicas: 10,
+        is_verified: false,
         order: None,
     });
     let inventory = Command::ReviewDisks(ReviewDisks {
@@ -446,6 +449,7 @@ fn assigned_copy_from_an_earlier_version_may_be_a_lost_one() {
             missing: vec!["older".into(), "newer".into()],
             quarantine: TASK_TIME,
             max_replicas: 10,
+            is_verified: false,
             order: None,
         }))
         .unwrap();

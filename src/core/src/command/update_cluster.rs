@@ -47,6 +47,9 @@ pub enum UpdateCluster {
     /// Sets [`RepairControl::rate`](crate::row::RepairControl::rate).
     #[serde(rename = "ThrottleRepair@7")]
     ThrottleRepair(Option<u64>),
+    /// Sets [`ClusterRow::upgraded_without_backup`].
+    #[serde(rename = "UpgradedWithoutBackup@15")]
+    UpgradedWithoutBackup,
 }
 
 impl UpdateCluster {
@@ -88,6 +91,8 @@ impl UpdateCluster {
                     (row.was_restored, row.restored_at) = (true, context.now);
                 }
             }
+
+            Self::UpgradedWithoutBackup => row.upgraded_without_backup = Some(context.now),
             Self::PauseRepair(is_paused) => row.repair.is_paused = *is_paused,
             Self::ThrottleRepair(rate) => row.repair.rate = *rate,
             Self::ChangeSettings(settings) => row.settings = *settings,

@@ -14,11 +14,17 @@ impl Version {
     pub const FIRST: Self = Self(1);
     /// First version with uploads, deleted versions and policies.
     pub const STAGES: Self = Self(10);
+    /// First version with authors, prefixes and tickets.
+    pub const AUTHORS: Self = Self(11);
+
+    /// First version with the sizes that nodes have measured.
+    pub const SIZES: Self = Self(15);
+
     /// The newest version that this program supports.
-    pub const NEWEST: Self = Self(14);
+    pub const NEWEST: Self = Self(15);
     /// The next version, which only tests support.
     #[cfg(test)]
-    pub const NEXT_IN_TESTS: Self = Self(15);
+    pub const NEXT_IN_TESTS: Self = Self(16);
 
     /// The newest version that the code can represent. Programs write and accept it only if they are started with it.
     #[cfg(test)]

@@ -186,6 +186,7 @@ mod tests {
             replicas: Vec::new(),
             is_lost: false,
             needs: Vec::new(),
+            other_sizes: Vec::new(),
         };
         for (verifiers, has_audits, is_trusted) in [
             (&["n1", "n2"][..], true, true),

@@ -15,7 +15,7 @@ use crate::units::{ByteSize, Timestamp};
 pub struct ChunkRow {
     /// Hash of the content.
     pub hash: ContentHash,
-    /// Size of the content.
+    /// Size of the content, as its first author declared it or as nodes have corrected it.
     pub size: ByteSize,
     /// Time of the registration.
     pub created_at: Timestamp,
@@ -36,6 +36,9 @@ pub struct ChunkRow {
     /// Numbers of copies that policies ask for, ascending, each with the number of files that list the chunk and have such a policy.
     #[serde(default, rename = "needs@10")]
     pub needs: Vec<(u32, u32)>,
+    /// Sizes that nodes have measured, if they differ from `size`. Only those of stored copies count.
+    #[serde(default, rename = "other_sizes@15")]
+    pub other_sizes: Vec<(NodeId, ByteSize)>,
 }
 
 /// A copy of a chunk on a node.

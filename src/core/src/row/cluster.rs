@@ -43,6 +43,9 @@ pub struct ClusterRow {
     /// Start of data version 7. An assigned copy of an older chunk may be one that was stored and went missing.
     #[serde(default, rename = "tracked_since@7")]
     pub tracked_since: Option<Timestamp>,
+    /// Last time at which the data version rose although the backup before it had failed.
+    #[serde(default, rename = "upgraded_without_backup@15")]
+    pub upgraded_without_backup: Option<Timestamp>,
 }
 
 /// Limits of an operator on repair.
@@ -266,6 +269,7 @@ mod tests {
             replicas: Vec::new(),
             is_lost: false,
             needs: Vec::new(),
+            other_sizes: Vec::new(),
         }
     }
 }

@@ -44,6 +44,9 @@ pub struct Provenance {
     pub sizes: BTreeMap<ChunkId, ByteSize>,
     /// It was deleted or replaced, and then restored.
     pub is_restored: bool,
+    /// Of an upload: the condition with which it began, as [`RegisterFile::replaces`](crate::command::RegisterFile::replaces).
+    #[serde(default, rename = "replaces@15")]
+    pub replaces: Option<ContentHash>,
 }
 
 /// What a file system knows about a file besides its content.

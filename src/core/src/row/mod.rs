@@ -5,6 +5,7 @@
 
 mod beat;
 mod chunk;
+mod chunk_size;
 mod cluster;
 mod contact;
 mod disk;

@@ -124,6 +124,7 @@ golden!(commands, "command", Command {
         quarantine: Millis::from_seconds(86_400),
         max_replicas: 10,
         removed: Vec::new(),
+        is_verified: false,
         order: None,
     }),
     Command::WriteOffNodes(_) => Command::WriteOffNodes(WriteOffNodes { nodes: vec![node("node-1")] }),
@@ -360,6 +361,12 @@ golden!(rejections, "rejection", Rejection {
     Rejection::PolicyNotFound { .. } => Rejection::PolicyNotFound { prefix: "p".to_owned() },
     Rejection::TooManyPolicies => Rejection::TooManyPolicies,
     Rejection::ForeignFile { .. } => Rejection::ForeignFile { file: file_id() },
+    Rejection::WrongSize { .. } => Rejection::WrongSize {
+        file: file_id(),
+        chunk: Some(chunk_id()),
+        declared: ByteSize::new(1),
+        measured: ByteSize::new(2),
+    },
 });
 
 #[test]
@@ -382,6 +389,7 @@ fn commands_with_content_of_version_7() {
             quarantine: Millis::new(1),
             max_replicas: 2,
             removed: vec![chunk_id()],
+            is_verified: false,
             order: Some(ReportOrder {
                 incarnation: "process".to_owned(),
                 sequence: 4,
@@ -446,3 +454,24 @@ golden!(drains_without_disk, "drain_without_disk", SetNodeState {
         missing: zephyrfs_core::Usage { copies: 2, bytes: ByteSize::new(3) },
     },
 });
+
+#[test]
+fn commands_with_content_of_version_15() {
+    let commands = [
+        Command::RecordInventory(RecordInventory {
+            node: node("node-1"),
+            held: Vec::new(),
+            missing: Vec::new(),
+            quarantine: Millis::new(1),
+            max_replicas: 2,
+            removed: Vec::new(),
+            is_verified: true,
+            order: None,
+        }),
+        Command::UpdateCluster(UpdateCluster::UpgradedWithoutBackup),
+    ];
+    crate::fixture::compare(
+        include_str!("command_15.hex"),
+        &commands.map(|command| (command.name().to_owned(), command)),
+    );
+}

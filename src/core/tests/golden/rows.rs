@@ -40,6 +40,7 @@ golden!(rows, "row", Row {
         ],
         is_lost: false,
         needs: Vec::new(),
+        other_sizes: Vec::new(),
     }),
     Row::Sharer(..) => Row::Sharer(chunk_id(), "other".into(), 300),
     Row::Release(..) => Row::Release(request(), ReleaseRow {
@@ -151,6 +152,7 @@ golden!(lost_chunks, "lost_chunk", ChunkRow {
         replicas: vec![Replica { node: node("node-1"), state: ReplicaState::Missing }],
         is_lost: true,
         needs: Vec::new(),
+        other_sizes: Vec::new(),
     },
 });
 
@@ -214,6 +216,7 @@ fn rows_with_content_of_version_10() {
         replicas: Vec::new(),
         is_lost: false,
         needs: vec![(1, 2), (4, 1)],
+        other_sizes: Vec::new(),
     };
     let rows = [
         ("File", Row::File(file_id().deleted(time(3), request()), file)),
@@ -224,3 +227,27 @@ fn rows_with_content_of_version_10() {
         &rows.map(|(name, row)| (name.to_owned(), row)),
     );
 }
+
+golden!(conditions, "condition", Provenance {
+    Provenance { .. } => Provenance { replaces: Some("h".into()), ..Provenance::default() },
+});
+
+golden!(upgrades_without_backup, "upgrade_without_backup", ClusterRow {
+    ClusterRow { .. } => ClusterRow { upgraded_without_backup: Some(time(1)), ..ClusterRow::default() },
+});
+
+golden!(measured_chunks, "measured_chunk", ChunkRow {
+    ChunkRow { .. } => ChunkRow {
+        hash: "h".into(),
+        size: ByteSize::new(1),
+        created_at: time(2),
+        home: None,
+        index: 0,
+        sharers: 0,
+        unreferenced_since: None,
+        replicas: Vec::new(),
+        is_lost: false,
+        needs: Vec::new(),
+        other_sizes: vec![("n".into(), ByteSize::new(3))],
+    },
+});

@@ -174,6 +174,7 @@ impl PostgresEngine {
             let decided = to_write(batch, &decisions, decider.version);
             if let Some(insert) = InsertOnlyWrite::of(&decided, &loaded)? {
                 let lost = self.add(connection, batch, &decided, insert).await?;
+                self.confirm_unchanged(connection, &decisions).await?;
                 return Ok(outcomes(batch, decisions, lost, decider.index));
             }
         }
@@ -187,6 +188,7 @@ impl PostgresEngine {
         let mut lost = false;
         if decided.is_empty() {
             self.roll_back(transaction).await?;
+            self.confirm_unchanged(connection, &decisions).await?;
         } else {
             let written = self
                 .with_timeout(write(&mut transaction, &decided, &loaded))
@@ -212,6 +214,19 @@ impl PostgresEngine {
             }
         }
         Ok(outcomes(batch, decisions, lost, decider.index))
+    }
+
+    /// Waits for the standbys if commands succeed although the batch commits nothing.
+    async fn confirm_unchanged(
+        &self,
+        connection: &mut Session,
+        decisions: &[Option<Result<Effects, Rejection>>],
+    ) -> Result<(), StoreError> {
+        let accepted = || decisions.iter().flatten().flatten();
+        if accepted().next().is_some() && accepted().all(|effects| effects.mutations.is_empty()) {
+            self.wait_for_standbys(connection).await?;
+        }
+        Ok(())
     }
 
     /// Inserts rows with one statement. Returns true if the response was lost.
@@ -350,6 +365,7 @@ fn outcomes(
                 value: effects.response,
             }))
         }
+        Some(Ok(_)) if lost => BatchOutcome::RetryAlone(Attempts::default()),
         Some(Ok(effects)) => BatchOutcome::Decided(Ok(effects.response), index),
     };
     decisions.into_iter().map(outcome).collect()

@@ -134,6 +134,7 @@ impl Engine for PostgresEngine {
 
     async fn files(
         &self,
+        prefix: &str,
         after: Option<FileId>,
         limit: usize,
         freshness: Freshness,
@@ -141,7 +142,7 @@ impl Engine for PostgresEngine {
         self.wait_for(freshness).await;
         let index = self.index();
         let after = after.as_ref().map_or("", FileId::as_str);
-        let query = async |connection: &mut Session| files_after(connection, after, limit).await;
+        let query = async |connection: &mut Session| files_after(connection, prefix, after, limit).await;
         let value = self.read("files", query).await?;
         Ok(At { index, value })
     }

@@ -38,6 +38,8 @@ const TIMEOUT_MARGIN: Duration = Duration::from_secs(5);
 
 /// Result of an attempt.
 enum AttemptResult {
+    Committed(At<Response>),
+    /// The decision changes no rows.
     Decided(Result<Response, Rejection>, AppliedIndex),
     /// An earlier attempt was committed.
     AlreadyCommitted,
@@ -130,6 +132,7 @@ impl PostgresEngine {
     ) -> Result<At<Response>, EngineError> {
         loop {
             let error = match self.attempt(proposal, &mut attempts, cancellation).await {
+                Ok(AttemptResult::Committed(response)) => return Ok(response),
                 Ok(AttemptResult::Decided(Ok(value), index)) => return Ok(At { index, value }),
                 Ok(AttemptResult::Decided(Err(rejection), index)) => {
                     return Err(EngineError::Rejected { rejection, index });
@@ -174,9 +177,15 @@ impl PostgresEngine {
     ) -> Result<AttemptResult, StoreError> {
         let _turn = self.usage_turns.wait([proposal].into_iter()).await;
         let mut connection = self.acquire().await?;
-        let outcome = self
+        let mut outcome = self
             .attempt_on(connection.server()?, proposal, attempts, cancellation)
             .await;
+        if let Ok(
+            AttemptResult::Decided(Ok(_), _) | AttemptResult::AlreadyCommitted | AttemptResult::Blocked,
+        ) = outcome
+        {
+            outcome = self.wait_for_standbys(connection.server()?).await.and(outcome);
+        }
         connection.keep_unless_lost(&outcome);
         outcome
     }
@@ -261,7 +270,10 @@ impl PostgresEngine {
             }
             return Err(error);
         }
-        Ok(AttemptResult::Decided(Ok(effects.response), index))
+        Ok(AttemptResult::Committed(At {
+            index,
+            value: effects.response,
+        }))
     }
 }
 
@@ -294,6 +306,20 @@ impl PostgresEngine {
         }
     }
 
+    /// Waits until the synchronous standbys have all that is visible. A commit becomes visible without them if its wait is
+    /// interrupted, as by a restart. So a write that finds its work done needs a later commit as proof.
+    pub(super) async fn wait_for_standbys(&self, connection: &mut Session) -> Result<(), StoreError> {
+        // Each attempt would leave a server process waiting.
+        if let Some(reason) = self.writes.refusal() {
+            return Err(StoreError::Unavailable(reason));
+        }
+        let write = query(events::INSERT_FOR_STANDBYS).bind(Uuid(rand::random()));
+        self.commit(&[], async {
+            Ok(write.execute(connection).await.map(|_| Vec::new())?)
+        })
+        .await
+    }
+
     /// Tries to write a tombstone. Returns true if the proposal can no longer be committed.
     #[cfg(test)]
     pub(crate) async fn blocks_proposal(&self, id: RequestId) -> bool {
@@ -315,6 +341,9 @@ impl PostgresEngine {
     ) -> Result<T, StoreError> {
         let timeout = self.options.statement_timeout + TIMEOUT_MARGIN;
         let result = tokio::time::timeout(timeout, work).await;
+        if let Ok(Err(error @ StoreError::DiskFull(_))) = &result {
+            self.writes.note_full_disk(error);
+        }
         result.unwrap_or_else(|_| Err(StoreError::no_response(timeout)))
     }
 

@@ -72,7 +72,10 @@ impl PostgresEngine {
                 // An earlier attempt may still hold the row.
                 Err(StoreError::Conflict(_)) => {}
                 // Other instances may consider this one offline. Requests are not affected.
-                Err(error @ StoreError::DiskFull(_)) => state.record_full_disk(&error),
+                Err(error @ StoreError::DiskFull(_)) => {
+                    state.record_full_disk(&error);
+                    self.writes.note_full_disk(&error);
+                }
                 Err(error) => return Err(error),
             }
         }

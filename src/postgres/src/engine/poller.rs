@@ -175,6 +175,7 @@ impl PostgresEngine {
                 // Requests find out by themselves whether they are affected: reads need no space.
                 Err(error @ StoreError::DiskFull(_)) => {
                     state.record_full_disk(&error);
+                    self.writes.note_full_disk(&error);
                     Ok(())
                 }
                 led => led,
@@ -210,6 +211,13 @@ impl PostgresEngine {
         with_timeout(self.prepare_session(&mut connection)).await?;
         if previous.service_id.is_empty() {
             with_timeout(warn_of_previous_data(&mut connection)).await?;
+            // Earlier releases created tables there, and their files must stay readable.
+            if let Some(problem) = with_timeout(schema::encoding_problem(&mut connection)).await? {
+                tracing::error!(
+                    problem,
+                    "Move the data to another database with `coordinator export` and `import`"
+                );
+            }
         }
         if !with_timeout(schema::has_additions(&mut connection)).await? {
             let adding = schema::migrate(&mut connection, &previous.service_id);

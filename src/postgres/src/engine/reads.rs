@@ -145,15 +145,30 @@ pub(super) async fn due(
 
 pub(super) async fn files_after(
     connection: &mut Session,
+    prefix: &str,
     after: &str,
     limit: usize,
 ) -> Result<Page<FileId, FileRow>, StoreError> {
+    let end = end_of(prefix);
     let sql = format!(
-        "SELECT {} FROM files WHERE file_id > $1 ORDER BY file_id LIMIT $2",
-        files::COLUMNS
+        "SELECT {} FROM files WHERE file_id > $1 AND file_id >= $3 {} ORDER BY file_id LIMIT $2",
+        files::COLUMNS,
+        if end.is_some() { "AND file_id < $4" } else { "" }
     );
-    let rows = query(AssertSqlSafe(sql)).bind(after).bind(with_extra_row(limit));
+    let rows = query(AssertSqlSafe(sql))
+        .bind(after)
+        .bind(with_extra_row(limit))
+        .bind(prefix);
+    let rows = end.iter().fold(rows, |rows, end| rows.bind(end));
     page(&rows.fetch_all(connection).await?, limit, files::read)
+}
+
+/// Returns the first text after all that start with a prefix; `None` if there is none.
+fn end_of(prefix: &str) -> Option<String> {
+    let mut end = prefix.trim_end_matches(char::MAX).to_owned();
+    let last = end.pop()?;
+    end.extend((last..=char::MAX).nth(1));
+    Some(end)
 }
 
 pub(super) async fn requests_after(

@@ -41,6 +41,7 @@ impl PostgresEngine {
             version: self.version_status(&seen),
             not_ready,
             failed: seen.startup_error,
+            database_problem: self.writes.problem(),
             ..EngineStatus::default()
         }
     }

@@ -79,8 +79,9 @@ impl PostgresEngine {
             self.start_altering(state);
         }
         let step = self.upgrade_step(&self.last_poll.borrow());
-        if let UpgradeStep::RaiseTo(version) = step
-            && is_prepared
+        let is_due = is_prepared && matches!(step, UpgradeStep::RaiseTo(_));
+        if self.options.upgrade_gate.passes(is_due.then_some(epoch))
+            && let UpgradeStep::RaiseTo(version) = step
             && schema::raise_version(&mut state.connection, version, epoch).await?
         {
             tracing::info!(%version, "The cluster upgraded its data version; older releases can no longer join");

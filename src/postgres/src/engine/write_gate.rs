@@ -2,12 +2,16 @@
 
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::error::StoreError;
 
 /// Interval between attempts of the poller to write while the database accepts no writes.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Time for which operators are told about a write that found the disk full.
+const FULL_DISK_TIME: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Clone)]
 struct Refusal {
@@ -19,6 +23,8 @@ struct Refusal {
 #[derive(Debug, Default)]
 pub(super) struct WriteGate {
     refusal: watch::Sender<Option<Refusal>>,
+    /// The last write that found the disk full. It does not close the gate, because smaller ones may fit.
+    full_disk: Mutex<Option<Refusal>>,
 }
 
 impl WriteGate {
@@ -28,6 +34,23 @@ impl WriteGate {
             .borrow()
             .as_ref()
             .map(|refusal| refusal.reason.clone())
+    }
+
+    /// Reason why writes fail, for operators.
+    pub(super) fn problem(&self) -> Option<String> {
+        let full_disk = self
+            .full_disk
+            .lock()
+            .clone()
+            .filter(|last| last.tried_at.elapsed() < FULL_DISK_TIME);
+        self.refusal().or(full_disk.map(|last| last.reason))
+    }
+
+    pub(super) fn note_full_disk(&self, error: &StoreError) {
+        *self.full_disk.lock() = Some(Refusal {
+            reason: error.to_string(),
+            tried_at: Instant::now(),
+        });
     }
 
     /// Returns true if the poller should write: the gate is open, or the last attempt was long enough ago.

@@ -1,9 +1,11 @@
 //! Chunks and their copies.
 
+use serde::{Deserialize, Serialize};
 use sqlx::Row;
 use sqlx::postgres::PgRow;
 use zephyrfs_core::id::{ChunkId, FileId, NodeId};
 use zephyrfs_core::row::{ChunkRow, Replica, ReplicaState};
+use zephyrfs_core::units::ByteSize;
 
 use super::nodes::size;
 use crate::columns::{TextEnum, Time, hash_with, split_hash, u32_from_bigint};
@@ -45,6 +47,14 @@ pub(crate) const FROM: &str = "chunks CROSS JOIN LATERAL (SELECT array_agg(node_
     array_agg(state ORDER BY position) AS states, array_agg(position ORDER BY position) AS positions \
     FROM chunk_replicas WHERE chunk_replicas.chunk_id = chunks.chunk_id) AS copies";
 
+/// The fields that follow the hash.
+#[derive(Default, PartialEq, Serialize, Deserialize)]
+struct LaterFields {
+    needs: Vec<(u32, u32)>,
+    #[serde(default, rename = "other_sizes@15")]
+    other_sizes: Vec<(NodeId, ByteSize)>,
+}
+
 /// A chunk with the positions of its copies.
 pub(crate) struct StoredChunk {
     pub(crate) id: ChunkId,
@@ -63,7 +73,7 @@ pub(crate) fn read(row: &PgRow) -> Result<StoredChunk, StoreError> {
     });
     let sharers: i64 = row.try_get("sharers")?;
     let is_lost = sharers < 0;
-    let (hash, needs) = split_hash(row.try_get("hash")?)?;
+    let (hash, LaterFields { needs, other_sizes }) = split_hash(row.try_get("hash")?)?;
     let chunk = ChunkRow {
         hash,
         size: size(row.try_get("size_bytes")?)?,
@@ -77,6 +87,7 @@ pub(crate) fn read(row: &PgRow) -> Result<StoredChunk, StoreError> {
         replicas: replicas.collect::<Result<_, StoreError>>()?,
         is_lost,
         needs,
+        other_sizes,
     };
     Ok(StoredChunk {
         id: ChunkId::new(row.try_get::<&str, _>("chunk_id")?),
@@ -97,7 +108,10 @@ pub(crate) fn put(
     }
     let each = || rows.iter().map(|(_, row)| *row);
     statement.bind(rows.iter().map(|(id, _)| id.as_str()).collect::<Vec<_>>())?;
-    let hashes = each().map(|row| hash_with(&row.hash, &row.needs));
+    let hashes = each().map(|row| {
+        let (needs, other_sizes) = (row.needs.clone(), row.other_sizes.clone());
+        hash_with(&row.hash, &LaterFields { needs, other_sizes })
+    });
     statement.bind(hashes.collect::<Result<Vec<_>, _>>()?)?;
     statement.bind(each().map(|row| row.size.to_wire()).collect::<Vec<_>>())?;
     statement.bind(each().map(|row| Time(row.created_at)).collect::<Vec<_>>())?;

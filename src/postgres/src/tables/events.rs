@@ -81,6 +81,12 @@ pub(crate) const INSERT_TOMBSTONE: &str = "INSERT INTO events \
     (event_id, happened_at, written_at, about_nodes, changes, totals_delta) \
     VALUES ($1, clock_timestamp(), clock_timestamp(), false, '\\x00', '{}') ON CONFLICT (event_id) DO NOTHING";
 
+/// Inserts a tombstone if commits wait for a standby.
+pub(crate) const INSERT_FOR_STANDBYS: &str = "INSERT INTO events \
+    (event_id, happened_at, written_at, about_nodes, changes, totals_delta) \
+    SELECT $1, clock_timestamp(), clock_timestamp(), false, '\\x00', '{}' \
+    WHERE current_setting('synchronous_standby_names', true) <> ''";
+
 /// Returns true if the event is a tombstone. Events of writes have a number for each of the totals.
 pub(crate) const IS_TOMBSTONE: &str = "SELECT cardinality(totals_delta) = 0 FROM events WHERE event_id = $1";
 

@@ -59,7 +59,9 @@ async fn requests_share_the_available_connections() {
     for round in 0..3 {
         let ids: Vec<String> = (0..40).map(|number| format!("f{round}-{number}")).collect();
         let writes = ids.iter().map(|id| engine.execute(file(id, 2), MAX_WAIT));
-        let reads = ids.iter().map(|_| engine.files(None, 10, Freshness::default()));
+        let reads = ids
+            .iter()
+            .map(|_| engine.files("", None, 10, Freshness::default()));
         let (written, read) = tokio::join!(
             futures::future::join_all(writes),
             futures::future::join_all(reads)
@@ -93,14 +95,17 @@ async fn request_without_a_connection_reports_the_limit() {
     while let Ok(connection) = sqlx::PgConnection::connect(&url).await {
         taken.push(connection);
     }
-    let refused = engine.files(None, 10, Freshness::default()).await.unwrap_err();
+    let refused = engine
+        .files("", None, 10, Freshness::default())
+        .await
+        .unwrap_err();
     assert!(
         matches!(&refused, EngineError::Overloaded { reason } if reason.contains("raise max_connections of the server")),
         "{refused:?}"
     );
     drop(taken);
     let began = Instant::now();
-    while engine.files(None, 10, Freshness::default()).await.is_err() {
+    while engine.files("", None, 10, Freshness::default()).await.is_err() {
         assert!(began.elapsed() < MAX_WAIT);
     }
     engine.stop().await;

@@ -124,7 +124,7 @@ async fn instance_without_rows_does_not_serve_unfinished_restore() {
     let polls = counts.polls();
     wait_until("the instance has polled again", || counts.polls() > polls + 2).await;
     assert!(reports_lost_rows(), "{:?}", engine.status().not_ready);
-    let read = engine.files(None, 10, Freshness::default()).await;
+    let read = engine.files("", None, 10, Freshness::default()).await;
     assert!(matches!(read, Err(EngineError::Unavailable { .. })), "{read:?}");
     engine.stop().await;
 }
@@ -244,7 +244,7 @@ async fn requests_fail_on_connections_to_another_service() {
         .replace("/moved", "");
     *faults.redirect_to.lock().unwrap() = Some(address);
     drop(held.0);
-    let read = engine.files(None, 10, Freshness::default()).await;
+    let read = engine.files("", None, 10, Freshness::default()).await;
     assert!(
         matches!(&read, Err(EngineError::Unavailable { reason }) if reason.contains("the rows of cluster")),
         "{read:?}"

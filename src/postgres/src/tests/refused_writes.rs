@@ -6,7 +6,10 @@ use zephyrfs_core::Engine as _;
 use zephyrfs_core::engine::EngineError;
 use zephyrfs_fixtures::postgres::Server;
 
-use super::support::{FAST_SETTINGS, MAX_WAIT, file, has_file, register_nodes, start, wait_until};
+use super::support::{
+    FAST_SETTINGS, MAX_WAIT, file, has_file, options, register_nodes, start, start_with, wait_until,
+};
+use crate::Options;
 
 /// A deadline that leaves time to notice that the database accepts no writes.
 const SOON: Duration = Duration::from_secs(5);
@@ -45,15 +48,21 @@ async fn writes_resume_when_new_sessions_may_write_again() {
 #[ignore = "scripts/test postgres"]
 async fn read_only_database_is_read() {
     let server = Server::start(&FAST_SETTINGS);
-    let engine = start(&server.url("frozen"), "one").await;
+    let url = server.url("frozen");
+    let engine = start(&url, "one").await;
+    let two_hosts = start(
+        &url.replace("/frozen", &format!(",localhost:{}/frozen", server.port())),
+        "two",
+    )
+    .await;
     register_nodes(&engine).await;
-    let freeze = |value| {
-        let change = format!("ALTER SYSTEM SET default_transaction_read_only = {value}");
-        server.sql("postgres", &change).unwrap();
-        server.sql("postgres", "SELECT pg_reload_conf()").unwrap();
-    };
+    let freeze = |value| set(&server, "default_transaction_read_only", value);
     freeze("on");
     wait_until("writes fail", || engine.refuses_writes()).await;
+    assert!(engine.status().database_problem.unwrap().contains("read-only"));
+    two_hosts.close_idle_connections();
+    assert!(!has_file(&two_hosts, "f").await);
+    two_hosts.stop().await;
     let began = std::time::Instant::now();
     while began.elapsed() < SOON {
         assert!(!has_file(&engine, "f").await);
@@ -74,15 +83,7 @@ async fn reads_go_on_without_the_synchronous_standby() {
     let engine = start(&server.url("alone"), "one").await;
     register_nodes(&engine).await;
     engine.execute(file("before", 1), MAX_WAIT).await.unwrap();
-    let set_standbys = |names: &str| {
-        server
-            .sql(
-                "postgres",
-                &format!("ALTER SYSTEM SET synchronous_standby_names = '{names}'"),
-            )
-            .unwrap();
-        server.sql("postgres", "SELECT pg_reload_conf()").unwrap();
-    };
+    let set_standbys = |names| set(&server, "synchronous_standby_names", names);
     set_standbys("away");
     let began = std::time::Instant::now();
     let writing = engine.execute(file("f", 1), SOON);
@@ -105,4 +106,43 @@ async fn reads_go_on_without_the_synchronous_standby() {
     engine.execute(file("h", 1), MAX_WAIT).await.unwrap();
     assert!(!has_file(&engine, "g").await);
     engine.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
+async fn write_that_is_visible_without_the_standby_is_not_acknowledged() {
+    let server = Server::start(&["fsync=off", "synchronous_commit=on"]);
+    let url = server.url("interrupted");
+    // With a short lease, the instance would notice the missing standby before the write.
+    let engine = start_with(Options {
+        lease: MAX_WAIT,
+        ..options(&url, "one")
+    })
+    .await;
+    register_nodes(&engine).await;
+    set(&server, "synchronous_standby_names", "away");
+    wait_until("commits wait", || {
+        server.sql("postgres", "SHOW synchronous_standby_names").unwrap() == "away"
+    })
+    .await;
+    // Like a restart, this ends the wait and leaves the commit.
+    let interrupt = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
+    let interrupting = wait_until("the file is visible", || {
+        server.sql("postgres", interrupt).unwrap();
+        server.sql("interrupted", "SELECT count(*) FROM files").unwrap() == "1"
+    });
+    let (written, ()) = tokio::join!(engine.execute(file("f", 1), 2 * SOON), interrupting);
+    written.unwrap_err();
+    engine.execute(file("f", 1), SOON).await.unwrap_err();
+    set(&server, "synchronous_standby_names", "");
+    wait_until("writes work", || !engine.refuses_writes()).await;
+    engine.execute(file("f", 1), MAX_WAIT).await.unwrap();
+    engine.stop().await;
+}
+
+fn set(server: &Server, name: &str, value: &str) {
+    server
+        .sql("postgres", &format!("ALTER SYSTEM SET {name} = '{value}'"))
+        .unwrap();
+    server.sql("postgres", "SELECT pg_reload_conf()").unwrap();
 }

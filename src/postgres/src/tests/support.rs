@@ -71,6 +71,7 @@ pub(super) fn options(url: &str, name: &str) -> Options {
         lease: Duration::from_secs(2),
         keep_events: Duration::from_secs(900),
         upgrade_after: Duration::ZERO,
+        upgrade_gate: Default::default(),
         settings: String::new(),
         observer: Arc::new(NoopObserver),
     }

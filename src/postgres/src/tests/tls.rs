@@ -73,6 +73,7 @@ async fn verify_full_rejects_untrusted_servers() {
     ];
     let elsewhere = server.offer_tls("elsewhere.example");
     let other_name = startup_error(&verified(&plain, &elsewhere)).await;
+    assert!(other_name.contains("subjectAltName"), "{other_name}");
     refusals.push((other_name, "not valid for name"));
     server.offer_no_tls();
     let without = startup_error(&verified(&plain, &known)).await;
@@ -128,4 +129,17 @@ async fn instance_recovers_from_an_invalid_certificate() {
     .await;
     engine.execute(file("f", 8), MAX_WAIT).await.unwrap();
     engine.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
+async fn hostaddr_replaces_only_the_lookup() {
+    let server = server();
+    let authority = server.offer_tls("database.invalid");
+    let url = verified(&server.url("secure"), &authority).replace("@localhost", "@database.invalid");
+    start(&format!("{url}&hostaddr=127.0.0.1"), "one")
+        .await
+        .stop()
+        .await;
+    assert!(server.log().contains(ACCEPTED), "{}", server.log());
 }

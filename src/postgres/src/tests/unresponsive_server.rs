@@ -75,7 +75,7 @@ pub(super) fn all_operations(engine: &PostgresEngine) -> Vec<(&'static str, BoxF
         ),
         (
             "files",
-            Box::pin(async move { engine.files(None, 10, fresh()).await.map(drop) }),
+            Box::pin(async move { engine.files("", None, 10, fresh()).await.map(drop) }),
         ),
         (
             "unreferenced_chunks",

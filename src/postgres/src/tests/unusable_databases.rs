@@ -81,3 +81,15 @@ async fn export_without_tables_is_rejected() {
         "t"
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
+async fn database_that_cannot_store_all_ids_is_rejected() {
+    let url = database("latin") + "1";
+    sql(
+        "postgres",
+        "CREATE DATABASE latin1 ENCODING 'LATIN1' LOCALE 'C' TEMPLATE template0",
+    );
+    let reason = startup_error(&url).await;
+    assert!(reason.contains("LATIN1") && reason.contains("UTF8"), "{reason}");
+}

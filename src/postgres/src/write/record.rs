@@ -128,6 +128,7 @@ mod tests {
             replicas: Vec::new(),
             is_lost: false,
             needs: Vec::new(),
+            other_sizes: Vec::new(),
         };
         let mut view = View::default();
         view.chunks.insert("c".into(), row("first"));

@@ -32,6 +32,9 @@ pub struct Description {
     /// Where the replicas of the cluster ran. A copy of a cluster has the same id, but runs elsewhere. Older programs name none.
     #[serde(default)]
     pub origins: Vec<String>,
+    /// It was written just before the data version rose.
+    #[serde(default)]
+    pub is_before_upgrade: bool,
 }
 
 impl Description {
@@ -49,6 +52,7 @@ impl Description {
             digest: String::new(),
             is_stale: false,
             origins: Vec::new(),
+            is_before_upgrade: false,
         }
     }
 
@@ -58,9 +62,9 @@ impl Description {
         (description.format == FORMAT && description.bytes == length).then_some(description)
     }
 
-    /// Returns true if the backup says that its cluster ran at this origin.
-    pub fn is_from(&self, origin: &str) -> bool {
-        self.origins.iter().any(|own| own == origin)
+    /// Returns true if the backup says that its cluster ran at one of these origins.
+    pub fn is_from(&self, origins: &[String]) -> bool {
+        self.origins.iter().any(|own| origins.contains(own))
     }
 
     /// Returns the time of the backup.

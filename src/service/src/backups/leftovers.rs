@@ -8,7 +8,7 @@ use std::{fs, io};
 const MIN_AGE: Duration = Duration::from_hours(24);
 
 /// Beginning of the names of backups. Other files belong to other programs.
-const PREFIX: &str = "coordinator-";
+pub(super) const PREFIX: &str = "coordinator-";
 
 /// Parts of the names of incomplete files: those of today, and of versions before 0.6.
 const INCOMPLETE: [&str; 2] = [".dump#", ".dump.partial"];

@@ -1,5 +1,6 @@
 //! Place of backups.
 
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fmt, fs, io};
@@ -8,10 +9,11 @@ use object_store::local::LocalFileSystem;
 use object_store::prefix::PrefixStore;
 use object_store::{ObjectStore, path};
 use serde::Deserialize;
+use zephyrfs_runtime::files::Space;
 
 use super::bucket;
 use super::error::BackupError;
-use super::leftovers::delete_leftovers;
+use super::leftovers::{PREFIX, delete_leftovers};
 
 const S3: &str = "s3://";
 
@@ -88,6 +90,45 @@ impl Location {
         };
         let prepared = fs::create_dir_all(path).and_then(|()| delete_leftovers(path));
         prepared.map_err(|source| unusable(path, source))
+    }
+
+    /// Checks that a directory has room for this many bytes, and for the reserve of a replica.
+    pub(crate) fn check_space(&self, bytes: u64) -> Result<(), BackupError> {
+        let Self::Directory(path) = self else {
+            return Ok(());
+        };
+        let space = Space::of(path).map_err(|source| unusable(path, source))?;
+        if space.available < bytes.saturating_add((space.total / 10).clamp(64 << 20, 2 << 30)) {
+            return Err(unusable(path, io::ErrorKind::StorageFull.into()));
+        }
+        Ok(())
+    }
+
+    /// Lets the group of a directory read it, and all complete backups in it.
+    pub(crate) fn let_group_read(&self) -> Result<(), BackupError> {
+        let Self::Directory(path) = self else {
+            return Ok(());
+        };
+        let allow = |path: &Path, found: &fs::Metadata, bits: u32| {
+            if found.mode() & bits == bits {
+                return Ok(());
+            }
+            fs::set_permissions(path, fs::Permissions::from_mode(found.mode() | bits))
+        };
+        let share = || {
+            for entry in fs::read_dir(path)? {
+                let entry = entry?;
+                let name = entry.file_name().to_string_lossy().into_owned();
+                if name.starts_with(PREFIX)
+                    && [".dump", ".json"].iter().any(|end| name.ends_with(end))
+                    && entry.file_type()?.is_file()
+                {
+                    allow(&entry.path(), &entry.metadata()?, 0o040)?;
+                }
+            }
+            allow(path, &path.metadata()?, 0o050)
+        };
+        share().map_err(|source| unusable(path, source))
     }
 
     /// Checks the environment variables of a bucket, without connecting to it.

@@ -15,6 +15,9 @@ use crate::state::Service;
 /// Older counts may miss a failure: repair is stuck, or is still reading the chunks of a failed node.
 const MAX_COUNT_AGE: Millis = Millis::from_seconds(30);
 
+/// Time after an upgrade in which operators may want to roll back.
+const ROLLBACK_TIME: Millis = Millis::from_seconds(7 * 24 * 3_600);
+
 /// Urgency of a problem.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Severity {
@@ -76,6 +79,8 @@ problem_kinds! {
         "List the files with `coordinator fsck --unhealthy`. If `file get` fails and no disk can return, upload them again or delete them.";
     FilesUnavailable, "files_unavailable", Critical, "Chunks of files cannot be read",
         "They become readable when their nodes or disks return. List the files with `coordinator fsck --unhealthy`.";
+    DatabaseRefusesWrites, "database_refuses_writes", Critical, "The database takes no writes",
+        "Files can be read, but uploads, heartbeats and repair wait for PostgreSQL. Failed storage nodes go unnoticed until then.";
     RepairStopped, "repair_stopped", Critical, "Repair is stopped, because many nodes failed together",
         "Bring the nodes back. If they are lost, run `coordinator repair release`.";
     ReplicasDiffer, "replicas_differ", Critical, "The replicas have different data, and no majority agrees",
@@ -110,6 +115,8 @@ problem_kinds! {
         "Add nodes or space, or run `coordinator node cancel-drain ID`.";
     BackupsFailing, "backups_failing", Warning, "Scheduled backups fail",
         "The leader's log shows the reason.";
+    NoUpgradeBackup, "no_upgrade_backup", Notice, "The backup before the upgrade of the data version failed",
+        "A rollback needs an older backup. Check `backup.location` with `coordinator backup create`. This notice ends after a week.";
     FilesDegraded, "files_degraded", Notice, "Chunks of files have too few copies",
         "The files can be read. Repair may wait for `coordinator.repair_delay`; `coordinator repair status` shows the progress.";
     FilesUnconfirmed, "files_unconfirmed", Notice, "Chunks of files have no confirmed copy",
@@ -186,11 +193,21 @@ impl Service {
         if counted.is_none_or(|pass| self.engine.now().since(pass.ended) > MAX_COUNT_AGE) {
             found.push(Problem::new(ProblemKind::HealthUnknown, 1, ""));
         }
+        let status = self.engine.status();
+        if let Some(reason) = &status.database_problem {
+            found.push(Problem::new(ProblemKind::DatabaseRefusesWrites, 1, reason));
+        }
+        let upgraded_at = cluster.and_then(|cluster| cluster.upgraded_without_backup);
+        if upgraded_at.is_some_and(|at| self.engine.now().since(at) < ROLLBACK_TIME) {
+            found.push(Problem::new(ProblemKind::NoUpgradeBackup, 1, ""));
+        }
         let mut nodes = BTreeMap::<_, Vec<_>>::new();
         let policy = self.policy();
         let two_beats = Millis::from((policy.heartbeat_interval + policy.heartbeat_flush) * 2);
         for node in node_map.nodes() {
-            for kind in node_problems(node.row, node.is_late(node_map.now, two_beats)) {
+            // Heartbeats are writes too.
+            let is_quiet = status.database_problem.is_none() && node.is_late(node_map.now, two_beats);
+            for kind in node_problems(node.row, is_quiet) {
                 nodes.entry(kind).or_default().push(node.id);
             }
         }
@@ -224,7 +241,7 @@ impl Service {
         }
         found.push(Problem::new(
             ProblemKind::ReplicasDiffer,
-            self.engine.status().is_disputed().into(),
+            status.is_disputed().into(),
             "",
         ));
         if statistics.is_some_and(|statistics| statistics.backups_are_failing) {

@@ -205,7 +205,7 @@ impl Service {
     ) -> Result<(), ServiceError> {
         let mut after = None;
         loop {
-            let files = self.engine.files(after, PAGE, local());
+            let files = self.engine.files("", after, PAGE, local());
             let page = self.read("the list of files", deadline, files).await?.value;
             for (id, file) in page.items {
                 if !findings.is_full()

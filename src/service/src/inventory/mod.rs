@@ -435,6 +435,7 @@ impl Inventory {
             held,
             missing,
             removed: Vec::new(),
+            is_verified: false,
             order: self.order.clone(),
             quarantine: policy.quarantine.into(),
             max_replicas: policy.max_nodes_per_chunk,

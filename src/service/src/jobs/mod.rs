@@ -9,6 +9,7 @@ mod housekeeping;
 mod repair;
 mod runner;
 mod scans;
+mod upgrade_backup;
 
 pub use backups::ScheduledBackups;
 pub use expiry::Expiry;
@@ -16,3 +17,4 @@ pub use housekeeping::Housekeeping;
 pub use repair::Repair;
 pub use runner::{Job, JobError, Jobs};
 pub use scans::{PolicyChanges, Releases, RestartedNodes, Retention};
+pub use upgrade_backup::UpgradeBackup;

@@ -250,6 +250,7 @@ impl Repairer<'_> {
                     missing: missing.to_vec(),
                     quarantine: self.service.policy().quarantine.into(),
                     max_replicas: self.service.policy().max_nodes_per_chunk,
+                    is_verified: false,
                     order: None,
                     removed: Vec::new(),
                 });

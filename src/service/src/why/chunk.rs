@@ -290,6 +290,7 @@ mod tests {
                 }],
                 is_lost: false,
                 needs: Vec::new(),
+                other_sizes: Vec::new(),
             })
         };
         assert!(reason(ReplicaState::Stored).contains("its copies are kept"));

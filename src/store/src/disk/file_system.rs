@@ -105,17 +105,7 @@ impl FileSystem for LocalFileSystem {
     }
 
     fn space(&self, path: &Path) -> io::Result<Space> {
-        let found = rustix::fs::statvfs(path)?;
-        let has_inodes = found.f_files == 0 || found.f_favail > 0;
-        Ok(Space {
-            file_system: fs::metadata(path)?.dev(),
-            total: found.f_blocks.saturating_mul(found.f_frsize),
-            available: if has_inodes {
-                found.f_bavail.saturating_mul(found.f_frsize)
-            } else {
-                0
-            },
-        })
+        Space::of(path)
     }
 
     fn mount_level(&self, path: &Path) -> io::Result<usize> {

@@ -50,6 +50,8 @@ pub(crate) struct Node {
     metrics: Metrics,
     /// Chunks that could not be read, and were not examined yet.
     suspects: watch::Sender<BTreeSet<ChunkId>>,
+    /// Suspects for which the coordinator has another size.
+    wrong_sizes: parking_lot::Mutex<BTreeSet<ChunkId>>,
     /// Changes when a damaged chunk is found.
     damage: watch::Sender<()>,
     needs_inventory: Notify,
@@ -113,6 +115,7 @@ impl Node {
             confirmations,
             locks: ChunkLocks::default(),
             suspects: watch::Sender::default(),
+            wrong_sizes: parking_lot::Mutex::default(),
             damage: watch::Sender::default(),
             needs_inventory: Notify::new(),
             has_registered_fault: AtomicBool::new(false),
@@ -365,7 +368,11 @@ impl Storage for Node {
     }
 
     fn on_wrong_size(&self, chunk_id: &str) {
-        if let Ok(id) = chunk_id.parse() {
+        let mut wrong_sizes = self.wrong_sizes.lock();
+        if let Ok(id) = chunk_id.parse()
+            && wrong_sizes.len() < MAX_SUSPECTS
+        {
+            wrong_sizes.insert(id);
             self.suspect(id);
         }
     }

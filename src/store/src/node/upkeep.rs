@@ -151,10 +151,12 @@ async fn examine_suspects(node: &Node) {
     }
 }
 
-/// Reads a chunk, and reports it if it is damaged or missing.
+/// Reads a chunk, and reports it if it is damaged or missing, or if its size needs correcting.
 async fn examine(node: &Node, id: ChunkId) {
     let _lock = node.locks.lock(id).await;
+    let has_wrong_size = node.wrong_sizes.lock().remove(&id);
     let examined = match node.verify(id).await {
+        Ok(Finding::Good { size }) if has_wrong_size => node.report(id, size).await,
         Ok(Finding::Absent) => report_if_lost(node, id).await,
         verified => verified.map(drop),
     };

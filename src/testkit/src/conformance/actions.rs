@@ -112,9 +112,10 @@ pub(super) enum Action {
     ApplyPolicies {
         skip: usize,
     },
-    /// A node confirms all chunks.
+    /// A node confirms all chunks, perhaps with another size.
     ConfirmAll {
         node: NodeId,
+        size: Option<ByteSize>,
     },
     /// Trims every surplus copy.
     TrimCopies {
@@ -166,7 +167,7 @@ pub(super) fn staged() -> impl Strategy<Value = Action> {
 fn stages() -> impl Strategy<Value = Action> {
     prop_oneof![
         5 => begin_upload(),
-        4 => node().prop_map(|node| Action::ConfirmAll { node }),
+        4 => (node(), option::weighted(0.3, Just(ByteSize::new(7)))).prop_map(|(node, size)| Action::ConfirmAll { node, size }),
         6 => (0..4_usize, span()).prop_map(|(pick, keep_for)| Action::PromoteFile { pick, keep_for }),
         1 => (0..2_usize, option::of(span())).prop_map(|(skip, lifetime)| Action::DiscardFiles { skip, lifetime }),
         2 => change_policy(),
@@ -194,6 +195,10 @@ fn begin_upload() -> impl Strategy<Value = Action> {
         Action::Command(Command::BeginUpload(BeginUpload {
             registration: RegisterFile {
                 file: registration.file.staged(Stage::Upload, token),
+                size: registration
+                    .chunks
+                    .iter()
+                    .fold(ByteSize::ZERO, |sum, chunk| sum.plus(chunk.size)),
                 ..registration
             },
             attributes,
@@ -331,6 +336,7 @@ fn update_cluster() -> impl Strategy<Value = Action> {
         1 => Just(UpdateCluster::KeepUnknown { until: Timestamp::from_millis(1) }),
         1 => Just(UpdateCluster::ChangeSettings(settings)),
         1 => Just(UpdateCluster::RolledBack { seen: until }),
+        1 => Just(UpdateCluster::UpgradedWithoutBackup),
         1 => any::<bool>().prop_map(UpdateCluster::PauseRepair),
         1 => any::<Option<u64>>().prop_map(UpdateCluster::ThrottleRepair),
     ]
@@ -556,7 +562,12 @@ impl FileFields {
 fn plan(number: usize, content: u8, index: u32, targets: Vec<u32>) -> ChunkPlan {
     ChunkPlan {
         id: chunk(number),
-        hash: format!("{:02x}", content % 2).into(),
+        // Nodes measure only chunks that are named by their hash.
+        hash: if (number, content) == (4, 0) {
+            chunk(number).as_str().into()
+        } else {
+            format!("{:02x}", content % 2).into()
+        },
         size: ByteSize::new(u64::from(content / 2)),
         index,
         targets,
@@ -647,6 +658,7 @@ fn record_inventory() -> impl Strategy<Value = Action> {
                     max_replicas,
                     order,
                     removed,
+                    is_verified: false,
                 }))
             },
         )

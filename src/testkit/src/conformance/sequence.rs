@@ -15,7 +15,7 @@ use zephyrfs_core::envelope::{Envelope, Idempotency, Proposal};
 use zephyrfs_core::id::{ChunkId, FileId, NodeId, RequestId, TaskId};
 use zephyrfs_core::model::Model;
 use zephyrfs_core::row::{Replica, Row, TaskKind, TaskReason};
-use zephyrfs_core::units::{AppliedIndex, Millis, Timestamp};
+use zephyrfs_core::units::{AppliedIndex, ByteSize, Millis, Timestamp};
 
 use super::actions::{self, Action};
 use super::sample_ids::{chunk, nodes};
@@ -149,7 +149,7 @@ fn command(action: Action, now: Timestamp, model: &Model) -> Command {
             tasks: (0..model.tasks().count()).map(|pick| task(pick, model)).collect(),
             wanted,
         }),
-        Action::ConfirmAll { node } => confirm_all(node, model),
+        Action::ConfirmAll { node, size } => confirm_all(node, size, model),
         Action::PromoteFile { pick, keep_for } => Command::PromoteFile(PromoteFile {
             author: zephyrfs_core::command::Author::Trusted,
             source: staged_files(model)
@@ -213,12 +213,12 @@ fn staged_files(model: &Model) -> impl Iterator<Item = FileId> {
     model.files().keys().filter(|id| !id.is_current()).cloned()
 }
 
-fn confirm_all(node: NodeId, model: &Model) -> Command {
+fn confirm_all(node: NodeId, size: Option<ByteSize>, model: &Model) -> Command {
     let current = model.chunks().iter().filter(|(id, _)| !id.is_previous());
     let held = current.take(PAGE).map(|(id, row)| HeldChunk {
         chunk: id.clone(),
         hash: row.hash.clone(),
-        size: row.size,
+        size: size.unwrap_or(row.size),
     });
     Command::RecordInventory(RecordInventory {
         node,
@@ -227,6 +227,7 @@ fn confirm_all(node: NodeId, model: &Model) -> Command {
         quarantine: Millis::new(0),
         max_replicas: 4,
         removed: Vec::new(),
+        is_verified: true,
         order: None,
     })
 }

@@ -180,11 +180,17 @@ impl Engine for MemoryEngine {
 
     async fn files(
         &self,
+        prefix: &str,
         after: Option<FileId>,
         limit: usize,
         _: Freshness,
     ) -> Result<At<Page<FileId, FileRow>>, EngineError> {
-        Ok(self.read(|model| page(rows_after(model.files(), after), limit)))
+        Ok(self.read(|model| {
+            page(
+                rows_after(model.files(), after).filter(|(id, _)| id.as_str().starts_with(prefix)),
+                limit,
+            )
+        }))
     }
 
     async fn unreferenced_chunks(

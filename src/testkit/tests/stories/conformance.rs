@@ -89,6 +89,7 @@ fn sequences_produce_every_response_and_rejection() {
         "QuotaPending",
         "TooFewCopies",
         "UploadBegun",
+        "WrongSize",
     ];
     let mut runner = TestRunner::deterministic();
     let mut seen: BTreeSet<String> = BTreeSet::new();

@@ -30,6 +30,7 @@ pub(super) struct Chunk {
 /// The content of a file, as far as it can be verified.
 #[derive(Debug)]
 pub(super) struct Content {
+    pub(super) id: Arc<str>,
     pub(super) size: u64,
     pub(super) chunks: Vec<Chunk>,
     /// Hash that the id names. Unlike the registered hashes, another user cannot replace it.
@@ -76,6 +77,7 @@ impl Content {
         }
         let id_hash = Hash::from_hex(&file.file_id).ok().filter(|_| !is_id_opaque);
         Ok(Self {
+            id: file_id,
             size,
             chunks,
             id_hash,
@@ -180,7 +182,7 @@ impl IdCheck {
     }
 }
 
-fn read_parts(file: &File, start: u64, size: u64, mut take: impl FnMut(&[u8])) -> io::Result<()> {
+pub(super) fn read_parts(file: &File, start: u64, size: u64, mut take: impl FnMut(&[u8])) -> io::Result<()> {
     let mut buffer = vec![0; size.min(PART) as usize];
     for done in (0..size).step_by(PART as usize) {
         let part = &mut buffer[..(size - done).min(PART) as usize];

@@ -11,6 +11,7 @@ use tempfile::TempPath;
 use zephyrfs_proto::coordinator::FileAttributes;
 
 use super::content::Content;
+use super::marks;
 use super::partial::{PREFIX, Partial, cannot_write, is_same_file, open_without_following};
 use crate::TransferError;
 use crate::files::attributes::{self, if_possible, safe_mode, set_mode};
@@ -185,13 +186,16 @@ impl Destination {
         open_without_following(File::options().read(true), &self.path())
     }
 
-    pub(super) fn create_link(&self, stored: &FileAttributes) -> Result<(), TransferError> {
+    pub(super) fn create_link(&self, id: &str, stored: &FileAttributes) -> Result<(), TransferError> {
         let (path, target) = (self.path(), PathBuf::from(unescape(&stored.link_target)));
         let create = || {
             self.create_parents()?;
+            let mut is_ours = true;
             match existing(&path)? {
                 None => symlink(&target, &path)?,
-                Some(found) if found.is_symlink() && path.read_link()?.as_os_str() == target.as_os_str() => {}
+                Some(found) if found.is_symlink() && path.read_link()?.as_os_str() == target.as_os_str() => {
+                    is_ours = self.may_replace
+                }
                 Some(found)
                     if self.below.is_empty()
                         && (self.stdout().is_some() || !found.is_file() && !found.is_symlink()) =>
@@ -201,13 +205,16 @@ impl Destination {
                         target.display()
                     )));
                 }
-                Some(_) if !self.may_replace => return Ok(false),
+                Some(_) if !self.may_replace && !marks::is_as_written(&path, id) => return Ok(false),
                 Some(found) => {
                     self.make_way(&path, &found)?;
                     let temporary = path.with_file_name(format!("{PREFIX}{:032x}", rand::random::<u128>()));
                     symlink(&target, &temporary)?;
                     TempPath::try_from_path(temporary)?.persist(&path)?;
                 }
+            }
+            if is_ours {
+                marks::mark_link(&path, id);
             }
             attributes::restore_link(&path, stored).map(|()| true)
         };
@@ -296,7 +303,7 @@ impl Destination {
             if let Some(file) = old.take_if(|file| content.is_in(file)) {
                 return Ok(Target::Unchanged(file));
             }
-            if !self.may_replace {
+            if !self.may_replace && !marks::is_as_written(path, &content.id) {
                 return Ok(Target::Occupied);
             }
         }

@@ -14,6 +14,7 @@ use super::Downloads;
 use super::content::{Chunk, Content, read_part};
 use super::destination::{Destination, Target, is_race};
 use super::fetch::SMALL_CHUNK;
+use super::marks;
 use super::partial::{Partial, cannot_write};
 use super::place::Place;
 use super::received::ReceivedFile;
@@ -64,6 +65,10 @@ impl Downloads {
                 self.transfer.advance(content.size);
                 blocking(move || {
                     content.check_id(&file)?;
+                    // Otherwise another user could take over a file by storing its content first.
+                    if may_replace {
+                        marks::mark_file(&file, &path, &content);
+                    }
                     let restored =
                         attributes.map_or(Ok(()), |stored| attributes::restore(&file, &stored, takes_mode));
                     restored.map_err(|error| cannot_write(&path, error))

@@ -204,7 +204,7 @@ fn create_links(target: &Target, links: Vec<(String, FileAttributes)>) -> Failur
         .filter_map(|(id, attributes)| {
             let created = target
                 .of(&id, true)
-                .and_then(|destination| destination.create_link(&attributes));
+                .and_then(|destination| destination.create_link(&id, &attributes));
             Some((id, created.err()?))
         })
         .collect()

@@ -1,6 +1,6 @@
 //! Finds the nodes of many small files with one request.
 //!
-//! The only chunk of a small file has the hash of the file as its id. So a list of files tells everything but the nodes.
+//! The only chunk of a small file usually has the hash of the file as its id. Then a list of files tells everything but the nodes.
 
 use blake3::Hash;
 use zephyrfs_proto::coordinator::{
@@ -27,7 +27,7 @@ impl ListedFile {
         Self {
             only_chunk: Hash::from_hex(&summary.file_hash)
                 .ok()
-                .filter(|_| summary.chunk_count == 1),
+                .filter(|_| summary.hash_is_chunk_id),
             id: summary.file_id,
             size: summary.file_size,
             attributes,

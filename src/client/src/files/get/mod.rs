@@ -7,6 +7,7 @@ mod durable_names;
 mod fetch;
 mod folder;
 mod listed;
+mod marks;
 mod partial;
 mod place;
 mod received;
@@ -29,7 +30,7 @@ use received::ReceivedFile;
 /// Options for reading files.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct GetOptions {
-    /// Replace local files with other content, also if the caller did not name them. In a folder, also change the modes of
+    /// Replace local files with other content, also if the caller did not name them and no earlier call wrote that content. In a folder, also change the modes of
     /// existing files.
     pub overwrite: bool,
     /// Do not take an id of 64 hex digits for the hash of the content.
@@ -90,7 +91,7 @@ impl Files {
         downloads.transfer.start(read.size);
         match file.attributes {
             Some(stored) if kind == Kind::Link => {
-                blocking(move || destination.create_link(&stored)).await??
+                blocking(move || destination.create_link(&file.file_id, &stored)).await??
             }
             _ => downloads.read(file, destination).await?,
         }

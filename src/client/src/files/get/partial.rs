@@ -129,10 +129,16 @@ impl Partial {
         Ok(())
     }
 
-    /// Gives the complete file its name. Fails if another file has appeared there, unless `may_replace`.
+    /// Gives the complete file its name. Fails if a file has appeared or changed there in the meantime, unless `may_replace`.
     pub(super) fn finish(self, may_replace: bool, shared: &SharedSync) -> io::Result<()> {
         shared.or_own(|| self.file.sync_all())?;
-        if !may_replace {
+        let stamp = |found: &Metadata| (found.ino(), found.len(), found.ctime(), found.ctime_nsec());
+        let is_as_found = |old: &Metadata| {
+            self.path
+                .symlink_metadata()
+                .is_ok_and(|now| stamp(&now) == stamp(old))
+        };
+        if !may_replace && !self.replaced.as_deref().is_some_and(is_as_found) {
             return Ok(self.temporary.persist_noclobber(&self.path)?);
         }
         // Without a journal, the disk may still have the old entry when another file gets its inode. An open file keeps it.

@@ -8,6 +8,7 @@ use zephyrfs_runtime::files::OpenFile;
 use zephyrfs_runtime::shared_syncs::{NewFile, Syncs};
 
 use super::content::Content;
+use super::marks;
 use super::partial::{Partial, cannot_write};
 use crate::TransferError;
 
@@ -32,6 +33,8 @@ impl ReceivedFile {
             .write_all_at(&self.unwritten, 0)
             .map_err(failed)?;
         self.content.check_id(&self.partial.file)?;
+        // While the file is still writable.
+        marks::mark_file(&self.partial.file, &self.path, &self.content);
         let stored = self.attributes.as_ref().map(|stored| (stored, self.takes_mode));
         self.partial.set_attributes(stored).map_err(failed)?;
         Ok(self)

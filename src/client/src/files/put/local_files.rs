@@ -64,6 +64,8 @@ pub struct LocalFiles {
     pub(super) failures: Vec<(String, TransferError)>,
     /// Devices, pipes, sockets and incomplete downloads, which are not stored.
     pub skipped: Vec<PathBuf>,
+    /// See [`Self::with_literal_id`].
+    pub(super) has_literal_id: bool,
 }
 
 impl LocalFiles {
@@ -74,6 +76,7 @@ impl LocalFiles {
             content.len() as u64,
             Source::Memory(content),
         )
+        .with_literal_id()
     }
 
     fn single(path: &Path, id: Option<String>, size: u64, source: Source) -> Self {
@@ -113,7 +116,7 @@ impl LocalFiles {
     /// # Errors
     /// `Io` or `UnnamedFolder`. Entries of a folder that cannot be read fail when it is stored.
     pub fn find(path: &Path, id: Option<&str>) -> Result<Self, TransferError> {
-        Self::find_except(path, id, &Exclusions::default())
+        Self::find_except(path, id, &Exclusions::default()).map(Self::with_literal_id)
     }
 
     /// Like [`Self::find`], but the file or folder keeps its name in a stored folder.
@@ -205,6 +208,15 @@ impl LocalFiles {
         }
         found.folders.push(folder);
         Ok(found)
+    }
+
+    /// Lets a single file have its id even if, as a path, it would clash with a stored file or folder.
+    #[must_use]
+    pub fn with_literal_id(self) -> Self {
+        Self {
+            has_literal_id: self.folders.is_empty(),
+            ..self
+        }
     }
 
     /// Combines the results of several searches. One that has failed is reported when the others are stored.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-use super::local_files::{LocalFiles, Source};
+use super::local_files::LocalFiles;
 use crate::TransferError;
 use crate::files::clashes::{self, Taken};
 use crate::files::folders::{Entry, all_below};
@@ -18,6 +18,9 @@ pub(super) async fn compare(
     local: &mut LocalFiles,
     mirror: bool,
 ) -> Result<Vec<Entry>, TransferError> {
+    if local.has_literal_id {
+        return Ok(Vec::new());
+    }
     let (mut extra, mut staying) = (Vec::new(), Taken::around(transfer, named_ids(local)).await?);
     let ids: BTreeSet<&str> = local.files.iter().filter_map(|file| file.id.as_deref()).collect();
     for folder in &local.folders {
@@ -70,7 +73,7 @@ pub(super) async fn compare(
     Ok(extra)
 }
 
-/// Returns the ids of the paths that the user has named. Those of content in memory need not be paths.
+/// Returns the ids of the paths that the user has named.
 fn named_ids(local: &LocalFiles) -> Vec<String> {
     let folders: BTreeSet<&str> = local
         .folders
@@ -82,11 +85,9 @@ fn named_ids(local: &LocalFiles) -> Vec<String> {
             .match_indices('/')
             .any(|(slash, _)| folders.contains(&id[..=slash]))
     };
-    let paths = local
+    local
         .files
         .iter()
-        .filter(|file| !matches!(file.source, Source::Memory(_)));
-    paths
         .filter_map(|file| file.id.clone().filter(|id| !is_in_folder(id)))
         .collect()
 }

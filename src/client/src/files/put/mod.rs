@@ -345,7 +345,7 @@ impl Uploads {
             match self.send_file(&file, plan).await {
                 Ok(()) => pass_on(sent, (file, upload_id)).await,
                 Err(error) => {
-                    if matches!(error, TransferError::Changed { .. }) {
+                    if matches!(error, TransferError::Rejected(_) | TransferError::Changed { .. }) {
                         self.abort(&file, upload_id).await;
                     }
                     self.record(file, Err(error));
@@ -365,10 +365,17 @@ impl Uploads {
             let files: Vec<_> = waiting.drain(..count).collect();
             let uploads: Vec<_> = files.iter().map(|(file, id)| (file, id.as_str())).collect();
             let commits = self.commit(&uploads).await;
-            let finish = |((file, _), commit): ((HashedFile, String), Result<_, _>)| async move {
+            let finish = |((file, upload_id), commit): ((HashedFile, String), Result<_, _>)| async move {
                 // "Upload not found" can mean that an earlier commit succeeded and its response was lost.
                 let may_be_stored = commit.is_ok();
                 let mut result = self.finish(&file, commit).await;
+                // Its chunks become garbage, which a prompt retry can still use.
+                if matches!(
+                    result,
+                    Err(TransferError::Rejected(_) | TransferError::Changed { .. })
+                ) {
+                    self.abort(&file, upload_id).await;
+                }
                 if may_be_stored {
                     result = result.map_err(TransferError::after_unknown_outcome);
                 }

@@ -202,7 +202,7 @@ impl Uploads {
         self.ask_for_each(files.len(), request, read).await
     }
 
-    /// Ends an upload that no later command can continue. If that fails, it expires.
+    /// Ends an upload that was refused, or whose file has changed. If that fails, it expires.
     pub(super) async fn abort(&self, file: &HashedFile, upload_id: String) {
         let body = AbortUploadRequest {
             file_id: file.id.clone(),

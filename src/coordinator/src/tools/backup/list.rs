@@ -31,6 +31,7 @@ struct ListedBackup {
     is_verified: bool,
     is_scheduled: bool,
     is_stale: bool,
+    is_before_upgrade: bool,
     /// Null if the backup was never verified, like the others.
     files: Option<u64>,
     index: Option<u64>,
@@ -63,6 +64,7 @@ impl From<StoredBackup> for ListedBackup {
             is_verified: description.is_some(),
             is_scheduled: description.is_some_and(|description| description.is_scheduled),
             is_stale: description.is_some_and(|description| description.is_stale),
+            is_before_upgrade: description.is_some_and(|description| description.is_before_upgrade),
             files: description.map(|description| description.files),
             index: description.map(|description| description.index),
             digest: description.map(|description| description.digest.clone()),
@@ -84,6 +86,7 @@ fn render(backups: &[ListedBackup]) -> String {
         let state = match (backup.is_verified, backup.is_scheduled) {
             (false, _) => "not verified",
             _ if backup.is_stale => "verified, may be stale",
+            _ if backup.is_before_upgrade => "verified, before upgrade",
             (true, true) => "verified, scheduled",
             (true, false) => "verified",
         };
@@ -130,7 +133,7 @@ pub(super) async fn stored(
     Ok(found)
 }
 
-async fn list(location: &Location) -> Result<(BackupStore, Vec<StoredBackup>), BackupError> {
+pub(super) async fn list(location: &Location) -> Result<(BackupStore, Vec<StoredBackup>), BackupError> {
     let store = BackupStore::open(location)?;
     let backups = store.list().await?;
     Ok((store, backups))

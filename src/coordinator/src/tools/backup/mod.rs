@@ -1,5 +1,6 @@
 //! `coordinator backup`: writes, lists and restores backups.
 
+mod advice;
 mod difference;
 mod list;
 mod restore;
@@ -7,6 +8,7 @@ mod restore;
 use clap::{Args, Subcommand};
 use zephyrfs_cli::arguments::ClientArgs;
 
+pub(crate) use advice::restore_advice;
 use list::ListCommand;
 use restore::RestoreCommand;
 

@@ -18,7 +18,7 @@ use crate::tools::exchange::{CurrentData, Source, import_rows};
 use crate::tools::settings;
 
 /// Name that stands for the newest verified backup.
-const LATEST: &str = "latest";
+pub(super) const LATEST: &str = "latest";
 
 /// A cluster at other addresses whose last backup is older than this has moved, and does not run beside the newest one.
 const RIVAL_AGE: Millis = Millis::from_seconds(7 * 24 * 3_600);
@@ -122,7 +122,7 @@ impl RestoreCommand {
 }
 
 /// Returns the backup with this name.
-fn find<'b>(backups: &'b [StoredBackup], name: &str) -> Result<&'b StoredBackup, CliError> {
+pub(super) fn find<'b>(backups: &'b [StoredBackup], name: &str) -> Result<&'b StoredBackup, CliError> {
     let is_meant = |backup: &&StoredBackup| match name {
         LATEST => backup.description.is_some(),
         // `backup create` prints the name of the file.
@@ -180,7 +180,7 @@ fn doubt_about_newest(backups: &[StoredBackup]) -> Option<(&StoredBackup, String
         } else if newest.created_at().since(earlier.created_at()) < RIVAL_AGE
             && !newest.origins.is_empty()
             && !earlier.origins.is_empty()
-            && !newest.origins.iter().any(|origin| earlier.is_from(origin))
+            && !earlier.is_from(&newest.origins)
         {
             format!(
                 "was written at {}, not at {}, so one of them may be from a copy of the cluster",

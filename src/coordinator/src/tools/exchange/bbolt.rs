@@ -287,6 +287,16 @@ fn elements(page: &[u8]) -> Option<Vec<(&[u8], Element<'_>)>> {
     (1..=count).map(|index| index * HEADER).map(element).collect()
 }
 
+/// Returns true if a file can be read, and begins like a bbolt database.
+pub(crate) fn is_bbolt(path: &Path) -> bool {
+    let mut magic = [0; 4];
+    path.is_file()
+        && File::open(path)
+            .and_then(|file| file.read_exact_at(&mut magic, 16))
+            .is_ok()
+        && magic == MAGIC.to_le_bytes()
+}
+
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;

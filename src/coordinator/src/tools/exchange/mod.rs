@@ -14,6 +14,7 @@ use std::path::Path;
 use indicatif::{ProgressBar, ProgressStyle};
 use zephyrfs_postgres::{Access, ExchangeError};
 
+pub(crate) use bbolt::is_bbolt;
 pub(super) use current::CurrentData;
 pub(crate) use export::ExportCommand;
 pub(crate) use import::ImportCommand;

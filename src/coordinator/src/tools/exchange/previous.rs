@@ -23,6 +23,8 @@ struct Node {
     storage_capacity: i64,
     #[serde(default)]
     capabilities: Option<BTreeMap<String, String>>,
+    #[serde(default)]
+    status: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -151,7 +153,14 @@ impl Converter {
             capabilities: node.capabilities.unwrap_or_default(),
             registered_at: self.now,
             desired: DesiredState::InService,
-            observed: ObservedState::Active,
+            observed: match node.status.as_deref() {
+                // They have left over years, which is no mass failure.
+                Some("inactive") => ObservedState::Inactive {
+                    since: self.now,
+                    written_off: true,
+                },
+                _ => ObservedState::Active,
+            },
             contact: Contact::new(self.now),
             disk: DiskState::default(),
         };
@@ -223,6 +232,7 @@ impl Converter {
                     replicas: Vec::new(),
                     is_lost: false,
                     needs: Vec::new(),
+                    other_sizes: Vec::new(),
                 });
             }
             Entry::Occupied(mut known) => {
@@ -356,5 +366,16 @@ mod tests {
         assert_eq!(converted.problems.len(), 2, "{:?}", converted.problems);
         assert!(converted.problems[0].starts_with("files/f3: another file has chunk a"));
         assert_eq!(converted.summary().unwrap().rows, 9);
+    }
+
+    #[test]
+    fn inactive_nodes_stay_inactive() {
+        let nodes = ["active", "inactive"].map(|status| value("nodes", status, &json!({"status": status})));
+        let rows = convert(&nodes, Timestamp::from_millis(1_000)).rows;
+        let active = rows.iter().filter_map(|row| match row {
+            Row::Node(_, node) => Some(node.observed == super::ObservedState::Active),
+            _ => None,
+        });
+        assert_eq!(active.collect::<Vec<_>>(), [true, false]);
     }
 }

@@ -349,6 +349,7 @@ async fn start_engine(settings: &Settings, disk: Arc<dyn Disk>, clock: Arc<Atomi
             snapshot_every: 100_000,
             keep_entries: 0,
             upgrade_after: Duration::ZERO,
+            upgrade_gate: Default::default(),
         },
     };
     let engine = DurableEngine::start(options).await.unwrap();

@@ -256,6 +256,7 @@ impl Engine for ScriptedEngine {
 
     async fn files(
         &self,
+        prefix: &str,
         _: Option<FileId>,
         limit: usize,
         freshness: Freshness,
@@ -263,7 +264,7 @@ impl Engine for ScriptedEngine {
         self.freshen(freshness).await?;
         Ok(self.read(|model| {
             let files = model.rows().into_iter().filter_map(|row| match row {
-                Row::File(id, file) => Some((id, file)),
+                Row::File(id, file) if id.as_str().starts_with(prefix) => Some((id, file)),
                 _ => None,
             });
             Page {

@@ -169,6 +169,7 @@ async fn two_of_three(leader: &Leader, id: &str, count: usize) {
             missing: Vec::new(),
             quarantine: Millis::from_seconds(60),
             max_replicas: 10,
+            is_verified: false,
             order: None,
             removed: Vec::new(),
         };

@@ -78,6 +78,7 @@ mod tests {
                         missing: Vec::new(),
                         quarantine: Millis::new(1),
                         max_replicas,
+                        is_verified: false,
                         order: None,
                         removed: Vec::new(),
                     };

@@ -202,6 +202,7 @@ impl RegisterFile {
             is_unproven: self.author != Author::Trusted && !self.chunks.is_empty(),
             sizes: sizes.map(|plan| (plan.id.clone(), plan.size)).collect(),
             is_restored: false,
+            replaces: None,
         }
     }
 
@@ -305,6 +306,7 @@ impl RegisterFile {
             replicas: Vec::new(),
             is_lost: false,
             needs: Vec::new(),
+            other_sizes: Vec::new(),
         }
     }
 
@@ -337,7 +339,13 @@ impl RegisterFile {
             held.replicas
                 .retain(|replica| replica.state == ReplicaState::Deleting);
         }
-        if context.tracks_copies() && chunk.is_unknown() {
+        if context.checks_uploads() {
+            // Nothing relies on the size that an abandoned upload declared, or that one node reported.
+            let is_abandoned = !chunk.is_referenced() && !chunk.was_stored();
+            if is_abandoned || chunk.is_unknown() && !held.is_agreed_size(held.size) {
+                held.resize(plan.size);
+            }
+        } else if context.tracks_copies() && chunk.is_unknown() {
             // The node may have reported a truncated copy.
             held.size = plan.size;
         }

@@ -12,7 +12,7 @@ use crate::id::{NodeId, RequestId, Stage};
 use crate::rejection::Rejection;
 use crate::response::{Response, UploadTargets};
 use crate::row::{
-    AppliedPolicies, Attributes, ChunkRow, FileRow, NodeRow, Replica, ReplicaState, TaskReason,
+    AppliedPolicies, Attributes, ChunkRow, FileRow, NodeRow, Provenance, Replica, ReplicaState, TaskReason,
 };
 use crate::units::ByteSize;
 use crate::view::{ReadSet, View};
@@ -92,7 +92,10 @@ impl BeginUpload {
             chunks: listed.into(),
             attributes: self.attributes.clone().map(Box::new),
             policies: AppliedPolicies::default(),
-            provenance: command.provenance(view, context),
+            provenance: Provenance {
+                replaces: command.replaces.clone().filter(|_| context.checks_uploads()),
+                ..command.provenance(view, context)
+            },
         };
         mutations.push(Mutation::PutFile(upload.clone(), row));
         let mut draft = Draft::new(view, context);

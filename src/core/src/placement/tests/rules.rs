@@ -246,6 +246,7 @@ fn explain_returns_the_reason_of_each_filter() {
             .into(),
         is_lost: false,
         needs: Vec::new(),
+        other_sizes: Vec::new(),
     };
     let too_full = Exclusion::TooFull {
         used_permille: 950,

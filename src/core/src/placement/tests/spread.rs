@@ -211,6 +211,7 @@ fn explain_names_the_shared_failure_domain() {
             .collect(),
         is_lost: false,
         needs: Vec::new(),
+        other_sizes: Vec::new(),
     };
     let explained = |nodes: &[&str]| -> BTreeMap<String, Result<(), Exclusion>> {
         let all = explain(&on(nodes), &candidates, &topology, SPREAD, Purpose::New);

@@ -79,6 +79,7 @@ fn health_on(disk: DiskState, copies: &[(ReplicaState, DesiredState, ObservedSta
         replicas,
         is_lost: false,
         needs: Vec::new(),
+        other_sizes: Vec::new(),
     };
     judge(&chunk, &nodes, NOW, &POLICY)
 }

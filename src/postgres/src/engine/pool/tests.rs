@@ -31,6 +31,7 @@ fn pool_for(url: &str, max_connections: u32, acquire_timeout: Duration) -> Arc<C
         lease: MAX_WAIT,
         keep_events: MAX_WAIT,
         upgrade_after: Duration::ZERO,
+        upgrade_gate: Default::default(),
         settings: String::new(),
         observer: Arc::new(NoopObserver),
     };

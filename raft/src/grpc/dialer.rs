@@ -1,8 +1,9 @@
-//! Encrypted connections to other replicas.
+//! Connections to other replicas.
 
 use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
@@ -12,15 +13,15 @@ use zephyrfs_tls::{Connector, PeerStream};
 /// Bounds memory. More than any cluster has members.
 const MAX_NAMES: usize = 256;
 
-/// Opens encrypted connections. Clones share their memory of names.
+/// Opens connections. Clones share their memory of names.
 #[derive(Debug, Clone)]
-pub(super) struct Encryption {
+pub(super) struct Dialer {
     connector: Connector,
     /// Names that were resolved to addresses. The certificates of replicas contain names, not addresses that change.
     names: Arc<Mutex<HashMap<String, String>>>,
 }
 
-impl Encryption {
+impl Dialer {
     pub(super) fn new(connector: Connector) -> Self {
         Self {
             connector,
@@ -39,14 +40,14 @@ impl Encryption {
     }
 
     /// Connects to the host and port of `uri`.
-    pub(super) async fn open(self, uri: Uri) -> io::Result<TokioIo<PeerStream>> {
+    pub(super) async fn open(self, uri: Uri, timeout: Duration) -> io::Result<TokioIo<PeerStream>> {
         let address = uri.authority().map_or("", |authority| authority.as_str());
         let known = {
             let names = self.names.lock();
             names.get(address).cloned()
         };
         let host = known.as_deref().or(uri.host()).unwrap_or_default();
-        let stream = self.connector.open(host, address).await?;
+        let stream = self.connector.with_timeout(timeout).open(host, address).await?;
         Ok(TokioIo::new(stream))
     }
 }

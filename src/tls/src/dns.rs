@@ -1,0 +1,157 @@
+//! Resolves host names in the background, and keeps their last known addresses.
+//!
+//! A vote or a heartbeat has less time than a slow name server needs. A lookup therefore outlives the attempt that began it,
+//! and serves the next one.
+
+use std::collections::HashMap;
+use std::io;
+use std::net::{IpAddr, ToSocketAddrs as _};
+use std::sync::LazyLock;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+/// Bounds memory and threads.
+const MAX_NAMES: usize = 4_096;
+
+static NAMES: LazyLock<Names> = LazyLock::new(Names::default);
+
+/// A host name has no known address.
+#[derive(Debug, Clone, thiserror::Error)]
+#[error("DNS cannot resolve {host}: {reason}")]
+pub struct DnsError {
+    host: String,
+    reason: String,
+}
+
+/// Returns at least one address of a host, before `limit` has passed. If earlier addresses are known, a new answer is
+/// awaited only for a twentieth of that time.
+///
+/// # Errors
+/// If the name was never resolved.
+pub async fn resolve(host: &str, limit: Duration) -> Result<Vec<IpAddr>, DnsError> {
+    if let Ok(address) = host.trim_matches(['[', ']']).parse() {
+        return Ok(vec![address]);
+    }
+    let look_up = |host: &str| Ok((host, 0).to_socket_addrs()?.map(|found| found.ip()).collect());
+    NAMES.resolve(host, limit, look_up).await
+}
+
+/// Returns why the last lookup of a host failed. Its known addresses may then be outdated.
+pub fn last_failure(host: &str) -> Option<DnsError> {
+    let reason = NAMES.0.lock().get(host)?.borrow().failure.clone()?;
+    Some(DnsError {
+        host: host.to_owned(),
+        reason,
+    })
+}
+
+#[derive(Default)]
+struct Names(Mutex<HashMap<String, watch::Sender<Name>>>);
+
+#[derive(Default)]
+struct Name {
+    addresses: Vec<IpAddr>,
+    failure: Option<String>,
+    /// Start of the running lookup.
+    asked_at: Option<Instant>,
+}
+
+impl Names {
+    async fn resolve(
+        &self,
+        host: &str,
+        limit: Duration,
+        look_up: impl FnOnce(&str) -> io::Result<Vec<IpAddr>> + Send + 'static,
+    ) -> Result<Vec<IpAddr>, DnsError> {
+        let failed = |reason: &str| DnsError {
+            host: host.to_owned(),
+            reason: reason.to_owned(),
+        };
+        let name = self
+            .entry(host)
+            .ok_or_else(|| failed("too many lookups are running"))?;
+        let (mut answer, mut wait, mut is_running) = (name.subscribe(), limit / 10 * 9, false);
+        // Only answers wake those who wait.
+        name.send_if_modified(|name| {
+            is_running = name.asked_at.is_some();
+            let asked_at = name.asked_at.get_or_insert_with(Instant::now);
+            if !name.addresses.is_empty() {
+                wait = (limit / 20).saturating_sub(asked_at.elapsed());
+            }
+            false
+        });
+        if !is_running {
+            // A runtime would wait for its own blocking threads when the program ends.
+            let (shared, host) = (name.clone(), host.to_owned());
+            let thread = std::thread::Builder::new().name("dns".to_owned());
+            if let Err(error) = thread.spawn(move || record(&shared, look_up(&host))) {
+                record(&name, Err(error));
+            }
+        }
+        let _is_late = timeout(wait, answer.changed()).await;
+        let name = name.borrow();
+        if name.addresses.is_empty() {
+            return Err(failed(name.failure.as_deref().unwrap_or("no answer yet")));
+        }
+        Ok(name.addresses.clone())
+    }
+
+    fn entry(&self, host: &str) -> Option<watch::Sender<Name>> {
+        let mut names = self.0.lock();
+        if names.len() >= MAX_NAMES && !names.contains_key(host) {
+            names
+                .extract_if(|_, name| name.borrow().asked_at.is_none())
+                .next()?;
+        }
+        Some(names.entry(host.to_owned()).or_default().clone())
+    }
+}
+
+fn record(name: &watch::Sender<Name>, answer: io::Result<Vec<IpAddr>>) {
+    name.send_modify(|name| {
+        name.asked_at = None;
+        match answer {
+            Ok(addresses) => (name.addresses, name.failure) = (addresses, None),
+            Err(error) => name.failure = Some(error.to_string()),
+        }
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SHORT: Duration = Duration::from_millis(1);
+    const LONG: Duration = Duration::from_hours(1);
+
+    fn address(number: u8) -> Vec<IpAddr> {
+        vec![[192, 0, 2, number].into()]
+    }
+
+    #[tokio::test]
+    async fn late_answer_serves_later_attempts_until_there_is_a_newer_one() {
+        let names = Names::default();
+        let (answer, late) = std::sync::mpsc::channel();
+        let error = names
+            .resolve("a", SHORT, move |_| late.recv().unwrap())
+            .await
+            .unwrap_err();
+        assert_eq!(error.to_string(), "DNS cannot resolve a: no answer yet");
+
+        let (found, ()) = tokio::join!(biased; names.resolve("a", LONG, |_| Ok(address(9))), async { answer.send(Ok(address(1))).unwrap() });
+        assert_eq!(found.unwrap(), address(1), "attempts share a lookup");
+        let failing = names.resolve("a", LONG, |_| Err(io::ErrorKind::NotFound.into()));
+        assert_eq!(failing.await.unwrap(), address(1));
+        assert_eq!(
+            names.resolve("a", LONG, |_| Ok(address(2))).await.unwrap(),
+            address(2)
+        );
+
+        let (_silent, never) = std::sync::mpsc::channel();
+        let hanging = names.resolve("a", SHORT, move |_| never.recv().map_err(io::Error::other));
+        assert_eq!(hanging.await.unwrap(), address(2));
+    }
+}
