@@ -68,5 +68,5 @@ PATH=$PATH:$cache/seaweedfs-4/bin:$cache/helm-4.2/bin:$cache/grpcurl-1.9/bin:$ca
 # Incremental builds make a first build slower, and leave gigabytes behind.
 export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
 # Many small units help only those builds.
-if [[ $CARGO_INCREMENTAL == 0 ]]; then export CARGO_PROFILE_DEV_CODEGEN_UNITS=4; fi
+if [[ $CARGO_INCREMENTAL == 0 ]]; then export CARGO_PROFILE_DEV_CODEGEN_UNITS=${CARGO_PROFILE_DEV_CODEGEN_UNITS:-4}; fi
 export PYTHONDONTWRITEBYTECODE=1
