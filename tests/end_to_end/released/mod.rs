@@ -3,6 +3,7 @@
 //! `released/N` contains data of a release with storage format N. All of its files have the same rows, of every kind.
 //! Their times are 75 years ahead, so nothing in them expires.
 
+mod commands;
 mod record;
 mod release;
 mod upgrade;
