@@ -150,6 +150,8 @@ impl Connector {
         let server = &self
             .with_current_password(server.clone())
             .await
+            // This drops the certificates that sqlx has cached, so renewed files take effect.
+            .ssl_mode(server.get_ssl_mode())
             .application_name(&nonce);
         let mut connected = server.connect().await;
         // sqlx does not encrypt with `allow`. As with `psql`, a server that insists on TLS gets it.

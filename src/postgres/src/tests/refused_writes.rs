@@ -83,8 +83,7 @@ async fn reads_go_on_without_the_synchronous_standby() {
     let engine = start(&server.url("alone"), "one").await;
     register_nodes(&engine).await;
     engine.execute(file("before", 1), MAX_WAIT).await.unwrap();
-    let set_standbys = |names| set(&server, "synchronous_standby_names", names);
-    set_standbys("away");
+    require_missing_standby(&server).await;
     let began = std::time::Instant::now();
     let writing = engine.execute(file("f", 1), SOON);
     let reading = async {
@@ -101,7 +100,7 @@ async fn reads_go_on_without_the_synchronous_standby() {
         matches!(&refused, EngineError::Unavailable { reason } if reason.contains("synchronous standbys")),
         "{refused:?}"
     );
-    set_standbys("");
+    set(&server, "synchronous_standby_names", "");
     wait_until("writes work", || !engine.refuses_writes()).await;
     engine.execute(file("h", 1), MAX_WAIT).await.unwrap();
     assert!(!has_file(&engine, "g").await);
@@ -120,11 +119,7 @@ async fn write_that_is_visible_without_the_standby_is_not_acknowledged() {
     })
     .await;
     register_nodes(&engine).await;
-    set(&server, "synchronous_standby_names", "away");
-    wait_until("commits wait", || {
-        server.sql("postgres", "SHOW synchronous_standby_names").unwrap() == "away"
-    })
-    .await;
+    require_missing_standby(&server).await;
     // Like a restart, this ends the wait and leaves the commit.
     let interrupt = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
     let interrupting = wait_until("the file is visible", || {
@@ -145,4 +140,14 @@ fn set(server: &Server, name: &str, value: &str) {
         .sql("postgres", &format!("ALTER SYSTEM SET {name} = '{value}'"))
         .unwrap();
     server.sql("postgres", "SELECT pg_reload_conf()").unwrap();
+}
+
+async fn require_missing_standby(server: &Server) {
+    set(server, "synchronous_standby_names", "away");
+    wait_until("the setting is loaded", || {
+        server.sql("postgres", "SHOW synchronous_standby_names").unwrap() == "away"
+    })
+    .await;
+    // Commits wait only once the checkpointer has loaded it too.
+    server.sql("postgres", "CHECKPOINT").unwrap();
 }
