@@ -78,7 +78,7 @@ impl Installation {
             ("HEALTH", health.base()),
             ("BACKUP_LOCATION", backups.to_str().unwrap()),
         ];
-        run_to_end("/bin/sh", &["-c", &format!("cd && {line}")], &environment).await
+        run_to_end("/bin/sh", &["-c", &format!("cd || exit; {line}")], &environment).await
     }
 
     /// Returns the hashes of the files in `copies`, and the names of those in `made`, whose content is random.
