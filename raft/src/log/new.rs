@@ -7,7 +7,7 @@ use zephyrfs_journal::Storage;
 use super::LogId;
 use super::database::CACHE_BYTES;
 use super::identity::{Identity, begin_importing, mint_cluster_id};
-use super::recovery::Rebirth;
+use super::recovery::NewCluster;
 use crate::disk::{DatabaseKind, Disk, JournalKind, open_database, refuse_bbolt};
 use crate::error::StoreError;
 use crate::types::Peer;
@@ -64,7 +64,7 @@ impl NewLog {
         peer: &Peer,
     ) -> Result<String, StoreError> {
         let cluster_id = mint_cluster_id::<R>();
-        let beginning = Rebirth::<R> {
+        let beginning = NewCluster::<R> {
             cluster_id: cluster_id.clone(),
             raft_id: self.raft_id,
             term,

@@ -92,7 +92,7 @@ pub(crate) fn recover<R: AsyncRuntime>(
         left_behind,
     };
     if really {
-        let rebirth = Rebirth::<R> {
+        let new_cluster = NewCluster::<R> {
             cluster_id: recovered.new_cluster.clone(),
             raft_id: identity.raft_id,
             term: last
@@ -105,8 +105,8 @@ pub(crate) fn recover<R: AsyncRuntime>(
             last_index: last.index,
         };
         match target {
-            Target::Database(database) => rebirth.write(&database, peer)?,
-            Target::Journal(mut journal) => rebirth.write_to_journal(&mut journal, peer)?,
+            Target::Database(database) => new_cluster.write(&database, peer)?,
+            Target::Journal(mut journal) => new_cluster.write_to_journal(&mut journal, peer)?,
             Target::ReadOnly => {}
         }
         // There is no majority any more that could know better.
@@ -183,7 +183,7 @@ impl<R: AsyncRuntime> StoppedStorage<R> {
 }
 
 /// The beginning of a cluster of one on data that is there: all of it is written in one durable commit.
-pub(crate) struct Rebirth<R: AsyncRuntime> {
+pub(crate) struct NewCluster<R: AsyncRuntime> {
     /// The id of the cluster.
     pub(crate) cluster_id: String,
     /// Who its only member is.
@@ -196,7 +196,7 @@ pub(crate) struct Rebirth<R: AsyncRuntime> {
     pub(crate) last_index: u64,
 }
 
-impl<R: AsyncRuntime> Rebirth<R> {
+impl<R: AsyncRuntime> NewCluster<R> {
     /// Writes it into a log database.
     ///
     /// # Errors

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use zephyrfs_core::id::{ChunkId, ContentHash, FileId, NodeId, Stage};
-use zephyrfs_core::row::{ChunkRow, Replica, ReplicaState};
+use zephyrfs_core::row::{ChunkCopy, ChunkRow, CopyState};
 use zephyrfs_core::units::{ByteSize, Timestamp};
 
 use super::registry::Registry;
@@ -102,7 +102,7 @@ pub(crate) struct Record {
     replicas: Vec<u32>,
     /// States without a number, in the order of their replicas.
     #[serde(default, rename = "other_states@7")]
-    other_states: Vec<ReplicaState>,
+    other_states: Vec<CopyState>,
     #[serde(default, rename = "is_lost@7")]
     is_lost: bool,
     #[serde(default, rename = "needs@10")]
@@ -282,29 +282,29 @@ impl Segment {
     }
 }
 
-const fn number_of(state: ReplicaState) -> u32 {
+const fn number_of(state: CopyState) -> u32 {
     match state {
-        ReplicaState::Assigned => ASSIGNED,
-        ReplicaState::Stored => STORED,
-        ReplicaState::Deleting => DELETING,
-        ReplicaState::Fetching | ReplicaState::Missing => OTHER,
+        CopyState::Assigned => ASSIGNED,
+        CopyState::Stored => STORED,
+        CopyState::Deleting => DELETING,
+        CopyState::Fetching | CopyState::Missing => OTHER,
     }
 }
 
 fn decode_replica(
     stored: u32,
-    other_states: &mut impl Iterator<Item = ReplicaState>,
+    other_states: &mut impl Iterator<Item = CopyState>,
     registry: &Registry,
-) -> Result<Replica, StoreError> {
+) -> Result<ChunkCopy, StoreError> {
     let state = match stored & STATE_MASK {
-        ASSIGNED => ReplicaState::Assigned,
-        STORED => ReplicaState::Stored,
-        DELETING => ReplicaState::Deleting,
+        ASSIGNED => CopyState::Assigned,
+        STORED => CopyState::Stored,
+        DELETING => CopyState::Deleting,
         _ => other_states
             .next()
             .ok_or_else(|| StoreError::corrupt(Table::Segments.name(), "a replica has an unknown state"))?,
     };
-    Ok(Replica {
+    Ok(ChunkCopy {
         node: registry.node_of(stored >> STATE_BITS)?.clone(),
         state,
     })

@@ -7,7 +7,7 @@ use zephyrfs_core::Mutation;
 use zephyrfs_core::encoding::{Version, encode};
 use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::row::{
-    ChunkRow, Contact, DesiredState, DiskState, NodeRow, ObservedState, Replica, ReplicaState,
+    ChunkCopy, ChunkRow, Contact, CopyState, DesiredState, DiskState, NodeRow, ObservedState,
 };
 use zephyrfs_core::store::RowStore;
 use zephyrfs_core::units::{ByteSize, Timestamp};
@@ -47,9 +47,9 @@ fn put_node(number: u64, disk: DiskState) -> Mutation {
 }
 
 fn put_chunk(number: u64, nodes: &[u64]) -> Mutation {
-    let replica = |number: &u64| Replica {
+    let replica = |number: &u64| ChunkCopy {
         node: node(*number),
-        state: ReplicaState::Stored,
+        state: CopyState::Stored,
     };
     let row = ChunkRow {
         hash: "00".into(),

@@ -7,7 +7,7 @@ use zephyrfs_service::Service;
 /// it has not announced an address.
 pub fn add_leader<B>(mut response: Response<B>, name: HeaderName, service: &Service) -> Response<B> {
     // An address that is no valid header value is unusable anyway.
-    let address = service.leader_address();
+    let address = service.cluster.leader_address();
     if let Some(Ok(address)) = address.map(|address| HeaderValue::from_str(&address)) {
         response.headers_mut().insert(name, address);
     }

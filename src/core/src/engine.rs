@@ -12,7 +12,7 @@ use crate::event::EventGroup;
 use crate::id::{ChunkId, FileId, NodeId, RequestId};
 use crate::rejection::Rejection;
 use crate::response::Response;
-use crate::row::{ChunkRow, FileRow, HeartbeatRow, NodeRow, RequestRow, Row, TaskRow, TokenRow};
+use crate::row::{ChunkRow, FileRow, HeartbeatRow, NodeRow, Row, TaskRow, TokenRow};
 use crate::totals::Totals;
 use crate::units::{AppliedIndex, Timestamp};
 use crate::view::{ReadSet, View};
@@ -456,34 +456,6 @@ pub trait Engine: Send + Sync + 'static {
         after: Option<String>,
         limit: usize,
     ) -> Result<Page<String, Timestamp>, EngineError>;
-
-    /// Returns a page of remembered requests with their responses, which can be large.
-    ///
-    /// # Errors
-    /// Same as [`Engine::view`].
-    async fn requests(
-        &self,
-        after: Option<String>,
-        limit: usize,
-    ) -> Result<Page<String, RequestRow>, EngineError> {
-        let Page { items, next } = self.request_expiries(after, limit).await?;
-        let reads = ReadSet {
-            requests: items.into_iter().map(|(key, _)| key).collect(),
-            ..ReadSet::default()
-        };
-        let local = Freshness {
-            consistency: Consistency::Local,
-            ..Freshness::default()
-        };
-        let items = self
-            .view(reads, local)
-            .await?
-            .value
-            .requests
-            .into_iter()
-            .collect();
-        Ok(Page { items, next })
-    }
 
     /// Returns a page of tokens by ascending id, from this replica's state.
     ///

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::id::{ChunkId, FileId, NodeId, RequestId};
 use crate::row::Usage;
 use crate::row::{
-    ChunkRow, ClusterRow, FileRow, HeartbeatRow, NodeRow, Policies, ReleaseRow, ReplicaState, RequestRow,
+    ChunkRow, ClusterRow, CopyState, FileRow, HeartbeatRow, NodeRow, Policies, ReleaseRow, RequestRow,
     TaskRow, TokenRow,
 };
 use crate::units::Timestamp;
@@ -117,7 +117,7 @@ impl View {
             let (id, node) = self.nodes.get_key_value(id)?;
             node.serves_reads().then_some((id, node.as_ref()))
         };
-        let mut nodes: Vec<_> = chunk.nodes_in(ReplicaState::Stored).filter_map(serving).collect();
+        let mut nodes: Vec<_> = chunk.nodes_in(CopyState::Stored).filter_map(serving).collect();
         let stored = nodes.len();
         for id in chunk.nodes_stored_first() {
             let successor = || serving(successors.get(id)?).filter(|(_, node)| node.may_change_id());

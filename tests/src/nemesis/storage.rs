@@ -14,7 +14,7 @@ use bytes::Bytes;
 use tempfile::TempDir;
 use tokio::process::Command;
 use zephyrfs_client::Client;
-use zephyrfs_service::Policy;
+use zephyrfs_service::Settings;
 use zephyrfs_testkit::story::{self, CHUNK, Dice, Kind, NodeTruth, Plan, Report, SCRUB, Work, World};
 
 use crate::binary::command;
@@ -114,7 +114,7 @@ struct Processes {
     cluster: TestCluster,
     endpoints: String,
     operator: Client,
-    policy: Policy,
+    policy: Settings,
     zones: usize,
     nodes: Vec<Node>,
     is_down: bool,
@@ -234,7 +234,7 @@ async fn run(mut command: Command) -> Result<(), String> {
 }
 
 impl World for Processes {
-    fn policy(&self) -> &Policy {
+    fn policy(&self) -> &Settings {
         &self.policy
     }
 

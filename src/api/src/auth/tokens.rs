@@ -135,7 +135,7 @@ impl Tokens {
         }
         let holder = match (&self.provider, self.service.get()) {
             (Some(provider), _) if !is_own_token(token) => provider.holder_of(token).await,
-            (_, Some(service)) => match service.holder_of(token).await {
+            (_, Some(service)) => match service.access.holder_of(token).await {
                 Ok(holder) => holder.ok_or_else(|| {
                     id_in_token(token).map_or_else(Denied::invalid_token, Denied::invalid_token_with)
                 }),

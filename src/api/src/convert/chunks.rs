@@ -202,7 +202,7 @@ impl Convert<ExplainedCandidate> for CandidateDetails {
 #[cfg(test)]
 mod tests {
     use zephyrfs_core::id::{ChunkId, ContentHash, FileId, NodeId};
-    use zephyrfs_core::row::{ChunkRow, NodeStatus, Replica, ReplicaState};
+    use zephyrfs_core::row::{ChunkCopy, ChunkRow, CopyState, NodeStatus};
     use zephyrfs_core::units::{ByteSize, Timestamp};
     use zephyrfs_proto::coordinator as wire;
 
@@ -229,7 +229,7 @@ mod tests {
 
     #[test]
     fn nodes_that_store_a_chunk_come_first() {
-        let replica = |node: &str, state| Replica {
+        let replica = |node: &str, state| ChunkCopy {
             node: NodeId::from(node),
             state,
         };
@@ -242,8 +242,8 @@ mod tests {
             sharers: 7,
             unreferenced_since: None,
             replicas: vec![
-                replica("assigned", ReplicaState::Assigned),
-                replica("stored", ReplicaState::Stored),
+                replica("assigned", CopyState::Assigned),
+                replica("stored", CopyState::Stored),
             ],
             is_lost: false,
             needs: Vec::new(),
@@ -271,12 +271,12 @@ mod tests {
             replicas: vec![
                 ExplainedReplica {
                     node: NodeId::from("a"),
-                    state: ReplicaState::Stored,
+                    state: CopyState::Stored,
                     node_status: Some(NodeStatus::Inactive),
                 },
                 ExplainedReplica {
                     node: NodeId::from("b"),
-                    state: ReplicaState::Assigned,
+                    state: CopyState::Assigned,
                     node_status: None,
                 },
             ],

@@ -63,10 +63,15 @@ impl CoordinatorService for Handlers {
     ) -> RpcResult<wire::RegisterNodeResponse> {
         let (context, message) = accept(request)?;
         let remembers = context.process.is_some();
-        let response = respond_or_reject(self.service.register_node(message.converted(), context).await)?;
+        let response = respond_or_reject(
+            self.service
+                .nodes
+                .register_node(message.converted(), context)
+                .await,
+        )?;
         Ok(with_state_time(
             response,
-            remembers.then(|| self.service.state_time()),
+            remembers.then(|| self.service.nodes.state_time()),
         ))
     }
 
@@ -75,7 +80,12 @@ impl CoordinatorService for Handlers {
         request: Request<wire::UnregisterNodeRequest>,
     ) -> RpcResult<wire::UnregisterNodeResponse> {
         let (context, message) = accept(request)?;
-        respond_or_reject(self.service.unregister_node(message.converted(), context).await)
+        respond_or_reject(
+            self.service
+                .nodes
+                .unregister_node(message.converted(), context)
+                .await,
+        )
     }
 
     async fn get_active_nodes(
@@ -84,7 +94,12 @@ impl CoordinatorService for Handlers {
     ) -> RpcResult<wire::GetActiveNodesResponse> {
         let (context, message) = accept(request)?;
         fit(
-            respond(self.service.active_nodes(message.converted(), context).await),
+            respond(
+                self.service
+                    .nodes
+                    .active_nodes(message.converted(), context)
+                    .await,
+            ),
             self.max_message_size,
         )
     }
@@ -95,13 +110,13 @@ impl CoordinatorService for Handlers {
     ) -> RpcResult<wire::NodeHeartbeatResponse> {
         let (context, message) = accept(request)?;
         let remembers = context.process.is_some();
-        let tasks = self.service.heartbeat(message.converted(), context).await;
-        let interval = self.service.heartbeat_interval_ms();
+        let tasks = self.service.nodes.heartbeat(message.converted(), context).await;
+        let interval = self.service.nodes.heartbeat_interval_ms();
         respond_or_reject(tasks.map(|At { index, value }| At {
             index,
             value: (value, interval),
         }))
-        .map(|response| with_state_time(response, remembers.then(|| self.service.state_time())))
+        .map(|response| with_state_time(response, remembers.then(|| self.service.nodes.state_time())))
     }
 
     async fn register_file(
@@ -110,7 +125,11 @@ impl CoordinatorService for Handlers {
     ) -> RpcResult<wire::RegisterFileResponse> {
         let (context, message) = accept(request)?;
         check_readable(&message, self.max_message_size).map_err(status)?;
-        let registered = self.service.register_file(message.converted(), context).await;
+        let registered = self
+            .service
+            .files
+            .register_file(message.converted(), context)
+            .await;
         fit(respond_or_reject(registered), self.max_message_size)
     }
 
@@ -120,7 +139,7 @@ impl CoordinatorService for Handlers {
     ) -> RpcResult<wire::GetFileInfoResponse> {
         let (context, wire::GetFileInfoRequest { file_id }) = accept(request)?;
         fit(
-            respond_or_reject(self.service.file(file_id, context).await),
+            respond_or_reject(self.service.files.file(file_id, context).await),
             self.max_message_size,
         )
     }
@@ -132,6 +151,7 @@ impl CoordinatorService for Handlers {
         let (context, message) = accept(request)?;
         respond_or_reject(
             self.service
+                .copies
                 .update_chunk_locations(message.converted(), context)
                 .await,
         )
@@ -144,6 +164,7 @@ impl CoordinatorService for Handlers {
         let (context, message) = accept(request)?;
         respond_or_reject(
             self.service
+                .copies
                 .find_chunk_locations(message.converted(), context)
                 .await,
         )
@@ -160,7 +181,12 @@ impl CoordinatorService for Handlers {
                 skip_forbidden,
             },
         ) = accept(request)?;
-        respond(self.service.find_chunks(chunk_ids, skip_forbidden, context).await)
+        respond(
+            self.service
+                .copies
+                .find_chunks(chunk_ids, skip_forbidden, context)
+                .await,
+        )
     }
 
     async fn get_network_status(
@@ -169,7 +195,7 @@ impl CoordinatorService for Handlers {
     ) -> RpcResult<wire::GetNetworkStatusResponse> {
         let (context, wire::GetNetworkStatusRequest {}) = accept(request)?;
         fit(
-            respond(self.service.network_status(context).await),
+            respond(self.service.nodes.network_status(context).await),
             self.max_message_size,
         )
     }
@@ -185,7 +211,12 @@ impl CoordinatorService for Handlers {
                 expected_hash,
             },
         ) = accept(request)?;
-        respond_or_reject(self.service.delete_file_if(file_id, expected_hash, context).await)
+        respond_or_reject(
+            self.service
+                .files
+                .delete_file_if(file_id, expected_hash, context)
+                .await,
+        )
     }
 
     async fn list_files(
@@ -193,12 +224,12 @@ impl CoordinatorService for Handlers {
         request: Request<wire::ListFilesRequest>,
     ) -> RpcResult<wire::ListFilesResponse> {
         let (context, message) = accept(request)?;
-        respond(self.service.list_files(message.converted(), context).await)
+        respond(self.service.files.list_files(message.converted(), context).await)
     }
 
     async fn get_node(&self, request: Request<wire::GetNodeRequest>) -> RpcResult<wire::GetNodeResponse> {
         let (context, wire::GetNodeRequest { node_id }) = accept(request)?;
-        respond_or_reject(self.service.node(node_id, context).await)
+        respond_or_reject(self.service.nodes.node(node_id, context).await)
     }
 
     async fn list_nodes(
@@ -206,7 +237,7 @@ impl CoordinatorService for Handlers {
         request: Request<wire::ListNodesRequest>,
     ) -> RpcResult<wire::ListNodesResponse> {
         let (context, message) = accept(request)?;
-        respond(self.service.list_nodes(message.converted(), context).await)
+        respond(self.service.nodes.list_nodes(message.converted(), context).await)
     }
 
     async fn drain_node(
@@ -215,7 +246,7 @@ impl CoordinatorService for Handlers {
     ) -> RpcResult<wire::NodeStateResponse> {
         let (context, wire::DrainNodeRequest { node_id, force }) = accept(request)?;
         let drain = NodeStateRequest::Drain { force };
-        respond_or_reject(self.service.set_node_state(node_id, drain, context).await)
+        respond_or_reject(self.service.drains.set_node_state(node_id, drain, context).await)
     }
 
     async fn activate_node(
@@ -224,7 +255,12 @@ impl CoordinatorService for Handlers {
     ) -> RpcResult<wire::NodeStateResponse> {
         let (context, wire::ActivateNodeRequest { node_id }) = accept(request)?;
         let activate = NodeStateRequest::Activate;
-        respond_or_reject(self.service.set_node_state(node_id, activate, context).await)
+        respond_or_reject(
+            self.service
+                .drains
+                .set_node_state(node_id, activate, context)
+                .await,
+        )
     }
 
     async fn maintain_node(
@@ -233,12 +269,17 @@ impl CoordinatorService for Handlers {
     ) -> RpcResult<wire::NodeStateResponse> {
         let (context, wire::MaintainNodeRequest { node_id, r#for }) = accept(request)?;
         let maintain = NodeStateRequest::Maintain { span: r#for };
-        respond_or_reject(self.service.set_node_state(node_id, maintain, context).await)
+        respond_or_reject(
+            self.service
+                .drains
+                .set_node_state(node_id, maintain, context)
+                .await,
+        )
     }
 
     async fn get_chunk(&self, request: Request<wire::GetChunkRequest>) -> RpcResult<wire::GetChunkResponse> {
         let (context, wire::GetChunkRequest { chunk_id }) = accept(request)?;
-        respond_or_reject(self.service.chunk(chunk_id, context).await)
+        respond_or_reject(self.service.copies.chunk(chunk_id, context).await)
     }
 
     async fn explain_chunk(
@@ -246,7 +287,7 @@ impl CoordinatorService for Handlers {
         request: Request<wire::ExplainChunkRequest>,
     ) -> RpcResult<wire::ExplainChunkResponse> {
         let (context, wire::ExplainChunkRequest { chunk_id }) = accept(request)?;
-        respond_or_reject(self.service.explain_chunk(chunk_id, context).await)
+        respond_or_reject(self.service.copies.explain_chunk(chunk_id, context).await)
     }
 
     async fn list_tasks(
@@ -254,7 +295,7 @@ impl CoordinatorService for Handlers {
         request: Request<wire::ListTasksRequest>,
     ) -> RpcResult<wire::ListTasksResponse> {
         let (context, message) = accept(request)?;
-        respond(self.service.list_tasks(message.converted(), context).await)
+        respond(self.service.copies.list_tasks(message.converted(), context).await)
     }
 
     type WatchStream = WatchStream;
@@ -263,6 +304,7 @@ impl CoordinatorService for Handlers {
         let (deadline, scope, wire::WatchRequest { after, kinds, ids }) = accept_stream(request);
         let watch = self
             .service
+            .watch
             .watch(
                 WatchQuery {
                     scope,
@@ -284,7 +326,7 @@ impl CoordinatorService for Handlers {
         request: Request<wire::GetClusterStatusRequest>,
     ) -> RpcResult<wire::GetClusterStatusResponse> {
         let (_, wire::GetClusterStatusRequest {}) = accept(request)?;
-        respond(Ok(self.service.cluster_status().await))
+        respond(Ok(self.service.cluster.cluster_status().await))
     }
 
     async fn transfer_leader(
@@ -293,7 +335,7 @@ impl CoordinatorService for Handlers {
     ) -> RpcResult<wire::ClusterChangeResponse> {
         let (context, wire::TransferLeaderRequest { to }) = accept(request)?;
         let to = Some(to).filter(|to| !to.is_empty());
-        respond_or_reject(self.service.transfer_leader(to, context).await)
+        respond_or_reject(self.service.cluster.transfer_leader(to, context).await)
     }
 
     async fn remove_member(
@@ -301,7 +343,7 @@ impl CoordinatorService for Handlers {
         request: Request<wire::RemoveMemberRequest>,
     ) -> RpcResult<wire::ClusterChangeResponse> {
         let (context, wire::RemoveMemberRequest { name }) = accept(request)?;
-        respond_or_reject(self.service.remove_member(name, context).await)
+        respond_or_reject(self.service.cluster.remove_member(name, context).await)
     }
 
     async fn resize_cluster(
@@ -309,7 +351,12 @@ impl CoordinatorService for Handlers {
         request: Request<wire::ResizeClusterRequest>,
     ) -> RpcResult<wire::ClusterChangeResponse> {
         let (context, wire::ResizeClusterRequest { replicas }) = accept(request)?;
-        respond_or_reject(self.service.resize_cluster(replicas.into(), context).await)
+        respond_or_reject(
+            self.service
+                .cluster
+                .resize_cluster(replicas.into(), context)
+                .await,
+        )
     }
 
     async fn verify_cluster(
@@ -317,7 +364,7 @@ impl CoordinatorService for Handlers {
         request: Request<wire::VerifyClusterRequest>,
     ) -> RpcResult<wire::ClusterChangeResponse> {
         let (context, wire::VerifyClusterRequest {}) = accept(request)?;
-        respond_or_reject(self.service.verify_cluster(context).await)
+        respond_or_reject(self.service.cluster.verify_cluster(context).await)
     }
 
     async fn report_inventory(
@@ -342,7 +389,12 @@ impl CoordinatorService for Handlers {
     ) -> RpcResult<wire::NodeStateResponse> {
         let (context, wire::DecommissionNodeRequest { node_id, force }) = accept(request)?;
         let decommission = NodeStateRequest::Decommission { force };
-        respond_or_reject(self.service.set_node_state(node_id, decommission, context).await)
+        respond_or_reject(
+            self.service
+                .drains
+                .set_node_state(node_id, decommission, context)
+                .await,
+        )
     }
 
     async fn cancel_drain(
@@ -351,7 +403,7 @@ impl CoordinatorService for Handlers {
     ) -> RpcResult<wire::NodeStateResponse> {
         let (context, wire::CancelDrainRequest { node_id }) = accept(request)?;
         let cancel = NodeStateRequest::CancelDrain;
-        respond_or_reject(self.service.set_node_state(node_id, cancel, context).await)
+        respond_or_reject(self.service.drains.set_node_state(node_id, cancel, context).await)
     }
 
     async fn get_drain_status(
@@ -359,7 +411,7 @@ impl CoordinatorService for Handlers {
         request: Request<wire::GetDrainStatusRequest>,
     ) -> RpcResult<wire::GetDrainStatusResponse> {
         let (context, wire::GetDrainStatusRequest { node_id, chunks }) = accept(request)?;
-        respond_or_reject(self.service.drain_status(node_id, chunks, context).await)
+        respond_or_reject(self.service.drains.drain_status(node_id, chunks, context).await)
     }
 
     async fn get_repair_status(
@@ -367,7 +419,7 @@ impl CoordinatorService for Handlers {
         request: Request<wire::GetRepairStatusRequest>,
     ) -> RpcResult<wire::GetRepairStatusResponse> {
         let (context, wire::GetRepairStatusRequest {}) = accept(request)?;
-        respond(self.service.repair_status(context).await)
+        respond(self.service.health.repair_status(context).await)
     }
 
     async fn release_repair(
@@ -375,7 +427,7 @@ impl CoordinatorService for Handlers {
         request: Request<wire::ReleaseRepairRequest>,
     ) -> RpcResult<wire::ReleaseRepairResponse> {
         let (context, wire::ReleaseRepairRequest {}) = accept(request)?;
-        respond(self.service.release_brake(context).await)
+        respond(self.service.repair.release_brake(context).await)
     }
 
     async fn check_files(
@@ -383,7 +435,12 @@ impl CoordinatorService for Handlers {
         request: Request<wire::ListFilesRequest>,
     ) -> RpcResult<wire::CheckFilesResponse> {
         let (context, message) = accept(request)?;
-        respond(self.service.check_files(message.converted(), context).await)
+        respond(
+            self.service
+                .health
+                .check_files(message.converted(), context)
+                .await,
+        )
     }
 
     async fn check_stop(
@@ -391,7 +448,7 @@ impl CoordinatorService for Handlers {
         request: Request<wire::CheckStopRequest>,
     ) -> RpcResult<wire::CheckStopResponse> {
         let (context, wire::CheckStopRequest { node_ids, zone }) = accept(request)?;
-        respond_or_reject(self.service.check_stop(node_ids, zone, context).await)
+        respond_or_reject(self.service.drains.check_stop(node_ids, zone, context).await)
     }
 
     async fn pause_repair(
@@ -399,7 +456,12 @@ impl CoordinatorService for Handlers {
         request: Request<wire::PauseRepairRequest>,
     ) -> RpcResult<wire::RepairControlResponse> {
         let (context, wire::PauseRepairRequest {}) = accept(request)?;
-        respond(self.service.control_repair(RepairChange::Pause, context).await)
+        respond(
+            self.service
+                .repair
+                .control_repair(RepairChange::Pause, context)
+                .await,
+        )
     }
 
     async fn resume_repair(
@@ -407,7 +469,12 @@ impl CoordinatorService for Handlers {
         request: Request<wire::ResumeRepairRequest>,
     ) -> RpcResult<wire::RepairControlResponse> {
         let (context, wire::ResumeRepairRequest {}) = accept(request)?;
-        respond(self.service.control_repair(RepairChange::Resume, context).await)
+        respond(
+            self.service
+                .repair
+                .control_repair(RepairChange::Resume, context)
+                .await,
+        )
     }
 
     async fn throttle_repair(
@@ -417,6 +484,7 @@ impl CoordinatorService for Handlers {
         let (context, wire::ThrottleRepairRequest { bytes_per_second }) = accept(request)?;
         respond(
             self.service
+                .repair
                 .control_repair(RepairChange::Throttle(bytes_per_second), context)
                 .await,
         )
@@ -424,7 +492,7 @@ impl CoordinatorService for Handlers {
 
     async fn why(&self, request: Request<wire::WhyRequest>) -> RpcResult<wire::WhyResponse> {
         let (context, wire::WhyRequest { kind, id }) = accept(request)?;
-        respond_or_reject(self.service.why(&kind, id, context).await)
+        respond_or_reject(self.service.health.why(&kind, id, context).await)
     }
 
     async fn report_chunks(
@@ -441,14 +509,14 @@ impl CoordinatorService for Handlers {
             },
         ) = accept(request)?;
         let chunks = chunks.into_iter().map(ChunkDescription::convert).collect();
-        let recorded_removals = !removed.is_empty() && self.service.records_removals();
+        let recorded_removals = !removed.is_empty() && self.service.copies.records_removals();
         let report = ChangeReport {
             chunks,
             removed,
             verifications: verifications.into_iter().map(Convert::convert).collect(),
         };
         let response: Response<wire::ReportChunksResponse> =
-            respond_or_reject(self.service.report_changes(node_id, report, context).await)?;
+            respond_or_reject(self.service.copies.report_changes(node_id, report, context).await)?;
         Ok(response.map(|message| wire::ReportChunksResponse {
             recorded_removals,
             ..message
@@ -462,6 +530,7 @@ impl CoordinatorService for Handlers {
         let (context, message) = accept(request)?;
         let verdict = self
             .service
+            .access
             .check_ticket(message.converted(), context)
             .await
             .map_err(status)?;
@@ -473,7 +542,12 @@ impl CoordinatorService for Handlers {
         request: Request<wire::IssueTicketsRequest>,
     ) -> RpcResult<wire::IssueTicketsResponse> {
         let (context, message) = accept(request)?;
-        respond(self.service.issue_tickets(message.converted(), context).await)
+        respond(
+            self.service
+                .access
+                .issue_tickets(message.converted(), context)
+                .await,
+        )
     }
 
     async fn register_files(
@@ -484,7 +558,7 @@ impl CoordinatorService for Handlers {
         let accepted =
             |file| check_readable(&file, self.max_message_size).map(|()| FileRegistration::convert(file));
         let files = files.into_iter().map(accepted).collect();
-        let registered = self.service.register_files(files, context).await;
+        let registered = self.service.files.register_files(files, context).await;
         fit(respond_to_files(registered), self.max_message_size)
     }
 
@@ -494,7 +568,7 @@ impl CoordinatorService for Handlers {
     ) -> RpcResult<wire::UploadLimits> {
         let (context, wire::GetUploadLimitsRequest { file_id }) = accept(request)?;
         let response: Response<wire::UploadLimits> =
-            respond(self.service.upload_limits(file_id, context).await)?;
+            respond(self.service.files.upload_limits(file_id, context).await)?;
         Ok(response.map(|limits| wire::UploadLimits {
             max_chunks: limits
                 .max_chunks
@@ -510,7 +584,12 @@ impl CoordinatorService for Handlers {
         let (context, wire::BeginUploadsRequest { uploads, avoid_nodes }) = accept(request)?;
         check_uploads(&uploads, self.max_message_size).map_err(status)?;
         let uploads = uploads.into_iter().map(Convert::convert).collect();
-        respond_to_files(self.service.begin_uploads(uploads, avoid_nodes, context).await)
+        respond_to_files(
+            self.service
+                .files
+                .begin_uploads(uploads, avoid_nodes, context)
+                .await,
+        )
     }
 
     async fn commit_uploads(
@@ -519,7 +598,7 @@ impl CoordinatorService for Handlers {
     ) -> RpcResult<wire::CommitUploadsResponse> {
         let (context, wire::CommitUploadsRequest { uploads }) = accept(request)?;
         let uploads = uploads.into_iter().map(Convert::convert).collect();
-        respond_to_files(self.service.commit_uploads(uploads, context).await)
+        respond_to_files(self.service.files.commit_uploads(uploads, context).await)
     }
 
     async fn abort_upload(
@@ -527,7 +606,7 @@ impl CoordinatorService for Handlers {
         request: Request<wire::AbortUploadRequest>,
     ) -> RpcResult<wire::AbortUploadResponse> {
         let (context, wire::AbortUploadRequest { file_id, upload_id }) = accept(request)?;
-        respond_or_reject(self.service.abort_upload(file_id, upload_id, context).await)
+        respond_or_reject(self.service.files.abort_upload(file_id, upload_id, context).await)
     }
 
     async fn list_uploads(
@@ -537,6 +616,7 @@ impl CoordinatorService for Handlers {
         let (context, message) = accept(request)?;
         respond(
             self.service
+                .files
                 .list_staged(Stage::Upload, message.converted(), context)
                 .await,
         )
@@ -549,6 +629,7 @@ impl CoordinatorService for Handlers {
         let (context, message) = accept(request)?;
         respond(
             self.service
+                .files
                 .list_staged(Stage::Deleted, message.converted(), context)
                 .await,
         )
@@ -559,7 +640,12 @@ impl CoordinatorService for Handlers {
         request: Request<wire::RestoreFileRequest>,
     ) -> RpcResult<wire::RestoreFileResponse> {
         let (context, message) = accept(request)?;
-        respond_or_reject(self.service.restore_file(message.converted(), context).await)
+        respond_or_reject(
+            self.service
+                .files
+                .restore_file(message.converted(), context)
+                .await,
+        )
     }
 
     async fn set_policy(
@@ -567,7 +653,12 @@ impl CoordinatorService for Handlers {
         request: Request<wire::SetPolicyRequest>,
     ) -> RpcResult<wire::ChangePolicyResponse> {
         let (context, message) = accept(request)?;
-        respond_or_reject(self.service.change_policy(message.converted(), context).await)
+        respond_or_reject(
+            self.service
+                .files
+                .change_policy(message.converted(), context)
+                .await,
+        )
     }
 
     async fn remove_policy(
@@ -577,6 +668,7 @@ impl CoordinatorService for Handlers {
         let (context, wire::RemovePolicyRequest { prefix, dry_run }) = accept(request)?;
         respond_or_reject(
             self.service
+                .files
                 .change_policy(PolicyChange::removal(prefix, dry_run), context)
                 .await,
         )
@@ -587,7 +679,7 @@ impl CoordinatorService for Handlers {
         request: Request<wire::ListPoliciesRequest>,
     ) -> RpcResult<wire::ListPoliciesResponse> {
         let (context, wire::ListPoliciesRequest {}) = accept(request)?;
-        respond(self.service.list_policies(context).await)
+        respond(self.service.files.list_policies(context).await)
     }
 }
 

@@ -173,7 +173,11 @@ async fn acknowledge(
     }
     let reports = beats.into_iter().map(HeartbeatReport::convert).collect();
     let deadline = deadline.map(|deadline| deadline.0);
-    let taken = service.heartbeats(reports, deadline).await.map_err(status)?;
+    let taken = service
+        .nodes
+        .heartbeats(reports, deadline)
+        .await
+        .map_err(status)?;
     Ok(acknowledgement(sequence, taken))
 }
 

@@ -104,7 +104,11 @@ impl Inventories {
             return Err(invalid("node_id", "is missing: the stream contained no page"));
         };
         scope.check(&node_id)?;
-        let mut inventory = self.service.begin_ordered_inventory(node_id, process).await?;
+        let mut inventory = self
+            .service
+            .copies
+            .begin_ordered_inventory(node_id, process)
+            .await?;
         let replaced = inventory.replaced();
         let rest = async move {
             inventory

@@ -289,16 +289,16 @@ impl Collector for RepairGauges {
         let Some(service) = self.service.upgrade() else {
             return Vec::new();
         };
-        for (class, bytes) in service.repair_bytes_assigned() {
+        for (class, bytes) in service.repair.repair_bytes_assigned() {
             let counter = self.assigned_bytes.with_label_values(&[class.as_str()]);
             counter.inc_by(bytes.saturating_sub(counter.get()));
         }
         let mut families = self.assigned_bytes.collect();
-        if let Some(report) = service.repair_report() {
-            if let Some(problems) = service.known_problems() {
+        if let Some(report) = service.repair.repair_report() {
+            if let Some(problems) = service.health.known_problems() {
                 self.update_problems(&problems);
             }
-            self.update(&report, service.chunks());
+            self.update(&report, service.repair.chunks());
             families.extend(self.current_collectors().into_iter().flat_map(Collector::collect));
             // Without a complete pass, zeros would wrongly report that no chunk needs repair.
             if let Some(pass) = &report.last_pass {

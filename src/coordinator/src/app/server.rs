@@ -16,6 +16,7 @@ use zephyrfs_core::Engine;
 use zephyrfs_core::upgrade::UpgradeGate;
 use zephyrfs_raft::{Files, StartError, serve_peers};
 use zephyrfs_server::{http, panics};
+use zephyrfs_service::backups::BackupSettings;
 use zephyrfs_service::jobs::{Jobs, ScheduledBackups, UpgradeBackup};
 use zephyrfs_service::{IdSource, Service};
 use zephyrfs_tls::Port;
@@ -135,18 +136,18 @@ pub(super) async fn run(config: &Config, mut signals: StopSignals) -> Result<(),
         })
         .await;
     });
-    let service = Arc::new(
-        Service::new(
-            Arc::clone(&engine),
-            settings::limits(config),
-            settings::policy(config),
-            config.backup_location(),
-            IdSource::random(),
-            metrics.commands(),
-        )
-        .with_backup_origins(origin::origins(config))
-        .with_group_readable_backups(config.backup.group_readable),
-    );
+    let service = Arc::new(Service::new(
+        Arc::clone(&engine),
+        settings::limits(config),
+        settings::policy(config),
+        BackupSettings {
+            location: config.backup_location(),
+            origins: origin::origins(config),
+            is_group_readable: config.backup.group_readable,
+        },
+        IdSource::random(),
+        metrics.commands(),
+    ));
     gate.read_tokens_from(Arc::clone(&service));
     tls.update_revocations(&service).await;
     let (checked, following, state, stop) = (
@@ -165,12 +166,15 @@ pub(super) async fn run(config: &Config, mut signals: StopSignals) -> Result<(),
         stop.run_until_cancelled(panics::supervise("credentials", follow))
             .await;
     });
-    metrics.observe_watchers(service.watchers())?;
+    metrics.observe_watchers(service.watch.watchers())?;
     metrics.observe_repair(&service)?;
     let beats = Arc::clone(&service);
     let beats_stop = tasks.beats_stop.clone();
     tasks.spawn(async move {
-        panics::supervise("heartbeats", || beats.flush_heartbeats_until(beats_stop.clone())).await;
+        panics::supervise("heartbeats", || {
+            beats.nodes.flush_heartbeats_until(beats_stop.clone())
+        })
+        .await;
     });
 
     let jobs = Jobs::new(Arc::clone(&engine), tasks.stop.clone());
@@ -213,12 +217,17 @@ pub(super) async fn run(config: &Config, mut signals: StopSignals) -> Result<(),
     // why there is none.
     let serving = async {
         opened.wait_until_ready().await?;
-        jobs.start_all(&service, config.coordinator.cleanup_interval);
-        jobs.start(UpgradeBackup::new(Arc::clone(&service), upgrade_gate));
+        service.start_jobs(&jobs, config.coordinator.cleanup_interval);
+        jobs.start(UpgradeBackup::new(Arc::clone(&service.backups), upgrade_gate));
         if !config.backup.interval.is_zero() {
             let (interval, keep) = (config.backup.interval, config.backup.keep);
             let shown = metrics.backups()?;
-            jobs.start(ScheduledBackups::new(Arc::clone(&service), shown, interval, keep));
+            jobs.start(ScheduledBackups::new(
+                Arc::clone(&service.backups),
+                shown,
+                interval,
+                keep,
+            ));
         }
         if engine.totals().value.files == 0 {
             previous_server::warn_if_present(config);
@@ -253,7 +262,7 @@ pub(super) async fn run(config: &Config, mut signals: StopSignals) -> Result<(),
         let _another = tokio::time::timeout(config.health.shutdown_delay, signals.next()).await;
     }
     signals.give_back();
-    service.end_watches();
+    service.watch.end_watches();
     tasks.stop.cancel();
     jobs.ended().await;
     tasks.join_servers().await;

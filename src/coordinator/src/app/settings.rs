@@ -14,7 +14,7 @@ use zephyrfs_raft::{
     Clock, Files, Formation, Grpc, NoTransport, Options, Peer, StartError, Threads, Timing, Transport,
 };
 use zephyrfs_server::http::ServerOptions;
-use zephyrfs_service::{Limits, Policy};
+use zephyrfs_service::{Limits, Settings};
 use zephyrfs_tls::{Acceptor, Port};
 
 use super::error::AppError;
@@ -157,7 +157,7 @@ pub(super) fn limits(config: &Config) -> Limits {
         max_node_ids_per_request: limits.max_node_ids_per_request,
         max_pending_writes: limits.max_pending_writes,
         max_watchers: limits.max_watchers,
-        max_census_bytes: memory::for_repair(config.health.memory_limit),
+        max_health_bytes: memory::for_repair(config.health.memory_limit),
         max_node_bytes: memory::for_nodes(config.health.memory_limit),
         max_searched_changes: match config.database.engine {
             DatabaseEngine::Redb => Limits::default().max_searched_changes,
@@ -169,9 +169,9 @@ pub(super) fn limits(config: &Config) -> Limits {
 }
 
 /// Returns the policy of the service.
-pub(super) fn policy(config: &Config) -> Policy {
+pub(super) fn policy(config: &Config) -> Settings {
     let coordinator = &config.coordinator;
-    Policy {
+    Settings {
         legacy_node_access: config.auth.legacy_node_access,
         replication_factor: coordinator.replication_factor,
         max_nodes_per_chunk: coordinator.max_nodes_per_chunk,

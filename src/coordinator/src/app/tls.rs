@@ -98,7 +98,7 @@ impl Tls {
         let Some(certificates) = &self.certificates else {
             return;
         };
-        match service.revoked_certificates().await {
+        match service.access.revoked_certificates().await {
             Ok(serials) => certificates.revoke(serials),
             Err(error) => tracing::debug!(%error, "Cannot read the revoked certificates"),
         }

@@ -19,10 +19,11 @@ async fn backup_contains_all_rows_and_leaves_no_other_files() {
     replica.register_nodes(&["a", "b"]).await;
     replica
         .service
+        .files
         .register_file(file("f", &["x", "y"]), keyed("k"))
         .await
         .unwrap();
-    let backup = replica.service.backup(plain()).await.unwrap();
+    let backup = replica.service.backups.backup(plain()).await.unwrap();
     let mut expected = Dumper::default();
     let index = replica
         .engine
@@ -46,7 +47,7 @@ async fn backup_contains_all_rows_and_leaves_no_other_files() {
     // The dump and its description.
     assert_eq!(fs::read_dir(&directory).unwrap().count(), 2);
     // The clock does not advance, but the second backup must get another name.
-    let another = replica.service.backup(plain()).await.unwrap();
+    let another = replica.service.backups.backup(plain()).await.unwrap();
     assert_ne!(another.value.path, backup.value.path);
     assert_eq!(another.value.digest, backup.value.digest);
     assert_eq!(fs::read_dir(&directory).unwrap().count(), 4);
@@ -59,14 +60,14 @@ async fn backup_is_abandoned_when_its_deadline_passes() {
         deadline: Some(Instant::now()),
         ..plain()
     };
-    let error = replica.service.backup(late).await.unwrap_err();
+    let error = replica.service.backups.backup(late).await.unwrap_err();
     assert!(
         matches!(error, ServiceError::DeadlineExceeded { .. }),
         "{error:?}"
     );
     // The next backup can start only after the abandoned one was removed.
     let deadline = Instant::now() + TIMEOUT;
-    while let Err(error) = replica.service.backup(plain()).await {
+    while let Err(error) = replica.service.backups.backup(plain()).await {
         assert!(matches!(error, ServiceError::Overloaded { .. }), "{error:?}");
         assert!(Instant::now() < deadline, "the abandoned backup did not end");
         tokio::task::yield_now().await;
@@ -79,18 +80,20 @@ async fn cleanup_removes_only_expired_requests() {
     let service = &replica.service;
     replica.register_nodes(&["a"]).await;
     service
+        .files
         .register_file(file("f", &["x"]), keyed("old"))
         .await
         .unwrap();
     replica.advance_clock(Duration::from_secs(25 * 60 * 60));
     service
+        .files
         .register_file(file("g", &["y"]), keyed("new"))
         .await
         .unwrap();
-    let reclaimed = service.cleanup(plain()).await.unwrap();
+    let reclaimed = service.cluster.cleanup(plain()).await.unwrap();
     assert_eq!(reclaimed.value.requests, 1);
     assert_eq!(reclaimed.index, replica.engine.totals().index);
-    let again = service.cleanup(plain()).await.unwrap().value;
+    let again = service.cluster.cleanup(plain()).await.unwrap().value;
     assert_eq!(again.requests, 0);
     let remembered = replica.engine.request_expiries(None, 10).await.unwrap();
     assert_eq!(remembered.items.len(), 1);
@@ -104,10 +107,14 @@ async fn cleanup_finishes_release_of_a_large_file() {
     replica.register_nodes(&["a"]).await;
     let names: Vec<String> = (0..2_500).map(|n| format!("c{n}")).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    service.register_file(file("f", &names), plain()).await.unwrap();
-    service.delete_file("f".to_owned(), plain()).await.unwrap();
+    service
+        .files
+        .register_file(file("f", &names), plain())
+        .await
+        .unwrap();
+    service.files.delete_file("f".to_owned(), plain()).await.unwrap();
     assert_eq!(replica.engine.totals().value.chunks, 1_500);
-    let reclaimed = service.cleanup(plain()).await.unwrap().value;
+    let reclaimed = service.cluster.cleanup(plain()).await.unwrap().value;
     assert_eq!(reclaimed.releases, 1);
     let totals = replica.engine.totals().value;
     assert_eq!((totals.chunks, totals.unreferenced_chunks), (0, 2_500));
@@ -118,7 +125,13 @@ async fn database_stats_count_nodes_files_and_chunks() {
     let replica = Replica::start().await;
     replica.register_nodes(&["a", "b"]).await;
     replica.add_file(file("f", &["x"])).await;
-    let stats = replica.service.database_stats(plain()).await.unwrap().value;
+    let stats = replica
+        .service
+        .cluster
+        .database_stats(plain())
+        .await
+        .unwrap()
+        .value;
     assert_eq!(
         (stats.totals.nodes(), stats.totals.files, stats.totals.chunks),
         (2, 1, 1)
@@ -138,6 +151,7 @@ async fn large_responses_expire_a_few_at_a_time() {
     for key in 0..20 {
         replica
             .service
+            .files
             .register_file(file("f", &chunks), keyed(&key.to_string()))
             .await
             .unwrap();
@@ -145,7 +159,7 @@ async fn large_responses_expire_a_few_at_a_time() {
     let page = replica.engine.request_expiries(None, 1_000).await.unwrap();
     assert!(page.items.len() < 20 && page.next.is_some(), "{page:?}");
     replica.advance_clock(Duration::from_secs(25 * 60 * 60));
-    assert_eq!(replica.service.forget_expired().await.unwrap(), 20);
+    assert_eq!(replica.service.cluster.forget_expired().await.unwrap(), 20);
 }
 
 #[tokio::test(flavor = "multi_thread")]

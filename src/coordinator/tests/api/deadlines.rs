@@ -119,7 +119,12 @@ async fn expired_deadline_prevents_cluster_change() {
         deadline: Some(Instant::now()),
         ..RequestContext::default()
     };
-    let error = replica.service.resize_cluster(3, context).await.unwrap_err();
+    let error = replica
+        .service
+        .cluster
+        .resize_cluster(3, context)
+        .await
+        .unwrap_err();
     assert!(
         matches!(&error, ServiceError::DeadlineExceeded { reason } if reason.contains("nothing was changed")),
         "{error:?}"

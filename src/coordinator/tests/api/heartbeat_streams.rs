@@ -190,7 +190,7 @@ async fn stream_returns_same_tasks_as_unary_heartbeats() {
     replica.register_nodes(&["b", "c"]).await;
     let mut repair = Repair::default();
     for _ in 0..2 {
-        service.repair(&mut repair, Duration::ZERO).await.unwrap();
+        service.repair.repair(&mut repair, Duration::ZERO).await.unwrap();
     }
     let mut stream = Stream::open(&replica).await;
     let results = stream.beat(vec![beat("a", 1), beat("c", 1), beat("b", 1)]).await;
@@ -399,7 +399,14 @@ async fn heartbeats_of_active_nodes_count_while_others_wait_for_leader() {
     };
     let window = vec![report("unknown"), report("n")];
     // The client resets the stream while the unknown node still waits for a leader.
-    assert!(replica.service.heartbeats(window, None).now_or_never().is_none());
+    assert!(
+        replica
+            .service
+            .nodes
+            .heartbeats(window, None)
+            .now_or_never()
+            .is_none()
+    );
     let node = replica.get("/api/v1/nodes/n?consistency=local").await;
     assert_eq!(node.body["stats"]["uptime_seconds"], 77, "{node:?}");
 }

@@ -94,8 +94,7 @@ async fn commands_of_requests_and_jobs_are_counted() {
     let replica = Replica::start().await;
     replica.register_node("n1").await;
     let inactive_after = Duration::from_millis(1);
-    let engine = Arc::clone(&replica.engine);
-    let mut expiry = Expiry::new(engine, Arc::clone(&replica.service), inactive_after);
+    let mut expiry = Expiry::new(Arc::clone(&replica.service.nodes), inactive_after);
     for led_for in 0..3 {
         replica.advance_clock(10 * inactive_after);
         expiry.run(led_for * 10 * inactive_after).await.unwrap();

@@ -10,7 +10,7 @@ use crate::context::Context;
 use crate::effects::{Effects, Mutation};
 use crate::id::{ChunkId, NodeId};
 use crate::response::Response;
-use crate::row::{ChunkRow, DesiredState, ReplicaState, TaskKind};
+use crate::row::{ChunkRow, CopyState, DesiredState, TaskKind};
 use crate::units::Millis;
 use crate::view::{ReadSet, View};
 
@@ -79,15 +79,15 @@ impl AbandonTasks {
                 .nodes
                 .get(&name.node)
                 .is_some_and(|node| node.disk_fault().is_some());
-            if row.state_on(&name.node) == Some(ReplicaState::Fetching)
+            if row.state_on(&name.node) == Some(CopyState::Fetching)
                 && row.is_referenced()
                 && unregistered_for.is_none()
                 && (may_be_there || !row.was_stored())
             {
-                row.set_state(&name.node, ReplicaState::Missing);
+                row.set_state(&name.node, CopyState::Missing);
             } else {
                 row.replicas
-                    .retain(|replica| replica.node != name.node || replica.state == ReplicaState::Stored);
+                    .retain(|replica| replica.node != name.node || replica.state == CopyState::Stored);
             }
         }
         let abandoned = mutations.len() as u64;

@@ -9,7 +9,7 @@ use crate::context::Context;
 use crate::effects::{Effects, Mutation};
 use crate::id::{ChunkId, NodeId, RequestId};
 use crate::response::Response;
-use crate::row::{ChunkRow, Replica, ReplicaState, TaskReason};
+use crate::row::{ChunkCopy, ChunkRow, CopyState, TaskReason};
 use crate::units::Millis;
 use crate::view::{ReadSet, View};
 
@@ -122,16 +122,12 @@ impl AssignReplicas {
         let target = &copy.target;
         let is_needed = match row.state_on(target) {
             // A client should have uploaded this copy but did not. Only a confirmed copy can be the source.
-            Some(ReplicaState::Assigned | ReplicaState::Fetching) => {
-                has_source(row, target, &[ReplicaState::Stored], view)
+            Some(CopyState::Assigned | CopyState::Fetching) => {
+                has_source(row, target, &[CopyState::Stored], view)
             }
-            Some(ReplicaState::Stored | ReplicaState::Deleting) => false,
-            Some(ReplicaState::Missing) | None => {
-                let sources = [
-                    ReplicaState::Stored,
-                    ReplicaState::Assigned,
-                    ReplicaState::Missing,
-                ];
+            Some(CopyState::Stored | CopyState::Deleting) => false,
+            Some(CopyState::Missing) | None => {
+                let sources = [CopyState::Stored, CopyState::Assigned, CopyState::Missing];
                 count_towards_target(row, view, copy.replaces.as_ref(), context)
                     < row.wanted(self.wanted as usize)
                     && has_source(row, target, &sources, view)
@@ -141,9 +137,9 @@ impl AssignReplicas {
         row.set_state(
             target,
             if context.tracks_copies() {
-                ReplicaState::Fetching
+                CopyState::Fetching
             } else {
-                ReplicaState::Assigned
+                CopyState::Assigned
             },
         );
         Some(row)
@@ -160,17 +156,17 @@ fn overwrites_other_content(chunk: &ChunkId, target: &NodeId, view: &View) -> bo
     if is_fetching || chunk.is_previous() && other.replica_on(target).is_some() {
         return true;
     }
-    let is_elsewhere = |replica: &Replica| replica.state == ReplicaState::Stored && replica.node != *target;
+    let is_elsewhere = |replica: &ChunkCopy| replica.state == CopyState::Stored && replica.node != *target;
     match other.replica_on(target).map(|replica| replica.state) {
         None => false,
         // The deletion would hit the new copy.
-        Some(ReplicaState::Deleting) => true,
+        Some(CopyState::Deleting) => true,
         Some(_) => !other.replicas.iter().any(is_elsewhere),
     }
 }
 
 /// Returns true if another node than the target can provide the chunk.
-fn has_source(row: &ChunkRow, target: &NodeId, states: &[ReplicaState], view: &View) -> bool {
+fn has_source(row: &ChunkRow, target: &NodeId, states: &[CopyState], view: &View) -> bool {
     row.replicas.iter().any(|replica| {
         replica.node != *target && states.contains(&replica.state) && is_readable(&replica.node, view)
     })
@@ -180,7 +176,7 @@ fn has_source(row: &ChunkRow, target: &NodeId, states: &[ReplicaState], view: &V
 fn overwrites_last_copy(row: &ChunkRow, target: &NodeId, other: Option<&ChunkRow>, view: &View) -> bool {
     other.is_some_and(|other| {
         other.replica_on(target).is_some()
-            && other.nodes_in(ReplicaState::Stored).all(|node| {
+            && other.nodes_in(CopyState::Stored).all(|node| {
                 node == target
                     || row.replica_on(node).is_some()
                     || view
@@ -195,7 +191,7 @@ fn overwrites_last_copy(row: &ChunkRow, target: &NodeId, other: Option<&ChunkRow
 mod tests {
     use crate::command::LocationChange::Add;
     use crate::response::Response;
-    use crate::row::{ReplicaState, TaskKind};
+    use crate::row::{CopyState, TaskKind};
     use crate::testing::{NewFile, World, assign, delete, locations, mark_inactive, set_state, unregister};
 
     /// Returns a state with a chunk on `n1` and `n2`. Only `n1` has confirmed its copy; `n3` and `n4` have none.
@@ -225,7 +221,7 @@ mod tests {
         assert!(!started(&mut world, "a", "n4"), "there are enough copies");
         world.apply(locations("a", Add, ["n3"])).unwrap();
         assert_eq!(world.task("n3", "a"), None);
-        assert_eq!(world.chunk("a").unwrap().replicas[2].state, ReplicaState::Stored);
+        assert_eq!(world.chunk("a").unwrap().replicas[2].state, CopyState::Stored);
     }
 
     #[test]

@@ -6,17 +6,14 @@ use crate::effects::Mutation;
 use crate::id::{ChunkId, NodeId, RequestId, TaskId};
 use crate::repair::drains_verifiable_copy;
 use crate::row::{
-    ChunkRow, DiskEvidence, FileRow, NodeRow, Replica, ReplicaState, TaskKind, TaskReason, TaskRow,
+    ChunkCopy, ChunkRow, CopyState, DiskEvidence, FileRow, NodeRow, TaskKind, TaskReason, TaskRow,
 };
 use crate::units::{ByteSize, Millis};
 use crate::view::View;
 
 /// States of copies that count towards the target.
-pub(super) const COUNTED_STATES: [ReplicaState; 3] = [
-    ReplicaState::Assigned,
-    ReplicaState::Fetching,
-    ReplicaState::Stored,
-];
+pub(super) const COUNTED_STATES: [CopyState; 3] =
+    [CopyState::Assigned, CopyState::Fetching, CopyState::Stored];
 
 /// Returns true if clients can read chunks from the node.
 pub(super) fn is_readable(id: &NodeId, view: &View) -> bool {
@@ -31,7 +28,7 @@ pub(super) fn is_unregistered(id: &NodeId, view: &View) -> bool {
 /// Returns the number of copies in one of these states on nodes that match `filter`.
 pub(super) fn count(
     chunk: &ChunkRow,
-    states: &[ReplicaState],
+    states: &[CopyState],
     view: &View,
     filter: impl Fn(&NodeRow) -> bool,
 ) -> usize {
@@ -46,11 +43,11 @@ pub(super) fn count(
 /// Returns true if a node may have a chunk although no current confirmation says so: it confirms nothing or may run under a new id,
 /// or it has not listed its disks since the state was imported or restored.
 pub(super) fn may_exist_unconfirmed(row: &ChunkRow, view: &View, context: &Context) -> bool {
-    let may_exist = |replica: &&Replica| match replica.state {
-        ReplicaState::Assigned | ReplicaState::Stored => true,
+    let may_exist = |replica: &&ChunkCopy| match replica.state {
+        CopyState::Assigned | CopyState::Stored => true,
         // The task may only ask for a confirmation.
-        ReplicaState::Fetching => !row.was_stored(),
-        ReplicaState::Missing | ReplicaState::Deleting => false,
+        CopyState::Fetching => !row.was_stored(),
+        CopyState::Missing | CopyState::Deleting => false,
     };
     let mut nodes = row
         .replicas
@@ -75,11 +72,11 @@ pub(super) fn make_room(
         return false;
     }
     while row.copies() >= limit {
-        let stored = count(row, &[ReplicaState::Stored], view, |_| true);
-        let is_removable = |replica: &Replica| match replica.state {
-            ReplicaState::Assigned | ReplicaState::Fetching => is_unregistered(&replica.node, view),
-            ReplicaState::Stored => stored > 1 && is_unregistered(&replica.node, view),
-            ReplicaState::Deleting | ReplicaState::Missing => false,
+        let stored = count(row, &[CopyState::Stored], view, |_| true);
+        let is_removable = |replica: &ChunkCopy| match replica.state {
+            CopyState::Assigned | CopyState::Fetching => is_unregistered(&replica.node, view),
+            CopyState::Stored => stored > 1 && is_unregistered(&replica.node, view),
+            CopyState::Deleting | CopyState::Missing => false,
         };
         let Some(removable) = row.replicas.iter().position(is_removable) else {
             break;
@@ -98,17 +95,15 @@ pub(super) fn count_towards_target(
     context: &Context,
 ) -> usize {
     let only_http = context.tracks_copies() && drains_verifiable_copy(row, view);
-    let counts = |replica: &&Replica| {
+    let counts = |replica: &&ChunkCopy| {
         let node = view
             .nodes
             .get(&replica.node)
             .filter(|node| !only_http || node.exchanges_over_http());
         let is_counted = node.is_some_and(|node| match replica.state {
-            ReplicaState::Stored => node.keeps_replicas(),
-            ReplicaState::Assigned | ReplicaState::Fetching => {
-                node.accepts_replicas() && !node.is_unreachable()
-            }
-            ReplicaState::Deleting | ReplicaState::Missing => false,
+            CopyState::Stored => node.keeps_replicas(),
+            CopyState::Assigned | CopyState::Fetching => node.accepts_replicas() && !node.is_unreachable(),
+            CopyState::Deleting | CopyState::Missing => false,
         });
         is_counted && except != Some(&replica.node)
     };
@@ -117,7 +112,7 @@ pub(super) fn count_towards_target(
 
 /// Returns the number of copies that justify the deletion of others.
 pub(super) fn count_proven(row: &ChunkRow, view: &View, context: &Context) -> usize {
-    count(row, &[ReplicaState::Stored], view, |node| {
+    count(row, &[CopyState::Stored], view, |node| {
         is_proven_on(node, row, context)
     })
 }
@@ -170,8 +165,8 @@ pub(super) fn delete_copies(
 ) {
     let size = row.size;
     for replica in &mut row.replicas {
-        if replica.state != ReplicaState::Deleting && filter(&replica.node) {
-            replica.state = ReplicaState::Deleting;
+        if replica.state != CopyState::Deleting && filter(&replica.node) {
+            replica.state = CopyState::Deleting;
             mutations.push(new_task.deletion(&replica.node, id, size));
         }
     }
@@ -254,7 +249,7 @@ pub(super) fn can_be_verified(row: &ChunkRow, view: &View, context: &Context) ->
     let mut nodes = row
         .replicas
         .iter()
-        .filter(|replica| matches!(replica.state, ReplicaState::Stored | ReplicaState::Deleting))
+        .filter(|replica| matches!(replica.state, CopyState::Stored | CopyState::Deleting))
         .filter_map(|replica| view.nodes.get(&replica.node));
     context.tracks_copies() && nodes.any(|node| node.verifies() && node.serves_reads())
 }
@@ -268,7 +263,7 @@ pub(super) fn remember_losses(mutations: &mut [Mutation], view: &View) {
                 .is_some_and(|old| old.hash == row.hash && old.was_stored());
             row.is_lost = (row.is_lost || was_stored)
                 && row.is_referenced()
-                && row.nodes_in(ReplicaState::Stored).next().is_none();
+                && row.nodes_in(CopyState::Stored).next().is_none();
         }
     }
 }

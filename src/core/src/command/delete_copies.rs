@@ -9,7 +9,7 @@ use crate::context::Context;
 use crate::effects::{Effects, Mutation};
 use crate::id::{ChunkId, NodeId, RequestId};
 use crate::response::Response;
-use crate::row::{ChunkRow, ReplicaState, TaskReason};
+use crate::row::{ChunkRow, CopyState, TaskReason};
 use crate::units::{Millis, Timestamp};
 use crate::view::{ReadSet, View};
 
@@ -55,7 +55,7 @@ impl DeleteCopies {
             // The node may never fetch the newer content.
             Some(current) => current
                 .state_on(node)
-                .is_some_and(|state| state != ReplicaState::Fetching),
+                .is_some_and(|state| state != CopyState::Fetching),
             None => is_unregistered(node, view),
         }
     }
@@ -98,7 +98,7 @@ impl DeleteCopies {
                     is_unregistered(node, view)
                 };
                 let forgotten =
-                    replica.state != ReplicaState::Deleting && nodes.contains(node) && is_forgettable;
+                    replica.state != CopyState::Deleting && nodes.contains(node) && is_forgettable;
                 if forgotten {
                     mutations.push(Mutation::DeleteTask(replica.node.clone(), id.clone()));
                 }

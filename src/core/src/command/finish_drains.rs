@@ -96,7 +96,7 @@ mod tests {
     use crate::id::NodeId;
     use crate::rejection::Rejection;
     use crate::response::Response;
-    use crate::row::{AfterDrain, ReplicaState};
+    use crate::row::{AfterDrain, CopyState};
     use crate::testing::{NewFile, World, beats, delete, locations, set_state};
     use crate::units::Millis;
 
@@ -177,7 +177,7 @@ mod tests {
         let state = |node: &str| chunk.replica_on(&node.into()).unwrap().state;
         assert_eq!(
             (state("n1"), state("n2")),
-            (ReplicaState::Deleting, ReplicaState::Assigned)
+            (CopyState::Deleting, CopyState::Assigned)
         );
     }
 }

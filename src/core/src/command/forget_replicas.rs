@@ -9,7 +9,7 @@ use crate::context::Context;
 use crate::effects::{Effects, Mutation};
 use crate::id::{ChunkId, NodeId};
 use crate::response::Response;
-use crate::row::{ChunkRow, ReplicaState};
+use crate::row::{ChunkRow, CopyState};
 use crate::units::Timestamp;
 use crate::view::{ReadSet, View};
 
@@ -59,14 +59,14 @@ impl ForgetReplicas {
             };
             let has_task = || view.tasks.contains_key(&(node.clone(), chunk.clone()));
             let is_forgettable = match known.replica_on(node).map(|replica| replica.state) {
-                Some(ReplicaState::Stored) => {
+                Some(CopyState::Stored) => {
                     is_unregistered(node, view)
                         || is_lost_to_drain(node, view) && !can_be_verified(known, view, context)
                 }
-                Some(ReplicaState::Assigned | ReplicaState::Fetching | ReplicaState::Missing) => {
+                Some(CopyState::Assigned | CopyState::Fetching | CopyState::Missing) => {
                     is_unregistered(node, view) || !has_task()
                 }
-                Some(ReplicaState::Deleting) | None => false,
+                Some(CopyState::Deleting) | None => false,
             };
             let stored = count_proven(known, view, context);
             if is_forgettable && stored >= known.wanted(self.wanted as usize).max(1) {
@@ -76,7 +76,7 @@ impl ForgetReplicas {
                 if let Some(garbage) = earlier_content(chunk, node, view).filter(|_| context.tracks_copies())
                 {
                     let row = changed.entry(chunk.previous()).or_insert_with(|| garbage.clone());
-                    row.set_state(node, ReplicaState::Missing);
+                    row.set_state(node, CopyState::Missing);
                 }
             }
         }

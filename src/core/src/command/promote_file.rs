@@ -13,7 +13,7 @@ use crate::effects::Effects;
 use crate::id::{ChunkId, ContentHash, FileId, RequestId, Stage};
 use crate::rejection::Rejection;
 use crate::response::{FileOutcome, Response};
-use crate::row::{ChunkRow, FileRow, ReplicaState};
+use crate::row::{ChunkRow, CopyState, FileRow};
 use crate::units::{ByteSize, Millis};
 use crate::view::{ReadSet, View};
 
@@ -134,7 +134,7 @@ impl PromoteFile {
         // A restore promises no new copies, and the version must not expire while a doubt is cleared.
         let is_restore = self.source.stage() == Stage::Deleted;
         let nodes = row
-            .nodes_in(ReplicaState::Stored)
+            .nodes_in(CopyState::Stored)
             .filter_map(|id| view.nodes.get(id));
         let nodes = nodes.filter(|node| {
             is_confirmed_on(node, row) && !is_leaving(node, context) || is_restore && node.serves_reads()

@@ -12,7 +12,7 @@ use crate::effects::{Effects, Mutation};
 use crate::id::{ChunkId, ContentHash, NodeId};
 use crate::rejection::Rejection;
 use crate::response::Response;
-use crate::row::{ChunkRow, ClusterRow, DiskEvidence, NodeRow, Replica, ReplicaState};
+use crate::row::{ChunkCopy, ChunkRow, ClusterRow, CopyState, DiskEvidence, NodeRow};
 use crate::units::{ByteSize, Millis};
 use crate::view::{ReadSet, View};
 
@@ -136,7 +136,7 @@ impl RecordInventory {
                         is_lost: true,
                         ..row.clone()
                     };
-                    row.set_state(&self.node, ReplicaState::Missing);
+                    row.set_state(&self.node, CopyState::Missing);
                     mutations.extend([
                         Mutation::DeleteTask(self.node.clone(), chunk.clone()),
                         Mutation::PutChunk(chunk.clone(), row),
@@ -196,7 +196,7 @@ impl RecordInventory {
     /// Returns true if an assigned copy may be one that went missing under an earlier data version.
     pub fn may_be_old_loss(row: &ChunkRow, node: &NodeId, cluster: Option<&ClusterRow>) -> bool {
         row.is_referenced()
-            && row.state_on(node) == Some(ReplicaState::Assigned)
+            && row.state_on(node) == Some(CopyState::Assigned)
             && cluster.is_some_and(|cluster| cluster.predates_tracking(row.created_at))
     }
 
@@ -271,9 +271,9 @@ impl RecordInventory {
             },
             sharers: 0,
             unreferenced_since: Some(context.now.plus(self.quarantine)),
-            replicas: vec![Replica {
+            replicas: vec![ChunkCopy {
                 node: self.node.clone(),
-                state: ReplicaState::Stored,
+                state: CopyState::Stored,
             }],
             is_lost: false,
             needs: Vec::new(),
@@ -301,9 +301,9 @@ impl RecordInventory {
         }
         let mut changed = row.clone();
         match row.replica_on(&self.node).map(|replica| replica.state) {
-            Some(ReplicaState::Stored | ReplicaState::Deleting) => return None,
-            Some(ReplicaState::Assigned | ReplicaState::Fetching | ReplicaState::Missing) => {
-                changed.set_state(&self.node, ReplicaState::Stored);
+            Some(CopyState::Stored | CopyState::Deleting) => return None,
+            Some(CopyState::Assigned | CopyState::Fetching | CopyState::Missing) => {
+                changed.set_state(&self.node, CopyState::Stored);
                 mutations.push(Mutation::DeleteTask(self.node.clone(), id.clone()));
             }
             None => {
@@ -311,15 +311,15 @@ impl RecordInventory {
                 if !make_room(&mut changed, self.max_replicas, view, on_removed) {
                     return None;
                 }
-                changed.replicas.push(Replica {
+                changed.replicas.push(ChunkCopy {
                     node: self.node.clone(),
-                    state: ReplicaState::Stored,
+                    state: CopyState::Stored,
                 });
             }
         }
         counts.is_needed |= was_drained;
         counts.has_upload |=
-            row.state_on(&self.node) == Some(ReplicaState::Assigned) && row.created_at > node.disk.since;
+            row.state_on(&self.node) == Some(CopyState::Assigned) && row.created_at > node.disk.since;
         counts.found += 1;
         Some(changed)
     }
@@ -338,10 +338,10 @@ impl RecordInventory {
     ) {
         let is_stored = row
             .replica_on(&self.node)
-            .is_some_and(|replica| replica.state == ReplicaState::Stored);
+            .is_some_and(|replica| replica.state == CopyState::Stored);
         // All disks are there, so the copy will not return.
         let is_gone = !row.is_referenced()
-            && row.state_on(&self.node) == Some(ReplicaState::Missing)
+            && row.state_on(&self.node) == Some(CopyState::Missing)
             && node.disk_fault().is_none();
         if !(is_stored || is_gone)
             || row.is_referenced() && node.drain().is_some() && !context.tracks_copies()
@@ -353,14 +353,14 @@ impl RecordInventory {
             changed.set_state(
                 &self.node,
                 if context.tracks_copies() {
-                    ReplicaState::Missing
+                    CopyState::Missing
                 } else {
-                    ReplicaState::Assigned
+                    CopyState::Assigned
                 },
             );
             counts.missing += 1;
         } else if context.tracks_copies() && node.disk_fault().is_some() {
-            changed.set_state(&self.node, ReplicaState::Missing);
+            changed.set_state(&self.node, CopyState::Missing);
         } else {
             changed.replicas.retain(|replica| replica.node != self.node);
         }
@@ -377,7 +377,7 @@ mod tests {
     use crate::rejection::Rejection;
     use crate::repair::{Hold, hold};
     use crate::response::Response;
-    use crate::row::ReplicaState::{self, Assigned, Stored};
+    use crate::row::CopyState::{self, Assigned, Stored};
     use crate::row::TaskKind;
     use crate::testing::{
         DRAIN, NewFile, World, delete, delete_copies, locations, register, set_state, unregister,
@@ -423,7 +423,7 @@ mod tests {
         })
     }
 
-    fn state(world: &World, chunk: &str, node: &str) -> Option<ReplicaState> {
+    fn state(world: &World, chunk: &str, node: &str) -> Option<CopyState> {
         let row = world.chunk(chunk).unwrap();
         row.replica_on(&node.into()).map(|replica| replica.state)
     }
@@ -488,7 +488,7 @@ mod tests {
         ] {
             let mut world = world();
             assert_eq!(world.apply(command), recorded(0, 1, 0));
-            assert_eq!(state(&world, "a", "n1"), Some(ReplicaState::Missing));
+            assert_eq!(state(&world, "a", "n1"), Some(CopyState::Missing));
             assert_eq!(world.task("n1", "a"), None, "repair creates the task later");
             world.apply(locations("a", Add, ["n1"])).unwrap();
             assert_eq!(state(&world, "a", "n1"), Some(Stored));

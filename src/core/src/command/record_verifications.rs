@@ -9,7 +9,7 @@ use crate::context::Context;
 use crate::effects::{Effects, Mutation};
 use crate::id::{ChunkId, NodeId, RequestId, TaskId};
 use crate::response::Response;
-use crate::row::{ChunkRow, NodeRow, ReplicaState, TaskKind, TaskRow};
+use crate::row::{ChunkRow, CopyState, NodeRow, TaskKind, TaskRow};
 use crate::units::Millis;
 use crate::view::{ReadSet, View};
 
@@ -102,8 +102,8 @@ impl RecordVerifications {
                     {
                         started += 1;
                         end.take_if(|_| *leaving == self.node);
-                        if node.serves_reads() && row.state_on(leaving) != Some(ReplicaState::Missing) {
-                            row.set_state(leaving, ReplicaState::Deleting);
+                        if node.serves_reads() && row.state_on(leaving) != Some(CopyState::Missing) {
+                            row.set_state(leaving, CopyState::Deleting);
                             let deletion = NewTask {
                                 request,
                                 reason: task.reason,
@@ -145,14 +145,14 @@ impl RecordVerifications {
         context: &Context,
     ) -> bool {
         let counts = if context.keeps_foreign_chunks() {
-            NodeRow::keeps_copy
+            NodeRow::justifies_deletion
         } else {
             NodeRow::proves_copy
         };
         // Nodes behind one address count once, and not at all if it is the address of the copy to give up.
         let mut addresses = BTreeSet::from_iter(leaving.serves_reads().then(|| leaving.endpoint()));
         let others = row
-            .nodes_in(ReplicaState::Stored)
+            .nodes_in(CopyState::Stored)
             .filter(|other| *other != id)
             .filter_map(|other| view.nodes.get_key_value(other));
         let good = others.filter(|(other, node)| {
@@ -164,9 +164,7 @@ impl RecordVerifications {
                 }
         });
         good.count() >= row.wanted(self.wanted as usize).max(1)
-            && row
-                .state_on(id)
-                .is_some_and(|state| state != ReplicaState::Deleting)
+            && row.state_on(id).is_some_and(|state| state != CopyState::Deleting)
             && (leaving.serves_reads() || leaving.drain().is_some())
             && !leaving.disk.may_be_foreign(row.created_at)
     }
@@ -216,7 +214,7 @@ fn without_bad_copies(
     findings: &mut BTreeMap<NodeId, Findings>,
 ) -> ChunkRow {
     let mut row = known.clone();
-    for id in known.nodes_in(ReplicaState::Stored) {
+    for id in known.nodes_in(CopyState::Stored) {
         let Some(node) = view.nodes.get(id).filter(|node| node.exchanges_over_http()) else {
             continue;
         };
@@ -226,7 +224,7 @@ fn without_bad_copies(
         // The answer may come from another machine, and an inventory may be newer than it.
         if is_bad && !node.is_unreachable() && node.disk.listed_at < task.created_at {
             found.has_lost_copy = true;
-            row.set_state(id, ReplicaState::Missing);
+            row.set_state(id, CopyState::Missing);
         }
     }
     row

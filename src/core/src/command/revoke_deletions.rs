@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::TaskRef;
 use crate::effects::{Effects, Mutation};
 use crate::response::Response;
-use crate::row::{NodeRow, ReplicaState, TaskKind};
+use crate::row::{CopyState, NodeRow, TaskKind};
 use crate::view::{ReadSet, View};
 
 /// Ends deletions that nodes are no longer told. They may have happened, so the copies are missing until an inventory lists them.
@@ -38,7 +38,7 @@ impl RevokeDeletions {
                 chunks
                     .entry(name.chunk.clone())
                     .or_insert_with(|| known.clone())
-                    .set_state(&name.node, ReplicaState::Missing);
+                    .set_state(&name.node, CopyState::Missing);
                 nodes.insert(&name.node);
                 mutations.push(Mutation::DeleteTask(name.node.clone(), name.chunk.clone()));
             }

@@ -10,7 +10,7 @@ use crate::context::Context;
 use crate::effects::{Effects, Mutation};
 use crate::id::ChunkId;
 use crate::response::Response;
-use crate::row::{ChunkRow, NodeRow, ReplicaState, TaskReason, TaskRow};
+use crate::row::{ChunkRow, CopyState, NodeRow, TaskReason, TaskRow};
 use crate::view::{ReadSet, View};
 
 /// Checks planned deletions again. The copies of a chunk may have been lost since the deletion was planned, or a file may
@@ -69,14 +69,14 @@ impl StartDeletions {
                 .get(&name.node)
                 .filter(|node| context.tracks_copies() && node.verifies())
             {
-                Some(_) => row.set_state(&name.node, ReplicaState::Missing),
+                Some(_) => row.set_state(&name.node, CopyState::Missing),
                 None if context.tracks_copies() && task.reason == TaskReason::Unconfirmed => {
-                    row.set_state(&name.node, ReplicaState::Missing)
+                    row.set_state(&name.node, CopyState::Missing)
                 }
                 None if context.tracks_copies() && task.reason == TaskReason::Unreferenced => {
-                    row.set_state(&name.node, ReplicaState::Assigned)
+                    row.set_state(&name.node, CopyState::Assigned)
                 }
-                None => row.set_state(&name.node, ReplicaState::Stored),
+                None => row.set_state(&name.node, CopyState::Stored),
             }
             mutations.push(Mutation::DeleteTask(name.node.clone(), name.chunk.clone()));
         }
@@ -104,7 +104,7 @@ mod tests {
     use crate::command::LocationChange::Add;
     use crate::command::{Command, FinishDrains, TaskRef, TrimCopies, TrimPlan};
     use crate::response::Response;
-    use crate::row::ReplicaState::{Deleting, Stored};
+    use crate::row::CopyState::{Deleting, Stored};
     use crate::row::{NodeStatus, TaskReason};
     use crate::testing::{DRAIN, NewFile, TASK_TIME, World, locations, mark_inactive, set_state};
     use crate::units::{Millis, Timestamp};

@@ -7,7 +7,7 @@ use super::{
 };
 use crate::id::NodeId;
 use crate::repair::{Condition, Hold, hold};
-use crate::row::ReplicaState::{self, Deleting, Missing, Stored};
+use crate::row::CopyState::{self, Deleting, Missing, Stored};
 use crate::row::{CHUNKS_HTTP, DISK_FAULT, INCARNATION, READ_ONLY, TaskReason, VERIFIES};
 use crate::testing::{
     DRAIN, INACTIVE_AFTER, NewFile, TASK_TIME, World, locations, mark_inactive, register, set_state,
@@ -49,7 +49,7 @@ fn world() -> World {
     world_with(|_| ())
 }
 
-fn states(world: &World) -> Vec<ReplicaState> {
+fn states(world: &World) -> Vec<CopyState> {
     world
         .chunk("a")
         .unwrap()
@@ -261,7 +261,7 @@ fn copy_on_a_faulty_disk_holds_a_drain_while_the_node_is_to_fetch_it_again() {
         .unwrap();
     let mut chunk = world.chunk("a").unwrap();
     for (node, expected) in [("n2", None), ("n3", Some(Hold::Missing))] {
-        chunk.set_state(&node.into(), ReplicaState::Fetching);
+        chunk.set_state(&node.into(), CopyState::Fetching);
         assert_eq!(hold(&chunk, &node.into(), &nodes, None, 2), expected);
     }
 }

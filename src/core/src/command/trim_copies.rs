@@ -11,7 +11,7 @@ use crate::context::Context;
 use crate::effects::{Effects, Mutation};
 use crate::id::{ChunkId, NodeId, RequestId};
 use crate::response::Response;
-use crate::row::{ChunkRow, ReplicaState, TaskReason};
+use crate::row::{ChunkRow, CopyState, TaskReason};
 use crate::units::{Millis, Timestamp};
 use crate::view::{ReadSet, View};
 
@@ -78,7 +78,7 @@ impl TrimCopies {
                 continue;
             }
             // If the deletion is cancelled, the reason shows that this copy never arrived.
-            let is_unconfirmed = context.tracks_copies() && row.state_on(node) != Some(ReplicaState::Stored);
+            let is_unconfirmed = context.tracks_copies() && row.state_on(node) != Some(CopyState::Stored);
             let new_task = NewTask {
                 request: id,
                 reason: if is_unconfirmed {
@@ -123,9 +123,9 @@ impl TrimCopies {
             .get(node)
             .is_some_and(|node| is_proven_on(node, row, context));
         let others = match state {
-            ReplicaState::Deleting => return false,
-            ReplicaState::Assigned | ReplicaState::Fetching | ReplicaState::Missing => proven,
-            ReplicaState::Stored => proven - usize::from(is_proven),
+            CopyState::Deleting => return false,
+            CopyState::Assigned | CopyState::Fetching | CopyState::Missing => proven,
+            CopyState::Stored => proven - usize::from(is_proven),
         };
         !can_be_verified(row, view, context)
             && is_readable(node, view)
@@ -139,7 +139,7 @@ mod tests {
     use crate::command::LocationChange::{Add, Remove};
     use crate::command::{Command, UpdateChunkLocations};
     use crate::response::Response;
-    use crate::row::{ReplicaState, TaskKind, TaskReason};
+    use crate::row::{CopyState, TaskKind, TaskReason};
     use crate::testing::{
         DRAIN, NewFile, TASK_TIME, World, delete, locations, mark_inactive, set_state, unregister,
     };
@@ -224,7 +224,7 @@ mod tests {
         let state = |node: &str| world.chunk("a").unwrap().replica_on(&node.into()).unwrap().state;
         assert_eq!(
             (state("n4"), state("n1")),
-            (ReplicaState::Deleting, ReplicaState::Stored)
+            (CopyState::Deleting, CopyState::Stored)
         );
     }
 

@@ -10,7 +10,7 @@ use crate::effects::{Effects, Mutation};
 use crate::id::{ChunkId, ContentHash, NodeId};
 use crate::rejection::Rejection;
 use crate::response::Response;
-use crate::row::{ChunkRow, Replica, ReplicaState};
+use crate::row::{ChunkCopy, ChunkRow, CopyState};
 use crate::view::{ReadSet, View};
 
 /// Records a report of nodes that they store a chunk now, or no longer.
@@ -191,10 +191,10 @@ impl UpdateChunkLocations {
         };
         match (current.replica_on(node), previous.replica_on(node)) {
             (Some(_), None) => ReportedContent::Current,
-            (Some(_), Some(old)) if old.state == ReplicaState::Stored && !has_started(node) => {
+            (Some(_), Some(old)) if old.state == CopyState::Stored && !has_started(node) => {
                 ReportedContent::Current
             }
-            (None, Some(old)) if old.state == ReplicaState::Missing && !previous.is_referenced() => {
+            (None, Some(old)) if old.state == CopyState::Missing && !previous.is_referenced() => {
                 ReportedContent::Unknown
             }
             (_, Some(_)) => ReportedContent::Previous,
@@ -211,13 +211,13 @@ impl UpdateChunkLocations {
         let mut changed = chunk.clone();
         for &node in nodes {
             if let Some(replica) = changed.replicas.iter_mut().find(|replica| replica.node == *node) {
-                if replica.state == ReplicaState::Deleting {
+                if replica.state == CopyState::Deleting {
                     return Err(Rejection::CopyBeingDeleted {
                         chunk: self.chunk.clone(),
                         node: node.clone(),
                     });
                 }
-                replica.state = ReplicaState::Stored;
+                replica.state = CopyState::Stored;
                 continue;
             }
             if !make_room(&mut changed, self.max_replicas, view, drop) {
@@ -226,9 +226,9 @@ impl UpdateChunkLocations {
                     limit: self.max_replicas,
                 });
             }
-            changed.replicas.push(Replica {
+            changed.replicas.push(ChunkCopy {
                 node: node.clone(),
-                state: ReplicaState::Stored,
+                state: CopyState::Stored,
             });
         }
         Ok(changed)
@@ -238,18 +238,18 @@ impl UpdateChunkLocations {
 /// Assigns a copy to a node that may have it. Repair tells the node to fetch it.
 fn expect_copy(chunk: &mut ChunkRow, node: &NodeId) {
     if chunk.replica_on(node).is_none() {
-        chunk.replicas.push(Replica {
+        chunk.replicas.push(ChunkCopy {
             node: node.clone(),
-            state: ReplicaState::Assigned,
+            state: CopyState::Assigned,
         });
     }
 }
 
 /// Returns true if the node may have a task for its copy.
-const fn may_have_task(replica: &Replica) -> bool {
+const fn may_have_task(replica: &ChunkCopy) -> bool {
     match replica.state {
-        ReplicaState::Assigned | ReplicaState::Fetching | ReplicaState::Deleting => true,
-        ReplicaState::Stored | ReplicaState::Missing => false,
+        CopyState::Assigned | CopyState::Fetching | CopyState::Deleting => true,
+        CopyState::Stored | CopyState::Missing => false,
     }
 }
 
@@ -263,7 +263,7 @@ fn without_copies_on(chunk: &ChunkRow, nodes: &BTreeSet<&NodeId>) -> ChunkRow {
 mod tests {
     use super::LocationChange::{Add, Remove};
     use crate::rejection::Rejection;
-    use crate::row::ReplicaState;
+    use crate::row::CopyState;
     use crate::testing::{NewFile, World, delete, locations, register, unregister};
 
     fn world() -> World {
@@ -286,7 +286,7 @@ mod tests {
         assert_eq!(world.replicas("a"), ["n1", "n2", "n3"]);
         assert_eq!(
             states,
-            [ReplicaState::Assigned, ReplicaState::Stored, ReplicaState::Stored]
+            [CopyState::Assigned, CopyState::Stored, CopyState::Stored]
         );
     }
 
@@ -362,7 +362,7 @@ mod tests {
         let file = NewFile::new("f", ["a"]).on(["n1", "n2", "n3", "n4"]);
         world.apply(file.with(|file| file.wanted = 4)).unwrap();
         world.apply(locations("a", Add, ["n4"])).unwrap();
-        assert_eq!(world.chunk("a").unwrap().replicas[3].state, ReplicaState::Stored);
+        assert_eq!(world.chunk("a").unwrap().replicas[3].state, CopyState::Stored);
     }
 
     #[test]

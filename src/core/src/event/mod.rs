@@ -14,7 +14,7 @@ pub use recorder::{PreviousFile, Recorder};
 use serde::{Deserialize, Serialize};
 
 use crate::id::{ChunkId, FileId, NodeId, TaskId};
-use crate::row::{NodeStatus, Replica, TaskKind, TaskReason};
+use crate::row::{ChunkCopy, NodeStatus, TaskKind, TaskReason};
 use crate::units::{AppliedIndex, ByteSize, Timestamp};
 
 /// All changes at one index. They are delivered together, so that a watcher can resume after any index.
@@ -144,7 +144,7 @@ pub enum ChunkChanged {
         /// Size of the chunk.
         size: ByteSize,
         /// Assigned and stored copies.
-        replicas: Box<[Replica]>,
+        replicas: Box<[ChunkCopy]>,
     },
     /// The chunk id now stands for different content.
     Replaced {
@@ -161,7 +161,7 @@ pub enum ChunkChanged {
     /// The copies changed.
     Replicas {
         /// All current copies.
-        replicas: Box<[Replica]>,
+        replicas: Box<[ChunkCopy]>,
     },
     /// The chunk was deleted.
     Deleted,
@@ -263,7 +263,7 @@ impl Change {
     }
 }
 
-fn bytes_of(replicas: &[Replica]) -> usize {
+fn bytes_of(replicas: &[ChunkCopy]) -> usize {
     let ids: usize = replicas.iter().map(|replica| replica.node.as_str().len()).sum();
     size_of_val(replicas) + ids
 }

@@ -3,7 +3,7 @@
 use super::{Change, ChangeKind, ChunkChanged, FileChanged, FileContent, NodeChanged, TaskChanged};
 use crate::command::{LocationChange, NodeStateChange};
 use crate::id::NodeId;
-use crate::row::{NodeStats, NodeStatus, Replica, ReplicaState, TaskKind, TaskReason};
+use crate::row::{ChunkCopy, CopyState, NodeStats, NodeStatus, TaskKind, TaskReason};
 use crate::testing::{
     NewFile, TASK_TIME, World, assign, beats, delete, locations, mark_inactive, register, release, set_state,
     unregister,
@@ -22,8 +22,8 @@ fn chunk(id: &str, change: ChunkChanged) -> Change {
     Change::Chunk(id.into(), change)
 }
 
-fn replicas<const N: usize>(replicas: [(&str, ReplicaState); N]) -> Box<[Replica]> {
-    let replica = |(node, state): (&str, ReplicaState)| Replica {
+fn replicas<const N: usize>(replicas: [(&str, CopyState); N]) -> Box<[ChunkCopy]> {
+    let replica = |(node, state): (&str, CopyState)| ChunkCopy {
         node: NodeId::from(node),
         state,
     };
@@ -94,7 +94,7 @@ fn other_changes_of_a_node_are_updates() {
 
 #[test]
 fn changes_cover_the_whole_life_of_a_file_and_its_chunks() {
-    use ReplicaState::{Assigned, Stored};
+    use CopyState::{Assigned, Stored};
 
     let mut world = World::with_nodes(["n1", "n2"]);
     world
@@ -178,7 +178,7 @@ fn changes_cover_the_whole_life_of_a_file_and_its_chunks() {
 
 #[test]
 fn task_changes_are_recorded_when_it_is_created_and_when_it_ends() {
-    use ReplicaState::{Fetching, Stored};
+    use CopyState::{Fetching, Stored};
 
     let mut world = World::with_nodes(["n1", "n2"]);
     world.apply(NewFile::new("f", ["a"]).on(["n1"])).unwrap();

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::id::{ChunkId, FileId, NodeId};
 use crate::row::{
-    ChunkRow, FileRow, NodeRow, PolicyRow, ReleaseRow, ReplicaState, Row, TaskKind, TaskRow, users,
+    ChunkRow, CopyState, FileRow, NodeRow, PolicyRow, ReleaseRow, Row, TaskKind, TaskRow, users,
 };
 use crate::units::Timestamp;
 
@@ -181,9 +181,9 @@ impl<'a> RowLookup<'a> {
             let replica = self.chunks.get(chunk).and_then(|row| row.replica_on(node));
             let state = replica.map(|replica| replica.state);
             let fits = match task.kind {
-                TaskKind::Replicate => state.is_some_and(ReplicaState::is_expected),
-                TaskKind::Delete => state == Some(ReplicaState::Deleting),
-                TaskKind::Verify => state != Some(ReplicaState::Deleting),
+                TaskKind::Replicate => state.is_some_and(CopyState::is_expected),
+                TaskKind::Delete => state == Some(CopyState::Deleting),
+                TaskKind::Verify => state != Some(CopyState::Deleting),
             };
             if !fits {
                 return Err(format!(
@@ -204,8 +204,8 @@ impl<'a> RowLookup<'a> {
         let without_task = replicas.find(|replica| {
             let kind = self.tasks.get(&(&replica.node, id)).map(|task| task.kind);
             match replica.state {
-                ReplicaState::Deleting => kind != Some(TaskKind::Delete),
-                ReplicaState::Fetching => kind != Some(TaskKind::Replicate),
+                CopyState::Deleting => kind != Some(TaskKind::Delete),
+                CopyState::Fetching => kind != Some(TaskKind::Replicate),
                 _ => false,
             }
         });

@@ -7,7 +7,7 @@ use super::plan::PlacementPolicy;
 use super::spread::group_by_spread;
 use super::topology::Topology;
 use crate::id::NodeId;
-use crate::row::{ChunkRow, ReplicaState};
+use crate::row::{ChunkRow, CopyState};
 
 /// Returns for each candidate `Ok` if one more copy of the chunk can be placed on it now, or the reason against it.
 /// Applies the same filters and the same order of failure domains as the planner.
@@ -19,8 +19,7 @@ pub fn explain(
     purpose: Purpose,
 ) -> Vec<(NodeId, Result<(), Exclusion>)> {
     let kept = chunk.replicas.iter();
-    let kept =
-        kept.filter(|replica| !matches!(replica.state, ReplicaState::Deleting | ReplicaState::Missing));
+    let kept = kept.filter(|replica| !matches!(replica.state, CopyState::Deleting | CopyState::Missing));
     let kept: Vec<NodeId> = kept.map(|replica| replica.node.clone()).collect();
     let over_http = candidates
         .iter()
@@ -44,7 +43,7 @@ pub fn explain(
         // A missing copy can be fetched again.
         if chunk
             .state_on(&candidate.id)
-            .is_some_and(|state| state != ReplicaState::Missing)
+            .is_some_and(|state| state != CopyState::Missing)
         {
             return Some(Exclusion::AlreadyHolds);
         }

@@ -16,7 +16,7 @@ const MAX_COPIES: usize = 10;
 pub struct ChunkCounts {
     /// Chunks that belong to files.
     pub chunks: u64,
-    /// Chunks by their number of healthy copies (see [`ChunkHealth::sure`](super::ChunkHealth::sure)).
+    /// Chunks by their number of healthy copies (see [`ChunkHealth::available`](super::ChunkHealth::available)).
     pub by_copies: BTreeMap<usize, u64>,
     /// Pending and running work, by class.
     pub waiting: BTreeMap<TaskClass, PendingWork>,

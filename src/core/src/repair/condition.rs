@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::NodeLookup;
-use crate::row::{ChunkRow, ReplicaState};
+use crate::row::{ChunkRow, CopyState};
 
 /// Condition of a chunk, from best to worst. A file has that of its worst chunk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -38,30 +38,30 @@ impl Condition {
         for replica in &chunk.replicas {
             let Some(node) = nodes.node(&replica.node) else {
                 // It registered after the caller read the nodes.
-                readable += usize::from(replica.state == ReplicaState::Stored);
+                readable += usize::from(replica.state == CopyState::Stored);
                 continue;
             };
             let is_up = node.serves_reads() && !node.is_unreachable();
             let is_expected = !node.is_removed() && !node.is_written_off();
             match replica.state {
-                ReplicaState::Stored if is_up && node.disk.has_restored_copy(chunk.created_at) => {
+                CopyState::Stored if is_up && node.disk.has_restored_copy(chunk.created_at) => {
                     is_restored = true;
                 }
-                ReplicaState::Stored => {
+                CopyState::Stored => {
                     readable += usize::from(is_up && !node.disk.may_have_lost_copy(chunk.created_at));
                     may_return |= is_expected;
                 }
-                ReplicaState::Assigned if node.may_serve(chunk, replica.state) => {
+                CopyState::Assigned if node.may_serve(chunk, replica.state) => {
                     is_presumed = true;
                     may_be_read |= is_up;
                 }
-                ReplicaState::Missing | ReplicaState::Assigned | ReplicaState::Fetching => {
+                CopyState::Missing | CopyState::Assigned | CopyState::Fetching => {
                     // A fault is registered only after reads begin to fail, and ends before the disk is listed.
                     let owes_inventory = node.verifies() && node.disk.owes_inventory();
                     may_return |= is_expected && (node.disk_fault().is_some() || owes_inventory);
                 }
                 // Such a node may put its copy back if the others have vanished.
-                ReplicaState::Deleting => may_return |= is_up && node.verifies(),
+                CopyState::Deleting => may_return |= is_up && node.verifies(),
             }
         }
         match readable {

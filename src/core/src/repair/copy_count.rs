@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::id::{ChunkId, NodeId};
-use crate::row::{ChunkRow, DiskEvidence, HeartbeatRow, NodeRow, ReplicaState};
+use crate::row::{ChunkRow, CopyState, DiskEvidence, HeartbeatRow, NodeRow};
 use crate::units::Timestamp;
 
 /// Counts all copies that may be on the disk of a node in doubt, and compares them with its last heartbeat.
@@ -46,7 +46,7 @@ impl CopyCount {
     pub fn add(&mut self, id: &ChunkId, chunk: &ChunkRow) {
         let has_copy = chunk
             .state_on(&self.node)
-            .is_some_and(|state| state != ReplicaState::Missing);
+            .is_some_and(|state| state != CopyState::Missing);
         self.copies +=
             u64::from(has_copy && chunk.created_at <= self.heartbeat.at && !self.deletions.contains(id));
     }

@@ -4,7 +4,7 @@ use super::{NodeLiveness, NodeLookup};
 use crate::command::RecordInventory;
 use crate::id::NodeId;
 use crate::placement::{Candidate, Purpose};
-use crate::row::{ChunkRow, ClusterRow, DesiredState, DiskEvidence, Drain, NodeRow, ReplicaState, Usage};
+use crate::row::{ChunkRow, ClusterRow, CopyState, DesiredState, DiskEvidence, Drain, NodeRow, Usage};
 use crate::units::{ByteSize, Millis, Timestamp};
 
 /// Progress of a drain.
@@ -142,28 +142,28 @@ pub fn hold(
         return (!is_garbage).then_some(Hold::Unknown);
     }
     let proven = chunk
-        .nodes_in(ReplicaState::Stored)
+        .nodes_in(CopyState::Stored)
         .filter_map(|other| nodes.node(other))
         .filter(|other| other.proves_copy(chunk.created_at));
     match state {
-        ReplicaState::Stored => Some(Hold::Stored),
+        CopyState::Stored => Some(Hold::Stored),
         _ if is_missing_copy(chunk, state, node) => Some(Hold::Missing),
-        ReplicaState::Assigned => ((node.may_serve(chunk, state)
+        CopyState::Assigned => ((node.may_serve(chunk, state)
             || RecordInventory::may_be_old_loss(chunk, id, cluster))
             && proven.count() < chunk.wanted(wanted))
         .then_some(Hold::Unconfirmed),
-        ReplicaState::Deleting => {
+        CopyState::Deleting => {
             (node.exchanges_over_http() && node.serves_reads() && !nodes.verifiers().is_empty())
                 .then_some(Hold::Deleting)
         }
-        ReplicaState::Missing | ReplicaState::Fetching => None,
+        CopyState::Missing | CopyState::Fetching => None,
     }
 }
 
 /// Returns true if a copy in this state may be on a disk of the node that is away or read-only.
-pub fn is_missing_copy(chunk: &ChunkRow, state: ReplicaState, node: &NodeRow) -> bool {
+pub fn is_missing_copy(chunk: &ChunkRow, state: CopyState, node: &NodeRow) -> bool {
     // An expected copy may have replaced the record of one on the faulty disk.
-    let is_missing = state == ReplicaState::Missing || state.is_expected() && node.disk_fault().is_some();
+    let is_missing = state == CopyState::Missing || state.is_expected() && node.disk_fault().is_some();
     is_missing && chunk.was_stored()
 }
 

@@ -2,7 +2,7 @@
 
 use super::NodeLookup;
 use crate::id::NodeId;
-use crate::row::{ChunkRow, ReplicaState};
+use crate::row::{ChunkRow, CopyState};
 
 /// Returns the nodes whose copies can be deleted now, each with true if it needs a deletion task. Unregistered nodes
 /// need none. Silent nodes are skipped until they return.
@@ -13,7 +13,7 @@ pub fn deletable<'a>(
     let copies = chunk
         .replicas
         .iter()
-        .filter(|replica| replica.state != ReplicaState::Deleting);
+        .filter(|replica| replica.state != CopyState::Deleting);
     copies.filter_map(|replica| {
         let node = nodes.node(&replica.node)?;
         (node.is_removed() || node.serves_reads() && !node.disk.may_be_foreign(chunk.created_at))

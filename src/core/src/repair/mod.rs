@@ -3,7 +3,7 @@
 //! This module only plans. The caller passes in chunks page by page ([`plan`]) and proposes the resulting commands,
 //! which check their conditions again.
 //!
-//! - The delay before repair depends on the copies left ([`judge`]). A reboot causes no copies, and a last copy does
+//! - The delay before repair depends on the copies left ([`assess`]). A reboot causes no copies, and a last copy does
 //!   not wait long.
 //! - Work has strict priority classes ([`TaskClass`]). Limits apply to each node, to each failure domain and overall
 //!   ([`Workload`]), and to the bandwidth ([`BandwidthBudget`]).
@@ -11,9 +11,9 @@
 //! - Repair stops when many nodes become silent together ([`brake`]).
 //! - Copies move from full nodes to emptier ones only while no copies are missing ([`Imbalance`]).
 
+mod assess;
 mod brake;
 mod budget;
-mod census;
 mod chunk_counts;
 mod class;
 mod condition;
@@ -22,7 +22,7 @@ mod disk_doubt;
 mod drain;
 mod forecast;
 mod garbage;
-mod judge;
+mod health_counts;
 mod memory;
 mod missing_disk;
 mod node_liveness;
@@ -37,9 +37,10 @@ mod tests;
 mod verification;
 mod workload;
 
+pub(crate) use assess::drains_verifiable_copy;
+pub use assess::{ChunkHealth, RepairPolicy, assess};
 pub use brake::{Brake, BrakePolicy, brake};
 pub use budget::{BandwidthBudget, CopyRates};
-pub use census::Census;
 pub use chunk_counts::{ChunkCounts, ChunkSummary, PendingWork};
 pub use class::TaskClass;
 pub use condition::Condition;
@@ -50,8 +51,7 @@ pub use drain::{
 };
 pub use forecast::Forecast;
 pub use garbage::deletable;
-pub(crate) use judge::drains_verifiable_copy;
-pub use judge::{ChunkHealth, RepairPolicy, judge};
+pub use health_counts::HealthCounts;
 pub use memory::RepairMemory;
 pub use missing_disk::{Listed, is_listed_loss, missing_disk};
 pub use node_liveness::NodeLiveness;

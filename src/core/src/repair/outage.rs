@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Hold, NodeLookup, hold};
 use crate::id::NodeId;
-use crate::row::{ChunkRow, ClusterRow, DiskEvidence, NodeRow, NodeStatus, ReplicaState};
+use crate::row::{ChunkRow, ClusterRow, CopyState, DiskEvidence, NodeRow, NodeStatus};
 use crate::units::Timestamp;
 
 /// The [`blind_spot`] after a restore.
@@ -55,7 +55,7 @@ impl<'a, N: NodeLookup> Outage<'a, N> {
         };
         let mut doubt = "no confirmed copy on another node";
         for other in chunk
-            .nodes_in(ReplicaState::Stored)
+            .nodes_in(CopyState::Stored)
             .filter(|other| !self.stopped.contains_key(other))
         {
             doubt = self.doubt(chunk, other, node)?;
@@ -111,10 +111,7 @@ impl<'a, N: NodeLookup> Outage<'a, N> {
 /// were only told to fetch would hide an unknown one.
 pub fn explains_report(chunk: &ChunkRow, id: &NodeId, node: &NodeRow) -> bool {
     node.exchanges_over_http()
-        || !matches!(
-            chunk.state_on(id),
-            Some(ReplicaState::Fetching | ReplicaState::Missing)
-        )
+        || !matches!(chunk.state_on(id), Some(CopyState::Fetching | CopyState::Missing))
 }
 
 /// Returns the reason why a node that reports `reported` chunks may have others than the `known` ones.

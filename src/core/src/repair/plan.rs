@@ -10,12 +10,12 @@ use std::collections::BTreeMap;
 
 use super::{
     ChunkHealth, ChunkSummary, Condition, Imbalance, NodeLookup, RepairMemory, RepairPolicy, TaskClass,
-    Workload, drains_verifiable_copy, judge,
+    Workload, assess, drains_verifiable_copy,
 };
 use crate::command::{CopyPlan, TrimPlan, VerificationPlan};
 use crate::id::{ChunkId, NodeId, Stage};
 use crate::placement::{self, Topology};
-use crate::row::{ChunkRow, NodeRow, Replica, ReplicaState, TaskReason};
+use crate::row::{ChunkCopy, ChunkRow, CopyState, NodeRow, TaskReason};
 use crate::units::{ByteSize, Millis, Timestamp};
 
 /// Input for planning a page.
@@ -92,21 +92,26 @@ impl Finding {
 }
 
 /// Returns true if a new chunk with these replicas is certainly [`ChunkSummary::UNCONFIRMED`] and needs no [`plan`].
-pub fn awaits_upload(replicas: &[Replica], nodes: &impl NodeLookup, wanted: usize) -> bool {
-    replicas.len() == wanted && are_on_working_nodes(replicas, ReplicaState::Assigned, nodes)
+pub fn awaits_upload(replicas: &[ChunkCopy], nodes: &impl NodeLookup, wanted: usize) -> bool {
+    replicas.len() == wanted && are_on_working_nodes(replicas, CopyState::Assigned, nodes)
 }
 
 /// Returns true if a chunk with these replicas is certainly healthy and needs no [`plan`].
-pub fn is_settled(replicas: &[Replica], nodes: &impl NodeLookup, topology: &Topology, wanted: usize) -> bool {
+pub fn is_settled(
+    replicas: &[ChunkCopy],
+    nodes: &impl NodeLookup,
+    topology: &Topology,
+    wanted: usize,
+) -> bool {
     let holders = || -> Vec<_> { replicas.iter().map(|replica| replica.node.clone()).collect() };
     replicas.len() == wanted
-        && are_on_working_nodes(replicas, ReplicaState::Stored, nodes)
+        && are_on_working_nodes(replicas, CopyState::Stored, nodes)
         && topology.misplaced(&holders()).is_none()
 }
 
-fn are_on_working_nodes(replicas: &[Replica], state: ReplicaState, nodes: &impl NodeLookup) -> bool {
+fn are_on_working_nodes(replicas: &[ChunkCopy], state: CopyState, nodes: &impl NodeLookup) -> bool {
     let works = |node: &NodeRow| {
-        let is_restored = state == ReplicaState::Stored && node.disk.has_restored_copy(Timestamp::EPOCH);
+        let is_restored = state == CopyState::Stored && node.disk.has_restored_copy(Timestamp::EPOCH);
         node.accepts_replicas() && !node.is_unreachable() && node.disk.lost_since().is_none() && !is_restored
     };
     replicas
@@ -193,7 +198,7 @@ impl<N: NodeLookup> Planner<'_, N> {
         if !row.is_referenced() {
             return None;
         }
-        let health = judge(row, self.round.nodes, self.round.now, self.round.policy);
+        let health = assess(row, self.round.nodes, self.round.now, self.round.policy);
         self.summarize(id, row, &health);
         self.schedule(row, &health);
         if self.find_lost_copies(id, row) {
@@ -209,9 +214,9 @@ impl<N: NodeLookup> Planner<'_, N> {
             let (holder, state) = (self.round.nodes.node(node), row.state_on(node));
             // The end of a drain destroys the copy like a deletion.
             let is_drain = holder.is_some_and(|node| node.drain().is_some())
-                && !state.is_some_and(ReplicaState::is_expected);
+                && !state.is_some_and(CopyState::is_expected);
             // Without inventories, a loss is a guess. If it was wrong, nothing would ever find the copy again.
-            let is_guessed = state == Some(ReplicaState::Missing)
+            let is_guessed = state == Some(CopyState::Missing)
                 && holder.is_some_and(|node| {
                     node.serves_reads()
                         && !node.exchanges_over_http()
@@ -226,7 +231,7 @@ impl<N: NodeLookup> Planner<'_, N> {
                 self.plan.forgettable.push((id.clone(), node.clone()));
             }
         }
-        let is_enough = health.sure.len() >= row.wanted(self.round.policy.wanted);
+        let is_enough = health.available.len() >= row.wanted(self.round.policy.wanted);
         if is_enough {
             self.trim(id, row, &health);
         } else {
@@ -240,14 +245,14 @@ impl<N: NodeLookup> Planner<'_, N> {
                 id,
                 row,
                 reason: health.reason,
-                kept: health.kept,
+                kept: health.counted,
                 missing: health.missing,
                 replaces: None,
                 over_http: self.is_served_over_http(row) || drains_verifiable_copy(row, self.round.nodes),
             });
         }
-        let is_exact = health.sure.len() == row.wanted(self.round.policy.wanted)
-            && health.kept.len() == health.sure.len();
+        let is_exact = health.available.len() == row.wanted(self.round.policy.wanted)
+            && health.counted.len() == health.available.len();
         if is_exact && health.draining.is_empty() {
             self.plan_move(id, row, health)
         } else {
@@ -275,9 +280,9 @@ impl<N: NodeLookup> Planner<'_, N> {
         let RepairRound {
             topology, placement, ..
         } = *self.round;
-        let sure = health.sure;
+        let available = health.available;
         let misplaced = if placement.geographic_spread {
-            topology.misplaced(&sure)
+            topology.misplaced(&available)
         } else {
             None
         };
@@ -289,10 +294,12 @@ impl<N: NodeLookup> Planner<'_, N> {
         } else if self.imbalance.is_even() {
             return None;
         } else {
-            let full = sure.iter().find(|node| self.imbalance.excess.contains_key(*node));
+            let full = available
+                .iter()
+                .find(|node| self.imbalance.excess.contains_key(*node));
             (full?, TaskReason::Rebalance)
         };
-        if self.is_last_own_copy(from, &sure) {
+        if self.is_last_own_copy(from, &available) {
             return None;
         }
         let from = from.clone();
@@ -300,7 +307,7 @@ impl<N: NodeLookup> Planner<'_, N> {
             id,
             row,
             reason,
-            kept: sure.into_iter().filter(|node| *node != from).collect(),
+            kept: available.into_iter().filter(|node| *node != from).collect(),
             missing: 1,
             over_http: self.is_verifiable(&from),
             replaces: Some(from),
@@ -313,7 +320,7 @@ impl<N: NodeLookup> Planner<'_, N> {
         for replica in row
             .replicas
             .iter()
-            .filter(|replica| replica.state == ReplicaState::Stored)
+            .filter(|replica| replica.state == CopyState::Stored)
         {
             let Some(node) = self.round.nodes.node(&replica.node) else {
                 continue;
@@ -338,7 +345,7 @@ impl<N: NodeLookup> Planner<'_, N> {
         } = *self.round;
         // Without a source, the end of a delay starts no repair, so it must not be announced as that.
         let waits_in_vain = !health.has_source && health.waits_until.is_some();
-        self.finding.class = if health.sure.len() < row.wanted(policy.wanted) && !waits_in_vain {
+        self.finding.class = if health.available.len() < row.wanted(policy.wanted) && !waits_in_vain {
             queue_class(health.reason)
         } else if health.draining.is_empty() {
             TaskClass::Trim
@@ -368,12 +375,12 @@ impl<N: NodeLookup> Planner<'_, N> {
             }
             condition => condition,
         };
-        *summary = ChunkSummary::new(health.sure.len(), condition);
+        *summary = ChunkSummary::new(health.available.len(), condition);
         let wanted = row.wanted(self.round.policy.wanted);
         let mut holders = row
-            .nodes_in(ReplicaState::Stored)
+            .nodes_in(CopyState::Stored)
             .filter_map(|id| self.round.nodes.node(id));
-        if health.sure.len() < wanted && holders.any(|node| node.drain().is_some()) {
+        if health.available.len() < wanted && holders.any(|node| node.drain().is_some()) {
             summary.drain_needs = Some(u8::try_from(wanted).unwrap_or(u8::MAX));
         }
         if !row.was_stored() {
@@ -388,7 +395,7 @@ impl<N: NodeLookup> Planner<'_, N> {
             return;
         };
         if health.missing > 0 || !health.undelivered.is_empty() || under_way.is_some() {
-            let copies = (wanted - health.sure.len()) as u64;
+            let copies = (wanted - health.available.len()) as u64;
             let bytes = ByteSize::new(row.size.get().saturating_mul(copies));
             summary.set_pending(health.reason.into(), bytes, Some(since));
         } else if health.waits_until.is_some() {

@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{NodeLiveness, NodeLookup};
 use crate::id::NodeId;
-use crate::row::{ChunkRow, ReplicaState};
+use crate::row::{ChunkRow, CopyState};
 
 /// Returns the nodes whose copies can be read to verify them.
 pub fn holders_to_verify<'a>(
     chunk: &'a ChunkRow,
     nodes: &'a impl NodeLookup,
 ) -> impl Iterator<Item = &'a NodeId> {
-    chunk.nodes_in(ReplicaState::Stored).filter(|id| {
+    chunk.nodes_in(CopyState::Stored).filter(|id| {
         nodes
             .node(id)
             .is_some_and(|node| node.exchanges_over_http() && node.serves_reads())
@@ -31,7 +31,7 @@ pub fn choose_verifier<'a>(
     let is_able = |id: &&NodeId| {
         let has_task = matches!(
             chunk.state_on(id),
-            Some(ReplicaState::Fetching | ReplicaState::Deleting)
+            Some(CopyState::Fetching | CopyState::Deleting)
         );
         !has_task
             && !nodes.is_late(id)

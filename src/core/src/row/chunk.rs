@@ -29,7 +29,7 @@ pub struct ChunkRow {
     /// found on a node: the end of its quarantine.
     pub unreferenced_since: Option<Timestamp>,
     /// Existing and planned copies, in the order in which they were assigned. There is at most one per node.
-    pub replicas: Vec<Replica>,
+    pub replicas: Vec<ChunkCopy>,
     /// The chunk was stored, but no stored copy is left.
     #[serde(default, rename = "is_lost@7")]
     pub is_lost: bool,
@@ -43,16 +43,16 @@ pub struct ChunkRow {
 
 /// A copy of a chunk on a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Replica {
+pub struct ChunkCopy {
     /// Id of the node.
     pub node: NodeId,
     /// State of the copy.
-    pub state: ReplicaState,
+    pub state: CopyState,
 }
 
 /// State of a copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum ReplicaState {
+pub enum CopyState {
     /// A client should upload the copy. A node that does not confirm uploads may have it already.
     Assigned,
     /// The node has confirmed the copy.
@@ -67,7 +67,7 @@ pub enum ReplicaState {
     Missing,
 }
 
-impl ReplicaState {
+impl CopyState {
     /// Returns true if the copy is on its way, from a client or from another node.
     pub const fn is_expected(self) -> bool {
         matches!(self, Self::Assigned | Self::Fetching)
@@ -134,20 +134,20 @@ impl ChunkRow {
     }
 
     /// Returns the replica on a node, if there is one.
-    pub fn replica_on(&self, node: &NodeId) -> Option<&Replica> {
+    pub fn replica_on(&self, node: &NodeId) -> Option<&ChunkCopy> {
         self.replicas.iter().find(|replica| replica.node == *node)
     }
 
     /// Returns the state of the copy on a node, if there is one.
-    pub fn state_on(&self, node: &NodeId) -> Option<ReplicaState> {
+    pub fn state_on(&self, node: &NodeId) -> Option<CopyState> {
         self.replica_on(node).map(|replica| replica.state)
     }
 
     /// Changes or adds the copy on a node.
-    pub(crate) fn set_state(&mut self, node: &NodeId, state: ReplicaState) {
+    pub(crate) fn set_state(&mut self, node: &NodeId, state: CopyState) {
         match self.replicas.iter_mut().find(|replica| replica.node == *node) {
             Some(replica) => replica.state = state,
-            None => self.replicas.push(Replica {
+            None => self.replicas.push(ChunkCopy {
                 node: node.clone(),
                 state,
             }),
@@ -155,7 +155,7 @@ impl ChunkRow {
     }
 
     /// Returns the nodes whose copies are in a state.
-    pub fn nodes_in(&self, state: ReplicaState) -> impl Iterator<Item = &NodeId> {
+    pub fn nodes_in(&self, state: CopyState) -> impl Iterator<Item = &NodeId> {
         self.replicas
             .iter()
             .filter(move |replica| replica.state == state)
@@ -164,7 +164,7 @@ impl ChunkRow {
 
     /// Returns true if a node has ever confirmed a copy, so that a client may rely on the chunk.
     pub fn was_stored(&self) -> bool {
-        self.is_lost || self.nodes_in(ReplicaState::Stored).next().is_some()
+        self.is_lost || self.nodes_in(CopyState::Stored).next().is_some()
     }
 
     /// Returns the number of stored and expected copies.
@@ -179,11 +179,11 @@ impl ChunkRow {
     /// With at most one stored copy, the missing ones follow: a node serves a read-only disk, but does not list it.
     pub fn nodes_stored_first(&self) -> impl Iterator<Item = &NodeId> {
         let expected = self.replicas.iter().filter(|replica| replica.state.is_expected());
-        self.nodes_in(ReplicaState::Stored)
+        self.nodes_in(CopyState::Stored)
             .chain(expected.map(|replica| &replica.node))
             .chain(
-                self.nodes_in(ReplicaState::Missing)
-                    .filter(|_| self.was_stored() && self.nodes_in(ReplicaState::Stored).nth(1).is_none()),
+                self.nodes_in(CopyState::Missing)
+                    .filter(|_| self.was_stored() && self.nodes_in(CopyState::Stored).nth(1).is_none()),
             )
     }
 

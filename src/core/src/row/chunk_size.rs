@@ -1,13 +1,13 @@
 //! The size of a chunk. Authors declare it and nodes measure it, and any of them may be wrong.
 
-use super::{ChunkRow, ReplicaState};
+use super::{ChunkRow, CopyState};
 use crate::id::NodeId;
 use crate::units::ByteSize;
 
 impl ChunkRow {
     /// Returns the size of each stored copy. A node that has reported none agrees with the row.
     fn sizes(&self) -> impl Iterator<Item = (&NodeId, ByteSize)> {
-        self.nodes_in(ReplicaState::Stored).map(|node| {
+        self.nodes_in(CopyState::Stored).map(|node| {
             let other = self.other_sizes.iter().find(|(other, _)| other == node);
             (node, other.map_or(self.size, |(_, size)| *size))
         })

@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 
 pub use crate::status::{NodeStatus, ParseStatusError};
 pub use beat::{HeartbeatRow, NodeStats};
-pub use chunk::{ChunkRow, Replica, ReplicaState};
+pub use chunk::{ChunkCopy, ChunkRow, CopyState};
 pub use cluster::{ClusterRow, DataSettings, RepairControl};
 pub use contact::Contact;
 pub use disk::{DiskEvidence, DiskState};

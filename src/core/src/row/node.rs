@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{ChunkRow, Contact, DiskState, Drain, ReplicaState};
+use super::{ChunkRow, Contact, CopyState, DiskState, Drain};
 use crate::Context;
 use crate::status::NodeStatus;
 use crate::units::{ByteSize, Millis, Timestamp};
@@ -176,7 +176,7 @@ impl NodeRow {
     }
 
     /// Like [`Self::proves_copy`], but false if the node may return to another cluster with the copy.
-    pub fn keeps_copy(&self, registered_at: Timestamp) -> bool {
+    pub fn justifies_deletion(&self, registered_at: Timestamp) -> bool {
         self.proves_copy(registered_at) && !self.disk.may_be_foreign(registered_at)
     }
 
@@ -234,17 +234,17 @@ impl NodeRow {
     }
 
     /// Returns true if the node may provide a chunk although its copy is not stored.
-    pub fn may_serve(&self, chunk: &ChunkRow, state: ReplicaState) -> bool {
+    pub fn may_serve(&self, chunk: &ChunkRow, state: CopyState) -> bool {
         match state {
             // Nodes with this capability confirm each upload.
-            ReplicaState::Assigned => !self.exchanges_over_http(),
+            CopyState::Assigned => !self.exchanges_over_http(),
             // Older nodes do not tell that a disk is read-only, so a drain tries.
-            ReplicaState::Missing => {
+            CopyState::Missing => {
                 chunk.was_stored()
                     && (self.disk_fault() == Some(READ_ONLY)
                         || self.drain().is_some() && self.exchanges_over_http() && !self.verifies())
             }
-            ReplicaState::Stored | ReplicaState::Fetching | ReplicaState::Deleting => false,
+            CopyState::Stored | CopyState::Fetching | CopyState::Deleting => false,
         }
     }
 

@@ -4,7 +4,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{ChunkRow, ReplicaState};
+use super::{ChunkRow, CopyState};
 use crate::id::NodeId;
 use crate::units::ByteSize;
 
@@ -51,6 +51,6 @@ pub fn users(chunk: &ChunkRow) -> impl Iterator<Item = &NodeId> {
     let counted = chunk
         .replicas
         .iter()
-        .filter(|replica| replica.state == ReplicaState::Stored && chunk.is_referenced());
+        .filter(|replica| replica.state == CopyState::Stored && chunk.is_referenced());
     counted.map(|replica| &replica.node)
 }

@@ -2,9 +2,9 @@
 
 use zephyrfs_core::id::Stage;
 use zephyrfs_core::row::{
-    AfterDrain, AppliedPolicies, Attributes, ChunkRow, ClusterRow, DesiredState, DiskState, FileKind,
-    FileRow, Fingerprint, HeartbeatRow, NodeStatus, ObservedState, PolicyRow, PolicySettings, Provenance,
-    Reach, ReleaseRow, RepairControl, Replica, ReplicaState, RequestRow, Row, TaskKind, TaskReason,
+    AfterDrain, AppliedPolicies, Attributes, ChunkCopy, ChunkRow, ClusterRow, CopyState, DesiredState,
+    DiskState, FileKind, FileRow, Fingerprint, HeartbeatRow, NodeStatus, ObservedState, PolicyRow,
+    PolicySettings, Provenance, Reach, ReleaseRow, RepairControl, RequestRow, Row, TaskKind, TaskReason,
     TokenKind, TokenRow,
 };
 use zephyrfs_core::units::{ByteSize, Millis};
@@ -35,8 +35,8 @@ golden!(rows, "row", Row {
         sharers: 1,
         unreferenced_since: None,
         replicas: vec![
-            Replica { node: node("node-1"), state: ReplicaState::Stored },
-            Replica { node: node("node-2"), state: ReplicaState::Assigned },
+            ChunkCopy { node: node("node-1"), state: CopyState::Stored },
+            ChunkCopy { node: node("node-2"), state: CopyState::Assigned },
         ],
         is_lost: false,
         needs: Vec::new(),
@@ -91,12 +91,12 @@ golden!(node_statuses, "node_status", NodeStatus {
     NodeStatus::Draining => NodeStatus::Draining,
 });
 
-golden!(replica_states, "replica_state", ReplicaState {
-    ReplicaState::Assigned => ReplicaState::Assigned,
-    ReplicaState::Stored => ReplicaState::Stored,
-    ReplicaState::Deleting => ReplicaState::Deleting,
-    ReplicaState::Fetching => ReplicaState::Fetching,
-    ReplicaState::Missing => ReplicaState::Missing,
+golden!(replica_states, "replica_state", CopyState {
+    CopyState::Assigned => CopyState::Assigned,
+    CopyState::Stored => CopyState::Stored,
+    CopyState::Deleting => CopyState::Deleting,
+    CopyState::Fetching => CopyState::Fetching,
+    CopyState::Missing => CopyState::Missing,
 });
 
 golden!(task_kinds, "task_kind", TaskKind {
@@ -149,7 +149,7 @@ golden!(lost_chunks, "lost_chunk", ChunkRow {
         index: 3,
         sharers: 0,
         unreferenced_since: None,
-        replicas: vec![Replica { node: node("node-1"), state: ReplicaState::Missing }],
+        replicas: vec![ChunkCopy { node: node("node-1"), state: CopyState::Missing }],
         is_lost: true,
         needs: Vec::new(),
         other_sizes: Vec::new(),

@@ -1,6 +1,6 @@
 //! Enums as text.
 
-use zephyrfs_core::row::{AfterDrain, ReplicaState, TaskKind, TaskReason};
+use zephyrfs_core::row::{AfterDrain, CopyState, TaskKind, TaskReason};
 
 use crate::error::StoreError;
 
@@ -27,7 +27,7 @@ pub(crate) trait TextEnum: Copy + PartialEq + 'static {
     }
 }
 
-impl TextEnum for ReplicaState {
+impl TextEnum for CopyState {
     const DESCRIPTION: &'static str = "state of a copy";
     const NAMES: &'static [(Self, &'static str)] = &[
         (Self::Assigned, "assigned"),
@@ -73,7 +73,7 @@ impl TextEnum for AfterDrain {
 mod tests {
     use std::fmt::Debug;
 
-    use zephyrfs_core::row::{AfterDrain, ReplicaState, TaskKind, TaskReason};
+    use zephyrfs_core::row::{AfterDrain, CopyState, TaskKind, TaskReason};
 
     use super::TextEnum;
 
@@ -87,7 +87,7 @@ mod tests {
 
     #[test]
     fn names_round_trip() {
-        assert_round_trip::<ReplicaState>();
+        assert_round_trip::<CopyState>();
         assert_round_trip::<TaskKind>();
         assert_round_trip::<TaskReason>();
         assert_round_trip::<AfterDrain>();

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use sqlx::Row;
 use sqlx::postgres::PgRow;
 use zephyrfs_core::id::{ChunkId, FileId, NodeId};
-use zephyrfs_core::row::{ChunkRow, Replica, ReplicaState};
+use zephyrfs_core::row::{ChunkCopy, ChunkRow, CopyState};
 use zephyrfs_core::units::ByteSize;
 
 use super::nodes::size;
@@ -66,9 +66,9 @@ pub(crate) fn read(row: &PgRow) -> Result<StoredChunk, StoreError> {
     let nodes: Vec<String> = row.try_get::<Option<_>, _>("nodes")?.unwrap_or_default();
     let states: Vec<String> = row.try_get::<Option<_>, _>("states")?.unwrap_or_default();
     let replicas = nodes.into_iter().zip(states).map(|(node, state)| {
-        Ok(Replica {
+        Ok(ChunkCopy {
             node: NodeId::new(node),
-            state: ReplicaState::from_text(&state)?,
+            state: CopyState::from_text(&state)?,
         })
     });
     let sharers: i64 = row.try_get("sharers")?;
@@ -147,7 +147,7 @@ pub(crate) fn delete(statement: &mut Statement, ids: &[&ChunkId]) -> Result<(), 
 }
 
 /// Chunk, node, position and state of a copy.
-type CopyRow<'r> = (&'r ChunkId, &'r NodeId, i64, ReplicaState);
+type CopyRow<'r> = (&'r ChunkId, &'r NodeId, i64, CopyState);
 
 /// Changes of the copies of chunks.
 #[derive(Default)]
@@ -163,9 +163,9 @@ impl<'r> CopyChanges<'r> {
     pub(crate) fn add(
         &mut self,
         chunk: &'r ChunkId,
-        old: &'r [Replica],
+        old: &'r [ChunkCopy],
         positions: &[i64],
-        new: &'r [Replica],
+        new: &'r [ChunkCopy],
     ) {
         let stored = |node: &NodeId| {
             let at = old.iter().position(|replica| replica.node == *node)?;
@@ -188,7 +188,7 @@ impl<'r> CopyChanges<'r> {
                 Some(_) => {}
             }
         }
-        let is_removed = |replica: &&Replica| new.iter().all(|kept| kept.node != replica.node);
+        let is_removed = |replica: &&ChunkCopy| new.iter().all(|kept| kept.node != replica.node);
         let removed = old.iter().filter(is_removed);
         self.deleted.extend(removed.map(|replica| (chunk, &replica.node)));
     }
@@ -233,14 +233,14 @@ fn put_copies(statement: &mut Statement, copies: &[CopyRow<'_>], mode: WriteMode
 #[cfg(test)]
 mod tests {
     use zephyrfs_core::id::ChunkId;
-    use zephyrfs_core::row::{Replica, ReplicaState};
+    use zephyrfs_core::row::{ChunkCopy, CopyState};
 
     use super::CopyChanges;
 
-    fn copies(nodes: &str) -> Vec<Replica> {
-        let copy = |node: char| Replica {
+    fn copies(nodes: &str) -> Vec<ChunkCopy> {
+        let copy = |node: char| ChunkCopy {
             node: node.to_string().as_str().into(),
-            state: ReplicaState::Stored,
+            state: CopyState::Stored,
         };
         nodes.chars().map(copy).collect()
     }

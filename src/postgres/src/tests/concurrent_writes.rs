@@ -10,7 +10,7 @@ use zephyrfs_core::engine::{Engine, EngineError};
 use zephyrfs_core::event::{Change, ChunkChanged, FileChanged, TaskChanged};
 use zephyrfs_core::id::{ChunkId, FileId, NodeId, TaskId};
 use zephyrfs_core::model::invariants;
-use zephyrfs_core::row::{Replica, Row};
+use zephyrfs_core::row::{ChunkCopy, Row};
 use zephyrfs_core::units::AppliedIndex;
 use zephyrfs_core::{Proposal, Totals};
 use zephyrfs_testkit::conformance::sequences;
@@ -44,7 +44,7 @@ fn commands() -> Vec<Proposal> {
 #[derive(Debug, Default, PartialEq)]
 struct WatcherState {
     files: BTreeSet<FileId>,
-    chunks: BTreeMap<ChunkId, Vec<Replica>>,
+    chunks: BTreeMap<ChunkId, Vec<ChunkCopy>>,
     tasks: BTreeMap<(NodeId, ChunkId), TaskId>,
 }
 

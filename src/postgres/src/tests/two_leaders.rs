@@ -8,7 +8,7 @@ use zephyrfs_core::command::{
 };
 use zephyrfs_core::engine::{Engine as _, Freshness};
 use zephyrfs_core::id::{ChunkId, NodeId};
-use zephyrfs_core::row::{ChunkRow, ReplicaState, TaskReason};
+use zephyrfs_core::row::{ChunkRow, CopyState, TaskReason};
 use zephyrfs_core::units::{Millis, Timestamp};
 use zephyrfs_core::{Command, ReadSet, Response};
 
@@ -37,7 +37,7 @@ fn stored(row: &ChunkRow) -> usize {
     let stored = row
         .replicas
         .iter()
-        .filter(|replica| replica.state == ReplicaState::Stored);
+        .filter(|replica| replica.state == CopyState::Stored);
     stored.count()
 }
 

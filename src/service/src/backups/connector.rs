@@ -5,14 +5,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use object_store::aws::AwsCredentialProvider;
-
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 use http::header::CONTENT_LENGTH;
 use http_body::Frame;
 use http_body_util::{BodyDataStream, BodyExt as _, Limited, StreamBody};
 use md5::{Digest as _, Md5};
+use object_store::aws::AwsCredentialProvider;
 use object_store::client::{
     ClientOptions, HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse,
     HttpService,

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use zephyrfs_tls::TlsError;
 
-use crate::dump_file::{DumpReadError, WriteError};
+use super::dump_file::{DumpReadError, WriteError};
 
 /// Error while writing, listing or reading backups.
 #[derive(Debug, thiserror::Error)]

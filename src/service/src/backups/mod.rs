@@ -8,17 +8,72 @@ mod bucket;
 mod checksum;
 mod connector;
 mod description;
+pub mod dump_file;
 mod error;
 mod leftovers;
 mod location;
 mod metrics;
 mod retention;
+mod schedule;
 mod store;
 mod transfer;
+mod upgrade;
+mod writing;
+
+use std::sync::Arc;
+
+use tokio::sync::Semaphore;
+
+use crate::base::Base;
+use crate::repair::Repairer;
 
 pub use description::Description;
+
 pub use error::BackupError;
 pub use location::Location;
 pub use metrics::BackupMetrics;
 pub use retention::{is_due, surplus};
+pub use schedule::ScheduledBackups;
 pub use store::{BackupStore, StoredBackup, WrittenBackup};
+pub use upgrade::UpgradeBackup;
+
+/// Where and how backups are written.
+#[derive(Debug, Clone)]
+pub struct BackupSettings {
+    /// Directory or bucket.
+    pub location: Location,
+    /// Names of the place where this replica runs. Backups from elsewhere may be those of the cluster that this one was copied from.
+    pub origins: Vec<String>,
+    /// The group may read the backups in a directory.
+    pub is_group_readable: bool,
+}
+
+impl From<Location> for BackupSettings {
+    fn from(location: Location) -> Self {
+        Self {
+            location,
+            origins: vec![String::new()],
+            is_group_readable: false,
+        }
+    }
+}
+
+/// Writes the backups of a running replica.
+pub struct Backups {
+    base: Arc<Base>,
+    repair: Arc<Repairer>,
+    settings: BackupSettings,
+    /// Allows one backup at a time.
+    permit: Arc<Semaphore>,
+}
+
+impl Backups {
+    pub(crate) fn new(base: &Arc<Base>, repair: &Arc<Repairer>, settings: BackupSettings) -> Arc<Self> {
+        Arc::new(Self {
+            base: Arc::clone(base),
+            repair: Arc::clone(repair),
+            settings,
+            permit: Arc::new(Semaphore::new(1)),
+        })
+    }
+}

@@ -12,10 +12,10 @@ use zephyrfs_core::row::Row;
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
 
 use super::description::Description;
+use super::dump_file::{DumpEntry, DumpReadError, DumpReader, DumpSummary, DumpWriter, WriteError};
 use super::error::BackupError;
 use super::location::Location;
 use super::transfer::{Download, Upload};
-use crate::dump_file::{DumpEntry, DumpReadError, DumpReader, DumpSummary, DumpWriter, WriteError};
 
 /// Extension of dumps, and of their descriptions.
 const DUMP: &str = "dump";

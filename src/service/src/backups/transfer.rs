@@ -1,7 +1,8 @@
 //! Files of a location as blocking readers and writers. Dumps are written and read by blocking code, also inside of
 //! async functions. So each transfer has its own thread with its own runtime.
 
-use std::io::{self, Read, Write};
+use std::io;
+use std::io::{Read, Write};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::JoinHandle;
 

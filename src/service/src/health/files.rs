@@ -6,13 +6,10 @@ use zephyrfs_core::repair::Condition;
 use zephyrfs_core::row::{ChunkRow, FileRow};
 use zephyrfs_core::{ReadSet, View};
 
-use crate::engine::local_at;
-use crate::engine_error::inconsistent_state;
-use crate::error::ServiceError;
-use crate::node_map::NodeMap;
-use crate::page::{ListPage, encode_token};
-use crate::request::{FileListQuery, RequestContext};
-use crate::state::Service;
+use super::Health;
+use crate::base::{ListPage, RequestContext, ServiceError, encode_token, inconsistent_state, local_at};
+use crate::files::FileListQuery;
+use crate::placement::NodeMap;
 
 /// A page ends with the file that reaches this number of chunks.
 const CHUNKS_PER_PAGE: usize = 5_000;
@@ -30,7 +27,7 @@ pub struct FileHealth {
     pub affected: usize,
 }
 
-impl Service {
+impl Health {
     /// Returns the health of a page of files, ordered by id. Pages of large files are shorter than the limit.
     ///
     /// # Errors
@@ -40,14 +37,14 @@ impl Service {
         query: FileListQuery,
         context: RequestContext,
     ) -> Result<At<ListPage<FileHealth>>, ServiceError> {
-        let _turn = self.search_turn(&context).await?;
+        let _turn = self.base.search_turn(&context).await?;
         let (deadline, is_first) = (context.deadline, query.page.token.is_empty());
-        let At { index, value: page } = self.list_files(query, context).await?;
+        let At { index, value: page } = self.files.list_files(query, context).await?;
         // Otherwise each page would read all nodes.
         let node_map = if is_first {
-            self.fresh_node_map(local_at(index), deadline).await?
+            self.placement.fresh_node_map(local_at(index), deadline).await?
         } else {
-            self.cached_node_map(deadline).await?
+            self.placement.cached_node_map(deadline).await?
         };
         let (mut reads, mut chunks, mut next_page_token) = (ReadSet::default(), 0, page.next_page_token);
         for item in page.items {
@@ -59,9 +56,11 @@ impl Service {
             reads.file_chunks.push((item.id, usize::MAX));
         }
         reads.cluster = true;
-        let view = self.engine.view(reads, local_at(index));
-        let At { index, value: view } = self.read("the files' chunks", deadline, view).await?;
-        let (mut items, is_restoring) = (Vec::new(), self.is_restoring(view.cluster.as_ref()));
+        let At { index, value: view } = self
+            .base
+            .view("the files' chunks", reads, local_at(index), deadline)
+            .await?;
+        let (mut items, is_restoring) = (Vec::new(), self.base.is_restoring(view.cluster.as_ref()));
         for (id, file) in &view.files {
             let affected = self.affected_chunks(file, &view, &node_map, is_restoring)?;
             items.push(FileHealth {
@@ -79,14 +78,14 @@ impl Service {
     }
 
     /// Returns the chunks of a file that are not healthy, the worst first.
-    pub(crate) fn affected_chunks<'v>(
+    pub(super) fn affected_chunks<'v>(
         &self,
         file: &FileRow,
         view: &'v View,
         node_map: &NodeMap,
         is_restoring: bool,
     ) -> Result<Vec<(Condition, &'v ChunkId, &'v ChunkRow)>, ServiceError> {
-        let wanted = self.policy().replication_factor as usize;
+        let wanted = self.base.settings().replication_factor as usize;
         let mut affected = Vec::new();
         for entry in file.chunks.iter() {
             let (id, row) = view

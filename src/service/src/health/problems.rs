@@ -7,10 +7,10 @@ use zephyrfs_core::repair::{ChunkCounts, Condition};
 use zephyrfs_core::row::{ClusterRow, DiskEvidence, NodeRow, NodeStatus};
 use zephyrfs_core::units::{ByteSize, Millis};
 
-use super::first_names;
-use crate::node_map::NodeMap;
+use super::Health;
+use crate::base::first_names;
+use crate::placement::NodeMap;
 use crate::repair::RepairStatistics;
-use crate::state::Service;
 
 /// Older counts may miss a failure: repair is stuck, or is still reading the chunks of a failed node.
 const MAX_COUNT_AGE: Millis = Millis::from_seconds(30);
@@ -171,16 +171,20 @@ fn node_problems(node: &NodeRow, is_quiet: bool) -> impl Iterator<Item = Problem
     .filter_map(move |(kind, applies)| (is_needed && applies).then_some(kind))
 }
 
-impl Service {
+impl Health {
     /// Returns the problems from memory, for metrics. Only the leader keeps that state current.
     pub fn known_problems(&self) -> Option<Vec<Problem>> {
-        let node_map = self.node_map_cache.latest()?;
-        let statistics = self.repair_state.statistics(&*self.engine);
-        Some(self.problems(&node_map, self.cluster_state.get().as_ref(), statistics.as_ref()))
+        let node_map = self.placement.latest_node_map()?;
+        let statistics = self.repair.statistics();
+        Some(self.problems(
+            &node_map,
+            self.base.cluster_state.get().as_ref(),
+            statistics.as_ref(),
+        ))
     }
 
     /// Returns all problems, the most urgent first.
-    pub(crate) fn problems(
+    pub(super) fn problems(
         &self,
         node_map: &NodeMap,
         cluster: Option<&ClusterRow>,
@@ -190,19 +194,19 @@ impl Service {
         let mut found = pass.map_or_else(Vec::new, |pass| self.chunk_problems(&pass.tally));
         // A leader of an earlier version does not count conditions.
         let counted = pass.filter(|pass| pass.tally.chunks == 0 || !pass.tally.by_condition.is_empty());
-        if counted.is_none_or(|pass| self.engine.now().since(pass.ended) > MAX_COUNT_AGE) {
+        if counted.is_none_or(|pass| self.base.now().since(pass.ended) > MAX_COUNT_AGE) {
             found.push(Problem::new(ProblemKind::HealthUnknown, 1, ""));
         }
-        let status = self.engine.status();
+        let status = self.base.engine.status();
         if let Some(reason) = &status.database_problem {
             found.push(Problem::new(ProblemKind::DatabaseRefusesWrites, 1, reason));
         }
         let upgraded_at = cluster.and_then(|cluster| cluster.upgraded_without_backup);
-        if upgraded_at.is_some_and(|at| self.engine.now().since(at) < ROLLBACK_TIME) {
+        if upgraded_at.is_some_and(|at| self.base.now().since(at) < ROLLBACK_TIME) {
             found.push(Problem::new(ProblemKind::NoUpgradeBackup, 1, ""));
         }
         let mut nodes = BTreeMap::<_, Vec<_>>::new();
-        let policy = self.policy();
+        let policy = self.base.settings();
         let two_beats = Millis::from((policy.heartbeat_interval + policy.heartbeat_flush) * 2);
         for node in node_map.nodes() {
             // Heartbeats are writes too.
@@ -260,7 +264,10 @@ impl Service {
 
     fn chunk_problems(&self, counts: &ChunkCounts) -> Vec<Problem> {
         // A busy cluster always has chunks whose last copies are being uploaded, so the age decides.
-        let overdue = self.engine.now().minus(Millis::from(self.policy().repair_delay));
+        let overdue = self
+            .base
+            .now()
+            .minus(Millis::from(self.base.settings().repair_delay));
         let is_lasting = counts.waiting.iter().any(|(class, work)| {
             class.is_under_replicated() && work.oldest.is_some_and(|oldest| oldest <= overdue)
         });

@@ -1,14 +1,19 @@
 //! Figures that show if the data is safe.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
+use zephyrfs_core::engine::At;
 use zephyrfs_core::placement::usable_capacity;
-use zephyrfs_core::repair::Condition;
+use zephyrfs_core::repair::{Brake, Condition};
+use zephyrfs_core::row::RepairControl;
 use zephyrfs_core::units::{ByteSize, Millis};
 
-use crate::node_map::NodeMap;
+use super::Health;
+use super::problems::Problem;
+use crate::base::{RequestContext, ServiceError};
+use crate::placement::NodeMap;
 use crate::repair::{BackupSchedule, RepairStatistics};
-use crate::state::Service;
 
 /// Figures that show if the data is safe.
 #[derive(Debug, Clone)]
@@ -27,27 +32,70 @@ pub struct DataSummary {
     pub backups: BackupSchedule,
 }
 
-impl Service {
+/// Repair activity and the state of the brake.
+#[derive(Debug, Clone)]
+pub struct RepairStatus {
+    /// Set while repair is stopped. Derived from the node rows, so all replicas agree.
+    pub brake: Option<Arc<Brake>>,
+    /// Statistics of the leader; `None` if this replica has received none recently.
+    pub statistics: Option<RepairStatistics>,
+    /// Pause and throttle.
+    pub control: RepairControl,
+    /// Conditions that need an operator, the most urgent first.
+    pub problems: Vec<Problem>,
+    /// Figures that show if the data is safe.
+    pub summary: DataSummary,
+}
+
+impl Health {
     /// `is_repairing` is false while repair is paused or stopped.
-    pub(crate) fn data_summary(
+    pub(super) fn data_summary(
         &self,
         node_map: &NodeMap,
         statistics: Option<&RepairStatistics>,
         is_repairing: bool,
     ) -> DataSummary {
         let pass = statistics.and_then(|statistics| statistics.last_pass.as_ref());
-        let (repairing, now) = (pass.filter(|_| is_repairing), self.engine.now());
+        let (repairing, now) = (pass.filter(|_| is_repairing), self.base.now());
         DataSummary {
-            files: self.engine.totals().value.files,
+            files: self.base.engine.totals().value.files,
             files_by_health: pass.map(|pass| pass.tally.files.clone()).unwrap_or_default(),
             repair_starts_in: repairing
                 .and_then(|pass| pass.delay_ends_at)
                 .map(|at| at.since(now)),
             repair_ends_in: repairing.and_then(|pass| pass.time_left),
-            usable: usable_capacity(&node_map.candidates, self.policy().replication_factor as usize),
+            usable: usable_capacity(
+                &node_map.candidates,
+                self.base.settings().replication_factor as usize,
+            ),
             backups: statistics
                 .map(|statistics| statistics.backups)
                 .unwrap_or_default(),
         }
+    }
+
+    /// Returns the state of repair and of its brake.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    pub async fn repair_status(&self, context: RequestContext) -> Result<At<RepairStatus>, ServiceError> {
+        let (
+            node_map,
+            At {
+                index,
+                value: cluster,
+            },
+        ) = self.placement.nodes_and_cluster(&context).await?;
+        let statistics = self.repair.statistics();
+        let control = cluster.as_ref().map(|cluster| cluster.repair).unwrap_or_default();
+        let is_repairing = node_map.brake.is_none() && !control.is_paused;
+        let value = RepairStatus {
+            summary: self.data_summary(&node_map, statistics.as_ref(), is_repairing),
+            brake: node_map.brake.clone().map(Arc::new),
+            problems: self.problems(&node_map, cluster.as_ref(), statistics.as_ref()),
+            control,
+            statistics,
+        };
+        Ok(At { index, value })
     }
 }

@@ -7,15 +7,14 @@ use zephyrfs_core::command::{AssignVerifications, PAGE, ReviewDisks, Verificatio
 use zephyrfs_core::engine::ScanCursor;
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::repair::{NodeLiveness, NodeLookup, address_sharers, choose_verifier};
-use zephyrfs_core::row::{ReplicaState, TaskReason};
+use zephyrfs_core::row::{CopyState, TaskReason};
 use zephyrfs_core::units::{Millis, Timestamp};
 use zephyrfs_core::{Command, ReadSet};
 use zephyrfs_runtime::clock;
 
 use super::Repairer;
-use crate::ServiceError;
-use crate::engine::local;
-use crate::node_map::NodeMap;
+use crate::base::{ServiceError, local};
+use crate::placement::NodeMap;
 
 /// Heartbeat intervals between two audits of a node, and the same while it is in doubt.
 const USUAL_PAUSE: u32 = 30;
@@ -44,17 +43,17 @@ struct Progress {
     cursor: Option<ScanCursor>,
 }
 
-impl Repairer<'_> {
+impl Repairer {
     /// Starts the audits that are due, once in each heartbeat interval.
     pub(super) async fn audit(&self, node_map: &NodeMap, audits: &mut Audits) -> Result<(), ServiceError> {
-        let beat = self.service.policy().heartbeat_interval;
+        let beat = self.base.settings().heartbeat_interval;
         if audits.last_round.is_some_and(|last| clock::since(last) < beat)
-            || !self.service.rules_context().tracks_copies()
+            || !self.base.rules_context().tracks_copies()
         {
             return Ok(());
         }
         audits.last_round = Some(clock::now());
-        let (now, beat) = (self.service.engine.now(), Millis::from(beat));
+        let (now, beat) = (self.base.now(), Millis::from(beat));
         let mut review = review_of(node_map, now);
         audits
             .nodes
@@ -70,7 +69,7 @@ impl Repairer<'_> {
                     .plus(beat.times(if is_in_doubt { SHORT_PAUSE } else { USUAL_PAUSE }))
             })
         };
-        let context = self.service.rules_context();
+        let context = self.base.rules_context();
         let can_verify = !node_map.verifiers().is_empty();
         let mut due: Vec<_> = node_map
             .nodes()
@@ -92,16 +91,14 @@ impl Repairer<'_> {
                 && reach.pardoned(&context) != reach
                 && now.since(reach.failed_at) > beat.times(USUAL_PAUSE)
                 && (node_map.verifiers().iter().all(|other| other == node.id)
-                    || self.service.usage_of(node.id).await?.is_empty())
+                    || self.base.usage_of(node.id).await?.is_empty())
             {
                 review.pardoned.push(node.id.clone());
             }
             plans.extend(plan);
         }
         if review != ReviewDisks::default() {
-            self.service
-                .propose_internal(Command::ReviewDisks(review))
-                .await?;
+            self.base.propose_internal(Command::ReviewDisks(review)).await?;
         }
         self.propose_verifications(&plans).await
     }
@@ -112,7 +109,7 @@ impl Repairer<'_> {
         node_map: &NodeMap,
         audits: &mut Audits,
     ) -> Result<Vec<NodeId>, ServiceError> {
-        let Some(cluster) = self.service.cluster_state.get() else {
+        let Some(cluster) = self.base.cluster_state.get() else {
             return Ok(Vec::new());
         };
         let resumed_at = cluster.gaps.last().map_or(Timestamp::EPOCH, |(_, after)| *after);
@@ -127,7 +124,7 @@ impl Repairer<'_> {
                 continue;
             }
             let compared_after = &mut audits.nodes.entry(id.clone()).or_default().compared_after;
-            if self.service.lacks_first_inventory(row) && cluster.predates_tracking(disk.since) {
+            if self.base.lacks_first_inventory(row) && cluster.predates_tracking(disk.since) {
                 outdated.push(id.clone());
             } else if disk.listed_at > Timestamp::EPOCH
                 && disk.listed_at.max(disk.since).max(*compared_after) < resumed_at
@@ -139,15 +136,11 @@ impl Repairer<'_> {
         }
         if !reads.usage.is_empty() {
             let view = self
-                .service
-                .read(
-                    "the usage of nodes",
-                    None,
-                    self.service.engine.view(reads, local()),
-                )
+                .base
+                .view("the usage of nodes", reads, local(), None)
                 .await?
                 .value;
-            let garbage = self.service.engine.totals().value.unreferenced_chunks;
+            let garbage = self.base.engine.totals().value.unreferenced_chunks;
             for (id, usage) in view.usage {
                 let reported = node_map.last_beat(&id).map_or(0, |beat| beat.stats.chunks_stored);
                 if !(usage.copies..=usage.copies + garbage).contains(&reported) {
@@ -164,18 +157,16 @@ impl Repairer<'_> {
         node_map: &NodeMap,
         cursor: &mut Option<ScanCursor>,
     ) -> Result<Option<VerificationPlan>, ServiceError> {
-        let page = self.service.engine.chunks_on(node, cursor.take(), SAMPLE);
-        let mut page = self.service.read("the chunks of a node", None, page).await?;
+        let page = self.base.engine.chunks_on(node, cursor.take(), SAMPLE);
+        let mut page = self.base.read("the chunks of a node", None, page).await?;
         *cursor = page.next;
         page.items
-            .retain(|(_, row)| row.is_referenced() && row.state_on(node) == Some(ReplicaState::Stored));
-        let Some(position) = self.service.ids.seed().checked_rem(page.items.len() as u64) else {
+            .retain(|(_, row)| row.is_referenced() && row.state_on(node) == Some(CopyState::Stored));
+        let Some(position) = self.base.ids.seed().checked_rem(page.items.len() as u64) else {
             return Ok(None);
         };
         let (chunk, row) = page.items.swap_remove(position as usize);
-        let verifier = choose_verifier(&row, None, node_map, self.service.ids.seed(), |other| {
-            other != node
-        });
+        let verifier = choose_verifier(&row, None, node_map, self.base.ids.seed(), |other| other != node);
         Ok(verifier.map(|verifier| VerificationPlan {
             chunk,
             verifier: verifier.clone(),
@@ -186,10 +177,10 @@ impl Repairer<'_> {
 
     pub(super) async fn propose_verifications(&self, plans: &[VerificationPlan]) -> Result<(), ServiceError> {
         for plans in plans.chunks(PAGE) {
-            self.service
+            self.base
                 .propose_internal(Command::AssignVerifications(AssignVerifications {
                     plans: plans.to_vec(),
-                    time: self.service.policy().task_time(),
+                    time: self.base.settings().task_time(),
                 }))
                 .await?;
         }

@@ -8,8 +8,8 @@ use zephyrfs_core::engine::{EventsError, ScanCursor};
 use zephyrfs_core::event::{Change, ChunkChanged, TaskChanged};
 use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::repair::{
-    Census, ChunkSummary, Finding, Forecast, Imbalance, NodeLookup, RepairMemory, TaskClass, awaits_upload,
-    has_lost_disk, is_settled,
+    ChunkSummary, Finding, Forecast, HealthCounts, Imbalance, NodeLookup, RepairMemory, TaskClass,
+    awaits_upload, has_lost_disk, is_settled,
 };
 use zephyrfs_core::row::{ChunkRow, DiskState, NodeRow, Reach};
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
@@ -18,16 +18,15 @@ use zephyrfs_runtime::clock;
 use super::Repairer;
 use super::node_scans::NodeScans;
 use super::queues::{Queue, Queues};
-use crate::Policy;
-use crate::error::ServiceError;
-use crate::node_map::NodeMap;
+use crate::base::{ServiceError, Settings};
+use crate::placement::NodeMap;
 
 const EVENTS_PER_PAGE: usize = 1_000;
 
 /// No further events are read while this many changed chunks wait. If the engine then discards events, a pass follows.
 const MAX_CHANGED: usize = 100_000;
 
-/// Pause between passes that only audit, and between those that count chunks beyond the memory limit of the census.
+/// Pause between passes that only audit, and between those that count chunks beyond the memory limit of the counts.
 const AUDIT_PAUSE: Duration = Duration::from_hours(1);
 const RECOUNT_PAUSE: Duration = Duration::from_secs(30);
 
@@ -48,7 +47,7 @@ pub(super) enum ScanReason {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum PassReason {
     Audit,
-    /// The census has overflowed.
+    /// The health counts have overflowed.
     Recount,
     /// There is a further failure domain to spread copies over.
     Spread,
@@ -69,7 +68,7 @@ pub(super) struct Pass {
 
 /// Known work, and the counts of all chunks.
 pub(super) struct Backlog {
-    pub(super) policy: Arc<Policy>,
+    pub(super) policy: Arc<Settings>,
     restored_at: Option<Timestamp>,
     /// The nodes with which this round plans. The next round compares its own with them.
     pub(super) nodes: Arc<NodeMap>,
@@ -77,7 +76,7 @@ pub(super) struct Backlog {
     followed: AppliedIndex,
     /// Chunks that belonged to files when the events were read.
     pub(super) total: u64,
-    pub(super) census: Census,
+    pub(super) health_counts: HealthCounts,
     pub(super) queues: Queues,
     pub(super) forecast: Forecast,
     /// A task has ended, a node has changed or repair was stopped since blocked chunks were last woken.
@@ -92,7 +91,7 @@ pub(super) struct Backlog {
     next_balance: Timestamp,
 }
 
-impl Repairer<'_> {
+impl Repairer {
     /// Adds the changes since the last round to the backlog. The tasks must be read afterwards: otherwise a chunk could
     /// wait for a task whose end has already been handled.
     pub(super) async fn follow_changes<'b>(
@@ -101,12 +100,12 @@ impl Repairer<'_> {
         nodes: &Arc<NodeMap>,
         memory: &mut RepairMemory,
     ) -> Result<&'b mut Backlog, ServiceError> {
-        let (policy, totals) = (self.service.policy(), self.service.engine.totals());
-        let restored_at = self.service.cluster_state.get().map(|row| row.restored_at);
+        let (policy, totals) = (self.base.settings(), self.base.engine.totals());
+        let restored_at = self.base.cluster_state.get().map(|row| row.restored_at);
         backlog.take_if(|backlog| backlog.policy != policy || backlog.restored_at != restored_at);
         let is_new = backlog.is_none();
         let backlog = backlog.get_or_insert_with(|| Backlog {
-            census: Census::new(policy.repair().wanted, self.service.limits.max_census_bytes),
+            health_counts: HealthCounts::new(policy.repair().wanted, self.base.limits.max_health_bytes),
             policy,
             restored_at,
             nodes: Arc::clone(nodes),
@@ -135,7 +134,7 @@ impl Repairer<'_> {
         while backlog.followed < totals.index && backlog.queues.len(Queue::Changed) < MAX_CHANGED {
             let events = async {
                 match self
-                    .service
+                    .base
                     .engine
                     .events(backlog.followed, EVENTS_PER_PAGE, Duration::ZERO)
                     .await
@@ -145,11 +144,11 @@ impl Repairer<'_> {
                     Err(EventsError::Engine(error)) => Err(error),
                 }
             };
-            let Some(events) = self.service.read("the changes", None, events).await? else {
+            let Some(events) = self.base.read("the changes", None, events).await? else {
                 tracing::debug!("Repair missed changes; checking all chunks");
                 backlog.followed = totals.index;
                 backlog.may_be_unblocked = true;
-                backlog.census.invalidate();
+                backlog.health_counts.invalidate();
                 backlog.request_pass(PassReason::MissedEvents);
                 break;
             };
@@ -182,7 +181,8 @@ impl Backlog {
                     ..
                 },
             ) if awaits_upload(replicas, nodes, wanted) => {
-                self.census.record(id, file, ChunkSummary::UNCONFIRMED, false);
+                self.health_counts
+                    .record(id, file, ChunkSummary::UNCONFIRMED, false);
             }
             Change::Chunk(id, ChunkChanged::Replicas { replicas })
                 if is_settled(replicas, nodes, &nodes.topology, wanted) && !memory.has_surplus(id) =>
@@ -268,7 +268,7 @@ impl Backlog {
         }
         if let Some((ended, _)) = self.last_pass {
             self.balance(now, memory);
-            let (reason, pause) = if self.census.has_overflowed() {
+            let (reason, pause) = if self.health_counts.has_overflowed() {
                 (PassReason::Recount, RECOUNT_PAUSE)
             } else {
                 (PassReason::Audit, AUDIT_PAUSE)
@@ -284,14 +284,14 @@ impl Backlog {
                 cursor: None,
                 began: clock::now(),
                 chunks: 0,
-                generation: self.census.start_pass(),
+                generation: self.health_counts.start_pass(),
             });
         }
     }
 
     /// Compares the fill levels of the nodes from time to time, and scans the full ones.
     fn balance(&mut self, now: Timestamp, memory: &mut RepairMemory) {
-        if !self.policy.rebalance || self.census.counts(self.total).has_missing_copies() {
+        if !self.policy.rebalance || self.health_counts.counts(self.total).has_missing_copies() {
             self.imbalance = Imbalance::default();
             memory.rebalances = false;
         } else if now >= self.next_balance {
@@ -320,7 +320,7 @@ impl Backlog {
 
     /// Removes a chunk that is healthy or belongs to no file.
     pub(super) fn forget(&mut self, id: &ChunkId) {
-        self.census.forget(id);
+        self.health_counts.forget(id);
         self.queues.remove(id);
     }
 
@@ -329,7 +329,7 @@ impl Backlog {
         let Some(file) = &row.home else {
             return self.forget(id);
         };
-        self.census.record(id, file, finding.summary, is_pass);
+        self.health_counts.record(id, file, finding.summary, is_pass);
         let (queue, due_at) = match finding.due_at {
             _ if finding.has_work => (Queue::Blocked(finding.class), None),
             Some(at) => (Queue::Delayed(finding.class), Some(at)),
@@ -351,7 +351,7 @@ impl Backlog {
     pub(super) fn is_current(&self) -> bool {
         let reason = self.next_pass.max(self.pass.as_ref().map(|pass| pass.reason));
         reason < Some(PassReason::MissedEvents)
-            && !self.census.has_overflowed()
+            && !self.health_counts.has_overflowed()
             && !self.is_scanning(ScanReason::Failed)
     }
 }
@@ -360,7 +360,7 @@ fn is_readable(node: &NodeRow) -> bool {
     node.serves_reads() && !node.is_unreachable() && node.disk.lost_since().is_none()
 }
 
-/// Returns true if the planner may judge a node's copies differently after a change of its row.
+/// Returns true if the planner may assess a node's copies differently after a change of its row.
 fn affects_chunks(old: &NodeRow, new: &NodeRow) -> bool {
     let disk = |row: &NodeRow| DiskState {
         last_removal: 0,

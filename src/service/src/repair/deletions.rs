@@ -14,11 +14,9 @@ use zephyrfs_runtime::clock;
 use super::Repairer;
 use super::pass_schedule::PassSchedule;
 use super::tasks::OpenTasks;
-use crate::deletions::is_waiting;
-use crate::engine::local;
-use crate::engine_error::unexpected_response;
-use crate::error::ServiceError;
-use crate::node_map::NodeMap;
+use crate::base::{ServiceError, local, unexpected_response};
+use crate::copies::is_waiting;
+use crate::placement::NodeMap;
 
 /// Pages of unreferenced chunks processed per round.
 const PAGES_PER_ROUND: usize = 10;
@@ -52,7 +50,7 @@ pub(crate) struct DeletionCounts {
     pub(crate) forgotten: u64,
 }
 
-impl Repairer<'_> {
+impl Repairer {
     /// Processes the next unreferenced chunks.
     pub(super) async fn delete_unreferenced(
         &self,
@@ -62,24 +60,24 @@ impl Repairer<'_> {
         unknown: &mut UnknownChunks,
     ) -> Result<(), ServiceError> {
         let pause =
-            (self.service.policy().gc_grace / 10).clamp(Duration::from_millis(500), Duration::from_secs(30));
-        let decided_at = self.service.cluster_state.get().map(|cluster| cluster.decided_at);
+            (self.base.settings().gc_grace / 10).clamp(Duration::from_millis(500), Duration::from_secs(30));
+        let decided_at = self.base.cluster_state.get().map(|cluster| cluster.decided_at);
         if decided_at != unknown.decided_at {
             schedule.end_pause();
         }
-        if !schedule.is_due(pause, self.service.engine.registry_version(), clock::now()) {
+        if !schedule.is_due(pause, self.base.engine.registry_version(), clock::now()) {
             return Ok(());
         }
         if schedule.cursor().is_none() {
             *unknown = UnknownChunks {
-                since: self.service.engine.now(),
+                since: self.base.now(),
                 decided_at,
                 ..UnknownChunks::default()
             };
         }
         for _ in 0..PAGES_PER_ROUND {
             let Page { items, next } = self.unreferenced_after(schedule.cursor()).await?;
-            unknown.count(&items, self.service.cluster_state.get().as_ref());
+            unknown.count(&items, self.base.cluster_state.get().as_ref());
             if !self.delete_page(items, node_map, open).await? {
                 schedule.note_unplanned_work();
             }
@@ -95,10 +93,10 @@ impl Repairer<'_> {
     /// Deletes all unreferenced chunks whose grace period has expired. Returns `None`, and deletes nothing, while
     /// repair is stopped because very many nodes fell silent together.
     pub(crate) async fn delete_all_unreferenced(&self) -> Result<Option<DeletionCounts>, ServiceError> {
-        let node_map = self.service.cached_node_map(None).await?;
+        let node_map = self.placement.cached_node_map(None).await?;
         if node_map.brake.is_some()
             || self
-                .service
+                .base
                 .cluster_state
                 .get()
                 .is_some_and(|cluster| cluster.repair.is_paused)
@@ -106,28 +104,24 @@ impl Repairer<'_> {
             return Ok(None);
         }
         let mut open = self.open_tasks(&node_map, TaskLimits::default()).await?;
-        let mut cursor = None;
         let mut deleted = DeletionCounts::default();
-        loop {
-            let Page { items, next } = self.unreferenced_after(cursor).await?;
+        let mut scan = self.base.scan_unreferenced(None);
+        while let Some(items) = scan.next_page().await? {
             let due = self.due_for_deletion(items, &node_map, &mut open).0;
             let due = self.without_kept(due).await?;
             let page = self.delete_copies(due).await?;
             deleted.started += page.started;
             deleted.forgotten += page.forgotten;
-            match next {
-                Some(last) => cursor = Some(last),
-                None => return Ok(Some(deleted)),
-            }
         }
+        Ok(Some(deleted))
     }
 
     async fn unreferenced_after(
         &self,
         cursor: Option<ChunkId>,
     ) -> Result<Page<ChunkId, ChunkRow>, ServiceError> {
-        let page = self.service.engine.unreferenced_chunks(cursor, PAGE);
-        self.service.read("the unreferenced chunks", None, page).await
+        let page = self.base.engine.unreferenced_chunks(cursor, PAGE);
+        self.base.read("the unreferenced chunks", None, page).await
     }
 
     /// Deletes the due copies of a page. Returns false if some have to wait for free task slots.
@@ -161,8 +155,11 @@ impl Repairer<'_> {
             replica_nodes: true,
             ..ReadSet::default()
         };
-        let view = self.service.engine.view(reads, local());
-        let view = self.service.read("the replaced chunks", None, view).await?.value;
+        let view = self
+            .base
+            .view("the replaced chunks", reads, local(), None)
+            .await?
+            .value;
         let is_reachable = |node: &NodeId| view.nodes.get(node).is_some_and(|node| node.serves_reads());
         let is_due = |(id, node): &(ChunkId, NodeId)| {
             !id.is_previous() || is_reachable(node) || DeleteCopies::can_forget(id, node, &view)
@@ -178,10 +175,10 @@ impl Repairer<'_> {
         open: &mut OpenTasks,
     ) -> (Vec<(ChunkId, NodeId)>, bool) {
         let unreferenced_since = self.unreferenced_since();
-        let cluster = self.service.cluster_state.get();
-        let is_supervised = cluster.as_ref().is_none_or(|cluster| {
-            cluster.is_supervised_since_before(unreferenced_since, self.service.engine.now())
-        });
+        let cluster = self.base.cluster_state.get();
+        let is_supervised = cluster
+            .as_ref()
+            .is_none_or(|cluster| cluster.is_supervised_since_before(unreferenced_since, self.base.now()));
         let mut due = Vec::new();
         let mut is_all = true;
         for (id, row) in page {
@@ -209,10 +206,9 @@ impl Repairer<'_> {
             let command = Command::DeleteCopies(DeleteCopies {
                 copies: copies.to_vec(),
                 unreferenced_since: self.unreferenced_since(),
-                time: self.service.policy().task_time(),
+                time: self.base.settings().task_time(),
             });
-            let Response::CopiesDeleted { started, forgotten } =
-                self.service.propose_internal(command).await?
+            let Response::CopiesDeleted { started, forgotten } = self.base.propose_internal(command).await?
             else {
                 return Err(unexpected_response("delete_copies"));
             };
@@ -223,9 +219,6 @@ impl Repairer<'_> {
     }
 
     fn unreferenced_since(&self) -> Timestamp {
-        self.service
-            .engine
-            .now()
-            .minus(self.service.policy().gc_grace.into())
+        self.base.now().minus(self.base.settings().gc_grace.into())
     }
 }

@@ -10,10 +10,8 @@ use zephyrfs_core::units::Timestamp;
 use zephyrfs_core::{Command, ReadSet, Response, View};
 
 use super::Repairer;
-use crate::engine::local;
-use crate::engine_error::unexpected_response;
-use crate::error::ServiceError;
-use crate::node_map::NodeMap;
+use crate::base::{ServiceError, local, unexpected_response};
+use crate::placement::NodeMap;
 
 /// Nodes whose disks were reviewed.
 #[derive(Debug, Default)]
@@ -23,7 +21,7 @@ pub(super) struct ReviewedDisks {
     shared: BTreeSet<NodeId>,
 }
 
-impl Repairer<'_> {
+impl Repairer {
     /// Looks for nodes that have lost their chunks: they report hardly any since their last start.
     pub(super) async fn review_disks(
         &self,
@@ -63,10 +61,9 @@ impl Repairer<'_> {
                 usage: nodes.to_vec(),
                 ..ReadSet::default()
             };
-            let view = self.service.engine.view(reads, local());
             let view = self
-                .service
-                .read("the usage of restarted nodes", None, view)
+                .base
+                .view("the usage of restarted nodes", reads, local(), None)
                 .await?
                 .value;
             let (mut changed, mut doubts) = (Vec::new(), Vec::new());
@@ -75,12 +72,9 @@ impl Repairer<'_> {
                     continue;
                 };
                 let copies = view.usage.get(id).copied().unwrap_or_default().copies;
-                let (now, timeout) = (
-                    self.service.engine.now(),
-                    self.service.policy().node_timeout.into(),
-                );
+                let (now, timeout) = (self.base.now(), self.base.settings().node_timeout.into());
                 let doubt = DiskDoubt::after(reviewed.doubts.get(id), beat.at, (now, copies), timeout);
-                let context = self.service.rules_context();
+                let context = self.base.rules_context();
                 let has_news = match node
                     .disk
                     .reviewed_in(&context, beat.stats.chunks_stored, copies)
@@ -105,10 +99,14 @@ impl Repairer<'_> {
         Ok(())
     }
 
+    /// Confirms the disks of restarted nodes that report as many chunks as they should have.
     /// Reads the chunks of each node that is in doubt.
-    pub(super) async fn confirm_restarted_nodes(&self) -> Result<(), ServiceError> {
-        let nodes = self.service.engine.nodes(local());
-        for (node, (row, beat)) in self.service.read("the nodes", None, nodes).await?.value {
+    ///
+    /// # Errors
+    /// [`ServiceError`]; the next call repeats the comparison.
+    pub async fn confirm_restarted_nodes(&self) -> Result<(), ServiceError> {
+        let nodes = self.base.engine.nodes(local());
+        for (node, (row, beat)) in self.base.read("the nodes", None, nodes).await?.value {
             if CopyCount::new(&node, &row, beat.as_ref()).is_some()
                 && let Some(at) = self.count_copies(&node).await?
             {
@@ -121,41 +119,27 @@ impl Repairer<'_> {
 
     /// Returns the time of a node's last heartbeat if that reported all its copies.
     async fn count_copies(&self, node: &NodeId) -> Result<Option<Timestamp>, ServiceError> {
-        let (engine, what) = (&self.service.engine, "the copies of a restarted node");
+        let (engine, what) = (&self.base.engine, "the copies of a restarted node");
         // Counting the previous nodes may have taken long, so the heartbeat is read again.
         let known = engine.known_nodes(std::slice::from_ref(node));
-        let known = self.service.read(what, None, known).await?.value.pop().flatten();
+        let known = self.base.read(what, None, known).await?.value.pop().flatten();
         let Some(mut count) = known.and_then(|known| CopyCount::new(node, &known.row, known.beat.as_ref()))
         else {
             return Ok(None);
         };
-        let mut after = None;
-        loop {
-            let page = engine.tasks(Some(node.clone()), after, PAGE, local());
-            let page = self.service.read(what, None, page).await?.value;
-            let deletions = page
-                .items
-                .into_iter()
-                .filter(|(_, task)| task.kind == TaskKind::Delete);
+        let mut scan = self.base.scan_tasks(Some(node), local(), None);
+        while let Some(page) = scan.next_page().await? {
+            let deletions = page.into_iter().filter(|(_, task)| task.kind == TaskKind::Delete);
             deletions.for_each(|((_, chunk), _)| count.add_deletion(chunk));
-            after = page.next;
-            if after.is_none() {
+        }
+        let mut scan = self.base.scan_node(node, None);
+        while let Some(page) = scan.next_page().await? {
+            page.iter().for_each(|(id, row)| count.add(id, row));
+            if count.complete_at().is_none() {
                 break;
             }
         }
-        let mut cursor = None;
-        loop {
-            let page = self
-                .service
-                .read(what, None, engine.chunks_on(node, cursor, PAGE))
-                .await?;
-            page.items.iter().for_each(|(id, row)| count.add(id, row));
-            cursor = page.next;
-            if cursor.is_none() || count.complete_at().is_none() {
-                return Ok(count.complete_at());
-            }
-            tokio::task::yield_now().await;
-        }
+        Ok(count.complete_at())
     }
 
     /// Ends the search for lost copies after a scan of a node's chunks that began at `began`.
@@ -165,7 +149,7 @@ impl Repairer<'_> {
         node: &NodeId,
         began: Timestamp,
     ) -> Result<(), ServiceError> {
-        let delay = self.service.policy().repair().delay_few;
+        let delay = self.base.settings().repair().delay_few;
         // The row may have changed during the scan.
         if node_map
             .node(node)
@@ -187,26 +171,12 @@ impl Repairer<'_> {
         else {
             return Ok(false);
         };
-        let (mut cursor, mut new) = (None, 0);
-        loop {
-            let page = self
-                .service
-                .read(
-                    "the chunks of a node",
-                    None,
-                    self.service.engine.chunks_on(id, cursor, PAGE),
-                )
-                .await?;
-            new += page
-                .items
-                .iter()
-                .filter(|(_, row)| row.created_at > since)
-                .count() as u64;
-            cursor = page.next;
-            if cursor.is_none() {
-                return Ok(new >= beat.stats.chunks_stored);
-            }
+        let mut new = 0;
+        let mut scan = self.base.scan_node(id, None);
+        while let Some(page) = scan.next_page().await? {
+            new += page.iter().filter(|(_, row)| row.created_at > since).count() as u64;
         }
+        Ok(new >= beat.stats.chunks_stored)
     }
 
     async fn propose_review(
@@ -219,8 +189,7 @@ impl Repairer<'_> {
             compared,
             ..ReviewDisks::default()
         });
-        let Response::DisksReviewed { confirmed, lost } = self.service.propose_internal(command).await?
-        else {
+        let Response::DisksReviewed { confirmed, lost } = self.base.propose_internal(command).await? else {
             return Err(unexpected_response("review_disks"));
         };
         for node in confirmed {
@@ -248,14 +217,13 @@ impl Repairer<'_> {
                     node: node.clone(),
                     held: Vec::new(),
                     missing: missing.to_vec(),
-                    quarantine: self.service.policy().quarantine.into(),
-                    max_replicas: self.service.policy().max_nodes_per_chunk,
+                    quarantine: self.base.settings().quarantine.into(),
+                    max_replicas: self.base.settings().max_nodes_per_chunk,
                     is_verified: false,
                     order: None,
                     removed: Vec::new(),
                 });
-                let Response::InventoryRecorded { missing, .. } =
-                    self.service.propose_internal(command).await?
+                let Response::InventoryRecorded { missing, .. } = self.base.propose_internal(command).await?
                 else {
                     return Err(unexpected_response("record_inventory"));
                 };

@@ -6,13 +6,11 @@ use zephyrfs_core::row::AfterDrain;
 use zephyrfs_core::{Command, ReadSet, Response};
 
 use super::Repairer;
-use crate::drain_obstacle::Obstacle;
-use crate::engine::local;
-use crate::engine_error::unexpected_response;
-use crate::error::ServiceError;
-use crate::node_map::NodeMap;
+use super::drain_obstacle::Obstacle;
+use crate::base::{ServiceError, local, unexpected_response};
+use crate::placement::NodeMap;
 
-impl Repairer<'_> {
+impl Repairer {
     /// Returns those nodes without stored copies that are not needed for anything else.
     async fn without_obstacles(
         &self,
@@ -21,10 +19,10 @@ impl Repairer<'_> {
     ) -> Result<Vec<NodeId>, ServiceError> {
         let mut free = Vec::new();
         for node in nodes {
-            match self.service.drain_obstacle(&node, node_map, None).await? {
+            match self.drain_obstacle(&node, node_map, None).await? {
                 None => free.push(node),
                 Some(Obstacle::Inventory { was_asked: false }) => {
-                    self.service
+                    self.base
                         .propose_internal(Command::ReviewDisks(ReviewDisks {
                             to_list: vec![node],
                             ..ReviewDisks::default()
@@ -41,10 +39,10 @@ impl Repairer<'_> {
     pub(super) async fn finish_drains(&self, node_map: &NodeMap) -> Result<(), ServiceError> {
         let needed = node_map
             .nodes()
-            .filter(|node| node.row.is_drained() && self.service.hidden_copies(node.id, node_map).is_some());
+            .filter(|node| node.row.is_drained() && self.hidden_copies(node.id, node_map).is_some());
         let needed: Vec<_> = needed.map(|node| node.id.clone()).take(PAGE).collect();
-        if !needed.is_empty() && self.service.rules_context().tracks_copies() {
-            self.service
+        if !needed.is_empty() && self.base.rules_context().tracks_copies() {
+            self.base
                 .propose_internal(Command::ReviewDisks(ReviewDisks {
                     needed,
                     ..ReviewDisks::default()
@@ -65,10 +63,9 @@ impl Repairer<'_> {
                 usage: nodes.to_vec(),
                 ..ReadSet::default()
             };
-            let view = self.service.engine.view(reads, local());
             let usage = self
-                .service
-                .read("the usage of draining nodes", None, view)
+                .base
+                .view("the usage of draining nodes", reads, local(), None)
                 .await?
                 .value
                 .usage;
@@ -82,8 +79,7 @@ impl Repairer<'_> {
                 continue;
             }
             let command = Command::FinishDrains(FinishDrains { nodes: empty });
-            let Response::DrainsFinished { drained, removed } =
-                self.service.propose_internal(command).await?
+            let Response::DrainsFinished { drained, removed } = self.base.propose_internal(command).await?
             else {
                 return Err(unexpected_response("finish_drains"));
             };
@@ -91,7 +87,7 @@ impl Repairer<'_> {
                 tracing::info!(node_id = %node, "Node drained; it can be switched off");
             }
             for node in removed {
-                self.service.pending_beats.forget(&node);
+                self.nodes.forget_heartbeat(&node);
                 tracing::info!(node_id = %node, "Node drained and unregistered; it can be switched off");
             }
         }

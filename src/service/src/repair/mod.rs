@@ -7,16 +7,22 @@
 
 mod audits;
 mod backlog;
+mod controls;
 mod deletions;
 mod disks;
+mod drain_obstacle;
 mod drains;
+mod jobs;
+mod missing_copies;
 mod node_scans;
 mod pass_schedule;
 mod patrol;
 mod queues;
 mod report;
+mod supervision;
 mod tasks;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use zephyrfs_core::ReadSet;
@@ -26,18 +32,21 @@ use zephyrfs_core::repair::{BandwidthBudget, CongestionWindow, RepairMemory, Tas
 use zephyrfs_core::units::{Millis, Timestamp};
 use zephyrfs_runtime::clock;
 
-use crate::engine_error::translate;
-use crate::error::ServiceError;
-use crate::node_map::NodeMap;
-use crate::state::Service;
+use crate::base::{Base, ServiceError, translate};
+use crate::nodes::Nodes;
+use crate::placement::{NodeMap, Placer};
 use backlog::Backlog;
 use deletions::UnknownChunks;
 use disks::ReviewedDisks;
 use pass_schedule::PassSchedule;
 use queues::Queue;
+use report::RepairState;
 
-pub(crate) use report::RepairState;
+pub use controls::{BrakeRelease, RepairChange};
+pub use jobs::{RepairRounds, RestartedNodes};
 pub use report::{BackupSchedule, PassReport, RepairReport, RepairStatistics, RunningPass};
+
+pub(crate) use missing_copies::{Wait, brake_summary};
 
 /// Latency measurements per round.
 const LATENCY_SAMPLES: usize = 3;
@@ -63,27 +72,22 @@ pub struct Repair {
     had_leader_gap: Option<bool>,
 }
 
-/// Repair at work. It reads and proposes through the service; the rest of the service sees only its [`RepairState`].
-#[derive(Clone, Copy)]
-pub(crate) struct Repairer<'s> {
-    service: &'s Service,
-    findings: &'s RepairState,
+/// Rounds of repair, their findings, and an operator's controls.
+pub struct Repairer {
+    base: Arc<Base>,
+    placement: Arc<Placer>,
+    nodes: Arc<Nodes>,
+    findings: RepairState,
 }
 
-impl Service {
-    pub(crate) const fn repairer(&self) -> Repairer<'_> {
-        Repairer {
-            service: self,
-            findings: &self.repair_state,
-        }
-    }
-
-    /// Confirms the disks of restarted nodes that report as many chunks as they should have.
-    ///
-    /// # Errors
-    /// [`ServiceError`]; the next call repeats the comparison.
-    pub async fn confirm_restarted_nodes(&self) -> Result<(), ServiceError> {
-        self.repairer().confirm_restarted_nodes().await
+impl Repairer {
+    pub(crate) fn new(base: &Arc<Base>, placement: &Arc<Placer>, nodes: &Arc<Nodes>) -> Arc<Self> {
+        Arc::new(Self {
+            base: Arc::clone(base),
+            placement: Arc::clone(placement),
+            nodes: Arc::clone(nodes),
+            findings: RepairState::default(),
+        })
     }
 
     /// Runs one round, which covers a bounded part of the work. `led_for` is the time for which this replica has been
@@ -92,25 +96,23 @@ impl Service {
     /// # Errors
     /// [`ServiceError`]; a later round finds the remaining work again.
     pub async fn repair(&self, repair: &mut Repair, led_for: Duration) -> Result<(), ServiceError> {
-        let term = self.engine.status().term;
-        let result = self.repairer().run_round(repair, term, led_for).await;
-        self.repair_state.share(&*self.engine, term);
+        let term = self.base.engine.status().term;
+        let result = self.run_round(repair, term, led_for).await;
+        self.findings.share(&*self.base.engine, term);
         result
     }
-}
 
-impl Repairer<'_> {
     async fn run_round(&self, repair: &mut Repair, term: u64, led_for: Duration) -> Result<(), ServiceError> {
         if repair.term != term {
             *repair = Repair {
                 term,
-                memory: RepairMemory::new(BandwidthBudget::new(self.service.policy().repair_rates)),
+                memory: RepairMemory::new(BandwidthBudget::new(self.base.settings().repair_rates)),
                 ..Repair::default()
             };
         }
         self.adjust_pace(&mut repair.pace).await?;
-        self.service.supervise().await?;
-        let supervised_since = self.service.cluster_state.get().map(|row| row.supervised_since);
+        self.supervise().await?;
+        let supervised_since = self.base.cluster_state.get().map(|row| row.supervised_since);
         if repair.supervised_since != supervised_since {
             repair.supervised_since = supervised_since;
             repair.memory.restart_surplus();
@@ -118,25 +120,25 @@ impl Repairer<'_> {
                 backlog.queues.mark_changed(Queue::Delayed(TaskClass::Trim));
             }
         }
-        let node_map = self.service.cached_node_map(None).await?;
+        let node_map = self.placement.cached_node_map(None).await?;
         self.findings.set_brake(term, node_map.brake.as_ref());
         self.findings.set_window(repair.pace.window());
         self.review_disks(&node_map, &mut repair.reviewed).await?;
         let control = self
-            .service
+            .base
             .cluster_state
             .get()
             .map(|row| row.repair)
             .unwrap_or_default();
         let is_stopped = node_map.brake.is_some() || control.is_paused;
-        let rate = control.rate.or(self.service.policy().repair_rates.overall);
+        let rate = control.rate.or(self.base.settings().repair_rates.overall);
         repair.memory.budget.set_overall_rate(rate);
         let backlog = self
             .follow_changes(&mut repair.backlog, &node_map, &mut repair.memory)
             .await?;
         repair
             .memory
-            .tidy(self.service.engine.now(), self.service.policy().task_time());
+            .tidy(self.base.now(), self.base.settings().task_time());
         let mut limits = TaskLimits {
             window: repair.pace.window(),
             ..TaskLimits::default()
@@ -160,7 +162,7 @@ impl Repairer<'_> {
             .had_leader_gap
             .get_or_insert_with(|| self.had_leader_gap(&node_map));
         if !had_leader_gap
-            || led_for >= self.service.policy().heartbeat_interval * 2 + self.service.policy().heartbeat_flush
+            || led_for >= self.base.settings().heartbeat_interval * 2 + self.base.settings().heartbeat_flush
         {
             self.handle_due_tasks(&node_map, &open, &mut repair.memory)
                 .await?;
@@ -182,23 +184,23 @@ impl Repairer<'_> {
     async fn adjust_pace(&self, pace: &mut CongestionWindow) -> Result<(), ServiceError> {
         for _ in 0..LATENCY_SAMPLES {
             let began = clock::now();
-            let view = self.service.engine.view(ReadSet::default(), Freshness::default());
+            let view = self.base.engine.view(ReadSet::default(), Freshness::default());
             match tokio::time::timeout(MAX_LATENCY, view).await {
                 Ok(Err(error)) => return Err(translate(error, false)),
                 // A timeout counts as a very slow response.
                 Ok(Ok(_)) | Err(_) => pace.answered(clock::since(began)),
             }
         }
-        let settles_in = self.service.policy().heartbeat_interval + self.service.policy().heartbeat_flush;
-        pace.adjust(self.service.engine.now(), settles_in.into());
+        let settles_in = self.base.settings().heartbeat_interval + self.base.settings().heartbeat_flush;
+        pace.adjust(self.base.now(), settles_in.into());
         Ok(())
     }
 
     /// Returns true if no heartbeat was recorded for so long that there cannot have been a leader. Nodes that were
     /// silent before may have returned, and nodes that fetched copies could not report them, so they get time to do so.
     fn had_leader_gap(&self, node_map: &NodeMap) -> bool {
-        let span = self.service.policy().heartbeat_interval + self.service.policy().heartbeat_flush;
+        let span = self.base.settings().heartbeat_interval + self.base.settings().heartbeat_flush;
         let newest = node_map.nodes().filter_map(|node| node.last).max();
-        newest.is_some_and(|newest| self.service.engine.now().since(newest) > Millis::from(span))
+        newest.is_some_and(|newest| self.base.now().since(newest) > Millis::from(span))
     }
 }

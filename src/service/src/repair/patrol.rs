@@ -13,12 +13,11 @@ use zephyrfs_core::units::{Millis, Timestamp};
 use zephyrfs_core::{Command, ReadSet, Response};
 use zephyrfs_runtime::clock;
 
+use super::Repairer;
 use super::backlog::{Backlog, PassReason, ScanReason};
 use super::queues::{CAPACITY, Queue};
-use super::{PassReport, Repairer};
-use crate::engine::local;
-use crate::engine_error::unexpected_response;
-use crate::error::ServiceError;
+use super::report::PassReport;
+use crate::base::{ServiceError, local, unexpected_response};
 
 /// Chunks per page: few enough that neither planning a page nor the resulting command delays clients.
 const CHUNKS_PER_PAGE: usize = 200;
@@ -123,7 +122,7 @@ struct Round<'r> {
     counts: RoundCounts,
 }
 
-impl Repairer<'_> {
+impl Repairer {
     /// Works on the backlog for a limited time, and publishes the counts. While repair `is_stopped`, it proposes nothing.
     pub(super) async fn patrol(
         &self,
@@ -132,7 +131,7 @@ impl Repairer<'_> {
         memory: &mut RepairMemory,
         is_stopped: bool,
     ) -> Result<(), ServiceError> {
-        let (now, last_pass) = (self.service.engine.now(), backlog.last_pass);
+        let (now, last_pass) = (self.base.now(), backlog.last_pass);
         backlog.start_due_work(now, memory, is_stopped);
         let round = Round {
             backlog,
@@ -152,7 +151,7 @@ impl Repairer<'_> {
         self.findings
             .set_pass_progress(began, chunks.unwrap_or(0), memory.rebalances);
         if let Some((_, took)) = backlog.last_pass {
-            let tally = backlog.census.counts(backlog.total);
+            let tally = backlog.health_counts.counts(backlog.total);
             let report = PassReport {
                 delay_ends_at: backlog
                     .queues
@@ -208,10 +207,9 @@ impl Repairer<'_> {
             chunks: chunks.clone(),
             ..ReadSet::default()
         };
-        let view = self.service.engine.view(reads, local());
         let rows = self
-            .service
-            .read("the queued chunks", None, view)
+            .base
+            .view("the queued chunks", reads, local(), None)
             .await?
             .value
             .chunks;
@@ -233,10 +231,10 @@ impl Repairer<'_> {
             return Ok(false);
         };
         let page = self
-            .service
+            .base
             .engine
             .chunks_on(&scan.node, scan.cursor, CHUNKS_PER_PAGE);
-        let ChunkScan { items, next } = self.service.read("the chunks of a node", None, page).await?;
+        let ChunkScan { items, next } = self.base.read("the chunks of a node", None, page).await?;
         self.handle_page(items, false, round).await?;
         if next.is_none() && reason == ScanReason::LostDisk {
             self.confirm_disk(&round.backlog.nodes, &scan.node, scan.began)
@@ -251,14 +249,14 @@ impl Repairer<'_> {
         let Some(mut pass) = round.backlog.pass.clone() else {
             return Ok(false);
         };
-        let page = self.service.engine.scan_chunks(pass.cursor, CHUNKS_PER_PAGE);
-        let ChunkScan { items, next } = self.service.read("a page of chunks", None, page).await?;
+        let page = self.base.engine.scan_chunks(pass.cursor, CHUNKS_PER_PAGE);
+        let ChunkScan { items, next } = self.base.read("a page of chunks", None, page).await?;
         pass.chunks += items.iter().filter(|(_, row)| row.is_referenced()).count() as u64;
         pass.cursor = next;
         self.handle_page(items, true, round).await?;
         if pass.cursor.is_none() {
             round.memory.end_pass();
-            round.backlog.census.end_pass(pass.generation);
+            round.backlog.health_counts.end_pass(pass.generation);
             round.backlog.last_pass = Some((clock::now(), clock::since(pass.began)));
         }
         round.backlog.pass = pass.cursor.is_some().then_some(pass);
@@ -292,7 +290,7 @@ impl Repairer<'_> {
             imbalance,
             ..
         } = round.backlog;
-        let mut ledger = self.service.reservations.lock();
+        let mut ledger = self.placement.reservations().lock();
         let input = RepairRound {
             nodes: &**nodes,
             topology: &nodes.topology,
@@ -300,7 +298,7 @@ impl Repairer<'_> {
             placement: policy.placement(),
             trim_after: policy.trim_after.into(),
             now: round.now,
-            seed: self.service.ids.seed(),
+            seed: self.base.ids.seed(),
             promised: ledger.since_node_map(),
         };
         let plan = plan(page, &input, round.workload, round.memory, imbalance);
@@ -311,8 +309,8 @@ impl Repairer<'_> {
     }
 
     async fn propose_plan(&self, plan: &RepairPlan, counts: &mut RoundCounts) -> Result<(), ServiceError> {
-        let wanted = self.service.policy().replication_factor;
-        let time = self.service.policy().task_time();
+        let wanted = self.base.settings().replication_factor;
+        let time = self.base.settings().task_time();
         self.record_lost(&plan.lost).await?;
         self.propose_copies(plan, counts).await?;
         self.propose_verifications(&plan.verifications).await?;
@@ -320,10 +318,10 @@ impl Repairer<'_> {
             let command = Command::TrimCopies(TrimCopies {
                 copies: copies.to_vec(),
                 wanted,
-                not_after: self.service.engine.now().plus(PLAN_VALIDITY),
+                not_after: self.base.now().plus(PLAN_VALIDITY),
                 time,
             });
-            let Response::CopiesTrimmed { trimmed } = self.service.propose_internal(command).await? else {
+            let Response::CopiesTrimmed { trimmed } = self.base.propose_internal(command).await? else {
                 return Err(unexpected_response("trim_copies"));
             };
             counts.trimmed += trimmed;
@@ -332,10 +330,9 @@ impl Repairer<'_> {
             let command = Command::ForgetReplicas(ForgetReplicas {
                 replicas: replicas.to_vec(),
                 wanted,
-                not_after: self.service.engine.now().plus(PLAN_VALIDITY),
+                not_after: self.base.now().plus(PLAN_VALIDITY),
             });
-            let Response::ReplicasForgotten { forgotten } = self.service.propose_internal(command).await?
-            else {
+            let Response::ReplicasForgotten { forgotten } = self.base.propose_internal(command).await? else {
                 return Err(unexpected_response("forget_replicas"));
             };
             counts.forgotten += forgotten;
@@ -350,17 +347,17 @@ impl Repairer<'_> {
             let reserved = reservations.next().unwrap_or_default();
             let command = Command::AssignReplicas(AssignReplicas {
                 copies: copies.to_vec(),
-                wanted: self.service.policy().replication_factor,
-                time: self.service.policy().task_time(),
+                wanted: self.base.settings().replication_factor,
+                time: self.base.settings().task_time(),
             });
-            let response = match self.service.propose_internal(command).await {
+            let response = match self.base.propose_internal(command).await {
                 Ok(response) => response,
                 Err(error) => {
                     // If the outcome is unknown, the space may be in use.
                     if !matches!(error, ServiceError::UnknownOutcome { .. }) {
-                        self.service.release_reservations(reserved);
+                        self.placement.release_reservations(reserved);
                     }
-                    reservations.for_each(|reserved| self.service.release_reservations(reserved));
+                    reservations.for_each(|reserved| self.placement.release_reservations(reserved));
                     return Err(error);
                 }
             };

@@ -5,18 +5,16 @@ use std::collections::BTreeSet;
 use zephyrfs_core::command::{
     AbandonTasks, PAGE, RenewTasks, RevokeDeletions, TaskRef, UNREGISTERED_TASK_LIFETIME,
 };
-use zephyrfs_core::engine::{At, Page, TaskKey};
+use zephyrfs_core::engine::TaskKey;
 use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::repair::{NodeLookup, RepairMemory, TaskLimits, Workload};
-use zephyrfs_core::row::{ChunkRow, DesiredState, NodeRow, ReplicaState, TaskKind, TaskReason, TaskRow};
+use zephyrfs_core::row::{ChunkRow, CopyState, DesiredState, NodeRow, TaskKind, TaskReason, TaskRow};
 use zephyrfs_core::units::{Millis, Timestamp};
 use zephyrfs_core::{Command, ReadSet, Response};
 
 use super::Repairer;
-use crate::engine::local;
-use crate::engine_error::unexpected_response;
-use crate::error::ServiceError;
-use crate::node_map::NodeMap;
+use crate::base::{ServiceError, local, unexpected_response};
+use crate::placement::NodeMap;
 
 /// Maximum number of due tasks that a round handles; the next round handles the rest.
 const MAX_DUE_TASKS: usize = 10_000;
@@ -40,7 +38,7 @@ impl OpenTasks {
     }
 }
 
-impl Repairer<'_> {
+impl Repairer {
     /// Reads all tasks. Keeps only those that need an action, since there may be very many deletions.
     pub(super) async fn open_tasks(
         &self,
@@ -51,13 +49,10 @@ impl Repairer<'_> {
             due: Vec::new(),
             workload: Workload::new(limits),
         };
-        let now = self.service.engine.now();
-        let mut after = None;
-        loop {
-            let page = self.service.engine.tasks(None, after, PAGE, local());
-            let At { value, .. } = self.service.read("the tasks", None, page).await?;
-            let Page { items, next } = value;
-            for (key, task) in items {
+        let now = self.base.now();
+        let mut scan = self.base.scan_tasks(None, local(), None);
+        while let Some(page) = scan.next_page().await? {
+            for (key, task) in page {
                 let (node, chunk): (&NodeId, &ChunkId) = (&key.0, &key.1);
                 let domain = node_map.topology.failure_domain(node);
                 let is_reachable = node_map.node(node).is_some_and(NodeRow::serves_reads);
@@ -74,16 +69,10 @@ impl Repairer<'_> {
                     open.due.push((key, task, action));
                 }
             }
-            match next {
-                Some(last) => after = Some(last),
-                None => return Ok(open),
-            }
-            tokio::task::yield_now().await;
         }
+        Ok(open)
     }
-}
 
-impl Repairer<'_> {
     /// Renews due tasks, and abandons those that their nodes will not do.
     pub(super) async fn handle_due_tasks(
         &self,
@@ -100,9 +89,9 @@ impl Repairer<'_> {
         for tasks in renewed.chunks(PAGE) {
             let command = Command::RenewTasks(RenewTasks {
                 tasks: tasks.to_vec(),
-                time: self.service.policy().task_time(),
+                time: self.base.settings().task_time(),
             });
-            let Response::TasksRenewed { renewed } = self.service.propose_internal(command).await? else {
+            let Response::TasksRenewed { renewed } = self.base.propose_internal(command).await? else {
                 return Err(unexpected_response("renew_tasks"));
             };
             tracing::debug!(renewed, "Tasks renewed");
@@ -110,7 +99,7 @@ impl Repairer<'_> {
         for tasks in abandoned.chunks(PAGE) {
             let tasks = tasks.to_vec();
             let command = Command::AbandonTasks(AbandonTasks { tasks });
-            let Response::TasksAbandoned { abandoned } = self.service.propose_internal(command).await? else {
+            let Response::TasksAbandoned { abandoned } = self.base.propose_internal(command).await? else {
                 return Err(unexpected_response("abandon_tasks"));
             };
             tracing::info!(
@@ -119,7 +108,7 @@ impl Repairer<'_> {
             );
         }
         for tasks in names(TaskAction::Revoke).chunks(PAGE) {
-            self.service
+            self.base
                 .propose_internal(Command::RevokeDeletions(RevokeDeletions {
                     tasks: tasks.to_vec(),
                     needs_inventory: true,
@@ -131,11 +120,7 @@ impl Repairer<'_> {
             );
         }
         for node in failed {
-            memory.failed(
-                &node,
-                self.service.engine.now(),
-                self.service.policy().task_time(),
-            );
+            memory.failed(&node, self.base.now(), self.base.settings().task_time());
         }
         Ok(())
     }
@@ -164,10 +149,9 @@ impl Repairer<'_> {
                 chunks: page.iter().map(|(_, chunk)| chunk.clone()).collect(),
                 ..ReadSet::default()
             };
-            let view = self.service.engine.view(reads, local());
             let chunks = self
-                .service
-                .read("the chunks of tasks", None, view)
+                .base
+                .view("the chunks of tasks", reads, local(), None)
                 .await?
                 .value
                 .chunks;
@@ -185,7 +169,7 @@ impl Repairer<'_> {
 /// Returns true if another available node is known to store the chunk.
 fn has_source(row: &ChunkRow, node: &NodeId, node_map: &NodeMap) -> bool {
     row.replicas.iter().any(|replica| {
-        replica.state == ReplicaState::Stored
+        replica.state == CopyState::Stored
             && replica.node != *node
             && !node_map.is_late(&replica.node)
             && node_map.node(&replica.node).is_some_and(NodeRow::serves_reads)

@@ -4,7 +4,7 @@ use zephyrfs_core::event::{
     Change, ChunkChanged, ClusterChanged, EventGroup, FileChanged, FileContent, NodeChanged, TaskChanged,
 };
 use zephyrfs_core::id::{ChunkId, FileId, NodeId, TaskId};
-use zephyrfs_core::row::Replica;
+use zephyrfs_core::row::ChunkCopy;
 use zephyrfs_core::units::{AppliedIndex, ByteSize, Timestamp};
 
 /// Item of a watch: a change or a progress report.
@@ -223,8 +223,8 @@ fn of_chunk(id: ChunkId, change: ChunkChanged, about: ChangeDetails) -> ChangeDe
     }
 }
 
-fn changed_replicas(replicas: Box<[Replica]>) -> Vec<ChangedReplica> {
-    let changed_replicas = |Replica { node, state }| ChangedReplica {
+fn changed_replicas(replicas: Box<[ChunkCopy]>) -> Vec<ChangedReplica> {
+    let changed_replicas = |ChunkCopy { node, state }| ChangedReplica {
         node,
         state: state.as_str(),
     };

@@ -13,8 +13,7 @@ use zephyrfs_core::units::AppliedIndex;
 use super::details::WatchItem;
 use super::filter::Filter;
 use super::watchers::{CutOff, WatcherSlot};
-use crate::engine_error::translate;
-use crate::error::ServiceError;
+use crate::base::{ServiceError, translate};
 
 /// Maximum number of changes per read. They are shared with the engine, not copied.
 const BATCH: usize = 256;

@@ -5,11 +5,7 @@ use std::collections::BTreeSet;
 use zephyrfs_core::event::{Change, ChangeKind, ChunkChanged, TaskChanged};
 use zephyrfs_core::id::TaskId;
 
-use crate::error::{InvalidField, ServiceError};
-use crate::identity::Reach;
-use crate::limits::Limits;
-use crate::scope::Scope;
-use crate::validate;
+use crate::base::{InvalidField, Limits, Reach, Scope, ServiceError, validate};
 
 /// Selects the changes that a watcher receives.
 #[derive(Debug)]
@@ -105,8 +101,7 @@ mod tests {
     use zephyrfs_core::row::TaskKind;
 
     use super::Filter;
-    use crate::error::ServiceError;
-    use crate::limits::Limits;
+    use crate::base::{Limits, ServiceError};
 
     const TASK: &str = "30313233343536373839616263646566";
 

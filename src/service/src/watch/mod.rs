@@ -17,16 +17,14 @@ use tokio::sync::{mpsc, oneshot};
 use zephyrfs_core::units::AppliedIndex;
 use zephyrfs_runtime::{clock, panics};
 
-pub use details::{ChangeDetails, ChangedReplica, WatchItem};
-pub(crate) use recent::RecentChanges;
-pub use watchers::{CutOff, Watchers};
-
-use crate::deadline::has_passed;
-use crate::error::ServiceError;
-use crate::request::WatchQuery;
-use crate::state::Service;
+use crate::base::{Base, Scope, ServiceError, has_passed};
 use feed::{Feed, refused};
 use filter::Filter;
+
+pub use details::{ChangeDetails, ChangedReplica, WatchItem};
+pub use watchers::{CutOff, Watchers};
+
+pub(crate) use recent::RecentChanges;
 
 /// Maximum number of changes that are queued for a watcher, apart from those in the transport.
 const QUEUE_LENGTH: usize = 16;
@@ -54,7 +52,33 @@ impl Watch {
     }
 }
 
-impl Service {
+/// Selects the changes to watch.
+#[derive(Debug, Clone, Default)]
+pub struct WatchQuery {
+    /// Files that the watcher may see.
+    pub scope: Scope,
+    /// Start after this index; `None` starts with the next change.
+    pub after: Option<u64>,
+    /// Kinds of changes: `node`, `file`, `chunk`, `task`, `cluster`; empty means all.
+    pub kinds: Vec<String>,
+    /// Ids that a change must refer to; empty means all.
+    pub ids: Vec<String>,
+}
+
+/// Streams and searches of changes.
+pub struct Watches {
+    base: Arc<Base>,
+    watchers: Arc<Watchers>,
+}
+
+impl Watches {
+    pub(crate) fn new(base: &Arc<Base>) -> Arc<Self> {
+        Arc::new(Self {
+            base: Arc::clone(base),
+            watchers: Arc::new(Watchers::new(base.limits.max_watchers)),
+        })
+    }
+
     /// Starts a watch. `deadline` is set by the client, if at all.
     ///
     /// # Errors
@@ -66,21 +90,21 @@ impl Service {
             kinds,
             ids,
         } = query;
-        let filter = Filter::new(&self.limits, &kinds, ids)?.within(&scope);
+        let filter = Filter::new(&self.base.limits, &kinds, ids)?.within(&scope);
         if has_passed(deadline) {
             return Err(ServiceError::DeadlineExceeded {
                 reason: "the deadline passed before the watch started".to_owned(),
             });
         }
         let slot = self.watchers.acquire()?;
-        let after = after.map_or_else(|| self.engine.totals().index, AppliedIndex::new);
+        let after = after.map_or_else(|| self.base.engine.totals().index, AppliedIndex::new);
         // Reports immediately if the requested index is too old.
-        let looked = self.engine.events(after, 1, Duration::ZERO).await;
+        let looked = self.base.engine.events(after, 1, Duration::ZERO).await;
         looked.map_err(|error| refused(after, error))?;
         let (sender, items) = mpsc::channel(QUEUE_LENGTH);
         let (end_sender, end) = oneshot::channel();
         let feed = Feed {
-            engine: Arc::clone(&self.engine),
+            engine: Arc::clone(&self.base.engine),
             slot,
             filter,
             deadline: deadline.map(Into::into),

@@ -6,11 +6,11 @@ use std::time::Duration;
 use zephyrfs_core::engine::{Events, EventsError};
 use zephyrfs_core::units::AppliedIndex;
 
+use super::Watches;
 use super::details::{ChangeDetails, WatchItem};
 use super::feed::refused;
 use super::filter::Filter;
-use crate::error::ServiceError;
-use crate::state::Service;
+use crate::base::ServiceError;
 
 /// Maximum number of indexes to search.
 const MAX_INDEXES: u64 = 100_000;
@@ -32,7 +32,7 @@ pub(crate) struct RecentChanges {
     pub(crate) after: AppliedIndex,
 }
 
-impl Service {
+impl Watches {
     /// Returns the last available changes of the given kinds that refer to an id.
     ///
     /// # Errors
@@ -43,8 +43,8 @@ impl Service {
         id: &str,
     ) -> Result<RecentChanges, ServiceError> {
         let kinds: Vec<String> = kinds.iter().map(|kind| (*kind).to_owned()).collect();
-        let filter = Filter::new(&self.limits, &kinds, vec![id.to_owned()])?;
-        let end = self.engine.totals().index.get();
+        let filter = Filter::new(&self.base.limits, &kinds, vec![id.to_owned()])?;
+        let end = self.base.engine.totals().index.get();
         let mut first = end.saturating_sub(MAX_INDEXES);
         let (mut after, mut step, mut searched) = (end, FIRST_STEP, 0);
         let mut changes = VecDeque::new();
@@ -56,7 +56,7 @@ impl Service {
                     earlier.append(&mut changes);
                     keep_last(&mut earlier);
                     // A step beyond the limit is wasted, so the next one assumes as many changes per index as so far.
-                    let left = self.limits.max_searched_changes.saturating_sub(searched) as u64;
+                    let left = self.base.limits.max_searched_changes.saturating_sub(searched) as u64;
                     let fitting = left.saturating_mul(end - from) / searched.max(1) as u64;
                     (changes, after, step) = (earlier, from, fitting.min(step * 2));
                 }
@@ -80,10 +80,11 @@ impl Service {
     ) -> Result<Option<VecDeque<ChangeDetails>>, EventsError> {
         let mut found = VecDeque::new();
         while after < end {
-            if *searched > self.limits.max_searched_changes {
+            if *searched > self.base.limits.max_searched_changes {
                 return Ok(None);
             }
             let Events { groups, through } = self
+                .base
                 .engine
                 .events(AppliedIndex::new(after), BATCH, Duration::ZERO)
                 .await?;

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 
-use crate::error::ServiceError;
+use crate::base::ServiceError;
 
 /// Reason for which the coordinator ended a watch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -124,7 +124,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::{CutOff, Watchers};
-    use crate::error::ServiceError;
+    use crate::base::ServiceError;
 
     #[test]
     fn watcher_over_the_limit_is_rejected_until_another_leaves() {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use zephyrfs_core::command::{Command, LocationChange};
 use zephyrfs_core::id::ChunkId;
-use zephyrfs_core::row::{ChunkRow, ClusterRow, ReplicaState, Row};
+use zephyrfs_core::row::{ChunkRow, ClusterRow, CopyState, Row};
 
 /// Checks that every chunk that had a stored copy, and belongs to a file before and after the command, still has one.
 ///
@@ -32,8 +32,8 @@ pub(super) fn check(
         };
         // Before data version 7, a copy that went missing was recorded as assigned.
         let is_old_loss = matches!(command, Command::RecordInventory(inventory)
-            if old.state_on(&inventory.node) == Some(ReplicaState::Assigned)
-                && new.state_on(&inventory.node) == Some(ReplicaState::Missing)
+            if old.state_on(&inventory.node) == Some(CopyState::Assigned)
+                && new.state_on(&inventory.node) == Some(CopyState::Missing)
                 && cluster.is_some_and(|cluster| cluster.predates_tracking(old.created_at)));
         let was_stored = old.was_stored() || is_old_loss;
         if new.is_referenced() && new.is_lost != (was_stored && stored(new).next().is_none()) {
@@ -60,6 +60,6 @@ fn stored(chunk: &ChunkRow) -> impl Iterator<Item = &zephyrfs_core::id::NodeId> 
     chunk
         .replicas
         .iter()
-        .filter(|replica| replica.state == ReplicaState::Stored)
+        .filter(|replica| replica.state == CopyState::Stored)
         .map(|replica| &replica.node)
 }

@@ -14,7 +14,7 @@ use zephyrfs_core::command::{
 use zephyrfs_core::envelope::{Envelope, Idempotency, Proposal};
 use zephyrfs_core::id::{ChunkId, FileId, NodeId, RequestId, TaskId};
 use zephyrfs_core::model::Model;
-use zephyrfs_core::row::{Replica, Row, TaskKind, TaskReason};
+use zephyrfs_core::row::{ChunkCopy, Row, TaskKind, TaskReason};
 use zephyrfs_core::units::{AppliedIndex, ByteSize, Millis, Timestamp};
 
 use super::actions::{self, Action};
@@ -314,7 +314,7 @@ const fn not_after(is_late: bool) -> Timestamp {
     }
 }
 
-fn chunks(model: &Model) -> impl Iterator<Item = (ChunkId, Vec<Replica>)> {
+fn chunks(model: &Model) -> impl Iterator<Item = (ChunkId, Vec<ChunkCopy>)> {
     model.rows().into_iter().filter_map(|row| match row {
         Row::Chunk(id, chunk) => Some((id, chunk.replicas)),
         _ => None,
@@ -324,7 +324,7 @@ fn chunks(model: &Model) -> impl Iterator<Item = (ChunkId, Vec<Replica>)> {
 /// Returns every replica of every chunk.
 fn replicas(model: &Model) -> impl Iterator<Item = (ChunkId, NodeId)> {
     chunks(model).flat_map(|(id, replicas)| {
-        let pair = move |replica: Replica| (id.clone(), replica.node);
+        let pair = move |replica: ChunkCopy| (id.clone(), replica.node);
         replicas.into_iter().map(pair)
     })
 }

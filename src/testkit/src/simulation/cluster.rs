@@ -18,14 +18,14 @@ use zephyrfs_core::Engine;
 use zephyrfs_runtime::Random;
 use zephyrfs_service::backups::Location;
 use zephyrfs_service::jobs::Jobs;
-use zephyrfs_service::{IdSource, Limits, Policy, Service};
+use zephyrfs_service::{IdSource, Limits, Service, Settings};
 
 use super::engine::{MemoryEngine, REPLICAS, Shared};
 use super::network::{Network, Process};
 
 pub(super) struct Cluster {
     name: &'static str,
-    pub(super) policy: Policy,
+    pub(super) policy: Settings,
     pub(super) auth: AuthMode,
     pub(super) shared: Arc<Mutex<Shared>>,
     pub(super) replicas: Vec<Process>,
@@ -36,7 +36,7 @@ pub(super) struct Cluster {
 
 impl Cluster {
     /// Creates a cluster that does not run yet.
-    pub(super) fn new(name: &'static str, policy: Policy, network: &Arc<Network>, random: &Random) -> Self {
+    pub(super) fn new(name: &'static str, policy: Settings, network: &Arc<Network>, random: &Random) -> Self {
         let mut shared = Shared::default();
         shared.stored.cluster_id = cluster_id(name);
         Self {
@@ -114,8 +114,8 @@ impl Cluster {
             .run(&format!("{}{replica}", self.name), routes, async move {
                 let stop = CancellationToken::new();
                 let _killed = stop.clone().drop_guard();
-                Jobs::new(engine, stop.clone()).start_all(&service, Duration::from_mins(5));
-                service.flush_heartbeats_until(stop).await;
+                service.start_jobs(&Jobs::new(engine, stop.clone()), Duration::from_mins(5));
+                service.nodes.flush_heartbeats_until(stop).await;
             })
     }
 }

@@ -14,8 +14,8 @@ use zephyrfs_api::auth::AuthMode;
 use zephyrfs_client::{Client, Files, NodeClient, PutOptions};
 use zephyrfs_core::Envelope;
 use zephyrfs_runtime::Random;
-use zephyrfs_service::Policy;
-use zephyrfs_store::Settings;
+use zephyrfs_service::Settings;
+use zephyrfs_store::Settings as StoreSettings;
 
 use super::cluster::{Cluster, cluster_id};
 use super::engine::Stored;
@@ -66,7 +66,7 @@ impl Simulation {
     pub fn start(plan: &Plan) -> Self {
         let (random, policy) = (
             Random::seeded(plan.seed),
-            plan.policy(Policy::default().heartbeat_interval),
+            plan.policy(Settings::default().heartbeat_interval),
         );
         let network = Network::new(random.clone());
         let cluster = Cluster::new("main", policy.clone(), &network, &random);
@@ -205,7 +205,7 @@ impl Simulation {
             self.nodes[number].process = Some(self.network.run(&host, node.routes(), node.run(beat)));
             return;
         }
-        let settings = Settings {
+        let settings = StoreSettings {
             id: Some(node.id.clone()),
             data: node.machine.roots(),
             max_size: None,
@@ -402,7 +402,7 @@ impl Drop for Simulation {
 }
 
 impl World for Simulation {
-    fn policy(&self) -> &Policy {
+    fn policy(&self) -> &Settings {
         &self.cluster.policy
     }
 

@@ -16,7 +16,7 @@ use rand::{RngExt as _, SeedableRng as _};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep_until};
 use zephyrfs_client::{Client, ClientError, Request, RetrySafety};
-use zephyrfs_service::Policy;
+use zephyrfs_service::Settings;
 
 use clients::Clients;
 use ledger::{Ledger, count_copies};
@@ -41,7 +41,7 @@ pub type Work<T> = BoxFuture<'static, Result<T, String>>;
 #[allow(async_fn_in_trait, reason = "a story runs on one task")]
 pub trait World {
     /// Returns the current settings of the coordinators.
-    fn policy(&self) -> &Policy;
+    fn policy(&self) -> &Settings;
     /// Returns the REST client of the operator.
     fn operator(&self) -> &Client;
     /// Looks at the disks of all nodes, without the product's help.

@@ -6,7 +6,7 @@ use clap::ValueEnum;
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
-use zephyrfs_service::Policy;
+use zephyrfs_service::Settings;
 
 /// A generator that gives the same numbers on all platforms.
 pub type Dice = Xoshiro256PlusPlus;
@@ -227,8 +227,8 @@ impl Plan {
     }
 
     /// Returns the settings of the coordinator. At the default heartbeat interval, all timeouts have their defaults too.
-    pub fn policy(&self, beat: Duration) -> Policy {
-        let policy = Policy {
+    pub fn policy(&self, beat: Duration) -> Settings {
+        let policy = Settings {
             replication_factor: self.factor,
             heartbeat_interval: beat,
             heartbeat_flush: beat / 10,
@@ -237,12 +237,12 @@ impl Plan {
             repair_delay_last: beat * 6,
             quarantine: beat * 12,
             upload_timeout: beat * 12,
-            ..Policy::default()
+            ..Settings::default()
         };
         if self.has_default_delays {
             return policy;
         }
-        Policy {
+        Settings {
             repair_delay: beat * 18,
             repair_delay_few: beat * 9,
             gc_grace: beat * 12,

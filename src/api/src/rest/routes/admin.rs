@@ -26,7 +26,7 @@ pub(in crate::rest) async fn stats(
     deadline: Deadline,
 ) -> ApiResult<DatabaseStatsResponse> {
     respond(
-        state.service.database_stats(deadline.into()).await,
+        state.service.cluster.database_stats(deadline.into()).await,
         DatabaseStatsResponse::convert,
     )
 }
@@ -45,7 +45,7 @@ pub(in crate::rest) async fn backup(
 ) -> ApiResult<BackupResponse> {
     let deadline = Deadline(chosen.unwrap_or(default));
     respond(
-        state.service.backup(deadline.into()).await,
+        state.service.backups.backup(deadline.into()).await,
         BackupResponse::convert,
     )
 }
@@ -60,7 +60,7 @@ pub(in crate::rest) async fn cleanup(
     deadline: Deadline,
 ) -> ApiResult<CleanupResponse> {
     respond(
-        state.service.cleanup(deadline.into()).await,
+        state.service.cluster.cleanup(deadline.into()).await,
         CleanupResponse::convert,
     )
 }

@@ -35,7 +35,10 @@ async fn fsck(
     Query(query): Query<FileListQuery>,
     ReadContext(context): ReadContext,
 ) -> ApiResult<List<FileHealth>> {
-    respond(state.service.check_files(query, context).await, dto::list_page)
+    respond(
+        state.service.health.check_files(query, context).await,
+        dto::list_page,
+    )
 }
 
 /// Nodes that would stop together.
@@ -77,6 +80,7 @@ async fn ok_to_stop(
 ) -> ApiResult<CheckStopResponse> {
     let checked = state
         .service
+        .drains
         .check_stop(node_ids, zone.unwrap_or_default(), context);
     respond(checked.await, ResponseMessage::success)
 }

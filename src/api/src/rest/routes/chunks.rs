@@ -43,7 +43,10 @@ pub(in crate::rest) async fn one(
     PathId(chunk): PathId,
     ReadContext(context): ReadContext,
 ) -> ApiResult<ChunkDetails> {
-    respond(state.service.chunk(chunk, context).await, ChunkDetails::convert)
+    respond(
+        state.service.copies.chunk(chunk, context).await,
+        ChunkDetails::convert,
+    )
 }
 
 /// Query parameters for the locations of a chunk.
@@ -85,7 +88,7 @@ pub(in crate::rest) async fn locations(
         chunk_id,
         preferred_count,
     };
-    let locations = state.service.find_chunk_locations(query, context).await;
+    let locations = state.service.copies.find_chunk_locations(query, context).await;
     respond_or_reject(StatusCode::OK, locations, |locations| {
         FindChunkLocationsResponse {
             message: "Chunk found".to_owned(),
@@ -108,6 +111,7 @@ async fn find(
     respond(
         state
             .service
+            .copies
             .find_chunks(body.chunk_ids, body.skip_forbidden, context)
             .await,
         FindChunksResponse::success,
@@ -134,6 +138,7 @@ pub(in crate::rest) async fn update_locations(
 ) -> ApiResult<Success> {
     let done = state
         .service
+        .copies
         .update_chunk_locations(dto::location_update(body, chunk), context)
         .await;
     respond_or_reject(StatusCode::OK, done, |()| Success::new("Chunk locations updated"))
@@ -154,7 +159,7 @@ pub(in crate::rest) async fn explain(
     ReadContext(context): ReadContext,
 ) -> ApiResult<ChunkExplanation> {
     respond(
-        state.service.explain_chunk(chunk, context).await,
+        state.service.copies.explain_chunk(chunk, context).await,
         ChunkExplanation::convert,
     )
 }

@@ -25,9 +25,9 @@ pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
     responses((status = 200, description = "Replicas, leader and replication status", body = ClusterStatus)),
 )]
 pub(in crate::rest) async fn status(State(state): State<RestState>) -> ApiResult<ClusterStatus> {
-    let status = Ok::<_, ApiError>(state.service.cluster_status().await);
+    let status = Ok::<_, ApiError>(state.service.cluster.cluster_status().await);
     respond(status, |status| {
-        let is_legacy = state.gate.is_enforced() && state.service.allows_legacy_access();
+        let is_legacy = state.gate.is_enforced() && state.service.access.allows_legacy_access();
         dto::cluster_status(status, state.open_addresses.to_vec(), is_legacy)
     })
 }
@@ -49,7 +49,7 @@ pub(in crate::rest) async fn transfer_leader(
 ) -> ApiResult<Success> {
     let TransferLeaderRequest { to } = body;
     respond(
-        state.service.transfer_leader(to, deadline.into()).await,
+        state.service.cluster.transfer_leader(to, deadline.into()).await,
         Success::new,
     )
 }
@@ -70,7 +70,7 @@ pub(in crate::rest) async fn remove_member(
     deadline: Deadline,
 ) -> ApiResult<Success> {
     respond(
-        state.service.remove_member(name, deadline.into()).await,
+        state.service.cluster.remove_member(name, deadline.into()).await,
         Success::new,
     )
 }
@@ -86,7 +86,10 @@ pub(in crate::rest) async fn apply_settings(
     State(state): State<RestState>,
     deadline: Deadline,
 ) -> ApiResult<Success> {
-    respond(state.service.apply_settings(deadline.into()).await, Success::new)
+    respond(
+        state.service.cluster.apply_settings(deadline.into()).await,
+        Success::new,
+    )
 }
 
 /// Read and compare the rows of all replicas
@@ -105,7 +108,10 @@ pub(in crate::rest) async fn verify(
     ClientDeadline(chosen): ClientDeadline,
 ) -> ApiResult<Success> {
     let deadline = Deadline(chosen.unwrap_or(default));
-    respond(state.service.verify_cluster(deadline.into()).await, Success::new)
+    respond(
+        state.service.cluster.verify_cluster(deadline.into()).await,
+        Success::new,
+    )
 }
 
 /// Set the number of voting replicas
@@ -123,7 +129,11 @@ pub(in crate::rest) async fn resize(
 ) -> ApiResult<Success> {
     let ResizeRequest { replicas } = body;
     respond(
-        state.service.resize_cluster(replicas.0, deadline.into()).await,
+        state
+            .service
+            .cluster
+            .resize_cluster(replicas.0, deadline.into())
+            .await,
         Success::new,
     )
 }

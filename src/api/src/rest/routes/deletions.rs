@@ -29,7 +29,7 @@ pub(in crate::rest) async fn status(
     ReadContext(context): ReadContext,
 ) -> ApiResult<DeletionRecord> {
     respond(
-        state.service.deletion_status(context).await,
+        state.service.copies.deletion_status(context).await,
         DeletionRecord::convert,
     )
 }
@@ -57,7 +57,7 @@ pub(in crate::rest) async fn approve(
     Query(approval): Query<DeletionDecision>,
     WriteContext(context): WriteContext,
 ) -> ApiResult<Success> {
-    let decided = state.service.decide_deletions(approval, context);
+    let decided = state.service.copies.decide_deletions(approval, context);
     respond(decided.await, Success::new)
 }
 
@@ -72,6 +72,9 @@ pub(in crate::rest) async fn keep(
     State(state): State<RestState>,
     WriteContext(context): WriteContext,
 ) -> ApiResult<Success> {
-    let decided = state.service.decide_deletions(DeletionDecision::Keep, context);
+    let decided = state
+        .service
+        .copies
+        .decide_deletions(DeletionDecision::Keep, context);
     respond(decided.await, Success::new)
 }

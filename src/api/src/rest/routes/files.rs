@@ -49,7 +49,7 @@ pub(in crate::rest) async fn register(
     JsonBody(body): JsonBody<RegisterFileRequest>,
 ) -> ApiResult<RegisterFileResponse> {
     let registration = condition.add_to(FileRegistration::convert(body))?;
-    respond_to_registration(state.service.register_file(registration, context).await)
+    respond_to_registration(state.service.files.register_file(registration, context).await)
 }
 
 fn respond_to_registration(
@@ -84,7 +84,7 @@ pub(in crate::rest) async fn register_many(
         .into_iter()
         .map(|file| condition.add_to(file).map(Ok));
     let files = files.collect::<Result<_, _>>()?;
-    let registered = state.service.register_files(files, context).await?;
+    let registered = state.service.files.register_files(files, context).await?;
     let index = registered.index();
     let results = registered.results.into_iter().map(file_result).collect();
     Ok(JsonResponse::ok(index, RegisterFilesResponse { results }))
@@ -121,7 +121,7 @@ pub(in crate::rest) async fn one(
     PathId(file): PathId,
     ReadContext(context): ReadContext,
 ) -> ApiResult<GetFileInfoResponse> {
-    let file = state.service.file(file, context).await;
+    let file = state.service.files.file(file, context).await;
     respond_or_reject(StatusCode::OK, file, |file| GetFileInfoResponse {
         message: "File found".to_owned(),
         ..ResponseMessage::success(file)
@@ -148,6 +148,7 @@ pub(in crate::rest) async fn delete(
 ) -> ApiResult<Success> {
     let done = state
         .service
+        .files
         .delete_file_if(file, condition.expected_hash(), context)
         .await;
     respond_or_reject(StatusCode::OK, done, |()| Success::new("File deleted"))
@@ -190,8 +191,11 @@ pub(in crate::rest) async fn list(
     ReadContext(context): ReadContext,
 ) -> ApiResult<List<FileItem>> {
     if let Some(id) = id {
-        let found = if_found(state.service.file(id, context).await);
+        let found = if_found(state.service.files.file(id, context).await);
         return respond(found, |file| dto::list_of(file.map(FileItem::convert)));
     }
-    respond(state.service.list_files(query, context).await, dto::list_page)
+    respond(
+        state.service.files.list_files(query, context).await,
+        dto::list_page,
+    )
 }

@@ -25,7 +25,7 @@ pub(in crate::rest) async fn status(
     ReadContext(context): ReadContext,
 ) -> ApiResult<GetNetworkStatusResponse> {
     respond(
-        state.service.network_status(context).await,
+        state.service.nodes.network_status(context).await,
         GetNetworkStatusResponse::convert,
     )
 }
@@ -40,7 +40,7 @@ pub(in crate::rest) async fn stats(
     ReadContext(context): ReadContext,
 ) -> ApiResult<NetworkStatsResponse> {
     respond(
-        state.service.network_stats(context).await,
+        state.service.nodes.network_stats(context).await,
         NetworkStatsResponse::convert,
     )
 }

@@ -136,7 +136,7 @@ pub(in crate::rest) async fn drain_status(
     ReadContext(context): ReadContext,
 ) -> ApiResult<DrainRecord> {
     respond(
-        state.service.drain_status(node, max_chunks, context).await,
+        state.service.drains.drain_status(node, max_chunks, context).await,
         DrainRecord::convert,
     )
 }
@@ -191,7 +191,7 @@ async fn set(
         NodeStateRequest::Activate => "Drain and maintenance ended",
         NodeStateRequest::Maintain { .. } => "Maintenance started",
     };
-    let set = state.service.set_node_state(node, request, context).await;
+    let set = state.service.drains.set_node_state(node, request, context).await;
     respond_or_reject(StatusCode::OK, set, |set| NodeStateResponse {
         message: format!("{what}; the node's status is {set}"),
         ..ResponseMessage::success(set)

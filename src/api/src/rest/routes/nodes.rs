@@ -45,7 +45,11 @@ pub(in crate::rest) async fn register(
     WriteContext(context): WriteContext,
     JsonBody(body): JsonBody<RegisterNodeRequest>,
 ) -> ApiResult<RegisterNodeResponse> {
-    let registered = state.service.register_node(Convert::convert(body), context).await;
+    let registered = state
+        .service
+        .nodes
+        .register_node(Convert::convert(body), context)
+        .await;
     respond(registered, |node| {
         let message = if node.known {
             "Node registered again"
@@ -76,10 +80,11 @@ pub(in crate::rest) async fn heartbeat(
 ) -> ApiResult<NodeHeartbeatResponse> {
     let tasks = state
         .service
+        .nodes
         .heartbeat(dto::heartbeat_report(&body, node), context)
         .await;
     respond_or_reject(StatusCode::OK, tasks, |tasks| {
-        dto::heartbeat_received(tasks, state.service.heartbeat_interval_ms())
+        dto::heartbeat_received(tasks, state.service.nodes.heartbeat_interval_ms())
     })
 }
 
@@ -101,6 +106,7 @@ pub(in crate::rest) async fn unregister(
 ) -> ApiResult<Success> {
     let done = state
         .service
+        .nodes
         .unregister_node(dto::node_removal(body, node), context)
         .await;
     respond_or_reject(StatusCode::OK, done, |()| Success::new("Node unregistered"))
@@ -139,7 +145,7 @@ pub(in crate::rest) async fn active(
     Query(query): Query<ActiveNodesQuery>,
     ReadContext(context): ReadContext,
 ) -> ApiResult<GetActiveNodesResponse> {
-    let nodes = state.service.active_nodes(query, context).await;
+    let nodes = state.service.nodes.active_nodes(query, context).await;
     let nodes = nodes.map_err(|error| ApiError::with_renamed_field(error, "exclude_nodes", "exclude"));
     respond(nodes, GetActiveNodesResponse::success)
 }
@@ -158,7 +164,7 @@ pub(in crate::rest) async fn one(
     PathId(node): PathId,
     ReadContext(context): ReadContext,
 ) -> ApiResult<NodeRecord> {
-    respond(state.service.node(node, context).await, NodeRecord::convert)
+    respond(state.service.nodes.node(node, context).await, NodeRecord::convert)
 }
 
 /// Query parameters of the list of nodes.
@@ -196,5 +202,8 @@ pub(in crate::rest) async fn list(
     Query(query): Query<NodeListQuery>,
     ReadContext(context): ReadContext,
 ) -> ApiResult<List<NodeRecord>> {
-    respond(state.service.list_nodes(query, context).await, dto::list_page)
+    respond(
+        state.service.nodes.list_nodes(query, context).await,
+        dto::list_page,
+    )
 }

@@ -30,7 +30,7 @@ async fn list(
     ReadContext(context): ReadContext,
 ) -> ApiResult<ListPoliciesResponse> {
     respond(
-        state.service.list_policies(context).await,
+        state.service.files.list_policies(context).await,
         ListPoliciesResponse::success,
     )
 }
@@ -52,7 +52,7 @@ async fn set(
     WriteContext(context): WriteContext,
     JsonBody(body): JsonBody<SetPolicyRequest>,
 ) -> ApiResult<ChangePolicyResponse> {
-    let changed = state.service.change_policy(body.converted(), context).await;
+    let changed = state.service.files.change_policy(body.converted(), context).await;
     respond_or_reject(StatusCode::OK, changed, ChangePolicyResponse::success)
 }
 
@@ -89,6 +89,6 @@ async fn remove(
     Query(Removal(removal)): Query<Removal>,
     WriteContext(context): WriteContext,
 ) -> ApiResult<ChangePolicyResponse> {
-    let changed = state.service.change_policy(removal, context).await;
+    let changed = state.service.files.change_policy(removal, context).await;
     respond_or_reject(StatusCode::OK, changed, ChangePolicyResponse::success)
 }

@@ -28,7 +28,10 @@ pub(in crate::rest) async fn status(
     State(state): State<RestState>,
     ReadContext(context): ReadContext,
 ) -> ApiResult<RepairRecord> {
-    respond(state.service.repair_status(context).await, RepairRecord::convert)
+    respond(
+        state.service.health.repair_status(context).await,
+        RepairRecord::convert,
+    )
 }
 
 /// Resume repair after a mass failure, without waiting for the failed nodes
@@ -44,7 +47,7 @@ pub(in crate::rest) async fn release(
     WriteContext(context): WriteContext,
 ) -> ApiResult<ReleaseRepairResponse> {
     respond(
-        state.service.release_brake(context).await,
+        state.service.repair.release_brake(context).await,
         ReleaseRepairResponse::convert,
     )
 }
@@ -57,7 +60,7 @@ pub(in crate::rest) async fn release(
     responses((status = 200, description = "Repair is paused.", body = Success)),
 )]
 async fn pause(State(state): State<RestState>, WriteContext(context): WriteContext) -> ApiResult<Success> {
-    let changed = state.service.control_repair(RepairChange::Pause, context);
+    let changed = state.service.repair.control_repair(RepairChange::Pause, context);
     respond(changed.await, Success::new)
 }
 
@@ -69,7 +72,7 @@ async fn pause(State(state): State<RestState>, WriteContext(context): WriteConte
     responses((status = 200, description = "Repair is not paused.", body = Success)),
 )]
 async fn resume(State(state): State<RestState>, WriteContext(context): WriteContext) -> ApiResult<Success> {
-    let changed = state.service.control_repair(RepairChange::Resume, context);
+    let changed = state.service.repair.control_repair(RepairChange::Resume, context);
     respond(changed.await, Success::new)
 }
 
@@ -87,6 +90,7 @@ async fn throttle(
 ) -> ApiResult<Success> {
     let changed = state
         .service
+        .repair
         .control_repair(RepairChange::Throttle(body.bytes_per_second.0), context);
     respond(changed.await, Success::new)
 }

@@ -49,7 +49,7 @@ pub(in crate::rest) async fn list(
     Query(query): Query<TaskListQuery>,
     ReadContext(context): ReadContext,
 ) -> ApiResult<List<TaskRecord>> {
-    let tasks = state.service.list_tasks(query, context).await;
+    let tasks = state.service.copies.list_tasks(query, context).await;
     let tasks = tasks.map_err(|error| ApiError::with_renamed_field(error, "node_id", "node"));
     respond(tasks, dto::list_page)
 }

@@ -44,7 +44,7 @@ pub(in crate::rest) async fn create(
     JsonBody(body): JsonBody<CreateTokenRequest>,
 ) -> ApiResult<CreatedToken> {
     let new = dto::new_token(body)?;
-    let created = state.service.create_token(new, context).await;
+    let created = state.service.access.create_token(new, context).await;
     let response = respond(created, CreatedToken::convert);
     response.map(|response| response.with_status(StatusCode::CREATED))
 }
@@ -61,7 +61,10 @@ pub(in crate::rest) async fn list(
     Query(page): Query<PageQuery>,
     ReadContext(context): ReadContext,
 ) -> ApiResult<List<TokenRecord>> {
-    respond(state.service.list_tokens(page, context).await, dto::list_page)
+    respond(
+        state.service.access.list_tokens(page, context).await,
+        dto::list_page,
+    )
 }
 
 /// Revoke a token
@@ -80,7 +83,7 @@ pub(in crate::rest) async fn revoke(
     PathId(id): PathId,
     WriteContext(context): WriteContext,
 ) -> ApiResult<Success> {
-    let revoked = state.service.revoke_token(id, context).await;
+    let revoked = state.service.access.revoke_token(id, context).await;
     state.gate.forget_tokens();
     respond(revoked, |()| Success::new("Token revoked"))
 }
@@ -101,7 +104,11 @@ async fn revoke_certificate(
     WriteContext(context): WriteContext,
     JsonBody(RevokeCertificateRequest { serial, name }): JsonBody<RevokeCertificateRequest>,
 ) -> ApiResult<Success> {
-    let revoked = state.service.revoke_certificate(&serial, name, context).await;
+    let revoked = state
+        .service
+        .access
+        .revoke_certificate(&serial, name, context)
+        .await;
     respond(revoked, |()| Success::new("Certificate revoked"))
 }
 
@@ -121,7 +128,11 @@ async fn issue_tickets(
     JsonBody(body): JsonBody<IssueTicketsRequest>,
 ) -> ApiResult<IssueTicketsResponse> {
     respond(
-        state.service.issue_tickets(body.converted(), context).await,
+        state
+            .service
+            .access
+            .issue_tickets(body.converted(), context)
+            .await,
         IssueTicketsResponse::success,
     )
 }

@@ -52,7 +52,11 @@ async fn limits(
     ReadContext(context): ReadContext,
 ) -> ApiResult<UploadLimits> {
     respond(
-        state.service.upload_limits(id.unwrap_or_default(), context).await,
+        state
+            .service
+            .files
+            .upload_limits(id.unwrap_or_default(), context)
+            .await,
         |mut limits| {
             limits.max_chunks = limits.max_chunks.min(state.max_body_size / CHUNK_BYTES);
             UploadLimits::success(limits)
@@ -80,6 +84,7 @@ async fn begin(
     Ok(respond_to_files(
         state
             .service
+            .files
             .begin_uploads(uploads, body.avoid_nodes, context)
             .await?,
     ))
@@ -103,7 +108,7 @@ async fn commit(
 ) -> ApiResult<CommitUploadsResponse> {
     let uploads = body.uploads.into_iter().map(Convert::convert).collect();
     Ok(respond_to_files(
-        state.service.commit_uploads(uploads, context).await?,
+        state.service.files.commit_uploads(uploads, context).await?,
     ))
 }
 
@@ -123,6 +128,7 @@ async fn abort(
 ) -> ApiResult<Success> {
     let aborted = state
         .service
+        .files
         .abort_upload(body.file_id, body.upload_id, context)
         .await;
     respond_or_reject(StatusCode::OK, aborted, |()| Success::new("Upload aborted"))
@@ -140,7 +146,11 @@ async fn list(
     ReadContext(context): ReadContext,
 ) -> ApiResult<List<UploadSummary>> {
     respond(
-        state.service.list_staged(Stage::Upload, query, context).await,
+        state
+            .service
+            .files
+            .list_staged(Stage::Upload, query, context)
+            .await,
         dto::list_page,
     )
 }
@@ -157,7 +167,11 @@ async fn list_deleted(
     ReadContext(context): ReadContext,
 ) -> ApiResult<List<DeletedFile>> {
     respond(
-        state.service.list_staged(Stage::Deleted, query, context).await,
+        state
+            .service
+            .files
+            .list_staged(Stage::Deleted, query, context)
+            .await,
         dto::list_page,
     )
 }
@@ -181,6 +195,6 @@ async fn restore(
     WriteContext(context): WriteContext,
     JsonBody(body): JsonBody<RestoreFileRequest>,
 ) -> ApiResult<RestoreFileResponse> {
-    let restored = state.service.restore_file(body.converted(), context).await;
+    let restored = state.service.files.restore_file(body.converted(), context).await;
     respond_or_reject(StatusCode::OK, restored, RestoreFileResponse::success)
 }

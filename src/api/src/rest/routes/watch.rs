@@ -127,7 +127,7 @@ pub(in crate::rest) async fn watch(
     WatchRequest { query, is_resumed }: WatchRequest,
     ClientDeadline(deadline): ClientDeadline,
 ) -> Result<Response, ApiError> {
-    let error = match state.service.watch(query.clone(), deadline).await {
+    let error = match state.service.watch.watch(query.clone(), deadline).await {
         Ok(watch) => return Ok(respond(watch, Event::default().comment("from here"))),
         Err(error) => error,
     };
@@ -141,7 +141,7 @@ pub(in crate::rest) async fn watch(
     // Browsers give up after an error status, but connect again after the end of a stream.
     let reset = reset(&error);
     let from_now_on = WatchQuery { after: None, ..query };
-    match state.service.watch(from_now_on, deadline).await {
+    match state.service.watch.watch(from_now_on, deadline).await {
         Ok(watch) => Ok(respond(watch, reset)),
         Err(_) => {
             let events = stream::iter([Ok::<_, Infallible>(reset.retry(RETRY_AFTER))]);

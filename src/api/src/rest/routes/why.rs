@@ -87,5 +87,8 @@ pub(in crate::rest) async fn task(
 }
 
 async fn why(state: &RestState, kind: &str, id: String, context: RequestContext) -> ApiResult<WhyAnswer> {
-    respond(state.service.why(kind, id, context).await, WhyAnswer::convert)
+    respond(
+        state.service.health.why(kind, id, context).await,
+        WhyAnswer::convert,
+    )
 }

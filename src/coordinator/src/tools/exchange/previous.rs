@@ -8,8 +8,8 @@ use serde::de::DeserializeOwned;
 use zephyrfs_core::Dumper;
 use zephyrfs_core::id::{ChunkId, ContentHash, FileId, NodeId};
 use zephyrfs_core::row::{
-    ChunkRow, Contact, DesiredState, DiskState, FileChunk, FileRow, HeartbeatRow, NodeRow, NodeStats,
-    ObservedState, Replica, ReplicaState, Row,
+    ChunkCopy, ChunkRow, Contact, CopyState, DesiredState, DiskState, FileChunk, FileRow, HeartbeatRow,
+    NodeRow, NodeStats, ObservedState, Row,
 };
 use zephyrfs_core::units::{AppliedIndex, ByteSize, Timestamp};
 use zephyrfs_postgres::PreviousValue;
@@ -256,9 +256,9 @@ impl Converter {
         };
         for node in nodes {
             if self.nodes.contains_key(&node) && row.replica_on(&node).is_none() {
-                row.replicas.push(Replica {
+                row.replicas.push(ChunkCopy {
                     node,
-                    state: ReplicaState::Assigned,
+                    state: CopyState::Assigned,
                 });
             }
         }

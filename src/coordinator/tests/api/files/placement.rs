@@ -6,7 +6,7 @@ use zephyrfs_coordinator::service::{
     FileListQuery, LocationsQuery, NewUpload, NodeRegistration, NodeRemoval, PageQuery, ServiceError,
 };
 use zephyrfs_core::Rejection;
-use zephyrfs_core::row::{CHUNKS_HTTP, ReplicaState};
+use zephyrfs_core::row::{CHUNKS_HTTP, CopyState};
 
 use crate::harness::Replica;
 use crate::harness::requests::{beat, file, keyed, node, plain, update};
@@ -23,6 +23,7 @@ async fn new_node_receives_chunks_immediately() {
     let replica = Replica::start().await;
     let service = &replica.service;
     let refused = service
+        .files
         .register_file(file("f", &["c"]), plain())
         .await
         .unwrap_err();
@@ -35,6 +36,7 @@ async fn new_node_receives_chunks_immediately() {
     for (count, id) in (1..).zip(["a", "b", "c", "d"]) {
         replica.register_nodes(&[id]).await;
         let registered = service
+            .files
             .register_file(file(id, &[id]), plain())
             .await
             .unwrap()
@@ -50,14 +52,19 @@ async fn inactive_and_removed_nodes_receive_no_chunks() {
     let replica = Replica::start().await;
     let service = &replica.service;
     replica.register_nodes(&["a", "b"]).await;
-    service.register_file(file("f", &["c"]), plain()).await.unwrap();
+    service
+        .files
+        .register_file(file("f", &["c"]), plain())
+        .await
+        .unwrap();
     replica.expire("a").await;
     let removal = NodeRemoval {
         node_id: "b".to_owned(),
         reason: String::new(),
     };
-    service.unregister_node(removal, plain()).await.unwrap();
+    service.nodes.unregister_node(removal, plain()).await.unwrap();
     let refused = service
+        .files
         .register_file(file("g", &["d"]), plain())
         .await
         .unwrap_err();
@@ -73,6 +80,7 @@ async fn inactive_and_removed_nodes_receive_no_chunks() {
     );
     // Repeating the registration of a file needs no space.
     let again = service
+        .files
         .register_file(file("f", &["c"]), plain())
         .await
         .unwrap()
@@ -81,6 +89,7 @@ async fn inactive_and_removed_nodes_receive_no_chunks() {
     assert!(again.placements[0].nodes.is_empty(), "no node is available");
     assert!(
         service
+            .copies
             .find_chunk_locations(find("c"), plain())
             .await
             .unwrap()
@@ -97,7 +106,7 @@ async fn reserved_space_is_not_reserved_twice() {
         storage_capacity: 10_000,
         ..node("small")
     };
-    service.register_node(small, plain()).await.unwrap();
+    service.nodes.register_node(small, plain()).await.unwrap();
     let full = |result: &Result<_, ServiceError>| {
         matches!(
             result,
@@ -110,13 +119,14 @@ async fn reserved_space_is_not_reserved_twice() {
     let mut placed = 0;
     loop {
         let name = format!("c{placed}");
-        let result = service.register_file(file(&name, &[&name]), plain()).await;
+        let result = service.files.register_file(file(&name, &[&name]), plain()).await;
         if full(&result) {
             break;
         }
         // Repeated registrations reserve no more space than one.
         for _ in 0..20 {
             service
+                .files
                 .register_file(file(&name, &[&name]), plain())
                 .await
                 .unwrap();
@@ -136,18 +146,29 @@ async fn registration_repeated_with_idempotency_key_returns_same_response() {
         .register_nodes(&ids.iter().map(String::as_str).collect::<Vec<_>>())
         .await;
     let first = service
+        .files
         .register_file(file("f", &["c", "d"]), keyed("k"))
         .await
         .unwrap();
-    service.delete_file("f".to_owned(), keyed("l")).await.unwrap();
+    service
+        .files
+        .delete_file("f".to_owned(), keyed("l"))
+        .await
+        .unwrap();
     let again = service
+        .files
         .register_file(file("f", &["c", "d"]), keyed("k"))
         .await
         .unwrap();
     assert_eq!(again.value, first.value);
-    service.delete_file("f".to_owned(), keyed("l")).await.unwrap();
+    service
+        .files
+        .delete_file("f".to_owned(), keyed("l"))
+        .await
+        .unwrap();
 
     let other = service
+        .files
         .register_file(file("f", &["c"]), keyed("k"))
         .await
         .unwrap_err();
@@ -165,9 +186,14 @@ async fn chunk_locations_follow_node_reports() {
     let replica = Replica::start().await;
     let service = &replica.service;
     replica.register_nodes(&["a", "b", "c", "d"]).await;
-    service.register_file(file("f", &["x"]), plain()).await.unwrap();
+    service
+        .files
+        .register_file(file("f", &["x"]), plain())
+        .await
+        .unwrap();
     let nodes = || async {
         let found = service
+            .copies
             .find_chunk_locations(find("x"), plain())
             .await
             .unwrap()
@@ -180,6 +206,7 @@ async fn chunk_locations_follow_node_reports() {
     let placed = nodes().await;
     assert_eq!(placed.len(), 3);
     service
+        .copies
         .update_chunk_locations(update("x", &[&placed[2]], "add"), plain())
         .await
         .unwrap();
@@ -188,18 +215,20 @@ async fn chunk_locations_follow_node_reports() {
         [&placed[2], &placed[0], &placed[1]].map(String::as_str)
     );
     service
+        .copies
         .update_chunk_locations(update("x", &[&placed[0]], "remove"), plain())
         .await
         .unwrap();
     assert_eq!(nodes().await, [&placed[2], &placed[1]].map(String::as_str));
 
     let explained = service
+        .copies
         .explain_chunk("x".to_owned(), plain())
         .await
         .unwrap()
         .value;
     let states: BTreeSet<_> = explained.replicas.iter().map(|replica| replica.state).collect();
-    assert_eq!(states, [ReplicaState::Assigned, ReplicaState::Stored].into());
+    assert_eq!(states, [CopyState::Assigned, CopyState::Stored].into());
     let eligible: BTreeSet<_> = explained
         .candidates
         .iter()
@@ -222,6 +251,7 @@ async fn chunk_locations_follow_node_reports() {
         ),
     ] {
         let error = service
+            .copies
             .update_chunk_locations(update, plain())
             .await
             .expect_err(expected);
@@ -235,12 +265,17 @@ async fn file_list_is_paged() {
     let service = &replica.service;
     replica.register_nodes(&["n"]).await;
     for id in ["d", "a", "c", "b", "e"] {
-        service.register_file(file(id, &[id]), plain()).await.unwrap();
+        service
+            .files
+            .register_file(file(id, &[id]), plain())
+            .await
+            .unwrap();
     }
     let mut seen = Vec::new();
     let mut token = String::new();
     loop {
         let page = service
+            .files
             .list_files(
                 FileListQuery {
                     page: PageQuery { limit: 2, token },
@@ -266,12 +301,16 @@ async fn conflict_names_chunk_position_in_the_request() {
     let replica = Replica::start().await;
     let service = &replica.service;
     replica.register_nodes(&["n"]).await;
-    service.heartbeat(beat("n", 1), plain()).await.unwrap();
-    service.register_file(file("f", &["x"]), plain()).await.unwrap();
+    service.nodes.heartbeat(beat("n", 1), plain()).await.unwrap();
+    service
+        .files
+        .register_file(file("f", &["x"]), plain())
+        .await
+        .unwrap();
     let mut other = file("g", &["y", "z", "x"]);
     other.chunks[2].hash = "other".to_owned();
     other.chunks.reverse();
-    let error = service.register_file(other, plain()).await.unwrap_err();
+    let error = service.files.register_file(other, plain()).await.unwrap_err();
     let ServiceError::Conflict { field, .. } = error else {
         panic!("not a conflict: {error:?}");
     };
@@ -280,6 +319,7 @@ async fn conflict_names_chunk_position_in_the_request() {
     assert_eq!(
         replica
             .service
+            .nodes
             .network_stats(plain())
             .await
             .unwrap()
@@ -296,7 +336,7 @@ async fn upload_gets_another_node_for_one_that_has_just_failed() {
     for id in ["a", "b", "c", "d"] {
         let mut store = node(id);
         store.capabilities.insert(CHUNKS_HTTP.to_owned(), "1".to_owned());
-        replica.service.register_node(store, plain()).await.unwrap();
+        replica.service.nodes.register_node(store, plain()).await.unwrap();
     }
     // In a large network, the cached list of nodes outlasts a failure.
     let others: Vec<_> = (0..1_000).map(|number| format!("other-{number}")).collect();
@@ -305,6 +345,7 @@ async fn upload_gets_another_node_for_one_that_has_just_failed() {
     }
     replica
         .service
+        .health
         .why("node", "d".to_owned(), plain())
         .await
         .unwrap();
@@ -320,6 +361,7 @@ async fn upload_gets_another_node_for_one_that_has_just_failed() {
     };
     let begun = replica
         .service
+        .files
         .begin_uploads(vec![upload], Vec::new(), plain())
         .await;
     let chunks = begun.unwrap().results.remove(0).unwrap().value.chunks;

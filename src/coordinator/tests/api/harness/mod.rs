@@ -28,7 +28,7 @@ use zephyrfs_coordinator::backups::Location;
 use zephyrfs_coordinator::health;
 use zephyrfs_coordinator::health::{HealthChecks, Lifecycle, ListenerUp, Phase, Watchdog};
 use zephyrfs_coordinator::metrics::Metrics;
-use zephyrfs_coordinator::service::{IdSource, Limits, Policy, Service};
+use zephyrfs_coordinator::service::{IdSource, Limits, Service, Settings};
 use zephyrfs_core::Engine;
 use zephyrfs_core::encoding::Version;
 use zephyrfs_core::units::Timestamp;
@@ -60,20 +60,20 @@ pub(crate) enum Backend {
 }
 
 /// Settings that a test can change before the replica starts.
-pub(crate) struct Settings {
+pub(crate) struct Setup {
     pub(crate) backend: Backend,
     /// The engine's clock follows real time. Otherwise only [`Replica::advance_clock`] moves it.
     pub(crate) clock_runs: bool,
     pub(crate) version: Version,
     pub(crate) phase: Phase,
     pub(crate) limits: Limits,
-    pub(crate) policy: Policy,
+    pub(crate) policy: Settings,
     pub(crate) rest: RestOptions,
     pub(crate) grpc: grpc::Options,
     pub(crate) shows_metrics: bool,
 }
 
-impl Settings {
+impl Setup {
     fn new(backend: Backend) -> Box<Self> {
         Box::new(Self {
             backend,
@@ -81,10 +81,10 @@ impl Settings {
             version: Version::NEWEST,
             phase: Phase::Serving,
             limits: Limits::default(),
-            policy: Policy {
+            policy: Settings {
                 // Heartbeats are recorded only when the replica stops or a request waits for them.
                 heartbeat_flush: Duration::from_secs(3_600),
-                ..Policy::default()
+                ..Settings::default()
             },
             rest: RestOptions {
                 request_timeout: DEFAULT_DEADLINE,
@@ -107,7 +107,7 @@ pub(crate) struct Replica {
     pub(crate) directory: TempDir,
     /// Starts the shutdown of both APIs.
     pub(crate) shutdown: CancellationToken,
-    settings: Box<Settings>,
+    settings: Box<Setup>,
     durable: Option<DurableEngine>,
     scripted: Option<Arc<ScriptedEngine>>,
     clock: Arc<AtomicU64>,
@@ -139,8 +139,8 @@ impl Replica {
         Self::start_with(|settings| settings.policy.gc_grace = Duration::ZERO).await
     }
 
-    pub(crate) fn start_with(change: impl FnOnce(&mut Settings)) -> LocalBoxFuture<'static, Self> {
-        let mut settings = Settings::new(Backend::Memory);
+    pub(crate) fn start_with(change: impl FnOnce(&mut Setup)) -> LocalBoxFuture<'static, Self> {
+        let mut settings = Setup::new(Backend::Memory);
         change(&mut settings);
         Box::pin(Self::new(settings))
     }
@@ -150,13 +150,13 @@ impl Replica {
         Self::scripted_with(|_| {}).await
     }
 
-    pub(crate) fn scripted_with(change: impl FnOnce(&mut Settings)) -> LocalBoxFuture<'static, Self> {
-        let mut settings = Settings::new(Backend::Scripted);
+    pub(crate) fn scripted_with(change: impl FnOnce(&mut Setup)) -> LocalBoxFuture<'static, Self> {
+        let mut settings = Setup::new(Backend::Scripted);
         change(&mut settings);
         Box::pin(Self::new(settings))
     }
 
-    async fn new(settings: Box<Settings>) -> Self {
+    async fn new(settings: Box<Setup>) -> Self {
         let directory = TempDir::new().unwrap();
         let clock = Arc::new(AtomicU64::new(START));
         let disk: Option<Arc<dyn Disk>> = match settings.backend {
@@ -183,7 +183,7 @@ impl Replica {
             metrics.commands(),
         ));
         metrics.observe(&engine).unwrap();
-        metrics.observe_watchers(service.watchers()).unwrap();
+        metrics.observe_watchers(service.watch.watchers()).unwrap();
         metrics.observe_repair(&service).unwrap();
         let (lifecycle, watchdog) = (Lifecycle::starting(&["rest"]), Watchdog::begin());
         lifecycle.enter(settings.phase);
@@ -193,7 +193,7 @@ impl Replica {
         let stop_flusher = CancellationToken::new();
         let (flushed, stop) = (Arc::clone(&service), stop_flusher.clone());
         Self {
-            flusher: tokio::spawn(async move { flushed.flush_heartbeats_until(stop).await }),
+            flusher: tokio::spawn(async move { flushed.nodes.flush_heartbeats_until(stop).await }),
             rest_up: Some(lifecycle.listener_up("rest")),
             engine,
             service,
@@ -321,7 +321,7 @@ fn listen() -> (TcpListener, SocketAddr) {
     (TcpListener::from_std(listener).unwrap(), address)
 }
 
-async fn start_engine(settings: &Settings, disk: Arc<dyn Disk>, clock: Arc<AtomicU64>) -> DurableEngine {
+async fn start_engine(settings: &Setup, disk: Arc<dyn Disk>, clock: Arc<AtomicU64>) -> DurableEngine {
     let started = settings.clock_runs.then(Instant::now);
     let options = Options {
         peer: Peer {

@@ -17,28 +17,33 @@ impl Replica {
             storage_capacity,
             ..node(id)
         };
-        self.service.register_node(node, plain()).await.unwrap();
+        self.service.nodes.register_node(node, plain()).await.unwrap();
     }
 
     /// Registers nodes of 1 GB.
     pub(crate) async fn register_nodes(&self, ids: &[&str]) {
         for id in ids {
-            self.service.register_node(node(id), plain()).await.unwrap();
+            self.service.nodes.register_node(node(id), plain()).await.unwrap();
         }
     }
 
     pub(crate) async fn add_file(&self, file: FileRegistration) {
-        self.service.register_file(file, plain()).await.unwrap();
+        self.service.files.register_file(file, plain()).await.unwrap();
     }
 
     pub(crate) async fn delete_file(&self, id: &str) {
-        self.service.delete_file(id.to_owned(), plain()).await.unwrap();
+        self.service
+            .files
+            .delete_file(id.to_owned(), plain())
+            .await
+            .unwrap();
     }
 
     /// Reports a chunk as stored on these nodes.
     pub(crate) async fn store(&self, chunk: &str, nodes: &[&str]) {
         let stored = update(chunk, nodes, "add");
         self.service
+            .copies
             .update_chunk_locations(stored, plain())
             .await
             .unwrap();

@@ -40,7 +40,12 @@ async fn report_inventory(
     node: &str,
     pages: Vec<Vec<ChunkDescription>>,
 ) -> InventoryResult {
-    let mut inventory = replica.service.begin_inventory(node.to_owned()).await.unwrap();
+    let mut inventory = replica
+        .service
+        .copies
+        .begin_inventory(node.to_owned())
+        .await
+        .unwrap();
     for page in pages {
         inventory.take(page).await.unwrap();
     }
@@ -51,7 +56,12 @@ async fn report_inventory(
 async fn chunk_stored_during_inventory_is_not_missing() {
     let replica = Replica::start().await;
     add_file(&replica).await;
-    let mut inventory = replica.service.begin_inventory("a".to_owned()).await.unwrap();
+    let mut inventory = replica
+        .service
+        .copies
+        .begin_inventory("a".to_owned())
+        .await
+        .unwrap();
     replica.store("y", &["a"]).await;
     inventory.take(vec![held("x")]).await.unwrap();
     let first = inventory.finish().await.unwrap().value;
@@ -113,7 +123,7 @@ async fn inventory_without_changes_is_not_recorded() {
     let context = RequestContext::default;
     replica.register_nodes(&["a", "b"]).await;
     for (id, chunks) in [("f", &["x", "y"][..]), ("g", &["z"])] {
-        let registered = replica.service.register_file(file(id, chunks), context());
+        let registered = replica.service.files.register_file(file(id, chunks), context());
         registered.await.unwrap();
         for chunk in chunks {
             replica.store(chunk, &["a", "b"]).await;
@@ -172,7 +182,7 @@ async fn unknown_chunks_per_inventory_are_limited() {
 async fn concurrent_inventories_are_limited_and_one_per_node() {
     let replica = Replica::start().await;
     add_file(&replica).await;
-    let begin = |node: &str| replica.service.begin_inventory(node.to_owned());
+    let begin = |node: &str| replica.service.copies.begin_inventory(node.to_owned());
     let (older, other) = (begin("a").await.unwrap(), begin("b").await.unwrap());
     let refused = begin("c").await.err();
     assert!(

@@ -102,6 +102,7 @@ async fn inventory_reports_missing_found_and_unknown_chunks() {
     );
     replica
         .service
+        .repair
         .repair(&mut Repair::default(), Duration::ZERO)
         .await
         .unwrap();

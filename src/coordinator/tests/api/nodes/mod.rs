@@ -304,8 +304,7 @@ async fn node_whose_heartbeat_waits_to_be_recorded_does_not_expire() {
     replica.register_node("alive").await;
     replica.register_node("dead").await;
     let timeout = Duration::from_millis(10);
-    let engine = Arc::clone(&replica.engine);
-    let mut expiry = Expiry::new(engine, Arc::clone(&replica.service), timeout);
+    let mut expiry = Expiry::new(Arc::clone(&replica.service.nodes), timeout);
     replica.advance_clock(TIMEOUT);
     expiry.run(Duration::ZERO).await.unwrap();
     replica.advance_clock(TIMEOUT);

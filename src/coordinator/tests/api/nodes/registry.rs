@@ -41,7 +41,7 @@ async fn new_nodes_are_refused_beyond_their_memory_but_known_ones_return() {
             capabilities: (0..capabilities).map(capability).collect(),
             ..node(id)
         };
-        match replica.service.register_node(registration, plain()).await {
+        match replica.service.nodes.register_node(registration, plain()).await {
             Ok(_) => true,
             Err(ServiceError::Overloaded { reason }) if reason.contains("raise the memory limit") => false,
             Err(error) => panic!("{error}"),
@@ -86,6 +86,7 @@ async fn pages_of_large_nodes_are_short_and_list_each_node_once() {
         };
         replica
             .service
+            .nodes
             .register_node(registration, plain())
             .await
             .unwrap();
@@ -96,7 +97,13 @@ async fn pages_of_large_nodes_are_short_and_list_each_node_once() {
             page: PageQuery { limit: 100, token },
             ..NodeListQuery::default()
         };
-        let page = replica.service.list_nodes(query, plain()).await.unwrap().value;
+        let page = replica
+            .service
+            .nodes
+            .list_nodes(query, plain())
+            .await
+            .unwrap()
+            .value;
         pages.push(page.items.iter().map(|node| node.id.as_str()).collect::<String>());
         next = page.next_page_token;
     }
@@ -107,18 +114,30 @@ async fn pages_of_large_nodes_are_short_and_list_each_node_once() {
 async fn node_without_id_gets_same_generated_id_on_retry() {
     let replica = Replica::start().await;
     let service = &replica.service;
-    let first = service.register_node(anonymous(), keyed("k")).await.unwrap();
+    let first = service
+        .nodes
+        .register_node(anonymous(), keyed("k"))
+        .await
+        .unwrap();
     let id = first.value.node.as_str();
     assert!(
         id.len() == 32 && id.bytes().all(|digit| digit.is_ascii_hexdigit()),
         "{id}"
     );
-    let again = service.register_node(anonymous(), keyed("k")).await.unwrap();
+    let again = service
+        .nodes
+        .register_node(anonymous(), keyed("k"))
+        .await
+        .unwrap();
     assert_eq!(again.value, first.value);
-    let other = service.register_node(anonymous(), keyed("l")).await.unwrap();
+    let other = service
+        .nodes
+        .register_node(anonymous(), keyed("l"))
+        .await
+        .unwrap();
     assert_ne!(other.value.node, first.value.node);
 
-    let reused = service.register_node(node("n"), keyed("k")).await;
+    let reused = service.nodes.register_node(node("n"), keyed("k")).await;
     assert!(matches!(
         rejection(reused),
         Rejection::IdempotencyKeyReused { .. }
@@ -131,6 +150,7 @@ async fn malformed_idempotency_key_is_named() {
     for key in ["", "a\nb", &"k".repeat(257)] {
         let error = replica
             .service
+            .nodes
             .register_node(node("n"), keyed(key))
             .await
             .expect_err(key);
@@ -147,9 +167,10 @@ async fn copies_are_in_doubt_if_the_node_last_registered_in_another_cluster() {
         registration.capabilities = capabilities
             .map(|(key, value)| (key.to_owned(), value.to_owned()))
             .into();
-        let registered = replica.service.register_node(registration, plain()).await;
+        let registered = replica.service.nodes.register_node(registration, plain()).await;
         let row = replica
             .service
+            .nodes
             .node("n".to_owned(), plain())
             .await
             .unwrap()
@@ -173,13 +194,19 @@ async fn registration_returns_up_to_five_peers() {
     let service = &replica.service;
     let ids = ["a", "b", "c", "d", "e", "f", "g"];
     for (known, id) in ids.iter().enumerate() {
-        let registered = service.register_node(node(id), plain()).await.unwrap().value;
+        let registered = service
+            .nodes
+            .register_node(node(id), plain())
+            .await
+            .unwrap()
+            .value;
         assert_eq!(registered.peers.len(), known.min(5), "{id}");
         assert!(!registered.peers.contains(&format!("{id}:9000")));
         assert!(!registered.known);
     }
     assert!(
         service
+            .nodes
             .register_node(node("a"), plain())
             .await
             .unwrap()
@@ -193,17 +220,28 @@ async fn heartbeat_is_visible_immediately_and_recorded_at_shutdown() {
     let mut replica = Replica::start().await;
     replica.register_nodes(&["n"]).await;
     replica.advance_clock(Duration::from_secs(20));
-    let response = replica.service.heartbeat(beat("n", 77), plain()).await.unwrap();
+    let response = replica
+        .service
+        .nodes
+        .heartbeat(beat("n", 77), plain())
+        .await
+        .unwrap();
     assert_eq!(response.value, Vec::<String>::new());
 
-    let seen = replica.service.node("n".to_owned(), plain()).await.unwrap().value;
+    let seen = replica
+        .service
+        .nodes
+        .node("n".to_owned(), plain())
+        .await
+        .unwrap()
+        .value;
     let shown = seen.beat.unwrap();
     assert_eq!(shown.stats.uptime_seconds, 77);
     assert!(
         shown.at.since(Timestamp::from_millis(START)).get() > 15_000,
         "{shown:?}"
     );
-    let status = replica.service.network_status(plain()).await.unwrap().value;
+    let status = replica.service.nodes.network_status(plain()).await.unwrap().value;
     assert_eq!(status.active_nodes[0].beat.unwrap().stats.uptime_seconds, 77);
     assert!((status.summary.stats.average_node_uptime - 77.0).abs() < f64::EPSILON);
     assert_eq!(status.summary.stats.network_uptime_seconds, 20);
@@ -219,7 +257,7 @@ async fn heartbeat_is_visible_immediately_and_recorded_at_shutdown() {
     let after = replica.engine.nodes(Freshness::default()).await.unwrap();
     assert_eq!(recorded(after.value).stats.uptime_seconds, 77);
 
-    let late = replica.service.heartbeat(beat("n", 78), plain()).await;
+    let late = replica.service.nodes.heartbeat(beat("n", 78), plain()).await;
     assert!(
         late.is_ok(),
         "heartbeats of active nodes are accepted during shutdown: {late:?}"
@@ -237,7 +275,12 @@ async fn heartbeats_are_recorded_in_batches() {
     replica.advance_clock(Duration::from_secs(20));
     let before = replica.engine.totals().index;
     for id in &ids {
-        replica.service.heartbeat(beat(id, 5), plain()).await.unwrap();
+        replica
+            .service
+            .nodes
+            .heartbeat(beat(id, 5), plain())
+            .await
+            .unwrap();
     }
     let deadline = Instant::now() + TIMEOUT;
     loop {
@@ -262,6 +305,7 @@ async fn heartbeat_reactivates_inactive_node() {
     let active = || async {
         let active = replica
             .service
+            .nodes
             .active_nodes(ActiveNodesQuery::default(), plain())
             .await;
         active
@@ -274,7 +318,12 @@ async fn heartbeat_reactivates_inactive_node() {
     assert_eq!(active().await, ["b"]);
     // A heartbeat that seems older than the registration would not count.
     replica.advance_clock(TIMEOUT);
-    replica.service.heartbeat(beat("a", 9), plain()).await.unwrap();
+    replica
+        .service
+        .nodes
+        .heartbeat(beat("a", 9), plain())
+        .await
+        .unwrap();
     assert_eq!(active().await, ["a", "b"]);
 }
 
@@ -282,13 +331,24 @@ async fn heartbeat_reactivates_inactive_node() {
 async fn heartbeat_without_statistics_keeps_previous_ones() {
     let replica = Replica::start().await;
     replica.register_nodes(&["n"]).await;
-    replica.service.heartbeat(beat("n", 9), plain()).await.unwrap();
+    replica
+        .service
+        .nodes
+        .heartbeat(beat("n", 9), plain())
+        .await
+        .unwrap();
     let bare = HeartbeatReport {
         node_id: "n".to_owned(),
         stats: None,
     };
-    replica.service.heartbeat(bare, plain()).await.unwrap();
-    let seen = replica.service.node("n".to_owned(), plain()).await.unwrap().value;
+    replica.service.nodes.heartbeat(bare, plain()).await.unwrap();
+    let seen = replica
+        .service
+        .nodes
+        .node("n".to_owned(), plain())
+        .await
+        .unwrap()
+        .value;
     assert_eq!(seen.beat.unwrap().stats.uptime_seconds, 9);
 }
 
@@ -296,9 +356,9 @@ async fn heartbeat_without_statistics_keeps_previous_ones() {
 async fn requests_for_unknown_and_removed_nodes_are_rejected() {
     let replica = Replica::start().await;
     let service = &replica.service;
-    let heartbeat = service.heartbeat(beat("ghost", 1), plain()).await;
+    let heartbeat = service.nodes.heartbeat(beat("ghost", 1), plain()).await;
     assert!(matches!(rejection(heartbeat), Rejection::NodeNotFound { .. }));
-    let looked_up = service.node("ghost".to_owned(), plain()).await;
+    let looked_up = service.nodes.node("ghost".to_owned(), plain()).await;
     assert!(matches!(rejection(looked_up), Rejection::NodeNotFound { .. }));
 
     replica.register_nodes(&["n"]).await;
@@ -306,13 +366,18 @@ async fn requests_for_unknown_and_removed_nodes_are_rejected() {
         node_id: "n".to_owned(),
         reason: "retired".to_owned(),
     };
-    service.unregister_node(removal.clone(), plain()).await.unwrap();
-    service.unregister_node(removal, plain()).await.unwrap();
-    let heartbeat = service.heartbeat(beat("n", 1), plain()).await;
+    service
+        .nodes
+        .unregister_node(removal.clone(), plain())
+        .await
+        .unwrap();
+    service.nodes.unregister_node(removal, plain()).await.unwrap();
+    let heartbeat = service.nodes.heartbeat(beat("n", 1), plain()).await;
     assert!(matches!(rejection(heartbeat), Rejection::NodeRemoved { .. }));
-    let gone = service.node("n".to_owned(), plain()).await.unwrap().value;
+    let gone = service.nodes.node("n".to_owned(), plain()).await.unwrap().value;
     assert_eq!(gone.status(), NodeStatus::Inactive);
     let drained = service
+        .drains
         .set_node_state("n".to_owned(), NodeStateRequest::Drain { force: false }, plain())
         .await;
     assert!(matches!(rejection(drained), Rejection::NodeRemoved { .. }));
@@ -324,9 +389,10 @@ async fn active_nodes_are_ranked_limited_and_filtered() {
     let service = &replica.service;
     replica.register_nodes(&["a", "b", "c", "d"]).await;
     for (id, uptime) in [("a", 10), ("b", 30), ("c", 20), ("d", 40)] {
-        service.heartbeat(beat(id, uptime), plain()).await.unwrap();
+        service.nodes.heartbeat(beat(id, uptime), plain()).await.unwrap();
     }
     let drain = service
+        .drains
         .set_node_state("d".to_owned(), NodeStateRequest::Drain { force: false }, plain())
         .await;
     assert_eq!(drain.unwrap().value.status, NodeStatus::Draining);
@@ -336,7 +402,7 @@ async fn active_nodes_are_ranked_limited_and_filtered() {
         (0, vec!["b".to_owned()], vec!["c", "a"]),
     ] {
         let query = ActiveNodesQuery { limit, exclude };
-        let active = service.active_nodes(query, plain()).await.unwrap().value;
+        let active = service.nodes.active_nodes(query, plain()).await.unwrap().value;
         let ids: Vec<_> = active.iter().map(|node| node.id.as_str()).collect();
         assert_eq!(ids, expected);
     }
@@ -355,7 +421,13 @@ async fn node_list_is_paged() {
             page: PageQuery { limit: 2, token },
             ..NodeListQuery::default()
         };
-        let page = replica.service.list_nodes(query, plain()).await.unwrap().value;
+        let page = replica
+            .service
+            .nodes
+            .list_nodes(query, plain())
+            .await
+            .unwrap()
+            .value;
         assert!(page.items.len() <= 2);
         seen.extend(page.items.into_iter().map(|node| node.id.to_string()));
         match page.next_page_token {
@@ -375,6 +447,7 @@ async fn expired_deadline_prevents_any_change() {
     };
     let error = replica
         .service
+        .nodes
         .register_node(node("n"), late.clone())
         .await
         .unwrap_err();
@@ -383,7 +456,12 @@ async fn expired_deadline_prevents_any_change() {
         "{error:?}"
     );
     assert_eq!(replica.engine.totals().value.nodes(), 0);
-    let error = replica.service.node("n".to_owned(), late).await.unwrap_err();
+    let error = replica
+        .service
+        .nodes
+        .node("n".to_owned(), late)
+        .await
+        .unwrap_err();
     assert!(
         matches!(error, ServiceError::DeadlineExceeded { .. }),
         "{error:?}"
@@ -405,6 +483,7 @@ async fn read_waits_for_at_least_index_until_deadline() {
     };
     let error = replica
         .service
+        .nodes
         .node("n".to_owned(), context(u64::MAX, Duration::from_millis(50)))
         .await
         .unwrap_err();
@@ -413,7 +492,7 @@ async fn read_waits_for_at_least_index_until_deadline() {
         "{error:?}"
     );
     let now = replica.engine.totals().index.get();
-    let reached = replica.service.node("n".to_owned(), context(now, TIMEOUT));
+    let reached = replica.service.nodes.node("n".to_owned(), context(now, TIMEOUT));
     reached.await.unwrap();
 }
 
@@ -424,8 +503,14 @@ async fn silent_nodes_are_forgotten_after_a_month_unless_they_may_have_chunks() 
     let service = &replica.service;
     let mut file = file("f", &["c"]);
     file.owner_node_id = "holder".to_owned();
-    service.register_file(file, plain()).await.unwrap();
-    let holders = service.file("f".to_owned(), plain()).await.unwrap().value.chunks[0]
+    service.files.register_file(file, plain()).await.unwrap();
+    let holders = service
+        .files
+        .file("f".to_owned(), plain())
+        .await
+        .unwrap()
+        .value
+        .chunks[0]
         .nodes
         .len();
     assert_eq!(holders, 3, "each node may have the chunk");
@@ -436,14 +521,14 @@ async fn silent_nodes_are_forgotten_after_a_month_unless_they_may_have_chunks() 
         replica.expire(id).await;
     }
     replica.advance_clock(Duration::from_secs(29 * 86_400));
-    assert_eq!(service.forget_silent_nodes().await.unwrap(), 0);
+    assert_eq!(service.nodes.forget_silent_nodes().await.unwrap(), 0);
     replica.advance_clock(Duration::from_secs(2 * 86_400));
-    assert_eq!(service.forget_silent_nodes().await.unwrap(), 1);
+    assert_eq!(service.nodes.forget_silent_nodes().await.unwrap(), 1);
     let is_removed = async |id: &str| {
-        let node = service.node(id.to_owned(), plain()).await.unwrap();
+        let node = service.nodes.node(id.to_owned(), plain()).await.unwrap();
         node.value.node.is_removed()
     };
     assert!(is_removed("late").await && !is_removed("holder").await && !is_removed("back").await);
-    let stats = service.network_stats(plain()).await.unwrap().value.stats;
+    let stats = service.nodes.network_stats(plain()).await.unwrap().value.stats;
     assert_eq!((stats.total_nodes, stats.removed_nodes), (4, 1));
 }

@@ -27,6 +27,7 @@ async fn report(replica: &Replica, node: &str, chunk: &str) {
     };
     let reported = replica
         .service
+        .copies
         .report_chunks(node.to_owned(), vec![chunk], plain());
     reported.await.unwrap();
 }

@@ -47,7 +47,7 @@ async fn leader_reports_only_findings_of_its_own_term() {
             "no repair round has run in term {term}"
         );
         assert_eq!(replica.get("/api/v1/repair").await.body["report"], empty_report);
-        replica.service.repair(&mut repair, LONG).await.unwrap();
+        replica.service.repair.repair(&mut repair, LONG).await.unwrap();
         assert_eq!(shown_metrics().await, (true, [true; 3]));
         let found = replica.get("/api/v1/repair").await.body["report"]["last_pass"].clone();
         assert_eq!(found["chunks"], 1, "{found}");
@@ -65,7 +65,7 @@ async fn leader_reports_only_findings_of_its_own_term() {
     replica.expire("n").await;
     replica.expire("m").await;
     set_leader(&replica, "a", 8);
-    replica.service.repair(&mut repair, LONG).await.unwrap();
+    replica.service.repair.repair(&mut repair, LONG).await.unwrap();
     let text = replica.metrics().await;
     assert!(text.contains("\ncoordinator_chunks_without_source 1\n"), "{text}");
     assert!(text.contains("\ncoordinator_repair_braked 1\n"), "{text}");
@@ -77,7 +77,7 @@ async fn follower_shows_the_statistics_of_the_leader() {
     replica.fill().await;
     set_leader(&replica, "a", 4);
     let mut repair = Repair::default();
-    replica.service.repair(&mut repair, LONG).await.unwrap();
+    replica.service.repair.repair(&mut repair, LONG).await.unwrap();
     let found = replica.get("/api/v1/repair").await.body["report"].clone();
     assert_eq!(found["last_pass"]["chunks"], 1, "{found}");
     let (term, shared) = replica.scripted_engine().shared_report();
@@ -103,6 +103,7 @@ async fn failed_repair_proposal_is_counted_once_and_reserves_no_space() {
     for _ in 0..3 {
         replica
             .service
+            .repair
             .repair(&mut repair, LONG)
             .await
             .expect_err("a copy on m cannot be proposed");
@@ -114,7 +115,7 @@ async fn failed_repair_proposal_is_counted_once_and_reserves_no_space() {
         assert_eq!(on_m[0]["eligible"], true, "{candidates}");
     }
     replica.configure(|script| script.rejects_writes = false);
-    replica.service.repair(&mut repair, LONG).await.unwrap();
+    replica.service.repair.repair(&mut repair, LONG).await.unwrap();
     let found = replica.get("/api/v1/repair").await.body["report"]["last_pass"].clone();
     assert_eq!(found["chunks"], 1, "{found}");
     assert_eq!(found["by_copies"], json!({"1": 1}));
@@ -129,7 +130,7 @@ async fn counts_follow_changes_and_only_missed_events_cause_a_pass() {
         replica.register("n", 1_000_000_000).await;
         let mut repair = Repair::default();
         let mut by_copies = async || {
-            let round = tokio::time::timeout(TIMEOUT, replica.service.repair(&mut repair, LONG));
+            let round = tokio::time::timeout(TIMEOUT, replica.service.repair.repair(&mut repair, LONG));
             round.await.expect("no pass is needed").unwrap();
             replica.get("/api/v1/repair").await.body["report"]["last_pass"]["by_copies"].clone()
         };
@@ -139,7 +140,7 @@ async fn counts_follow_changes_and_only_missed_events_cause_a_pass() {
             script.scan_hangs = !misses_events;
             script.discarded_through = if misses_events { u64::MAX } else { 0 };
         });
-        let deleted = replica.service.delete_file("f".to_owned(), plain());
+        let deleted = replica.service.files.delete_file("f".to_owned(), plain());
         deleted.await.unwrap();
         assert_eq!(by_copies().await, json!({}));
     }

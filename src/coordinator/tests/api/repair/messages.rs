@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use zephyrfs_coordinator::service::{BrakeRelease, DrainStatus, NodeStateRequest, Policy};
+use zephyrfs_coordinator::service::{BrakeRelease, DrainStatus, NodeStateRequest, Settings};
 
 use crate::harness::Replica;
 use crate::harness::requests::{beat, file, node, plain};
 
 /// Starts a replica with nodes n0, n1, ...
-async fn with_nodes(count: usize, change: impl FnOnce(&mut Policy)) -> Replica {
+async fn with_nodes(count: usize, change: impl FnOnce(&mut Settings)) -> Replica {
     let replica = Replica::start_with(|settings| {
         settings.policy.heartbeat_flush = Duration::from_millis(5);
         change(&mut settings.policy);
@@ -21,13 +21,18 @@ async fn with_nodes(count: usize, change: impl FnOnce(&mut Policy)) -> Replica {
 }
 
 async fn release(replica: &Replica) -> BrakeRelease {
-    replica.service.release_brake(plain()).await.unwrap().value
+    replica.service.repair.release_brake(plain()).await.unwrap().value
 }
 
 /// Sends a heartbeat for each node and records them all.
 async fn record_heartbeats(replica: &mut Replica, nodes: &[&str]) {
     for node in nodes {
-        replica.service.heartbeat(beat(node, 1), plain()).await.unwrap();
+        replica
+            .service
+            .nodes
+            .heartbeat(beat(node, 1), plain())
+            .await
+            .unwrap();
     }
     replica.stop_recording().await;
 }
@@ -39,12 +44,15 @@ async fn store(replica: &Replica, nodes: &[&str]) {
 }
 
 async fn set_state(replica: &Replica, node: &str, request: NodeStateRequest) {
-    let set = replica.service.set_node_state(node.to_owned(), request, plain());
+    let set = replica
+        .service
+        .drains
+        .set_node_state(node.to_owned(), request, plain());
     set.await.unwrap();
 }
 
 async fn obstacles(replica: &Replica, kind: &str, id: &str) -> Vec<String> {
-    let why = replica.service.why(kind, id.to_owned(), plain()).await;
+    let why = replica.service.health.why(kind, id.to_owned(), plain()).await;
     why.unwrap().value.obstacles
 }
 
@@ -60,7 +68,7 @@ async fn brake_release_writes_off_all_silent_nodes() {
         replica.expire(node).await;
     }
     replica.advance_clock(Duration::from_secs(120));
-    let status = replica.service.repair_status(plain()).await.unwrap().value;
+    let status = replica.service.health.repair_status(plain()).await.unwrap().value;
     assert_eq!(status.brake.unwrap().silent.len(), 7, "both racks");
     let released = release(&replica).await;
     assert_eq!((released.nodes, &released.brake), (7, &None));
@@ -68,7 +76,7 @@ async fn brake_release_writes_off_all_silent_nodes() {
         released.to_string(),
         "Repair resumes; 7 failed nodes were written off"
     );
-    let status = replica.service.repair_status(plain()).await.unwrap().value;
+    let status = replica.service.health.repair_status(plain()).await.unwrap().value;
     assert_eq!(status.brake, None);
     let again = release(&replica).await;
     assert_eq!(again.to_string(), "Repair is not stopped");
@@ -80,7 +88,7 @@ async fn brake_release_warns_about_late_nodes() {
     replica.advance_clock(Duration::from_secs(55));
     record_heartbeats(&mut replica, &["n4", "n5", "n6", "n7", "n8", "n9"]).await;
     replica.expire("n0").await;
-    let status = replica.service.repair_status(plain()).await.unwrap().value;
+    let status = replica.service.health.repair_status(plain()).await.unwrap().value;
     assert_eq!(status.brake.unwrap().silent.len(), 4, "one silent, three late");
     let released = release(&replica).await;
     assert_eq!((released.nodes, released.late, &released.brake), (1, 3, &None));
@@ -93,7 +101,7 @@ async fn brake_release_warns_about_late_nodes() {
     for node in ["n1", "n2", "n3"] {
         replica.expire(node).await;
     }
-    let status = replica.service.repair_status(plain()).await.unwrap().value;
+    let status = replica.service.health.repair_status(plain()).await.unwrap().value;
     assert_eq!(
         status.brake.unwrap().silent.len(),
         3,
@@ -126,7 +134,11 @@ async fn drain_reason_differs_for_silent_node() {
     store(&replica, &["n0", "n1", "n2"]).await;
     set_state(&replica, "n0", NodeStateRequest::Drain { force: true }).await;
     let reason = async || {
-        let status = replica.service.drain_status("n0".to_owned(), 5, plain()).await;
+        let status = replica
+            .service
+            .drains
+            .drain_status("n0".to_owned(), 5, plain())
+            .await;
         let DrainStatus { left, .. } = status.unwrap().value;
         left[0].reason.clone()
     };
@@ -144,7 +156,7 @@ async fn summary_mentions_draining_copies_and_an_unknown_time_of_loss() {
     store(&replica, &["n0", "n1"]).await;
     replica.advance_clock(Duration::from_secs(5));
     set_state(&replica, "n0", NodeStateRequest::Drain { force: true }).await;
-    let why = replica.service.why("chunk", "x".to_owned(), plain()).await;
+    let why = replica.service.health.why("chunk", "x".to_owned(), plain()).await;
     let summary = why.unwrap().value.summary;
     let expected = " (estimated): 1 of 3 copies are available, not counting 1 on draining nodes;";
     assert!(summary.contains(expected), "{summary}");
@@ -156,10 +168,20 @@ async fn node_is_flapping_only_while_held_down() {
     for _ in 0..2 {
         replica.advance_clock(Duration::from_secs(1));
         replica.expire("n0").await;
-        replica.service.heartbeat(beat("n0", 1), plain()).await.unwrap();
+        replica
+            .service
+            .nodes
+            .heartbeat(beat("n0", 1), plain())
+            .await
+            .unwrap();
     }
     let flapping = async || {
-        let node = replica.service.node("n0".to_owned(), plain()).await.unwrap();
+        let node = replica
+            .service
+            .nodes
+            .node("n0".to_owned(), plain())
+            .await
+            .unwrap();
         node.value.flapping.map(|(_, returns)| returns)
     };
     let is_flapping = "it is flapping: it returned 2 times in a row and did not stay; held down until ";
@@ -180,12 +202,13 @@ async fn node_above_its_capacity_is_shown_as_completely_full() {
     let mut replica = with_nodes(0, |_| {}).await;
     let mut small = node("n0");
     small.storage_capacity = 100;
-    replica.service.register_node(small, plain()).await.unwrap();
+    replica.service.nodes.register_node(small, plain()).await.unwrap();
     // A heartbeat is dated back by the real time that it waited, and is ignored if that is before the registration.
     replica.advance_clock(Duration::from_secs(20));
     record_heartbeats(&mut replica, &["n0"]).await;
     let why = replica
         .service
+        .health
         .why("node", "n0".to_owned(), plain())
         .await
         .unwrap()
@@ -202,7 +225,12 @@ async fn faulty_disk_of_unknown_size_is_not_shown_as_full() {
     faulty.capabilities = [("disk-fault".to_owned(), "missing".to_owned())]
         .into_iter()
         .collect();
-    replica.service.register_node(faulty, plain()).await.unwrap();
-    let why = replica.service.why("node", "n0".to_owned(), plain()).await;
+    replica
+        .service
+        .nodes
+        .register_node(faulty, plain())
+        .await
+        .unwrap();
+    let why = replica.service.health.why("node", "n0".to_owned(), plain()).await;
     assert_eq!(why.unwrap().value.node.unwrap().used_permille, 0);
 }

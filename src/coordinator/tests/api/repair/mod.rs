@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use tonic::Code;
-use zephyrfs_coordinator::service::{Policy, Repair};
+use zephyrfs_coordinator::service::{Repair, Settings};
 use zephyrfs_proto::coordinator as wire;
 
 use crate::harness::Replica;
@@ -25,7 +25,7 @@ const REPAIR_TIMEOUT: Duration = Duration::from_secs(25);
 async fn start() -> Replica {
     Replica::start_with(|settings| {
         settings.clock_runs = true;
-        settings.policy = Policy::default();
+        settings.policy = Settings::default();
     })
     .await
 }
@@ -55,6 +55,7 @@ pub(crate) async fn repair_until(
     loop {
         replica
             .service
+            .repair
             .repair(repair, Duration::from_secs(86_400))
             .await
             .unwrap();
@@ -297,6 +298,7 @@ async fn files_and_stops_are_checked_and_repair_is_controlled() {
     }
     let service = &replica.service;
     service
+        .repair
         .repair(&mut Repair::default(), Duration::ZERO)
         .await
         .unwrap();

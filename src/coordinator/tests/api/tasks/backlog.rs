@@ -31,6 +31,7 @@ impl Leader {
         self.repair().await;
         self.replica
             .service
+            .repair
             .repair_report()
             .unwrap()
             .last_pass

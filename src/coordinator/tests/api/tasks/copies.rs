@@ -74,6 +74,7 @@ async fn chunks_of_unregistered_node_are_copied_to_another_node() {
     let chunk = leader
         .replica
         .service
+        .copies
         .chunk("x".to_owned(), plain())
         .await
         .unwrap()
@@ -151,6 +152,7 @@ async fn draining_node_serves_chunks_while_they_are_copied() {
     let drained = leader
         .replica
         .service
+        .drains
         .set_node_state(placed[0].clone(), drain, plain());
     drained.await.unwrap();
     leader.repair().await;

@@ -13,8 +13,8 @@ use std::time::Duration;
 use serde_json::Value;
 use zephyrfs_coordinator::jobs::{Job as _, Retention};
 use zephyrfs_coordinator::service::{
-    ChunkLocation, FileRegistration, HeartbeatReport, LocationsQuery, NodeRemoval, PageQuery, Policy, Repair,
-    TaskDetails, TaskListQuery,
+    ChunkLocation, FileRegistration, HeartbeatReport, LocationsQuery, NodeRemoval, PageQuery, Repair,
+    Settings, TaskDetails, TaskListQuery,
 };
 
 use crate::harness::Replica;
@@ -32,7 +32,7 @@ impl Leader {
         Self::start_with(|_| {}).await
     }
 
-    async fn start_with(change: impl FnOnce(&mut Policy)) -> Self {
+    async fn start_with(change: impl FnOnce(&mut Settings)) -> Self {
         let replica = Replica::start_with(|settings| change(&mut settings.policy));
         Self {
             replica: replica.await,
@@ -55,7 +55,7 @@ impl Leader {
             left -= step;
             self.repair().await;
         }
-        Retention::new(Arc::clone(&self.replica.service))
+        Retention::new(Arc::clone(&self.replica.service.files))
             .run(time)
             .await
             .unwrap();
@@ -65,7 +65,7 @@ impl Leader {
     async fn repair_after(&mut self, led_for: Duration) {
         for _ in 0..2 {
             // A round has a time budget, so a slow machine would do less in it.
-            let round = Box::pin(self.replica.service.repair(&mut self.repair, led_for));
+            let round = Box::pin(self.replica.service.repair.repair(&mut self.repair, led_for));
             with_slow_clock(round).await.unwrap();
         }
     }
@@ -79,6 +79,7 @@ impl Leader {
         let tasks = self
             .replica
             .service
+            .nodes
             .heartbeat(report, plain())
             .await
             .unwrap()
@@ -91,7 +92,12 @@ impl Leader {
 
     async fn report(&self, operation: &str, chunk: &str, node: &str) -> Result<(), String> {
         let update = update(chunk, &[node], operation);
-        let result = self.replica.service.update_chunk_locations(update, plain()).await;
+        let result = self
+            .replica
+            .service
+            .copies
+            .update_chunk_locations(update, plain())
+            .await;
         result.map(drop).map_err(|error| error.to_string())
     }
 
@@ -109,6 +115,7 @@ impl Leader {
         let found = self
             .replica
             .service
+            .copies
             .find_chunk_locations(query, plain())
             .await
             .unwrap();
@@ -128,6 +135,7 @@ impl Leader {
         };
         self.replica
             .service
+            .nodes
             .unregister_node(removal, plain())
             .await
             .unwrap();
@@ -150,6 +158,7 @@ impl Leader {
             let page = self
                 .replica
                 .service
+                .copies
                 .list_tasks(query, plain())
                 .await
                 .unwrap()

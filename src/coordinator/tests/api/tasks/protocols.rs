@@ -12,7 +12,12 @@ async fn register_http(leader: &Leader, ids: &[&str]) {
             capabilities: [("chunks-http".to_owned(), "1".to_owned())].into(),
             ..node(id)
         };
-        let registered = leader.replica.service.register_node(registration, plain()).await;
+        let registered = leader
+            .replica
+            .service
+            .nodes
+            .register_node(registration, plain())
+            .await;
         registered.unwrap();
     }
 }
@@ -25,6 +30,7 @@ async fn chunks_stay_on_nodes_that_can_fetch_them_from_each_other() {
     let mut uploaded = file("f", &["x"]);
     uploaded.required_capability = "chunks-http".to_owned();
     let refused = service
+        .files
         .register_file(uploaded.clone(), plain())
         .await
         .unwrap_err();
@@ -32,7 +38,12 @@ async fn chunks_stay_on_nodes_that_can_fetch_them_from_each_other() {
     assert!(refused.to_string().contains(reason), "{refused}");
 
     register_http(&leader, &["a", "b"]).await;
-    let placed = service.register_file(uploaded, plain()).await.unwrap().value;
+    let placed = service
+        .files
+        .register_file(uploaded, plain())
+        .await
+        .unwrap()
+        .value;
     assert_eq!(placed.placements[0].nodes.len(), 2);
     leader.store("x", &["a", "b"]).await;
     leader.repair().await;
@@ -41,6 +52,7 @@ async fn chunks_stay_on_nodes_that_can_fetch_them_from_each_other() {
         "no other node can fetch it"
     );
     let explained = service
+        .copies
         .explain_chunk("x".to_owned(), plain())
         .await
         .unwrap()
@@ -67,6 +79,7 @@ async fn stored_chunks_are_confirmed_together() {
     register_http(&leader, &["a", "b", "c", "d"]).await;
     let service = leader.replica.service.clone();
     service
+        .files
         .register_file(file("f", &["x", "y"]), plain())
         .await
         .unwrap();
@@ -78,7 +91,10 @@ async fn stored_chunks_are_confirmed_together() {
     };
     let report = async |node: &str, chunks: &[&str]| {
         let chunks = chunks.iter().copied().map(stored).collect();
-        let reported = service.report_chunks(node.to_owned(), chunks, plain()).await;
+        let reported = service
+            .copies
+            .report_chunks(node.to_owned(), chunks, plain())
+            .await;
         reported
             .map(|reported| reported.value.0)
             .map_err(|error| error.to_string())
@@ -91,7 +107,10 @@ async fn stored_chunks_are_confirmed_together() {
         hash: "other".to_owned(),
         ..stored("x")
     };
-    let reported = service.report_chunks("a".to_owned(), vec![other], plain()).await;
+    let reported = service
+        .copies
+        .report_chunks("a".to_owned(), vec![other], plain())
+        .await;
     assert_eq!(reported.unwrap().value.0, ["x".into()], "other content");
     assert_eq!(
         report("e", &["x"]).await,
@@ -105,7 +124,11 @@ async fn files_are_listed_by_the_start_of_their_ids() {
     leader.replica.register_nodes(&["n"]).await;
     let service = leader.replica.service.clone();
     for id in ["a", "a/", "a/1", "a/2", "a/é", "a0", "b", "é/1"] {
-        service.register_file(file(id, &[id]), plain()).await.unwrap();
+        service
+            .files
+            .register_file(file(id, &[id]), plain())
+            .await
+            .unwrap();
     }
     for (prefix, expected) in [
         ("a/", &["a/", "a/1", "a/2", "a/é"][..]),
@@ -120,7 +143,12 @@ async fn files_are_listed_by_the_start_of_their_ids() {
         query.page.limit = 1;
         let mut found = Vec::new();
         loop {
-            let page = service.list_files(query.clone(), plain()).await.unwrap().value;
+            let page = service
+                .files
+                .list_files(query.clone(), plain())
+                .await
+                .unwrap()
+                .value;
             found.extend(page.items.into_iter().map(|file| file.id.to_string()));
             match page.next_page_token {
                 Some(token) => query.page.token = token,

@@ -96,6 +96,7 @@ async fn repair_reserves_space_only_for_assigned_tasks() {
     let small = leader
         .replica
         .service
+        .files
         .register_file(file("small", &["s"]), plain())
         .await;
     let placed = small.unwrap().value.placements;
@@ -115,27 +116,42 @@ async fn copy_task_is_returned_before_deletions() {
     .await;
     leader.replica.register_nodes(&["a"]).await;
     let service = &leader.replica.service;
-    service.register_file(large("big", 400), plain()).await.unwrap();
-    service.delete_file("big".to_owned(), plain()).await.unwrap();
+    service
+        .files
+        .register_file(large("big", 400), plain())
+        .await
+        .unwrap();
+    service
+        .files
+        .delete_file("big".to_owned(), plain())
+        .await
+        .unwrap();
     leader.replica.advance_clock(Duration::from_secs(1));
-    service.cleanup(plain()).await.unwrap();
+    service.cluster.cleanup(plain()).await.unwrap();
     let drain = NodeStateRequest::Drain { force: false };
     service
+        .drains
         .set_node_state("a".to_owned(), drain, plain())
         .await
         .unwrap();
     leader.replica.register_nodes(&["b"]).await;
     assert_eq!(count_tasks(&leader).await, (0, 100));
     // This chunk id sorts after all others.
-    service.register_file(file("z", &["zz"]), plain()).await.unwrap();
+    service
+        .files
+        .register_file(file("z", &["zz"]), plain())
+        .await
+        .unwrap();
     leader.store("zz", &["b"]).await;
     let active = NodeStateRequest::Activate;
     service
+        .drains
         .set_node_state("a".to_owned(), active, plain())
         .await
         .unwrap();
     let drain = NodeStateRequest::Drain { force: false };
     service
+        .drains
         .set_node_state("b".to_owned(), drain, plain())
         .await
         .unwrap();
@@ -150,7 +166,11 @@ async fn copy_task_is_returned_before_deletions() {
 
 /// Registers a file with `count` chunks, each stored on two of its three nodes.
 async fn two_of_three(leader: &Leader, id: &str, count: usize) {
-    let registered = leader.replica.service.register_file(large(id, count), plain());
+    let registered = leader
+        .replica
+        .service
+        .files
+        .register_file(large(id, count), plain());
     let mut held: BTreeMap<NodeId, Vec<HeldChunk>> = BTreeMap::new();
     for placement in registered.await.unwrap().value.placements {
         assert_eq!(placement.nodes.len(), 3);
@@ -186,7 +206,11 @@ async fn last_copies_bypass_the_repair_window() {
     for file in ["a", "b", "c", "d"] {
         two_of_three(&leader, file, 1_000).await;
     }
-    let last = leader.replica.service.register_file(large("last", 100), plain());
+    let last = leader
+        .replica
+        .service
+        .files
+        .register_file(large("last", 100), plain());
     for placement in last.await.unwrap().value.placements {
         leader
             .store(placement.chunk.as_str(), &[placement.nodes[0].as_str()])
@@ -197,7 +221,14 @@ async fn last_copies_bypass_the_repair_window() {
     let mut rounds = 0;
     loop {
         leader.repair().await;
-        let status = leader.replica.service.repair_status(plain()).await.unwrap().value;
+        let status = leader
+            .replica
+            .service
+            .health
+            .repair_status(plain())
+            .await
+            .unwrap()
+            .value;
         if status
             .statistics
             .is_some_and(|statistics| statistics.last_pass.is_some())

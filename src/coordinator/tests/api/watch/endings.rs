@@ -62,7 +62,7 @@ async fn browser_is_told_to_read_the_state_again_instead_of_an_error() {
         "the next request resumes from here: {first}"
     );
     // A process that stops sends its watchers away.
-    replica.service.end_watches();
+    replica.service.watch.end_watches();
     let response = resume().await.unwrap();
     assert_eq!(response.status(), 200);
     let all = tokio::time::timeout(TIMEOUT, response.text())
@@ -81,8 +81,8 @@ async fn browser_is_told_to_read_the_state_again_instead_of_an_error() {
 async fn stalled_watcher_is_disconnected_with_a_bounded_buffer() {
     let replica = Replica::scripted().await;
     replica.configure(|script| script.has_endless_events = true);
-    let mut watch = replica.service.watch(after(0), None).await.unwrap();
-    let watchers = replica.service.watchers();
+    let mut watch = replica.service.watch.watch(after(0), None).await.unwrap();
+    let watchers = replica.service.watch.watchers();
     while watchers.cut_off(CutOff::Stalled) == 0 {
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
@@ -111,7 +111,7 @@ async fn slow_watcher_is_disconnected_when_its_events_are_discarded() {
     let file = file("g", &chunks.iter().map(String::as_str).collect::<Vec<_>>());
     replica.fill().await;
     replica.add_file(file).await;
-    let mut watch = replica.service.watch(after(2), None).await.unwrap();
+    let mut watch = replica.service.watch.watch(after(2), None).await.unwrap();
     let mut count = 0;
     let error = loop {
         tokio::time::sleep(Duration::from_secs(20)).await;
@@ -129,7 +129,7 @@ async fn slow_watcher_is_disconnected_when_its_events_are_discarded() {
 async fn watch_ends_when_replica_has_no_leader() {
     let replica = Replica::scripted().await;
     replica.fill().await;
-    let mut watch = replica.service.watch(after(2), None).await.unwrap();
+    let mut watch = replica.service.watch.watch(after(2), None).await.unwrap();
     watch.next().await.unwrap().unwrap();
     // A short election does not end the watch.
     replica.configure(|script| script.leader = None);
@@ -147,7 +147,7 @@ async fn watch_ends_when_replica_has_no_leader() {
         error.to_string(),
         "this replica may be stale: this replica is no member of the cluster; watch again after index 2"
     );
-    assert_eq!(replica.service.watchers().cut_off(CutOff::Engine), 1);
+    assert_eq!(replica.service.watch.watchers().cut_off(CutOff::Engine), 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -158,7 +158,7 @@ async fn idle_watcher_receives_progress() {
         kinds: vec!["node".to_owned()],
         ..after(2)
     };
-    let mut watch = replica.service.watch(only_nodes, None).await.unwrap();
+    let mut watch = replica.service.watch.watch(only_nodes, None).await.unwrap();
     let mut seen = Vec::new();
     for _ in 0..3 {
         let item = watch.next().await.unwrap().unwrap();
@@ -167,7 +167,7 @@ async fn idle_watcher_receives_progress() {
     }
     assert_eq!(seen, [2, 2, 2]);
     // A rejected command: its index has no event.
-    let deleted = replica.service.delete_file("unknown".to_owned(), plain());
+    let deleted = replica.service.files.delete_file("unknown".to_owned(), plain());
     deleted.await.unwrap_err();
     while watch.next().await.unwrap().unwrap().resume_after.get() < 3 {}
 }
@@ -175,7 +175,7 @@ async fn idle_watcher_receives_progress() {
 #[tokio::test(start_paused = true)]
 async fn watch_without_deadline_outlasts_the_server_deadline() {
     let replica = Replica::scripted().await;
-    let mut watch = replica.service.watch(after(0), None).await.unwrap();
+    let mut watch = replica.service.watch.watch(after(0), None).await.unwrap();
     let started = tokio::time::Instant::now();
     while started.elapsed() < DEFAULT_DEADLINE * 2 {
         watch.next().await.unwrap().unwrap();
@@ -247,7 +247,7 @@ async fn all_watches_end_when_the_process_stops(transport: Transport) {
         let first = stream.message().await.unwrap().unwrap();
         assert_eq!((first.resume_after, first.kind.as_str()), (2, ""));
     }
-    replica.service.end_watches();
+    replica.service.watch.end_watches();
     let end = watcher.expect_end("watch interrupted", Code::Unavailable).await;
     let details = text(&end["details"]);
     assert!(details.ends_with("watch again after index 2"), "{end}");

@@ -101,7 +101,7 @@ async fn watches_do_not_delay_shutdown() {
         .unwrap()
         .into_inner();
     stream.next().await.unwrap().unwrap();
-    replica.service.end_watches();
+    replica.service.watch.end_watches();
     replica.stop().await;
     let end = stream.next().await.unwrap().unwrap_err();
     assert_eq!(end.code(), Code::Unavailable, "{end}");

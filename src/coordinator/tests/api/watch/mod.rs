@@ -23,7 +23,7 @@ fn query(after: u64, kinds: &[&str], ids: &[&str]) -> WatchQuery {
 
 /// Watches until an index and returns each change with its resume position.
 async fn changes_until(replica: &Replica, query: WatchQuery, index: u64) -> Vec<(u64, ChangeDetails)> {
-    let mut watch = replica.service.watch(query, None).await.unwrap();
+    let mut watch = replica.service.watch.watch(query, None).await.unwrap();
     let mut changes = Vec::new();
     let reading = async {
         loop {
@@ -58,12 +58,17 @@ async fn history(replica: &Replica) -> (u64, u64) {
     replica.register_nodes(&["n1", "n2"]).await;
     let service = &replica.service;
     service
+        .files
         .register_file(file("f", &["a", "b"]), context())
         .await
         .unwrap();
     replica.store("a", &["n1"]).await;
     replica.expire("n2").await;
-    let last = service.delete_file("f".to_owned(), context()).await.unwrap();
+    let last = service
+        .files
+        .delete_file("f".to_owned(), context())
+        .await
+        .unwrap();
     (started, last.index.get())
 }
 
@@ -150,17 +155,17 @@ async fn watch_after_future_index_waits_for_it() {
 async fn watcher_limit_is_enforced() {
     let replica = Replica::start_with(|settings| settings.limits.max_watchers = 1).await;
     let now = || WatchQuery::default();
-    let first = replica.service.watch(now(), None).await.unwrap();
-    let refused = replica.service.watch(now(), None).await.unwrap_err();
+    let first = replica.service.watch.watch(now(), None).await.unwrap();
+    let refused = replica.service.watch.watch(now(), None).await.unwrap_err();
     assert_eq!(refused, ServiceError::TooManyWatchers { limit: 1 });
     drop(first);
     let freed = async {
-        while replica.service.watchers().count() > 0 {
+        while replica.service.watch.watchers().count() > 0 {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
     tokio::time::timeout(TIMEOUT, freed).await.unwrap();
-    assert!(replica.service.watch(now(), None).await.is_ok());
+    assert!(replica.service.watch.watch(now(), None).await.is_ok());
 }
 
 /// Reads a watch to its end. Returns the number of changes and the final error.
@@ -181,6 +186,7 @@ async fn slow_watcher_is_disconnected_when_its_events_are_discarded() {
     let started = replica.engine.totals().index;
     let mut slow = replica
         .service
+        .watch
         .watch(query(started.get(), &[], &[]), None)
         .await
         .unwrap();
@@ -200,8 +206,12 @@ async fn slow_watcher_is_disconnected_when_its_events_are_discarded() {
     };
     assert!(count <= 3 * (chunks + 1), "{count} changes were buffered");
     assert!(started < after && after < oldest);
-    assert_eq!(replica.service.watchers().cut_off(CutOff::TooOld), 1);
-    let refused = replica.service.watch(query(started.get(), &[], &[]), None).await;
+    assert_eq!(replica.service.watch.watchers().cut_off(CutOff::TooOld), 1);
+    let refused = replica
+        .service
+        .watch
+        .watch(query(started.get(), &[], &[]), None)
+        .await;
     assert_eq!(
         refused.unwrap_err(),
         ServiceError::TooOld {
@@ -224,7 +234,7 @@ async fn explanation_searches_recent_changes_up_to_its_limit() {
         replica.add_file(file(&id, &[&id])).await;
     }
     for (id, events) in [("39", 1), ("15", 1), ("5", 0)] {
-        let why = replica.service.why("file", id.to_owned(), plain());
+        let why = replica.service.health.why("file", id.to_owned(), plain());
         assert_eq!(why.await.unwrap().value.events.len(), events, "{id}");
     }
 }

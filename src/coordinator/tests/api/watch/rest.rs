@@ -51,7 +51,7 @@ async fn events_arrive_live_and_resume_from_last_event_id() {
         (&json!("b"), Some(started + 2))
     );
     drop((live, chunks));
-    replica.service.end_watches();
+    replica.service.watch.end_watches();
     replica.stop().await;
 }
 
@@ -92,7 +92,7 @@ async fn watcher_limit_is_enforced_and_watchers_are_counted() {
         assert!(metrics.contains(line), "{line}: {metrics}");
     }
     // Shutdown ends the watch.
-    replica.service.end_watches();
+    replica.service.watch.end_watches();
     let last = first.next().await.unwrap();
     assert_eq!(
         (last.name.as_str(), &last.data["error"]),

@@ -20,9 +20,7 @@ use crate::effects::{Effects, Mutation};
 use crate::id::{ChunkId, ContentHash, FileId, NodeId, RequestId};
 use crate::rejection::Rejection;
 use crate::response::Response;
-use crate::row::{
-    AppliedPolicies, ChunkRow, FileChunk, FileRow, NodeRow, Provenance, ReplicaState, TaskReason,
-};
+use crate::row::{AppliedPolicies, ChunkRow, CopyState, FileChunk, FileRow, NodeRow, Provenance, TaskReason};
 use crate::view::{ReadSet, View};
 
 /// A chunk with more replicas than this cannot change its content: copies of the old content stay in its row until they
@@ -258,7 +256,7 @@ impl RegisterFile {
     fn can_be_uploaded(&self, view: &View, context: &Context) -> bool {
         self.chunks.iter().all(|plan| {
             view.chunks.get(&plan.id).is_some_and(|chunk| {
-                (!context.requires_proof() && count(chunk, &[ReplicaState::Stored], view, |_| true) > 0)
+                (!context.requires_proof() && count(chunk, &[CopyState::Stored], view, |_| true) > 0)
                     || count(chunk, &COUNTED_STATES, view, NodeRow::serves_reads) > 0
             })
         })
@@ -337,7 +335,7 @@ impl RegisterFile {
             held.hash = plan.hash.clone();
             held.size = plan.size;
             held.replicas
-                .retain(|replica| replica.state == ReplicaState::Deleting);
+                .retain(|replica| replica.state == CopyState::Deleting);
         }
         if context.checks_uploads() {
             // Nothing relies on the size that an abandoned upload declared, or that one node reported.

@@ -14,7 +14,7 @@ use crate::context::Context;
 use crate::effects::Mutation;
 use crate::id::{ChunkId, NodeId};
 use crate::rejection::Rejection;
-use crate::row::{ChunkRow, FileChunk, FileRow, Replica, ReplicaState};
+use crate::row::{ChunkCopy, ChunkRow, CopyState, FileChunk, FileRow};
 use crate::view::View;
 
 impl RegisterFile {
@@ -102,7 +102,7 @@ impl RegisterFile {
     /// Returns true if the content before `old` has to be kept: a client stored it, but never all of the file that `old` is
     /// part of.
     fn needs_earlier(&self, earlier: &ChunkRow, old: &ChunkRow, view: &View) -> bool {
-        let has_copies = live(earlier).any(|replica| replica.state == ReplicaState::Stored);
+        let has_copies = live(earlier).any(|replica| replica.state == CopyState::Stored);
         let is_complete = view
             .files
             .get(&self.file)
@@ -113,7 +113,7 @@ impl RegisterFile {
     /// Returns true if nodes confirmed every chunk of a file, so a client was told that it is stored. Copies in doubt count: they
     /// must not be given up for older ones. Chunks after the first page are only checked if the command names them.
     fn was_stored(&self, file: &FileRow, view: &View) -> bool {
-        let is_stored = |row: &ChunkRow| live(row).any(|replica| replica.state == ReplicaState::Stored);
+        let is_stored = |row: &ChunkRow| live(row).any(|replica| replica.state == CopyState::Stored);
         let named = LazyCell::new(|| self.chunks.iter().map(|plan| &plan.id).collect::<BTreeSet<_>>());
         file.chunks.iter().enumerate().all(|(position, chunk)| {
             view.chunks.get(&chunk.id).is_some_and(is_stored)
@@ -125,7 +125,7 @@ impl RegisterFile {
 /// Returns the row that keeps the old content. A file references it until the new version is stored, unless no node ever
 /// confirmed a copy. Deletions of earlier content remain in the row, because their tasks belong to its id.
 fn old_content(old: &ChunkRow, earlier: Option<&ChunkRow>, context: &Context) -> ChunkRow {
-    let was_stored = live(old).any(|replica| replica.state == ReplicaState::Stored);
+    let was_stored = live(old).any(|replica| replica.state == CopyState::Stored);
     let home = old.home.clone().filter(|_| was_stored);
     ChunkRow {
         sharers: 0,
@@ -148,7 +148,7 @@ fn without_copies_of(
 ) -> ChunkRow {
     let mut rest = row.clone();
     rest.replicas.retain(|replica| {
-        let is_kept = replica.state == ReplicaState::Deleting || earlier.replica_on(&replica.node).is_none();
+        let is_kept = replica.state == CopyState::Deleting || earlier.replica_on(&replica.node).is_none();
         if !is_kept && replica.state.is_expected() {
             mutations.push(Mutation::DeleteTask(replica.node.clone(), id.clone()));
         }
@@ -191,33 +191,33 @@ fn delete_earlier_copies(
 }
 
 /// Returns the copies that are not being deleted.
-fn live(row: &ChunkRow) -> impl Iterator<Item = &Replica> {
+fn live(row: &ChunkRow) -> impl Iterator<Item = &ChunkCopy> {
     row.replicas
         .iter()
-        .filter(|replica| replica.state != ReplicaState::Deleting)
+        .filter(|replica| replica.state != CopyState::Deleting)
 }
 
 /// Returns the copies that are being deleted.
-fn deleting(row: &ChunkRow) -> impl Iterator<Item = &Replica> {
+fn deleting(row: &ChunkRow) -> impl Iterator<Item = &ChunkCopy> {
     row.replicas
         .iter()
-        .filter(|replica| replica.state == ReplicaState::Deleting)
+        .filter(|replica| replica.state == CopyState::Deleting)
 }
 
 /// Returns the first copies, and those of the others that are on further nodes.
 fn merged<'a>(
-    first: impl Iterator<Item = &'a Replica>,
-    others: impl Iterator<Item = &'a Replica>,
-) -> Vec<Replica> {
-    let mut all: Vec<Replica> = first.cloned().collect();
+    first: impl Iterator<Item = &'a ChunkCopy>,
+    others: impl Iterator<Item = &'a ChunkCopy>,
+) -> Vec<ChunkCopy> {
+    let mut all: Vec<ChunkCopy> = first.cloned().collect();
     for replica in others {
         if all.iter().all(|known| known.node != replica.node) {
             let state = match replica.state {
                 // Its task belongs to the id that the content leaves, and is cancelled.
-                ReplicaState::Fetching => ReplicaState::Assigned,
+                CopyState::Fetching => CopyState::Assigned,
                 state => state,
             };
-            all.push(Replica {
+            all.push(ChunkCopy {
                 node: replica.node.clone(),
                 state,
             });
@@ -239,12 +239,12 @@ pub(super) fn delete_old_copies(
     let mut outdated = Vec::new();
     for replica in &old.replicas {
         match (replica.state, row.replica_on(&replica.node)) {
-            (ReplicaState::Deleting, _) => {}
-            (_, None) => outdated.push(Replica::clone(replica)),
-            (ReplicaState::Assigned | ReplicaState::Fetching, Some(_)) => {
+            (CopyState::Deleting, _) => {}
+            (_, None) => outdated.push(ChunkCopy::clone(replica)),
+            (CopyState::Assigned | CopyState::Fetching, Some(_)) => {
                 mutations.push(Mutation::DeleteTask(replica.node.clone(), id.clone()));
             }
-            (ReplicaState::Stored | ReplicaState::Missing, Some(_)) => {}
+            (CopyState::Stored | CopyState::Missing, Some(_)) => {}
         }
     }
     let outdated_nodes: Vec<_> = outdated.iter().map(|replica| replica.node.clone()).collect();

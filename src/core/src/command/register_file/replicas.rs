@@ -10,7 +10,7 @@ use crate::effects::Mutation;
 use crate::id::{ChunkId, NodeId};
 use crate::rejection::Rejection;
 use crate::response::Placement;
-use crate::row::{ChunkRow, NodeRow, Replica, ReplicaState};
+use crate::row::{ChunkCopy, ChunkRow, CopyState, NodeRow};
 use crate::view::View;
 
 /// Assigns the chunk to chosen nodes until its target number of replicas is on available nodes.
@@ -56,7 +56,7 @@ pub(super) fn assign_up_to(
         let replica = row.replica_on(id);
         let is_deleting = |row: &ChunkRow| {
             let replica = row.replica_on(id);
-            replica.is_some_and(|replica| replica.state == ReplicaState::Deleting)
+            replica.is_some_and(|replica| replica.state == CopyState::Deleting)
         };
         let must_delete = is_deleting(row) || old.is_some_and(is_deleting);
         deleting |= must_delete;
@@ -70,7 +70,7 @@ pub(super) fn assign_up_to(
         if at_limit && !is_lost {
             break;
         }
-        row.set_state(id, ReplicaState::Assigned);
+        row.set_state(id, CopyState::Assigned);
         available += 1;
     }
     if available > 0 {
@@ -113,14 +113,12 @@ pub(super) fn add_absent_owner(
     }
     let add = |row: &mut ChunkRow| {
         // As a holder, a node could read any chunk that it names.
-        let may_claim = !matches!(command.author, Author::Node(..))
-            || row.nodes_in(ReplicaState::Stored).next().is_none();
-        let is_new = row
-            .state_on(id)
-            .is_none_or(|state| state == ReplicaState::Missing);
+        let may_claim =
+            !matches!(command.author, Author::Node(..)) || row.nodes_in(CopyState::Stored).next().is_none();
+        let is_new = row.state_on(id).is_none_or(|state| state == CopyState::Missing);
         let is_added = may_claim && is_new && row.replicas.len() < MAX_REPLICAS_PER_CHUNK;
         if is_added {
-            row.set_state(id, ReplicaState::Assigned);
+            row.set_state(id, CopyState::Assigned);
         }
         is_added
     };
@@ -167,10 +165,10 @@ fn by_old_copies<'c>(
     // A copy on a node that has restarted may be gone with its disk.
     let is_certain = |node: &NodeId| {
         let is_proven = |row: &NodeRow| row.disk.proves_copy(old.created_at);
-        state(node) == Some(ReplicaState::Stored)
+        state(node) == Some(CopyState::Stored)
             && (!context.tracks_copies() || view.nodes.get(node).is_some_and(|row| is_proven(row)))
     };
-    let remains = |replica: &Replica| {
+    let remains = |replica: &ChunkCopy| {
         is_certain(&replica.node) && !used.contains(&&replica.node) && is_readable(&replica.node, view)
     };
     let last_resort = if old.replicas.iter().any(remains) {
@@ -178,7 +176,7 @@ fn by_old_copies<'c>(
     } else {
         let stored = used
             .iter()
-            .rposition(|node| state(node) == Some(ReplicaState::Stored));
+            .rposition(|node| state(node) == Some(CopyState::Stored));
         // Before a node has confirmed the old content, any of them may have it.
         used.iter()
             .rposition(|node| is_certain(node))
@@ -192,7 +190,7 @@ fn by_old_copies<'c>(
 
 /// Returns the nodes of a chunk for the client, the same ones as a lookup of the chunk would return.
 pub(super) fn placement(plan: &ChunkPlan, row: &ChunkRow, view: &View) -> Placement {
-    let copies = |replica: &&Replica| replica.state.counts();
+    let copies = |replica: &&ChunkCopy| replica.state.counts();
     let nodes = row.replicas.iter().filter(copies).map(|replica| &replica.node);
     Placement {
         chunk: plan.id.clone(),

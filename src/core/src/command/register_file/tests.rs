@@ -2,7 +2,7 @@ use crate::command::{Command, LocationChange, RegisterFile, Repeat};
 use crate::id::{ChunkId, ContentHash, NodeId, RequestId};
 use crate::rejection::Rejection;
 use crate::response::Response;
-use crate::row::ReplicaState;
+use crate::row::CopyState;
 use crate::testing::{
     NewFile, World, delete, locations, mark_inactive, register, release, set_state, unregister,
 };
@@ -224,7 +224,7 @@ fn chunk_id_with_different_content_conflicts_while_another_file_references_it() 
     world.apply(other_content("f", "a")).unwrap();
     let replaced = world.chunk("a").unwrap();
     assert_eq!(replaced.hash, ContentHash::from("other"));
-    let stored = |state| state == ReplicaState::Stored;
+    let stored = |state| state == CopyState::Stored;
     assert!(
         !replaced.replicas.iter().any(|replica| stored(replica.state)),
         "all stored copies had the old content"
@@ -251,7 +251,7 @@ fn new_content<const N: usize>(nodes: [&str; N]) -> NewFile {
 }
 
 /// Returns the states of the copies of the previous content of `a`.
-fn previous_copies(world: &World) -> Vec<(String, ReplicaState)> {
+fn previous_copies(world: &World) -> Vec<(String, CopyState)> {
     let previous = world.chunk(ChunkId::from("a").previous().as_str());
     let copies = previous.into_iter().flat_map(|chunk| chunk.replicas);
     copies
@@ -272,7 +272,7 @@ fn old_content_of_a_chunk_is_kept_on_other_nodes_until_the_new_one_is_stored() {
     let placements = placed(world.apply(new_content(["n1", "n4", "n2", "n5", "n6"])).unwrap());
     let replaced = world.last_id();
     assert_eq!(placements, [["n4", "n5", "n6"]]);
-    let stored = ["n1", "n2", "n3"].map(|node| (node.to_owned(), ReplicaState::Stored));
+    let stored = ["n1", "n2", "n3"].map(|node| (node.to_owned(), CopyState::Stored));
     assert_eq!(previous_copies(&world), stored);
     assert_eq!(
         chunks_left(&mut world, replaced),
@@ -295,7 +295,7 @@ fn registering_the_old_content_again_restores_it() {
     assert_eq!(placements, [["n1", "n2", "n3"]]);
     assert_eq!(world.chunk("a").unwrap().hash, ContentHash::from("a"));
     let copies = world.chunk("a").unwrap().replicas;
-    assert!(copies.iter().all(|replica| replica.state == ReplicaState::Stored));
+    assert!(copies.iter().all(|replica| replica.state == CopyState::Stored));
     assert_eq!(
         world.apply(release(restored, Some("f"))),
         Err(Rejection::ReleaseFinished)
@@ -336,12 +336,10 @@ fn late_confirmation_of_the_old_content_does_not_count_as_the_new_one() {
         .unwrap();
     let current = world.chunk("a").unwrap().replicas;
     assert!(
-        current
-            .iter()
-            .all(|replica| replica.state == ReplicaState::Assigned),
+        current.iter().all(|replica| replica.state == CopyState::Assigned),
         "{current:?}"
     );
-    let stored = ["n1", "n2", "n3"].map(|node| (node.to_owned(), ReplicaState::Stored));
+    let stored = ["n1", "n2", "n3"].map(|node| (node.to_owned(), CopyState::Stored));
     assert_eq!(previous_copies(&world), stored);
 }
 
@@ -351,7 +349,7 @@ fn node_that_confirmed_the_old_content_confirms_the_new_one_next() {
     world.apply(new_content(["n1", "n2", "n3"])).unwrap();
     world.apply(locations("a", LocationChange::Add, ["n1"])).unwrap();
     let state = |world: &World| world.chunk("a").unwrap().replica_on(&"n1".into()).unwrap().state;
-    assert_eq!(state(&world), ReplicaState::Stored);
+    assert_eq!(state(&world), CopyState::Stored);
     assert_eq!(
         previous_copies(&world).len(),
         2,

@@ -12,7 +12,7 @@ use crate::id::{NodeId, RequestId, Stage};
 use crate::rejection::Rejection;
 use crate::response::{Response, UploadTargets};
 use crate::row::{
-    AppliedPolicies, Attributes, ChunkRow, FileRow, NodeRow, Provenance, Replica, ReplicaState, TaskReason,
+    AppliedPolicies, Attributes, ChunkCopy, ChunkRow, CopyState, FileRow, NodeRow, Provenance, TaskReason,
 };
 use crate::units::ByteSize;
 use crate::view::{ReadSet, View};
@@ -117,7 +117,7 @@ impl BeginUpload {
         // Other files may rely on a node that stores chunks without confirming them.
         if row.sharers == 0 {
             row.replicas.retain(|replica| {
-                let is_given_up = replica.state == ReplicaState::Assigned
+                let is_given_up = replica.state == CopyState::Assigned
                     && view.nodes.get(&replica.node).is_some_and(|node| {
                         node.exchanges_over_http()
                             && (self.avoid.contains(&replica.node) || is_out_of_service(node, context))
@@ -148,22 +148,22 @@ impl BeginUpload {
     /// Returns the number of copies on readable nodes that need a replacement, and those that the client can use.
     fn targets(&self, row: &ChunkRow, view: &View, context: &Context) -> (usize, UploadTargets) {
         let (mut unusable, mut leaving, mut targets) = (0, 0, UploadTargets::default());
-        for Replica { node: id, state } in &row.replicas {
+        for ChunkCopy { node: id, state } in &row.replicas {
             let Some(node) = view.nodes.get(id).filter(|node| node.serves_reads()) else {
                 continue;
             };
             match state {
-                ReplicaState::Missing => {}
-                ReplicaState::Deleting => targets.is_waiting = true,
+                CopyState::Missing => {}
+                CopyState::Deleting => targets.is_waiting = true,
                 _ if self.avoid.contains(id) || !node.exchanges_over_http() => unusable += 1,
-                ReplicaState::Stored if is_leaving(node, context) => leaving += 1,
-                ReplicaState::Assigned | ReplicaState::Fetching if is_out_of_service(node, context) => {
+                CopyState::Stored if is_leaving(node, context) => leaving += 1,
+                CopyState::Assigned | CopyState::Fetching if is_out_of_service(node, context) => {
                     unusable += 1
                 }
                 // An inventory will clear the doubt.
                 _ if !is_confirmed_on(node, row) => (unusable, targets.is_waiting) = (unusable + 1, true),
-                ReplicaState::Stored => targets.stored.push(id.clone()),
-                ReplicaState::Assigned | ReplicaState::Fetching => targets.assigned.push(id.clone()),
+                CopyState::Stored => targets.stored.push(id.clone()),
+                CopyState::Assigned | CopyState::Fetching => targets.assigned.push(id.clone()),
             }
         }
         // The drain moves such copies itself. The client sends them again only if its commit needs that.

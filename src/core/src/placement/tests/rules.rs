@@ -13,7 +13,7 @@ use crate::placement::domain::LEVELS;
 use crate::placement::{
     Candidate, CopyRequest, DomainPath, Exclusion, PlacementPolicy, Purpose, Topology, explain,
 };
-use crate::row::{ChunkRow, Replica, ReplicaState};
+use crate::row::{ChunkCopy, ChunkRow, CopyState};
 use crate::units::{ByteSize, Timestamp};
 
 fn candidates() -> impl Strategy<Value = Vec<Candidate>> {
@@ -238,8 +238,8 @@ fn explain_returns_the_reason_of_each_filter() {
         index: 0,
         sharers: 0,
         unreferenced_since: None,
-        replicas: [("holder", ReplicaState::Stored), ("fine", ReplicaState::Missing)]
-            .map(|(node, state)| Replica {
+        replicas: [("holder", CopyState::Stored), ("fine", CopyState::Missing)]
+            .map(|(node, state)| ChunkCopy {
                 node: node.into(),
                 state,
             })

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::{SPREAD, candidate};
 use crate::id::NodeId;
 use crate::placement::{Candidate, CopyRequest, Exclusion, Purpose, Topology, explain};
-use crate::row::{ChunkRow, Replica, ReplicaState};
+use crate::row::{ChunkCopy, ChunkRow, CopyState};
 use crate::units::{ByteSize, Timestamp};
 
 fn ids<const N: usize>(nodes: [&str; N]) -> [NodeId; N] {
@@ -204,9 +204,9 @@ fn explain_names_the_shared_failure_domain() {
         unreferenced_since: None,
         replicas: nodes
             .iter()
-            .map(|&node| Replica {
+            .map(|&node| ChunkCopy {
                 node: node.into(),
-                state: ReplicaState::Stored,
+                state: CopyState::Stored,
             })
             .collect(),
         is_lost: false,

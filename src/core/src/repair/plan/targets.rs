@@ -5,7 +5,7 @@ use crate::command::CopyPlan;
 use crate::id::{ChunkId, NodeId};
 use crate::placement::CopyRequest;
 use crate::repair::{NodeLookup, TaskClass};
-use crate::row::{ChunkRow, NodeRow, Replica, ReplicaState, TaskKind, TaskReason};
+use crate::row::{ChunkCopy, ChunkRow, CopyState, NodeRow, TaskKind, TaskReason};
 use crate::units::Timestamp;
 
 impl<N: NodeLookup> Planner<'_, N> {
@@ -120,8 +120,8 @@ impl<N: NodeLookup> Planner<'_, N> {
     /// `Some(None)` if no stored copy is reachable, but others are worth a try. `None` if there is no usable source now.
     fn source_of(&self, row: &ChunkRow, target: &NodeId, reason: TaskReason) -> Option<Option<NodeId>> {
         let now = self.round.now;
-        let can_be_asked = |replica: &&Replica| {
-            replica.state == ReplicaState::Stored
+        let can_be_asked = |replica: &&ChunkCopy| {
+            replica.state == CopyState::Stored
                 && replica.node != *target
                 && !self.round.nodes.is_late(&replica.node)
                 && self
@@ -132,17 +132,17 @@ impl<N: NodeLookup> Planner<'_, N> {
         };
         let mut sources = row.replicas.iter().filter(can_be_asked).peekable();
         if sources.peek().is_none() {
-            let is_possible = |replica: &Replica| {
+            let is_possible = |replica: &ChunkCopy| {
                 replica.node != *target
                     && self.round.nodes.node(&replica.node).is_some_and(|node| {
                         node.serves_reads()
                             && (node.may_serve(row, replica.state)
-                                || node.is_unreachable() && replica.state == ReplicaState::Stored)
+                                || node.is_unreachable() && replica.state == CopyState::Stored)
                     })
             };
             return row.replicas.iter().any(is_possible).then_some(None);
         }
-        let has_room = |replica: &&Replica| {
+        let has_room = |replica: &&ChunkCopy| {
             self.workload.source_has_room(&replica.node, reason)
                 && self
                     .memory
@@ -158,11 +158,11 @@ impl<N: NodeLookup> Planner<'_, N> {
 
 fn copy_request(chunk: &ChunkToCopy<'_>, nodes: &impl NodeLookup) -> CopyRequest {
     let is_kept = |node: &NodeId| chunk.kept.contains(node);
-    let has_stored = chunk.row.nodes_in(ReplicaState::Stored).next().is_some();
+    let has_stored = chunk.row.nodes_in(CopyState::Stored).next().is_some();
     // Without a stored copy, a node that misses its own may be a source, or may have failed to fetch an abandoned upload.
-    let can_fetch_again = |replica: &Replica| {
+    let can_fetch_again = |replica: &ChunkCopy| {
         let is_source = |node: &NodeRow| node.may_serve(chunk.row, replica.state);
-        replica.state == ReplicaState::Missing
+        replica.state == CopyState::Missing
             && (has_stored || chunk.row.was_stored() && !nodes.node(&replica.node).is_some_and(is_source))
     };
     CopyRequest {
@@ -173,7 +173,7 @@ fn copy_request(chunk: &ChunkToCopy<'_>, nodes: &impl NodeLookup) -> CopyRequest
             .row
             .replicas
             .iter()
-            .filter(|replica| replica.state == ReplicaState::Deleting || !is_kept(&replica.node))
+            .filter(|replica| replica.state == CopyState::Deleting || !is_kept(&replica.node))
             .filter(|replica| !can_fetch_again(replica))
             .map(|replica| replica.node.clone())
             .collect(),

@@ -40,7 +40,7 @@ impl<N: NodeLookup> Planner<'_, N> {
         }
         let surplus = left.len() - wanted;
         if surplus == 0 {
-            if health.kept.len() > health.sure.len() || health.proven.len() > wanted {
+            if health.counted.len() > health.available.len() || health.proven.len() > wanted {
                 self.memory.keep_surplus(id);
             } else {
                 self.memory.clear_surplus(id);

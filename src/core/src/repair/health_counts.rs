@@ -1,0 +1,296 @@
+//! Counts of chunks that follow each change, without a pass over all chunks.
+//!
+//! Events do not contain the previous row, so this remembers how it counted each chunk. Healthy chunks take no
+//! memory: they are the rest of the total.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::num::NonZeroU64;
+
+use super::chunk_counts::adjust;
+use super::{ChunkCounts, ChunkSummary, Condition, TaskClass};
+use crate::id::{ChunkId, FileId, Stage};
+use crate::units::Timestamp;
+
+/// Memory of a chunk that only waits for its first confirmation, and of any other.
+const UNCONFIRMED_BYTES: usize = 20;
+const RECORD_BYTES: usize = 100;
+
+/// Current counts of all chunks.
+#[derive(Debug)]
+pub struct HealthCounts {
+    healthy: ChunkSummary,
+    max_bytes: usize,
+    /// Incremented when changes were missed.
+    generation: u32,
+    /// Chunks that are [`ChunkSummary::UNCONFIRMED`], each with its generation.
+    unconfirmed: BTreeMap<u64, u32>,
+    records: BTreeMap<u64, Record>,
+    sums: Sums,
+    /// Chunks beyond the limits, as the last pass found them, and as the current one does.
+    untracked: ChunkCounts,
+    untracked_in_pass: ChunkCounts,
+    has_overflowed: bool,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Record {
+    summary: ChunkSummary,
+    /// `None` if the chunk counts for no file.
+    file: Option<NonZeroU64>,
+    generation: u32,
+}
+
+/// Sums of the records.
+#[derive(Debug, Default)]
+struct Sums {
+    counts: ChunkCounts,
+    by_file: BTreeMap<(u64, Condition), u64>,
+    /// Pending work by the second in which it began.
+    by_age: BTreeMap<(TaskClass, u64), u64>,
+}
+
+/// A collision only makes a count too low by one.
+fn key(id: &str) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::new().hash_one(id)
+}
+
+impl HealthCounts {
+    /// Starts with all chunks counted as healthy, with `wanted` copies. Others take about `max_bytes` at most.
+    pub fn new(wanted: usize, max_bytes: usize) -> Self {
+        Self {
+            healthy: ChunkSummary::new(wanted, Condition::Healthy),
+            max_bytes,
+            generation: 0,
+            unconfirmed: BTreeMap::new(),
+            records: BTreeMap::new(),
+            sums: Sums::default(),
+            untracked: ChunkCounts::default(),
+            untracked_in_pass: ChunkCounts::default(),
+            has_overflowed: false,
+        }
+    }
+
+    /// Records the state of a chunk of `file`. `is_pass` is true if the pass over all chunks found it.
+    pub fn record(&mut self, chunk: &ChunkId, file: &FileId, summary: ChunkSummary, is_pass: bool) {
+        let (chunk, generation) = (key(chunk.as_str()), self.generation);
+        let is_unconfirmed = summary == ChunkSummary::UNCONFIRMED;
+        let is_tracked = is_unconfirmed && self.has_room(&summary);
+        // Each registered chunk comes here, so the large map is searched only once.
+        if !is_tracked || self.records.contains_key(&chunk) {
+            self.remove(chunk);
+        }
+        if summary == self.healthy {
+            return;
+        }
+        let has_room = self.has_room(&summary);
+        if has_room && is_unconfirmed {
+            self.unconfirmed.insert(chunk, generation);
+        } else if has_room {
+            // Uploads and deleted versions are not among the files, but unreadable data must not be overlooked.
+            let counts = file.stage() == Stage::Current || summary.condition.is_unreadable();
+            let record = Record {
+                summary,
+                file: NonZeroU64::new(key(file.as_str())).filter(|_| counts),
+                generation,
+            };
+            self.sums.count(&record, 1);
+            self.records.insert(chunk, record);
+        } else {
+            // A policy can give any number of healthy chunks another number of copies. The next audit counts them soon enough.
+            self.has_overflowed |= summary.condition != Condition::Healthy || summary.pending.is_some();
+            self.untracked_in_pass.count(&summary, i64::from(is_pass));
+        }
+    }
+
+    /// The worse a chunk is, the more memory it may fill, so that harmless ones cannot displace it.
+    fn has_room(&self, summary: &ChunkSummary) -> bool {
+        let percent = match summary.condition {
+            Condition::Healthy => 40,
+            Condition::Unconfirmed => 70,
+            Condition::Degraded => 90,
+            Condition::Unavailable => 95,
+            Condition::Lost => 100,
+        };
+        let used = self.unconfirmed.len() * UNCONFIRMED_BYTES + self.records.len() * RECORD_BYTES;
+        used < self.max_bytes / 100 * percent
+    }
+
+    /// Records that a chunk is healthy, or belongs to no file.
+    pub fn forget(&mut self, chunk: &ChunkId) {
+        self.remove(key(chunk.as_str()));
+    }
+
+    fn remove(&mut self, chunk: u64) {
+        if let Entry::Occupied(record) = self.records.entry(chunk) {
+            self.sums.count(&record.remove(), -1);
+        } else {
+            self.unconfirmed.remove(&chunk);
+        }
+    }
+
+    /// Records that changes were missed. The next pass removes the chunks that it does not find.
+    pub const fn invalidate(&mut self) {
+        self.generation = self.generation.saturating_add(1);
+    }
+
+    /// Starts a pass over all chunks. Returns the argument for [`Self::end_pass`].
+    pub fn start_pass(&mut self) -> u32 {
+        self.has_overflowed = false;
+        self.untracked_in_pass = ChunkCounts::default();
+        self.generation
+    }
+
+    /// Ends a pass over all chunks.
+    pub fn end_pass(&mut self, generation: u32) {
+        self.untracked = std::mem::take(&mut self.untracked_in_pass);
+        self.unconfirmed.retain(|_, seen| *seen >= generation);
+        self.records.retain(|_, record| {
+            let is_stale = record.generation < generation;
+            if is_stale {
+                self.sums.count(record, -1);
+            }
+            !is_stale
+        });
+    }
+
+    /// Returns true if some chunks exceed the memory limits, so that only passes count them.
+    pub const fn has_overflowed(&self) -> bool {
+        self.has_overflowed || self.untracked.chunks > 0
+    }
+
+    /// Returns the counts, if `total` chunks belong to files.
+    pub fn counts(&self, total: u64) -> ChunkCounts {
+        let mut counts = self.sums.counts.clone();
+        for (class, waiting) in &mut counts.waiting {
+            let oldest = self.sums.by_age.range((*class, 0)..=(*class, u64::MAX)).next();
+            waiting.oldest = oldest.map(|((_, second), _)| Timestamp::from_millis(second * 1_000));
+        }
+        counts.add(&self.untracked);
+        for condition in self
+            .untracked
+            .by_condition
+            .keys()
+            .filter(|condition| affects_file(**condition))
+        {
+            counts.files.entry(*condition).or_insert(1);
+        }
+        counts.count(&ChunkSummary::UNCONFIRMED, self.unconfirmed.len() as i64);
+        counts.count(&self.healthy, total.saturating_sub(counts.chunks).cast_signed());
+        counts
+    }
+}
+
+fn affects_file(condition: Condition) -> bool {
+    condition == Condition::Degraded || condition.is_unreadable()
+}
+
+impl Sums {
+    fn count(&mut self, Record { summary, file, .. }: &Record, change: i64) {
+        self.counts.count(summary, change);
+        if let Some((class, since)) = summary.pending.zip(summary.since) {
+            adjust(&mut self.by_age, (class, since.as_millis() / 1_000), change);
+        }
+        if let Some(file) = file.filter(|_| affects_file(summary.condition)) {
+            self.count_file(file.get(), -1);
+            adjust(&mut self.by_file, (file.get(), summary.condition), change);
+            self.count_file(file.get(), 1);
+        }
+    }
+
+    fn count_file(&mut self, file: u64, change: i64) {
+        let mut conditions = self
+            .by_file
+            .range((file, Condition::Healthy)..=(file, Condition::Lost));
+        if let Some(((_, worst), _)) = conditions.next_back() {
+            adjust(&mut self.counts.files, *worst, change);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Condition::{Degraded, Healthy, Lost};
+    use super::{ChunkSummary, Condition, HealthCounts, RECORD_BYTES};
+
+    fn record(health_counts: &mut HealthCounts, chunk: &str, condition: Condition, is_pass: bool) {
+        health_counts.record(
+            &chunk.into(),
+            &"f".into(),
+            ChunkSummary::new(1, condition),
+            is_pass,
+        );
+    }
+
+    #[test]
+    fn file_counts_once_with_its_worst_chunk() {
+        let mut health_counts = HealthCounts::new(3, 1 << 20);
+        for (chunk, condition) in [("a", Degraded), ("b", Degraded), ("b", Lost)] {
+            record(&mut health_counts, chunk, condition, false);
+        }
+        assert_eq!(
+            health_counts.counts(5).by_condition,
+            [(Healthy, 3), (Degraded, 1), (Lost, 1)].into()
+        );
+        assert_eq!(health_counts.counts(5).files, [(Lost, 1)].into());
+        health_counts.forget(&"b".into());
+        assert_eq!(health_counts.counts(5).files, [(Degraded, 1)].into());
+        health_counts.forget(&"a".into());
+        assert_eq!(health_counts.counts(5), HealthCounts::new(3, 1 << 20).counts(5));
+    }
+
+    #[test]
+    fn worse_chunks_find_room_when_harmless_ones_have_filled_theirs() {
+        let mut health_counts = HealthCounts::new(3, 10 * RECORD_BYTES);
+        for (condition, records) in [(Healthy, 4), (Degraded, 9), (Lost, 10)] {
+            for number in 0..20 {
+                record(
+                    &mut health_counts,
+                    &format!("{condition:?} {number}"),
+                    condition,
+                    false,
+                );
+            }
+            assert_eq!(health_counts.records.len(), records);
+        }
+    }
+
+    #[test]
+    fn lost_chunk_is_counted_at_once_when_unavailable_ones_have_filled_their_room() {
+        let mut health_counts = HealthCounts::new(3, 100 * RECORD_BYTES);
+        for number in 0..200 {
+            record(
+                &mut health_counts,
+                &number.to_string(),
+                Condition::Unavailable,
+                false,
+            );
+        }
+        record(&mut health_counts, "lost", Lost, false);
+        assert_eq!(health_counts.counts(201).by_condition.get(&Lost), Some(&1));
+    }
+
+    #[test]
+    fn pass_counts_chunks_beyond_the_memory_limit() {
+        let mut health_counts = HealthCounts::new(3, RECORD_BYTES);
+        for _ in 0..2 {
+            let pass = health_counts.start_pass();
+            for chunk in ["a", "b", "c"] {
+                record(&mut health_counts, chunk, Lost, true);
+                record(&mut health_counts, chunk, Lost, false);
+            }
+            health_counts.end_pass(pass);
+            assert_eq!(
+                (
+                    health_counts.records.len(),
+                    health_counts.counts(5).without_source
+                ),
+                (1, 3)
+            );
+        }
+        health_counts.forget(&"a".into());
+        assert!(health_counts.has_overflowed());
+        assert_eq!(health_counts.counts(5).files, [(Lost, 1)].into());
+    }
+}

@@ -1,0 +1,178 @@
+//! Checks of callers that may only change some files: storage nodes, and credentials with prefixes.
+
+use std::collections::BTreeSet;
+
+use zephyrfs_core::ReadSet;
+use zephyrfs_core::command::Author;
+use zephyrfs_core::engine::{At, Freshness};
+use zephyrfs_core::id::{ChunkId, FileId, Stage};
+use zephyrfs_core::row::FileRow;
+use zephyrfs_runtime::panics;
+use zephyrfs_tls::Receipt;
+
+use super::Access;
+use super::tickets::{holder_of, key_row, public_key};
+use crate::base::{RequestContext, ServiceError, local};
+
+/// Maximum number of keys in the receipts of one upload. Each replica has one.
+const MAX_KEYS: usize = 100;
+
+/// Number of outer folders of a file whose owners are checked.
+const MAX_DEPTH: usize = 16;
+
+impl Access {
+    /// Returns the author for a command that changes `files`. The rules check it together with the change. While they cannot, or
+    /// must not refuse, it is checked here, except for files that `keeps` says the command leaves as they are.
+    pub(crate) async fn author_for(
+        &self,
+        files: &[&FileId],
+        keeps: impl Fn(&FileRow) -> bool,
+        context: &RequestContext,
+    ) -> Result<Author, ServiceError> {
+        for file in files {
+            context.scope.check_file(file)?;
+        }
+        let author = context.scope.author();
+        if author == Author::Trusted || context.scope.is_enforced() && self.base.has_authors() {
+            return Ok(author);
+        }
+        self.check_owner(files, keeps, context).await?;
+        Ok(Author::Trusted)
+    }
+
+    /// Checks that a storage node creates no file in a folder of someone else, or with the name of one. Its owner would read the file
+    /// back with the folder, or could no longer store it.
+    pub(crate) async fn check_place(
+        &self,
+        file: &FileId,
+        context: &RequestContext,
+    ) -> Result<(), ServiceError> {
+        let author @ Author::Node(..) = context.scope.author() else {
+            return Ok(());
+        };
+        let id = file.as_str();
+        let slashes = id.match_indices('/').take(MAX_DEPTH);
+        let above = slashes.flat_map(|(slash, _)| [&id[..slash], &id[..=slash]]);
+        let reads = ReadSet {
+            files: above.chain([id]).map(FileId::from).collect(),
+            ..ReadSet::default()
+        };
+        let view = self
+            .base
+            .view("the folders", reads, local(), context.deadline)
+            .await?
+            .value;
+        if view.files.contains_key(file) {
+            return Ok(());
+        }
+        let folder = format!("{}/", id.trim_end_matches('/'));
+        let below = self
+            .base
+            .files_below((Stage::Current, &folder), None, 1, local(), context.deadline)
+            .await?
+            .value;
+        let mut others = view.files.into_iter().chain(below.items);
+        others
+            .find(|(_, row)| !author.may_change(row))
+            .map_or(Ok(()), |(other, _)| {
+                context.scope.forbid(format!(
+                    "file {id}: {other} belongs to someone else; a storage node must use folders of its own"
+                ))
+            })
+    }
+
+    /// Checks that a storage node owns those of the files that exist.
+    pub(crate) async fn check_owner(
+        &self,
+        files: &[&FileId],
+        keeps: impl Fn(&FileRow) -> bool,
+        context: &RequestContext,
+    ) -> Result<(), ServiceError> {
+        let author @ Author::Node(..) = context.scope.author() else {
+            return Ok(());
+        };
+        let At { index, value: view } = self.base.view_of_files(files, context).await?;
+        let mut changed = view.files.iter().filter(|(_, row)| !keeps(row));
+        match changed.find_map(|(id, row)| author.check(id, Some(row)).err()) {
+            Some(rejection) => context.scope.refuse(ServiceError::Rejected { rejection, index }),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the chunks for which a caller with prefixes needs no receipt when it uploads a file; `None` if it needs none at all.
+    pub(crate) async fn proven_chunks(
+        &self,
+        file: &FileId,
+        context: &RequestContext,
+    ) -> Result<Option<BTreeSet<ChunkId>>, ServiceError> {
+        if context.scope.prefixes().is_none() {
+            return Ok(None);
+        }
+        let view = self.base.view_of_files(&[file], context).await?.value;
+        Ok(Some(readable_chunks(view.files.get(file))))
+    }
+
+    /// Returns true if a caller with prefixes has shown that it had the content of an upload. Otherwise it could read any chunk
+    /// whose id it knows, by naming it in a file of its own.
+    pub(crate) async fn check_receipts(
+        &self,
+        upload: &FileId,
+        receipts: Vec<String>,
+        context: &RequestContext,
+    ) -> Result<bool, ServiceError> {
+        let file = upload.public();
+        let keys: BTreeSet<&str> = receipts
+            .iter()
+            .filter_map(|receipt| Some(Receipt::parse(receipt)?.key))
+            .collect();
+        let reads = ReadSet {
+            files: vec![upload.clone(), file.clone()],
+            tokens: keys.into_iter().filter_map(key_row).take(MAX_KEYS).collect(),
+            ..ReadSet::default()
+        };
+        let view = self
+            .base
+            .view("the upload", reads, Freshness::default(), context.deadline)
+            .await?
+            .value;
+        // The commit reports that, or repeats its earlier result.
+        let Some(row) = view.files.get(upload).cloned() else {
+            return Ok(false);
+        };
+        let holder = holder_of(context.scope.identity());
+        let find_unproven = move || {
+            let mut proven = readable_chunks(view.files.get(&file));
+            for (chunk, receipt) in row.chunks.iter().zip(&receipts) {
+                let is_valid = |receipt: Receipt<'_>| {
+                    public_key(&view, receipt.key)
+                        .is_some_and(|key| receipt.is_for(key, &holder, chunk.id.as_str()))
+                };
+                if !proven.contains(&chunk.id) && Receipt::parse(receipt).is_some_and(is_valid) {
+                    proven.insert(chunk.id.clone());
+                }
+            }
+            row.chunks
+                .iter()
+                .map(|chunk| &chunk.id)
+                .find(|id| !proven.contains(*id))
+                .cloned()
+        };
+        if let Some(chunk) = panics::blocking(find_unproven)
+            .await
+            .map_err(|_| ServiceError::Internal)?
+        {
+            context.scope.refuse(ServiceError::NoReceipt { chunk })?;
+        }
+        Ok(true)
+    }
+}
+
+/// Returns the chunks that the readers of a file may read.
+pub(crate) fn readable_chunks(file: Option<&FileRow>) -> BTreeSet<ChunkId> {
+    let proven = file.filter(|file| !file.provenance.is_unproven);
+    proven
+        .iter()
+        .flat_map(|file| file.chunks.iter())
+        .map(|chunk| chunk.id.clone())
+        .collect()
+}

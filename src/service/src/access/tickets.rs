@@ -1,0 +1,489 @@
+//! Access to chunks on storage nodes: issues tickets, and checks what clients have shown to a node.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::time::Duration;
+
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use zephyrfs_core::command::{PAGE, TokenChange};
+use zephyrfs_core::engine::{At, Freshness};
+use zephyrfs_core::id::{ChunkId, FileId, NodeId, Stage};
+use zephyrfs_core::row::{Fingerprint, TokenKind};
+use zephyrfs_core::{ReadSet, View};
+use zephyrfs_tls::{ChunkOperation, ChunkTicket, TICKETS_CAPABILITY, TicketKey, serial_number};
+
+use super::Access;
+use super::authors::readable_chunks;
+use super::tokens::{revocation_row, valid_token};
+use crate::base::validate::invalid;
+use crate::base::{Credential, Identity, Reach, RequestContext, ServiceError, local, validate};
+
+/// Time in seconds for which a ticket is valid. It ends at a full minute, so that nodes can check many tickets with one request.
+const VALIDITY: u64 = 600;
+
+/// Time for which the public key of a replica is stored. It is renewed after half of it, which is left for receipts.
+const KEY_VALIDITY: Duration = Duration::from_hours(30 * 24);
+
+/// Files of one request that are read at the same time. Each can be large.
+const FILES_AT_ONCE: usize = 4;
+
+/// Tickets in the order of the request.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Tickets {
+    /// Empty for a node that only knows legacy access.
+    pub tickets: Vec<String>,
+    /// End of their validity in Unix seconds.
+    pub expires_at: u64,
+}
+
+/// Answer to a storage node that asks about a client.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Verdict {
+    /// The request is permitted.
+    Permitted(Permit),
+    /// The credentials are invalid, expired or revoked.
+    Invalid,
+    /// They are valid, but not for this, for this reason.
+    Forbidden(String),
+}
+
+/// Details of a permission.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Permit {
+    /// Name of the client, for legacy access.
+    pub name: String,
+    /// The client may store chunks.
+    pub may_write: bool,
+    /// The answer is the same for every chunk.
+    pub is_for_all_chunks: bool,
+    /// Key that signed the ticket.
+    pub public_key: Vec<u8>,
+    /// Receipt for the client, if the node has asked for one.
+    pub receipt: String,
+}
+
+/// Tickets to issue.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct TicketRequest {
+    /// `read`, `write` or `delete`.
+    pub operation: String,
+    /// File with the chunks; may be empty.
+    pub file_id: String,
+    /// Upload of that file; may be empty.
+    pub upload_id: String,
+    /// One for each ticket.
+    pub chunks: Vec<TicketPlace>,
+}
+
+/// A chunk on a node.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct TicketPlace {
+    /// Chunk id.
+    pub chunk_id: String,
+    /// Node id.
+    pub node_id: String,
+    /// If empty, the file and the upload of the request apply.
+    pub file_id: String,
+    /// Upload of that file; may be empty.
+    pub upload_id: String,
+}
+
+/// A request that a storage node has received. Older nodes send only the ticket.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct TicketCheck {
+    /// Ticket of the client.
+    pub ticket: String,
+    /// Name, roles and serial number of its certificate, if it has shown no ticket.
+    pub certificate: Option<(String, Vec<String>, String)>,
+    /// Id of the node.
+    pub node_id: String,
+    /// Id of the chunk.
+    pub chunk_id: String,
+    /// As in [`TicketRequest`].
+    pub operation: String,
+    /// The node has received the content from the client, which has asked for a receipt.
+    pub wants_receipt: bool,
+}
+
+impl Access {
+    /// Returns true if storage nodes accept certificates and the tickets that clients create themselves.
+    pub fn allows_legacy_access(&self) -> bool {
+        self.base.configured.legacy_node_access || !self.base.has_authors()
+    }
+
+    /// Issues tickets for chunks on nodes.
+    ///
+    /// # Errors
+    /// [`ServiceError`]; `Forbidden` if the caller may not do this with one of the chunks.
+    pub async fn issue_tickets(
+        &self,
+        request: TicketRequest,
+        context: RequestContext,
+    ) -> Result<At<Tickets>, ServiceError> {
+        let operation = chunk_operation(&request.operation)?;
+        validate::at_most("chunks", "chunks", request.chunks.len(), PAGE)?;
+        let file = self.file_of_ticket(format_args!(""), request.file_id, request.upload_id)?;
+        let (mut places, mut by_file) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+        for (position, place) in request.chunks.into_iter().enumerate() {
+            let at = format_args!("chunks[{position}].");
+            let chunk: ChunkId =
+                validate::id(&self.base.limits, format_args!("{at}chunk_id"), place.chunk_id)?;
+            let node: NodeId = validate::id(&self.base.limits, format_args!("{at}node_id"), place.node_id)?;
+            let own = self.file_of_ticket(at, place.file_id, place.upload_id)?;
+            by_file
+                .entry(own.or_else(|| file.clone()))
+                .or_default()
+                .push(chunk.clone());
+            places.push((chunk, node));
+        }
+        let identity = context.scope.identity();
+        if let Some(identity) = identity {
+            if by_file.is_empty() {
+                by_file.insert(file, Vec::new());
+            }
+            let context = &context;
+            let check = |(file, chunks): (Option<FileId>, Vec<ChunkId>)| async move {
+                self.obstacle(identity, operation, file.as_ref(), &chunks, context)
+                    .await
+            };
+            let mut obstacles = stream::iter(by_file).map(check).buffered(FILES_AT_ONCE).boxed();
+            while let Some(obstacle) = obstacles.try_next().await? {
+                obstacle.map_or(Ok(()), |reason| context.scope.forbid(reason))?;
+            }
+        }
+        let key = self.ticket_key.as_ref().ok_or(ServiceError::Internal)?;
+        let reads = ReadSet {
+            nodes: places.iter().map(|(_, node)| node.clone()).collect(),
+            tokens: key_row(key.id()).into_iter().collect(),
+            ..ReadSet::default()
+        };
+        let At { index, value: view } = self
+            .base
+            .view("the nodes", reads, local(), context.deadline)
+            .await?;
+        let has_prefixes =
+            identity.is_some_and(|identity| matches!(identity.reach_for(operation), Some(Reach::Files(_))));
+        let may_use_legacy = self.allows_legacy_access() && !has_prefixes;
+        let is_published = match self.publish(key, &view, &context).await {
+            Ok(()) => true,
+            // Files stay readable while the state cannot be written.
+            Err(error) if may_use_legacy => {
+                tracing::debug!(%error, "Cannot store the key for tickets");
+                false
+            }
+            Err(error) => return Err(error),
+        };
+        let usual_end = (self.base.now().as_millis() / 1_000 + VALIDITY).next_multiple_of(60);
+        let expires_at = identity
+            .and_then(|identity| identity.expires_at)
+            .map_or(usual_end, |end| end.min(usual_end));
+        let holder = holder_of(identity);
+        let ticket = |(chunk, node): &(ChunkId, NodeId)| {
+            let is_old = view
+                .nodes
+                .get(node)
+                .is_some_and(|row| !row.capabilities.contains_key(TICKETS_CAPABILITY));
+            if !is_published || is_old && may_use_legacy {
+                return String::new();
+            }
+            key.ticket(&holder, operation, expires_at, (node.as_str(), chunk.as_str()))
+        };
+        let tickets = places.iter().map(ticket).collect();
+        Ok(At {
+            index,
+            value: Tickets { tickets, expires_at },
+        })
+    }
+
+    /// Returns the file or upload that the fields with this prefix name.
+    fn file_of_ticket(
+        &self,
+        at: fmt::Arguments<'_>,
+        file: String,
+        upload: String,
+    ) -> Result<Option<FileId>, ServiceError> {
+        let file: Option<FileId> =
+            validate::optional_id(&self.base.limits.for_files(), format_args!("{at}file_id"), file)?;
+        let upload: Option<String> =
+            validate::optional_id(&self.base.limits, format_args!("{at}upload_id"), upload)?;
+        Ok(
+            file.map(|file| {
+                upload.map_or_else(|| file.clone(), |upload| file.staged(Stage::Upload, &upload))
+            }),
+        )
+    }
+
+    /// Stores the public key of this replica, unless that was done recently.
+    async fn publish(
+        &self,
+        key: &TicketKey,
+        view: &View,
+        context: &RequestContext,
+    ) -> Result<(), ServiceError> {
+        let id = key_row(key.id()).ok_or(ServiceError::Internal)?;
+        let renew_by = self.base.now().plus((KEY_VALIDITY / 2).into());
+        if view.tokens.get(&id).is_some_and(|row| !row.is_expired(renew_by)) {
+            return Ok(());
+        }
+        let change = TokenChange::Create {
+            name: String::new(),
+            role: String::new(),
+            digest: Fingerprint::from_bytes(key.public()),
+            valid_for: Some(KEY_VALIDITY.into()),
+            node: None,
+            prefixes: Vec::new(),
+            kind: TokenKind::TicketKey,
+        };
+        match self.change_token(id, change, None, context).await {
+            // Nothing that the client asked for is in doubt.
+            Err(ServiceError::UnknownOutcome { reason }) => Err(ServiceError::Unavailable { reason }),
+            changed => changed.map(drop),
+        }
+    }
+
+    /// Returns the reason why a client may not do something with chunks, for which it names `file`.
+    async fn obstacle(
+        &self,
+        identity: &Identity,
+        operation: ChunkOperation,
+        file: Option<&FileId>,
+        chunks: &[ChunkId],
+        context: &RequestContext,
+    ) -> Result<Option<String>, ServiceError> {
+        let (name, verb) = (&identity.name, operation.as_str());
+        let reach = match identity.reach_for(operation) {
+            None => return Ok(Some(format!("{name} may not {verb} chunks"))),
+            Some(Reach::All) => return Ok(None),
+            Some(reach) => reach,
+        };
+        if (&reach, operation) == (&Reach::OwnNode, ChunkOperation::Read) {
+            // A task may be about the previous content of a chunk.
+            let keys =
+                |chunk: &ChunkId| [chunk.clone(), chunk.previous()].map(|chunk| (identity.owner(), chunk));
+            let reads = ReadSet {
+                tasks: chunks.iter().flat_map(keys).collect(),
+                ..ReadSet::default()
+            };
+            let view = self
+                .base
+                .view("the tasks", reads, Freshness::default(), context.deadline)
+                .await?
+                .value;
+            let foreign = chunks
+                .iter()
+                .find(|chunk| !keys(chunk).iter().any(|key| view.tasks.contains_key(key)));
+            return Ok(foreign.map(|chunk| {
+                format!(
+                    "{name} has no task for chunk {chunk}; a storage node reads only the chunks of its tasks"
+                )
+            }));
+        }
+        let Some(file) = file.filter(|file| reach.includes(file.parts().0)) else {
+            return Ok(Some(format!(
+                "{name} may only {verb} the chunks of its own files; name one in file_id"
+            )));
+        };
+        let view = self.base.view_of_files(&[file], context).await?.value;
+        let row = view
+            .files
+            .get(file)
+            .filter(|row| reach != Reach::OwnNode || identity.as_node().may_change(row));
+        let permitted = match (operation, row) {
+            (ChunkOperation::Write, Some(row)) => row.chunks.iter().map(|chunk| chunk.id.clone()).collect(),
+            (_, Some(row)) if row.provenance.is_unproven => {
+                return Ok(Some(format!(
+                    "{name} may not read {}: its author only named the chunks; store it with `coordinator file put`",
+                    file.describe()
+                )));
+            }
+            (_, row) => readable_chunks(row),
+        };
+        let foreign = chunks.iter().find(|chunk| !permitted.contains(*chunk));
+        Ok(foreign.map(|chunk| {
+            format!(
+                "{name} may not {verb} chunk {chunk}: it is not part of {}",
+                file.describe()
+            )
+        }))
+    }
+
+    /// Tells a storage node whether a client may do what it asks for.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    pub async fn check_ticket(
+        &self,
+        check: TicketCheck,
+        context: RequestContext,
+    ) -> Result<Verdict, ServiceError> {
+        context.scope.check(&check.node_id)?;
+        if let Some(ticket) = ChunkTicket::parse(&check.ticket) {
+            // This replica may not have the newest key or token yet.
+            return match self
+                .check_chunk_ticket(&ticket, &check, local(), &context)
+                .await?
+            {
+                Verdict::Invalid => {
+                    self.check_chunk_ticket(&ticket, &check, Freshness::default(), &context)
+                        .await
+                }
+                verdict => Ok(verdict),
+            };
+        }
+        let identity = match &check.certificate {
+            None => self.holder_of_ticket(&check.ticket).await?,
+            Some((name, roles, serial)) => match serial_number(serial) {
+                Some(serial) if !self.is_revoked(&serial).await? => {
+                    Some(Identity::of_certificate(name, roles, &serial, None))
+                }
+                Some(_) | None => None,
+            },
+        };
+        match identity {
+            Some(identity) => self.check_legacy(identity, check, &context).await,
+            None => Ok(Verdict::Invalid),
+        }
+    }
+
+    async fn check_chunk_ticket(
+        &self,
+        ticket: &ChunkTicket<'_>,
+        check: &TicketCheck,
+        freshness: Freshness,
+        context: &RequestContext,
+    ) -> Result<Verdict, ServiceError> {
+        let head = ticket.head;
+        let token = head.holder.strip_prefix('t').filter(|id| is_hex(id));
+        let revocation = head
+            .holder
+            .strip_prefix('c')
+            .filter(|serial| is_hex(serial))
+            .map(revocation_row);
+        let rows = [key_row(head.key), token.map(str::to_owned), revocation.clone()];
+        let reads = ReadSet {
+            tokens: rows.into_iter().flatten().collect(),
+            ..ReadSet::default()
+        };
+        let view = self
+            .base
+            .view("the ticket", reads, freshness, context.deadline)
+            .await?
+            .value;
+        let now = self.base.now();
+        let is_current = now.as_millis() / 1_000 < head.expires_at
+            && token.is_none_or(|id| valid_token(&view, id, now).is_some())
+            && revocation.is_none_or(|id| !view.tokens.contains_key(&id));
+        let Some(key) = public_key(&view, head.key)
+            .filter(|key| is_current && ticket.is_for(key, &check.node_id, &check.chunk_id))
+        else {
+            return Ok(Verdict::Invalid);
+        };
+        if head.operation.as_str() != check.operation {
+            return Ok(Verdict::Forbidden(format!(
+                "the ticket only permits you to {} the chunk",
+                head.operation.as_str()
+            )));
+        }
+        let may_write = head.operation == ChunkOperation::Write;
+        let mut permit = Permit {
+            may_write,
+            public_key: key.to_vec(),
+            ..Permit::default()
+        };
+        if check.wants_receipt && may_write {
+            let own = self.ticket_key.as_ref().ok_or(ServiceError::Internal)?;
+            let reads = ReadSet {
+                tokens: key_row(own.id()).into_iter().collect(),
+                ..ReadSet::default()
+            };
+            let view = self
+                .base
+                .view("the key", reads, local(), context.deadline)
+                .await?
+                .value;
+            self.publish(own, &view, context).await?;
+            permit.receipt = own.receipt(head.holder, &check.chunk_id);
+        }
+        Ok(Verdict::Permitted(permit))
+    }
+
+    /// Checks a client that has shown its certificate, or a ticket for all chunks.
+    async fn check_legacy(
+        &self,
+        identity: Identity,
+        check: TicketCheck,
+        context: &RequestContext,
+    ) -> Result<Verdict, ServiceError> {
+        // Older nodes name neither the operation nor the chunk.
+        let operation = ChunkOperation::named(&check.operation).unwrap_or(ChunkOperation::Read);
+        let chunk: Option<ChunkId> = validate::optional_id(&self.base.limits, "chunk_id", check.chunk_id)?;
+        let (name, verb) = (&identity.name, operation.as_str());
+        let reach = identity.reach_for(operation);
+        let is_for_tasks = (&reach, operation) == (&Some(Reach::OwnNode), ChunkOperation::Read);
+        let (obstacle, is_final) = match (&reach, &chunk) {
+            (None, _) => (Some(format!("{name} may not {verb} chunks")), true),
+            (Some(Reach::Files(_)), _) => (
+                Some(format!(
+                    "{name} has prefixes, and needs a ticket from the coordinator"
+                )),
+                true,
+            ),
+            _ if !self.allows_legacy_access() => (
+                Some(format!(
+                    "{name} needs a ticket from the coordinator, because auth.legacy_node_access is off; upgrade the client"
+                )),
+                true,
+            ),
+            (_, Some(chunk)) if is_for_tasks => (
+                self.obstacle(&identity, operation, None, std::slice::from_ref(chunk), context)
+                    .await?,
+                false,
+            ),
+            _ => (None, false),
+        };
+        if let Some(reason) = obstacle {
+            let is_denied = context.scope.forbid(reason.clone()).is_err();
+            if is_denied || is_final {
+                return Ok(Verdict::Forbidden(reason));
+            }
+        }
+        Ok(Verdict::Permitted(Permit {
+            may_write: identity.reach_for(ChunkOperation::Write).is_some(),
+            is_for_all_chunks: !is_for_tasks,
+            name: identity.name,
+            ..Permit::default()
+        }))
+    }
+}
+
+/// Returns the name of a client in tickets and receipts. It shows what can be revoked.
+pub(crate) fn holder_of(identity: Option<&Identity>) -> String {
+    match identity.map(|identity| &identity.credential) {
+        Some(Credential::Token(id)) => format!("t{id}"),
+        Some(Credential::Certificate(serial)) => format!("c{serial}"),
+        Some(Credential::Provider(subject)) => {
+            format!("p{}", &blake3::hash(subject.as_bytes()).to_hex()[..32])
+        }
+        None => "anonymous".to_owned(),
+    }
+}
+
+/// Returns the id of the row with a key; `None` if no key has such an id.
+pub(crate) fn key_row(key: &str) -> Option<String> {
+    is_hex(key).then(|| format!("key-{key}"))
+}
+
+/// Returns a key that the view has.
+pub(crate) fn public_key<'v>(view: &'v View, key: &str) -> Option<&'v [u8]> {
+    let row = view.tokens.get(&key_row(key)?)?;
+    (row.kind == TokenKind::TicketKey).then_some(row.digest.as_bytes())
+}
+
+fn is_hex(text: &str) -> bool {
+    text.len() <= 128 && text.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
+/// Validates the operation of a ticket.
+fn chunk_operation(name: &str) -> Result<ChunkOperation, ServiceError> {
+    ChunkOperation::named(name).map_or_else(|| invalid("operation", "must be read, write or delete"), Ok)
+}

@@ -1,0 +1,280 @@
+//! Backups of the state, on request and by schedule.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use tokio::runtime::Handle;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::timeout;
+use tracing::{error, info, warn};
+use zephyrfs_core::engine::{At, EngineError, Freshness};
+use zephyrfs_core::row::Row;
+use zephyrfs_core::units::Timestamp;
+use zephyrfs_core::{Engine, ReadSet};
+use zephyrfs_runtime::panics;
+
+use super::Backups;
+use super::description::Description;
+use super::error::BackupError;
+use super::location::Location;
+use super::retention::surplus;
+use super::store::{BackupStore, WrittenBackup};
+use crate::base::{RequestContext, ServiceError, translate, wait_until};
+
+/// Time for a replica to apply all acknowledged writes before its backup counts as stale.
+const CATCH_UP_TIME: Duration = Duration::from_secs(10);
+
+/// Longest time for which a backup delays an upgrade.
+const UPGRADE_BACKUP_TIME: Duration = Duration::from_hours(1);
+
+/// Error that prevented the work with backups.
+#[derive(Debug, thiserror::Error)]
+enum WriteFailed {
+    #[error(transparent)]
+    Backup(#[from] BackupError),
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+}
+
+impl From<WriteFailed> for ServiceError {
+    fn from(error: WriteFailed) -> Self {
+        match error {
+            WriteFailed::Engine(error) => translate(error, false),
+            WriteFailed::Backup(error) => {
+                error!(%error, "Cannot write a backup");
+                Self::Unavailable {
+                    reason: error.to_string(),
+                }
+            }
+        }
+    }
+}
+
+impl Backups {
+    /// Writes a consistent backup of this replica's state. It is complete and verified when this returns; if the deadline
+    /// passes first, nothing is kept.
+    ///
+    /// # Errors
+    /// [`ServiceError`]; `Overloaded` while another backup is being written.
+    pub async fn backup(&self, context: RequestContext) -> Result<At<WrittenBackup>, ServiceError> {
+        let written = wait_until(context.deadline, self.write_backup(false)).await;
+        written.unwrap_or_else(|| {
+            Err(ServiceError::DeadlineExceeded {
+                reason: "the deadline passed before the backup was complete; the incomplete file is deleted"
+                    .to_owned(),
+            })
+        })
+    }
+
+    /// Writes a scheduled backup, then deletes the oldest scheduled ones of this cluster, except for `keep`. Returns the time
+    /// of the backup.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    pub async fn scheduled_backup(&self, keep: usize) -> Result<Timestamp, ServiceError> {
+        let now = self.base.now();
+        self.write_backup(true).await?;
+        let pruned = self.delete_surplus_backups(keep).await;
+        if let Err(error) = pruned {
+            error!(%error, "Cannot delete old backups; they take up space until a later backup succeeds");
+        }
+        Ok(now)
+    }
+
+    /// Returns the time of the newest scheduled backup of this cluster. One from the future has the time of a wrong clock, and
+    /// does not count.
+    ///
+    /// # Errors
+    /// [`ServiceError::Unavailable`].
+    pub async fn last_scheduled_backup(&self) -> Result<Option<Timestamp>, ServiceError> {
+        let (location, cluster_id, origins, now) = self.backup_context();
+        in_thread(async move || {
+            location.prepare()?;
+            let stored = BackupStore::open(&location)?.list().await?;
+            let verified = stored.into_iter().filter_map(|backup| backup.description);
+            let own = verified.filter(|description| {
+                description.is_scheduled
+                    && description.cluster_id == cluster_id
+                    && description.is_from(&origins)
+            });
+            let times = own.map(|description| description.created_at());
+            Ok(times.filter(|time| *time <= now).max())
+        })
+        .await
+    }
+
+    async fn delete_surplus_backups(&self, keep: usize) -> Result<(), ServiceError> {
+        let (location, cluster_id, origins, now) = self.backup_context();
+        in_thread(async move || {
+            let store = BackupStore::open(&location)?;
+            let mut stored = store.list().await?;
+            let listed = stored.len();
+            stored.retain(|backup| {
+                let description = backup.description.as_ref();
+                description.is_none_or(|found| !found.is_scheduled || found.cluster_id != cluster_id || found.is_from(&origins))
+            });
+            if stored.len() < listed {
+                warn!(
+                    backups = listed - stored.len(),
+                    "Backups of this cluster were written at other addresses or by an older release, and are kept. Give a copy of the cluster its own backup.location; otherwise delete them by hand"
+                );
+            }
+            for name in surplus(&stored, &cluster_id, keep, now) {
+                store.delete(&name).await?;
+                info!(name, "Old backup deleted");
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    fn backup_context(&self) -> (Location, String, Vec<String>, Timestamp) {
+        let cluster_id = self.base.engine.status().cluster_id;
+        (
+            self.settings.location.clone(),
+            cluster_id,
+            self.settings.origins.clone(),
+            self.base.now(),
+        )
+    }
+
+    fn describe(&self, is_scheduled: bool) -> Description {
+        let status = self.base.engine.status();
+        let mut description = Description::new(status.cluster_id, self.base.now(), is_scheduled);
+        description.origins = status.members.into_iter().map(|member| member.address).collect();
+        // The members of a copy have the addresses of the original at first.
+        if !description.is_from(&self.settings.origins) {
+            description.origins.clone_from(&self.settings.origins);
+        }
+        description
+    }
+
+    /// Writes a backup that the schedule does not delete. Waits for one that is being written.
+    pub(super) async fn write_before_upgrade(&self) -> Result<(), ServiceError> {
+        let writing = async {
+            // Nobody has asked for this backup, so it must not fill the disk of the replica.
+            let (engine, location) = (Arc::clone(&self.base.engine), self.settings.location.clone());
+            in_thread(async move || {
+                let stored = engine.storage().await?.bytes_on_disk;
+                let rows = stored.iter().filter(|(content, _)| *content != "log");
+                location.prepare()?;
+                Ok(location.check_space(rows.map(|(_, bytes)| 2 * bytes).sum())?)
+            })
+            .await?;
+            // The semaphore is never closed.
+            let permit = Arc::clone(&self.permit)
+                .acquire_owned()
+                .await
+                .map_err(|_| ServiceError::Internal)?;
+            let mut description = self.describe(false);
+            description.is_before_upgrade = true;
+            self.write_with(permit, description).await.map(drop)
+        };
+        timeout(UPGRADE_BACKUP_TIME, writing)
+            .await
+            .map_err(|_| ServiceError::DeadlineExceeded {
+                reason: "the backup took more than an hour".to_owned(),
+            })?
+    }
+
+    async fn write_backup(&self, is_scheduled: bool) -> Result<At<WrittenBackup>, ServiceError> {
+        let permit = Arc::clone(&self.permit)
+            .try_acquire_owned()
+            .map_err(|_| ServiceError::Overloaded {
+                reason: "another backup is being written; retry when it is complete".to_owned(),
+            })?;
+        self.write_with(permit, self.describe(is_scheduled)).await
+    }
+
+    async fn write_with(
+        &self,
+        permit: OwnedSemaphorePermit,
+        description: Description,
+    ) -> Result<At<WrittenBackup>, ServiceError> {
+        let (engine, location) = (Arc::clone(&self.base.engine), self.settings.location.clone());
+        let is_group_readable = self.settings.is_group_readable;
+        let waiting = AbandonOnDrop::default();
+        let abandoned = Arc::clone(&waiting.abandoned);
+        let written = in_thread(async move || {
+            // Held until the thread ends, even if the caller no longer waits.
+            let _permit = permit;
+            let written = write(&*engine, &location, description, &abandoned).await?;
+            if is_group_readable && let Err(error) = location.let_group_read() {
+                error!(%error, "Cannot make the backups readable for their group");
+            }
+            Ok(written)
+        })
+        .await?;
+        info!(
+            path = written.value.path,
+            rows = written.value.rows,
+            is_stale = written.value.is_stale,
+            "Backup written"
+        );
+        Ok(written)
+    }
+}
+
+/// Works with backups in a thread of its own, because a directory on a network can hang.
+async fn in_thread<T: Send + 'static>(
+    work: impl AsyncFnOnce() -> Result<T, WriteFailed> + Send + 'static,
+) -> Result<T, ServiceError> {
+    let runtime = Handle::current();
+    let ended = panics::blocking(move || runtime.block_on(work())).await;
+    let result = ended.map_err(|error| {
+        error!(%error, "The backup thread panicked");
+        ServiceError::Internal
+    })?;
+    Ok(result?)
+}
+
+/// Writes a backup. Blocks, so it needs its own thread; setting `abandoned` stops it.
+async fn write(
+    engine: &dyn Engine,
+    location: &Location,
+    mut description: Description,
+    abandoned: &AtomicBool,
+) -> Result<At<WrittenBackup>, WriteFailed> {
+    // Without a leader, a backup is needed most.
+    let caught_up = timeout(
+        CATCH_UP_TIME,
+        engine.view(ReadSet::default(), Freshness::default()),
+    )
+    .await;
+    description.is_stale = !matches!(caught_up, Ok(Ok(_)));
+    location.prepare()?;
+    let store = BackupStore::open(location)?;
+    let mut backup = store
+        .create(description.created_at())
+        .map_err(BackupError::from)?;
+    let mut failed = None;
+    let mut take = |row: Row| {
+        let result = if abandoned.load(Ordering::Relaxed) {
+            Err(BackupError::Abandoned)
+        } else {
+            backup.add(&row).map_err(BackupError::from)
+        };
+        failed = result.err();
+        failed.is_none()
+    };
+    let index = engine.dump(&mut take).await?;
+    if let Some(error) = failed {
+        return Err(error.into());
+    }
+    let is_abandoned = || abandoned.load(Ordering::Relaxed);
+    let value = backup.finish(index, description, is_abandoned).await?;
+    Ok(At { index, value })
+}
+
+/// Signals the backup thread to stop when the caller no longer waits.
+#[derive(Default)]
+struct AbandonOnDrop {
+    abandoned: Arc<AtomicBool>,
+}
+
+impl Drop for AbandonOnDrop {
+    fn drop(&mut self) {
+        self.abandoned.store(true, Ordering::Relaxed);
+    }
+}

@@ -1,0 +1,240 @@
+//! All access of the service to the engine. Applies deadlines, admission control and idempotency, and converts the
+//! engine's errors.
+
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use tokio::sync::{Semaphore, SemaphorePermit};
+use zephyrfs_core::command::ReportOrder;
+use zephyrfs_core::encoding::Version;
+use zephyrfs_core::engine::{At, Consistency, EngineError, Freshness};
+use zephyrfs_core::row::Fingerprint;
+use zephyrfs_core::units::{AppliedIndex, Millis};
+use zephyrfs_core::{Command, Context, Idempotency, Proposal, ReadSet, Response, View};
+
+use super::deadline::{DEFAULT_TIMEOUT, has_passed, missed_before_write, run_before, time_left};
+use super::engine_error::translate;
+use super::error::ServiceError;
+use super::request::{NodeProcess, RequestContext};
+use super::{Base, validate};
+
+impl Base {
+    /// Returns the context in which the rules would decide a command now.
+    pub(crate) fn rules_context(&self) -> Context {
+        rules_context(&*self.engine)
+    }
+
+    /// Returns true if the cluster has at least this data version.
+    pub(crate) fn has_version(&self, version: Version) -> bool {
+        // The version never falls, and the status is too costly for each write.
+        if self.known_version.load(Ordering::Relaxed) < version.0 {
+            self.known_version
+                .fetch_max(self.rules_context().version.0, Ordering::Relaxed);
+        }
+        self.known_version.load(Ordering::Relaxed) >= version.0
+    }
+
+    /// Proposes a command and waits for its response until the deadline.
+    pub(crate) async fn propose(
+        &self,
+        command: Command,
+        idempotency: Option<Idempotency>,
+        deadline: Option<Instant>,
+    ) -> Result<At<Response>, ServiceError> {
+        if has_passed(deadline) {
+            return Err(missed_before_write());
+        }
+        let _permit = self.admission.admit()?;
+        let is_keyed = idempotency.is_some();
+        let result = self.execute(command, idempotency, time_left(deadline)).await;
+        result.map_err(|error| translate(error, is_keyed))
+    }
+
+    /// Proposes a command of a background job. It bypasses admission control, so it takes no slot from clients, and has
+    /// the default timeout.
+    pub(crate) async fn propose_internal(&self, command: Command) -> Result<Response, ServiceError> {
+        let result = self.execute(command, None, DEFAULT_TIMEOUT).await;
+        Ok(result.map_err(|error| translate(error, false))?.value)
+    }
+
+    /// Proposes a command to the engine and counts it by name and outcome. All commands of requests and jobs are
+    /// proposed here.
+    pub(crate) async fn execute(
+        &self,
+        command: Command,
+        idempotency: Option<Idempotency>,
+        within: Duration,
+    ) -> Result<At<Response>, EngineError> {
+        let name = command.name();
+        let proposal = Proposal {
+            id: self.ids.request(),
+            idempotency,
+            command,
+        };
+        // The engine enforces the timeout, since only it knows whether the command had been sent by then.
+        let result = self.engine.execute(proposal, within).await;
+        self.commands.with_label_values(&[name, outcome(&result)]).inc();
+        result
+    }
+
+    /// Waits for a read until the deadline. `what` describes the data in errors.
+    pub(crate) async fn read<T>(
+        &self,
+        what: &str,
+        deadline: Option<Instant>,
+        read: impl Future<Output = Result<T, EngineError>>,
+    ) -> Result<T, ServiceError> {
+        // The embedded engine answers without waiting, so the loop of a job would keep its thread from Raft and the probes.
+        if deadline.is_none() {
+            tokio::task::yield_now().await;
+        }
+        match run_before(deadline, read).await {
+            Some(result) => result.map_err(|error| translate(error, false)),
+            None => Err(self.deadline_error(what)),
+        }
+    }
+
+    /// Loads rows. `what` names them in an error.
+    pub(crate) async fn view(
+        &self,
+        what: &str,
+        reads: ReadSet,
+        freshness: Freshness,
+        deadline: Option<Instant>,
+    ) -> Result<At<View>, ServiceError> {
+        self.read(what, deadline, self.engine.view(reads, freshness))
+            .await
+    }
+
+    /// Error for a read that missed its deadline. It is `Unavailable` if the replica is not ready or has no leader,
+    /// since the read could not become fresh enough.
+    fn deadline_error(&self, what: &str) -> ServiceError {
+        let index = self.engine.totals().index;
+        let state =
+            format!("the deadline passed while reading {what}; this replica has applied index {index}");
+        let status = self.engine.status();
+        let problem = status
+            .not_ready
+            .or_else(|| status.leader.is_none().then(|| "there is no leader".to_owned()));
+        match problem {
+            None => ServiceError::DeadlineExceeded { reason: state },
+            Some(problem) => ServiceError::Unavailable {
+                reason: format!("{problem}; {state}"),
+            },
+        }
+    }
+
+    /// Returns the idempotency data if the client sent a key. `fingerprint` identifies the content of the request.
+    pub(crate) fn idempotency(
+        &self,
+        context: &RequestContext,
+        fingerprint: impl FnOnce() -> Fingerprint,
+    ) -> Result<Option<Idempotency>, ServiceError> {
+        let Some(key) = context.idempotency_key.clone() else {
+            return Ok(None);
+        };
+        let mut key: String = validate::id(&self.limits, "idempotency-key", key)?;
+        // All replicas begin at the same time, so that a retry finds its key at any of them.
+        if let Some(identity) = context.scope.identity().filter(|_| self.has_authors()) {
+            key = Idempotency::key_of(&blake3::hash(identity.key().as_bytes()).to_hex()[..32], &key);
+        }
+        Ok(Some(Idempotency::new(
+            key,
+            fingerprint(),
+            Millis::from(self.settings().keep_requests),
+        )))
+    }
+
+    /// Returns true if the data version has authors, prefixes and tickets.
+    pub(crate) fn has_authors(&self) -> bool {
+        self.has_version(Version::AUTHORS)
+    }
+
+    /// Returns the position of a report, once the state can record it.
+    pub(crate) fn order_of(
+        &self,
+        process: Option<&NodeProcess>,
+    ) -> Result<Option<ReportOrder>, ServiceError> {
+        let Some(NodeProcess { order, .. }) = process.filter(|_| self.rules_context().tracks_copies()) else {
+            return Ok(None);
+        };
+        let _: String = validate::id(&self.limits, "incarnation", order.incarnation.clone())?;
+        Ok(Some(order.clone()))
+    }
+}
+
+/// Returns the value of the label `outcome`.
+const fn outcome(result: &Result<At<Response>, EngineError>) -> &'static str {
+    match result {
+        Ok(_) => "applied",
+        Err(EngineError::Rejected { .. }) => "rejected",
+        Err(EngineError::Unavailable { .. }) => "unavailable",
+        Err(EngineError::Overloaded { .. }) => "overloaded",
+        Err(EngineError::UnknownOutcome { .. }) => "unknown",
+        Err(EngineError::TimedOut { .. }) => "timed_out",
+        Err(EngineError::Unsupported { .. }) => "unsupported",
+        Err(EngineError::Failed { .. }) => "failed",
+    }
+}
+
+/// Reads this replica's current state.
+pub(crate) const fn local() -> Freshness {
+    Freshness {
+        consistency: Consistency::Local,
+        at_least: None,
+        max_staleness: None,
+    }
+}
+
+/// Reads this replica's state at `index` or later. Used for further reads of a response whose first read was at that
+/// index.
+pub(crate) const fn local_at(index: AppliedIndex) -> Freshness {
+    Freshness {
+        consistency: Consistency::Local,
+        at_least: Some(index),
+        max_staleness: None,
+    }
+}
+
+/// Counts waiting writes. Their memory is limited by the engine.
+pub(crate) struct Admission(Semaphore);
+
+impl Admission {
+    /// Creates a limit on waiting writes.
+    pub(crate) fn new(max_pending_writes: usize) -> Self {
+        Self(Semaphore::new(max_pending_writes.min(Semaphore::MAX_PERMITS)))
+    }
+
+    /// Acquires a permit for a write; dropping it releases the permit.
+    ///
+    /// # Errors
+    /// `Overloaded` if the limit is reached.
+    pub(crate) fn admit(&self) -> Result<SemaphorePermit<'_>, ServiceError> {
+        self.0.try_acquire().map_err(|_| ServiceError::Overloaded {
+            reason: "too many writes are waiting; nothing was changed, retry in a moment".to_owned(),
+        })
+    }
+}
+
+pub(crate) fn rules_context(engine: &dyn zephyrfs_core::Engine) -> Context {
+    Context {
+        index: engine.totals().index,
+        now: engine.now(),
+        version: engine.status().version.current,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Admission;
+
+    #[test]
+    fn write_over_the_limit_is_rejected_until_another_finishes() {
+        let admission = Admission::new(2);
+        let first = admission.admit().unwrap();
+        let _second = admission.admit().unwrap();
+        assert!(admission.admit().is_err());
+        drop(first);
+        assert!(admission.admit().is_ok());
+    }
+}

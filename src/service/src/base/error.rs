@@ -1,0 +1,229 @@
+//! Errors of the service.
+//!
+//! `api::error` maps them to gRPC and HTTP statuses in one table.
+
+use zephyrfs_core::Rejection;
+use zephyrfs_core::id::{ChunkId, NodeId};
+use zephyrfs_core::repair::Shortfall;
+use zephyrfs_core::units::AppliedIndex;
+
+/// An invalid value in a request.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{field}: {problem}")]
+pub struct InvalidField {
+    /// Path of the field, as the client wrote it: `chunks[3].size`.
+    pub field: String,
+    /// Description that follows the field's name: `must not be negative, got -1`.
+    pub problem: String,
+}
+
+impl InvalidField {
+    /// Creates an error for a field.
+    pub fn new(field: impl Into<String>, problem: impl Into<String>) -> Self {
+        Self {
+            field: field.into(),
+            problem: problem.into(),
+        }
+    }
+}
+
+/// Error of a request. Nothing was changed, except possibly after [`Self::UnknownOutcome`].
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum ServiceError {
+    /// A value is malformed; a retry cannot succeed.
+    #[error("{0}")]
+    Invalid(InvalidField),
+    /// A well-formed value exceeds a limit.
+    #[error("{0}")]
+    TooLarge(InvalidField),
+    /// The request contradicts stored data.
+    #[error("{field}")]
+    Conflict {
+        /// The conflicting field and the stored value.
+        field: InvalidField,
+        /// Index of the state that was compared.
+        index: AppliedIndex,
+    },
+    /// The requested operation does not exist.
+    #[error("unknown operation {operation:?}: use \"add\" or \"remove\"")]
+    UnknownOperation {
+        /// Name of the operation.
+        operation: String,
+    },
+    /// A storage node acts for another one.
+    #[error("{node}: this request may act only for the storage node {own}, whose credentials it has")]
+    ForeignNode {
+        /// Node in the request.
+        node: String,
+        /// Node that the client is.
+        own: String,
+    },
+    /// The caller may call the operation, but not for this target.
+    #[error("{reason}")]
+    Forbidden {
+        /// The target, and the limit of the credentials.
+        reason: String,
+    },
+    /// A caller with prefixes has not shown that it had a chunk of its upload.
+    #[error(
+        "chunk {chunk} needs a receipt: send it to a node with the header `receipt: wanted`, and commit with the value of that header in the response"
+    )]
+    NoReceipt {
+        /// First such chunk.
+        chunk: ChunkId,
+    },
+    /// The core rejected the command, for example because a node does not exist or has no space.
+    #[error("{rejection}")]
+    Rejected {
+        /// Reason given by the core.
+        rejection: Rejection,
+        /// Index of the state in which it was rejected.
+        index: AppliedIndex,
+    },
+    /// No node can take a chunk.
+    #[error("{rejection}: {nodes}")]
+    NoRoom {
+        /// Reason given by the core.
+        rejection: Rejection,
+        /// States of the nodes, in words.
+        nodes: String,
+        /// Index of the state in which it was rejected.
+        index: AppliedIndex,
+    },
+    /// There is no leader, or the replica is not ready. Nothing was changed, so the request can be retried at once.
+    #[error("{reason}")]
+    Unavailable {
+        /// Missing condition.
+        reason: String,
+    },
+    /// A queue is full. Nothing was changed; retry after a short wait.
+    #[error("{reason}")]
+    Overloaded {
+        /// Name of the queue or resource that is full.
+        reason: String,
+    },
+    /// This replica has reached its watcher limit; another one may have capacity.
+    #[error("watcher limit ({limit}) reached; use another replica")]
+    TooManyWatchers {
+        /// Maximum number of watchers.
+        limit: usize,
+    },
+    /// The changes after an index are no longer available on this replica.
+    #[error(
+        "changes after index {after} are gone: read the current state, then watch after its index (at least {oldest})"
+    )]
+    TooOld {
+        /// Requested start of the watch.
+        after: AppliedIndex,
+        /// Earliest index from which a watch can start.
+        oldest: AppliedIndex,
+    },
+    /// The coordinator ended a watch. It can be resumed on any replica without losing changes.
+    #[error("{reason}; watch again after index {resume_after}")]
+    WatchInterrupted {
+        /// Cause.
+        reason: String,
+        /// All requested changes up to this index were delivered.
+        resume_after: AppliedIndex,
+    },
+    /// The write was sent and not answered in time: it may or may not take effect.
+    #[error("{reason}")]
+    UnknownOutcome {
+        /// Cause, and advice on how to retry.
+        reason: String,
+    },
+    /// The client's deadline passed before anything was sent.
+    #[error("{reason}")]
+    DeadlineExceeded {
+        /// Operation that was in progress.
+        reason: String,
+    },
+    /// The cluster has no member with this name.
+    #[error("{reason}")]
+    NoSuchMember {
+        /// The requested name and the existing members.
+        reason: String,
+    },
+    /// A change of the coordinator cluster is unsafe or impossible.
+    #[error("{reason}")]
+    ClusterRefused {
+        /// Cause, and a safe next command.
+        reason: String,
+    },
+    /// The request needs a newer version of the cluster than the current one.
+    #[error("{reason}")]
+    Unsupported {
+        /// Both versions, and how to see when the version rises.
+        reason: String,
+    },
+    /// The other nodes cannot take over the chunks of a node, so it was not drained.
+    #[error(
+        "node {node} is not drained: {shortfall}; add nodes or return some to service, or use force to drain it anyway"
+    )]
+    DrainRefused {
+        /// The node.
+        node: NodeId,
+        /// Missing capacity or nodes.
+        shortfall: Shortfall,
+        /// Index of the state in which it was refused.
+        index: AppliedIndex,
+    },
+    /// The task does not exist, or no longer.
+    #[error("{reason}")]
+    NoSuchTask {
+        /// What recent events say about the task.
+        reason: String,
+        /// Index of the state that was searched.
+        index: AppliedIndex,
+    },
+    /// Internal error. The details are only in the log.
+    #[error("the request failed; see the log of the coordinator")]
+    Internal,
+}
+
+impl From<InvalidField> for ServiceError {
+    fn from(field: InvalidField) -> Self {
+        Self::Invalid(field)
+    }
+}
+
+impl ServiceError {
+    /// Returns the index of the state that the error is based on, if any.
+    pub const fn applied_index(&self) -> Option<AppliedIndex> {
+        match self {
+            Self::Conflict { index, .. }
+            | Self::Rejected { index, .. }
+            | Self::NoRoom { index, .. }
+            | Self::NoSuchTask { index, .. }
+            | Self::DrainRefused { index, .. } => Some(*index),
+            Self::ForeignNode { .. }
+            | Self::Forbidden { .. }
+            | Self::NoReceipt { .. }
+            | Self::Invalid(_)
+            | Self::TooLarge(_)
+            | Self::UnknownOperation { .. }
+            | Self::Unavailable { .. }
+            | Self::Overloaded { .. }
+            | Self::TooManyWatchers { .. }
+            | Self::TooOld { .. }
+            | Self::WatchInterrupted { .. }
+            | Self::UnknownOutcome { .. }
+            | Self::DeadlineExceeded { .. }
+            | Self::NoSuchMember { .. }
+            | Self::ClusterRefused { .. }
+            | Self::Unsupported { .. }
+            | Self::Internal => None,
+        }
+    }
+}
+
+/// Joins the first names, and counts the others.
+pub(crate) fn first_names(names: &[impl ToString]) -> String {
+    const SHOWN: usize = 5;
+    let mut shown: Vec<_> = names.iter().take(SHOWN).map(ToString::to_string).collect();
+    shown.sort();
+    match names.len() - shown.len() {
+        0 => shown.join(", "),
+        more => format!("{} and {more} more", shown.join(", ")),
+    }
+}

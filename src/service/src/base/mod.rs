@@ -1,0 +1,92 @@
+//! What all components stand on: the engine and its clock, settings, limits, errors, and the context of a request.
+
+mod cluster_state;
+mod deadline;
+mod engine;
+mod engine_error;
+mod error;
+mod fingerprint;
+mod identity;
+mod ids;
+mod jobs;
+mod limits;
+mod page;
+mod request;
+mod rows;
+mod scan;
+mod scope;
+mod searches;
+mod settings;
+pub(crate) mod validate;
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicU32;
+
+use prometheus::IntCounterVec;
+use zephyrfs_core::Engine;
+use zephyrfs_core::units::Timestamp;
+
+use cluster_state::ClusterState;
+use engine::Admission;
+use searches::Searches;
+
+pub use deadline::DEFAULT_TIMEOUT;
+pub use error::{InvalidField, ServiceError};
+pub use identity::{Credential, Identity, Reach};
+pub use ids::IdSource;
+pub use jobs::{Job, JobError, Jobs};
+pub use limits::Limits;
+pub use page::ListPage;
+pub use request::{ChunkDescription, NodeProcess, PageQuery, RequestContext};
+pub use scope::{Caller, Scope};
+pub use settings::Settings;
+
+pub(crate) use deadline::{has_passed, missed_before_write, time_left, wait_until, with_margin};
+pub(crate) use engine::{local, local_at, rules_context};
+pub(crate) use engine_error::{inconsistent_state, translate, translate_cluster, unexpected_response};
+pub(crate) use error::first_names;
+pub(crate) use fingerprint::Fingerprinter;
+pub(crate) use jobs::{Pause, SCAN_INTERVAL};
+pub(crate) use page::{decode_token, decode_token_pair, encode_token, encode_token_pair};
+
+/// Reads and writes through the engine, within deadlines and limits.
+pub(crate) struct Base {
+    pub(crate) engine: Arc<dyn Engine>,
+    pub(crate) limits: Limits,
+    /// Settings of this replica. [`Self::settings`] returns those in effect.
+    pub(crate) configured: Arc<Settings>,
+    pub(crate) cluster_state: ClusterState,
+    pub(crate) ids: IdSource,
+    /// See [`Self::has_version`].
+    known_version: AtomicU32,
+    /// Number of proposed commands by name and outcome.
+    commands: IntCounterVec,
+    admission: Admission,
+    searches: Searches,
+}
+
+impl Base {
+    pub(crate) fn new(
+        engine: Arc<dyn Engine>,
+        limits: Limits,
+        settings: Settings,
+        ids: IdSource,
+        commands: IntCounterVec,
+    ) -> Self {
+        Self {
+            admission: Admission::new(limits.max_pending_writes),
+            engine,
+            limits,
+            configured: Arc::new(settings),
+            cluster_state: ClusterState::default(),
+            ids,
+            known_version: AtomicU32::new(0),
+            commands,
+            searches: Searches::default(),
+        }
+    }
+
+    pub(crate) fn now(&self) -> Timestamp {
+        self.engine.now()
+    }
+}

@@ -1,0 +1,423 @@
+//! Inventories: a node reports all chunks on its disks, page by page, and the coordinator records the differences.
+//!
+//! Reported chunks are compared as the pages arrive. Missing chunks are only known at the end and are found among
+//! the chunks of the node. A chunk can only be missing if it was stored on the node when the inventory began: a
+//! node reads its disks for minutes, and a chunk that is stored in the meantime may be in a part that it has already
+//! read.
+//!
+//! To limit memory, only a short digest is kept of each expected chunk, and few inventories run at a time. If two
+//! chunks have the same digest, one of them may not be recognized as missing.
+
+mod expected;
+mod slots;
+
+use std::sync::Arc;
+
+use tokio_util::sync::WaitForCancellationFutureOwned;
+use zephyrfs_core::command::{
+    HeldChunk, PAGE, RecordInventory, ReportOrder, ReviewDisks, RevokeDeletions, TaskRef,
+};
+use zephyrfs_core::engine::{At, Freshness};
+use zephyrfs_core::id::{ChunkId, NodeId, digest};
+use zephyrfs_core::repair::missing_disk;
+use zephyrfs_core::row::{CopyState, DiskEvidence, TaskKind};
+use zephyrfs_core::units::{AppliedIndex, Timestamp};
+use zephyrfs_core::{Command, ReadSet, Rejection, Response, View};
+
+use super::{Copies, validate};
+use crate::base::{
+    Base, ChunkDescription, InvalidField, NodeProcess, ServiceError, local_at, unexpected_response,
+};
+use expected::{ExpectedChunks, MAX_CHUNKS};
+use slots::InventorySlot;
+
+pub(crate) use slots::InventorySlots;
+
+/// An inventory in progress.
+pub struct Inventory {
+    base: Arc<Base>,
+    slot: InventorySlot,
+    /// Chunks by the state of their copy when the inventory began: stored, missing, and being deleted.
+    expected: ExpectedChunks,
+    absent: ExpectedChunks,
+    leaving: ExpectedChunks,
+    order: Option<ReportOrder>,
+    /// Time at which the inventory began, by the engine's clock.
+    began: Timestamp,
+    taken: InventoryResult,
+    wrong_size: Vec<ChunkId>,
+    /// Remaining number of unknown chunks that may be recorded.
+    unknown_left: usize,
+    /// Index of the start or of the last recorded difference. Reads are at least as recent.
+    index: AppliedIndex,
+}
+
+/// Result of an inventory.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct InventoryResult {
+    /// Chunks that the node reported.
+    pub chunks: u64,
+    /// Reported copies of known chunks that were not recorded.
+    pub found: u64,
+    /// Copies that are recorded but missing on the node, or have different content there.
+    pub missing: u64,
+    /// Copies of unknown chunks. They are kept until an operator decides.
+    pub quarantined: u64,
+    /// Further copies of unknown chunks above the limit of an inventory; they were not recorded.
+    pub left_out: u64,
+}
+
+impl Copies {
+    /// Begins an inventory of a node and ends an older one of the same node.
+    ///
+    /// # Errors
+    /// [`ServiceError`]; `Rejected` if the node does not exist or was unregistered, `Overloaded` if too many
+    /// inventories are in progress.
+    pub async fn begin_inventory(&self, node_id: String) -> Result<Inventory, ServiceError> {
+        self.begin_ordered_inventory(node_id, None).await
+    }
+
+    /// Begins an inventory that must not override later reports of a process.
+    ///
+    /// # Errors
+    /// As for [`Self::begin_inventory`]; also `Rejected` if another process has registered under the id.
+    pub async fn begin_ordered_inventory(
+        &self,
+        node_id: String,
+        process: Option<&NodeProcess>,
+    ) -> Result<Inventory, ServiceError> {
+        let order = self.base.order_of(process)?;
+        let node: NodeId = validate::id(&self.base.limits, "node_id", node_id)?;
+        let reads = ReadSet {
+            nodes: vec![node.clone()],
+            cluster: true,
+            ..ReadSet::default()
+        };
+        let At { index, value } = self
+            .base
+            .view("the node", reads, Freshness::default(), None)
+            .await?;
+        let rejection = match value.nodes.get(&node) {
+            None => Some(Rejection::NodeNotFound { node: node.clone() }),
+            Some(row) if row.is_removed() => Some(Rejection::NodeRemoved { node: node.clone() }),
+            Some(row)
+                if order
+                    .as_ref()
+                    .is_some_and(|order| order.incarnation != row.incarnation()) =>
+            {
+                Some(Rejection::NodeInUse { node: node.clone() })
+            }
+            Some(_) => None,
+        };
+        if let Some(rejection) = rejection {
+            return Err(ServiceError::Rejected { rejection, index });
+        }
+        let slot = self
+            .inventory_slots
+            .take(node)
+            .ok_or_else(|| ServiceError::Overloaded {
+                reason:
+                    "this replica has reached its inventory limit; use another replica or retry in a minute"
+                        .to_owned(),
+            })?;
+        // This replica's clock may be behind the one that recorded the registration.
+        let began = value
+            .nodes
+            .values()
+            .map(|row| row.disk.since)
+            .fold(self.base.now(), Timestamp::max);
+        self.revoke_restored_deletions(&slot.node, &value).await?;
+        let [expected, absent, leaving] = self.chunks_by_state(&slot.node).await?;
+        Ok(Inventory {
+            base: Arc::clone(&self.base),
+            began,
+            expected,
+            absent,
+            leaving,
+            order,
+            slot,
+            taken: InventoryResult::default(),
+            wrong_size: Vec::new(),
+            unknown_left: self.base.limits.max_unknown_per_inventory,
+            index,
+        })
+    }
+
+    /// Ends deletions that come from a restored state, so that the inventory shows whether the copies exist.
+    async fn revoke_restored_deletions(&self, node: &NodeId, view: &View) -> Result<(), ServiceError> {
+        let Some(cluster) = view
+            .cluster
+            .as_ref()
+            .filter(|_| self.base.rules_context().tracks_copies())
+        else {
+            return Ok(());
+        };
+        let mut scan = self.base.scan_tasks(Some(node), Freshness::default(), None);
+        while let Some(page) = scan.next_page().await? {
+            let outdated = page.into_iter().filter(|(_, task)| {
+                task.kind == TaskKind::Delete
+                    && !cluster.may_tell_deletion(&cluster.cluster_id, task.created_at)
+            });
+            let tasks: Vec<_> = outdated
+                .map(|((node, chunk), task)| TaskRef {
+                    node,
+                    chunk,
+                    id: task.id,
+                })
+                .collect();
+            if !tasks.is_empty() {
+                let index = self
+                    .base
+                    .propose(
+                        Command::RevokeDeletions(RevokeDeletions {
+                            tasks,
+                            needs_inventory: false,
+                        }),
+                        None,
+                        None,
+                    )
+                    .await?
+                    .index;
+                self.base
+                    .view("the state", ReadSet::default(), local_at(index), None)
+                    .await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn chunks_by_state(&self, node: &NodeId) -> Result<[ExpectedChunks; 3], ServiceError> {
+        let mut lists =
+            [CopyState::Stored, CopyState::Missing, CopyState::Deleting].map(|state| (state, Vec::new()));
+        let mut scan = self.base.scan_node(node, None);
+        while let Some(items) = scan.next_page().await? {
+            for (state, digests) in &mut lists {
+                let matching = items.iter().filter(|(_, row)| row.state_on(node) == Some(*state));
+                digests.extend(
+                    matching
+                        .map(|(id, _)| digest(&id.public()))
+                        .take(MAX_CHUNKS - digests.len()),
+                );
+            }
+        }
+        Ok(lists.map(|(_, digests)| ExpectedChunks::new(digests)))
+    }
+}
+
+impl Inventory {
+    /// Returns the id of the node.
+    pub const fn node(&self) -> &NodeId {
+        &self.slot.node
+    }
+
+    /// Returns up to a page of the reported chunks that were registered with another size.
+    pub fn wrong_size(&self) -> &[ChunkId] {
+        &self.wrong_size
+    }
+
+    /// Waits until a newer inventory of the same node begins. This one must then be dropped.
+    pub fn replaced(&self) -> WaitForCancellationFutureOwned {
+        self.slot.replaced.clone().cancelled_owned()
+    }
+
+    /// Compares chunks that the node reported, and records differences.
+    ///
+    /// # Errors
+    /// [`ServiceError`]; differences that were already recorded remain.
+    pub async fn take(&mut self, chunks: Vec<ChunkDescription>) -> Result<(), ServiceError> {
+        if self.taken.chunks + chunks.len() as u64 > MAX_CHUNKS as u64 {
+            let problem = format!("must be at most {MAX_CHUNKS} in one inventory");
+            return Err(ServiceError::TooLarge(InvalidField::new("chunks", problem)));
+        }
+        let held = validate::held_chunks(&self.base.limits, chunks)?;
+        self.taken.chunks += held.len() as u64;
+        for held in held.chunks(PAGE) {
+            for held in held {
+                self.expected.mark_reported(&held.chunk);
+                self.absent.mark_reported(&held.chunk);
+            }
+
+            let changed = self.changed_chunks(held).await?;
+            if !changed.is_empty() {
+                self.record(changed, Vec::new()).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Ends the inventory after the node has reported all chunks, and records the missing ones.
+    ///
+    /// # Errors
+    /// [`ServiceError`]; differences that were already recorded remain.
+    pub async fn finish(mut self) -> Result<At<InventoryResult>, ServiceError> {
+        self.base.refresh_cluster_state().await?;
+        let by_inventory = self.base.rules_context().tracks_copies();
+        let node = self
+            .base
+            .view_of_node(self.node(), local_at(self.index), None)
+            .await?
+            .value
+            .nodes
+            .into_values()
+            .next();
+        let is_first = by_inventory
+            && node
+                .as_ref()
+                .is_some_and(|node| self.base.lacks_first_inventory(node));
+        let is_routine = node.as_ref().is_some_and(|node| {
+            node.disk.evidence == DiskEvidence::Confirmed
+                && node.drain().is_none()
+                && (node.disk.listed_at > node.disk.since || !node.exchanges_over_http())
+        });
+        let missing_disk =
+            node.and_then(|node| missing_disk(&node, self.expected.tally(), self.absent.tally()));
+        let mut review = ReviewDisks::default();
+        if let Some(missing) = missing_disk {
+            tracing::warn!(node_id = %self.node(), missing, "Node has lost nearly all of its chunks; is its disk mounted?");
+            // This comes first, so that repair waits for the disk, or stops if many are missing.
+            review.emptied.push(self.node().clone());
+            self.review(review.clone()).await?;
+        } else if !self.expected.is_truncated() {
+            review.compared.push((self.node().clone(), self.began));
+        }
+        match missing_disk {
+            // Without a state for missing copies, repair records them after its delay.
+            Some(missing) if !by_inventory => self.taken.missing += missing,
+            _ if self.expected.is_complete() && self.absent.is_complete() && !is_first => {}
+            _ => self.find_missing(is_first).await?,
+        }
+        if !is_routine || missing_disk.is_some() || self.taken.found + self.taken.missing > 0 {
+            self.review(ReviewDisks {
+                by_inventory,
+                ..review
+            })
+            .await?;
+        }
+        let InventoryResult {
+            chunks,
+            found,
+            missing,
+            quarantined,
+            left_out,
+        } = self.taken;
+        let node_id = self.node();
+        tracing::info!(%node_id, chunks, found, missing, quarantined, left_out, "Inventory taken");
+        Ok(At {
+            index: self.index,
+            value: self.taken,
+        })
+    }
+
+    async fn review(&mut self, review: ReviewDisks) -> Result<(), ServiceError> {
+        if self.base.rules_context().requires_proof() {
+            self.index = self.index.max(
+                self.base
+                    .propose(Command::ReviewDisks(review), None, None)
+                    .await?
+                    .index,
+            );
+        }
+        Ok(())
+    }
+
+    async fn find_missing(&mut self, is_first: bool) -> Result<(), ServiceError> {
+        // The scan reads this replica's state, which must include the recorded differences.
+        self.base
+            .view("the state", ReadSet::default(), local_at(self.index), None)
+            .await?;
+        let mut missing = Vec::new();
+        let cluster = self.base.cluster_state.get().filter(|_| is_first);
+        let (base, node) = (Arc::clone(&self.base), self.node().clone());
+        let mut scan = base.scan_node(&node, None);
+        while let Some(items) = scan.next_page().await? {
+            let unlisted = items
+                .into_iter()
+                .filter(|(id, row)| match row.state_on(self.node()) {
+                    Some(CopyState::Stored) => self.expected.is_missing(&id.public()),
+                    Some(CopyState::Missing) => !row.is_referenced() && self.absent.is_missing(&id.public()),
+                    _ => RecordInventory::may_be_old_loss(row, self.node(), cluster.as_ref()),
+                });
+            missing.extend(unlisted.map(|(id, _)| id));
+            if missing.len() >= PAGE || scan.is_complete() {
+                for missing in std::mem::take(&mut missing).chunks(PAGE) {
+                    self.record(Vec::new(), missing.to_vec()).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the chunks that differ from the recorded state. Unknown chunks are only included up to the limit.
+    async fn changed_chunks(&mut self, held: &[HeldChunk]) -> Result<Vec<HeldChunk>, ServiceError> {
+        let command = self.command(held.to_vec(), Vec::new());
+        let view: View = self
+            .base
+            .view("the chunks", command.reads(), local_at(self.index), None)
+            .await?
+            .value;
+        let resized = held.iter().filter(|held| {
+            view.chunks
+                .get(&held.chunk)
+                .is_some_and(|row| row.size != held.size)
+        });
+        self.wrong_size.extend(
+            resized
+                .map(|held| held.chunk.clone())
+                .take(PAGE - self.wrong_size.len()),
+        );
+        let mut changed = command.news(&view, &self.base.rules_context());
+        changed.retain(|held| {
+            // The copy has gone since the inventory began, so the page may be older than that news.
+            let counts = |id: &ChunkId| {
+                view.chunks
+                    .get(id)
+                    .and_then(|row| row.state_on(&self.slot.node))
+                    .is_some_and(CopyState::counts)
+            };
+            let was_there = self.expected.contains(&held.chunk) || self.leaving.contains(&held.chunk);
+            if was_there && !counts(&held.chunk) && !counts(&held.chunk.previous()) {
+                return false;
+            }
+            if view.chunks.contains_key(&held.chunk) {
+                return true;
+            }
+            let is_within_limit = self.unknown_left > 0;
+            self.unknown_left -= usize::from(is_within_limit);
+            self.taken.left_out += u64::from(!is_within_limit);
+            is_within_limit
+        });
+        Ok(changed)
+    }
+
+    fn command(&self, held: Vec<HeldChunk>, missing: Vec<ChunkId>) -> RecordInventory {
+        let policy = &self.base.settings();
+        RecordInventory {
+            node: self.slot.node.clone(),
+            held,
+            missing,
+            removed: Vec::new(),
+            is_verified: false,
+            order: self.order.clone(),
+            quarantine: policy.quarantine.into(),
+            max_replicas: policy.max_nodes_per_chunk,
+        }
+    }
+
+    async fn record(&mut self, held: Vec<HeldChunk>, missing: Vec<ChunkId>) -> Result<(), ServiceError> {
+        let command = Command::RecordInventory(self.command(held, missing));
+        let At { index, value } = self.base.propose(command, None, None).await?;
+        let Response::InventoryRecorded {
+            found,
+            missing,
+            quarantined,
+        } = value
+        else {
+            return Err(unexpected_response("record_inventory"));
+        };
+        self.taken.found += found;
+        self.taken.missing += missing;
+        self.taken.quarantined += quarantined;
+        self.index = self.index.max(index);
+        Ok(())
+    }
+}

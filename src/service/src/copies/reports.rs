@@ -1,0 +1,161 @@
+//! Records chunks that a node has just stored, removed or verified, many with one command.
+
+use std::collections::BTreeSet;
+
+use zephyrfs_core::command::{HeldChunk, RecordInventory, RecordVerifications};
+use zephyrfs_core::encoding::Version;
+use zephyrfs_core::engine::At;
+use zephyrfs_core::id::{ChunkId, NodeId};
+use zephyrfs_core::row::CopyState;
+use zephyrfs_core::{Command, ReadSet, Rejection, Response};
+
+use super::{Copies, validate};
+use crate::base::{ChunkDescription, RequestContext, ServiceError, local_at, unexpected_response};
+
+/// Chunks whose copy on the node does not count.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct RejectedCopies(pub Vec<ChunkId>);
+
+/// Changes on a node, as received.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ChangeReport {
+    /// Chunks that it has stored.
+    pub chunks: Vec<ChunkDescription>,
+    /// Ids of chunks that it no longer has. Ignored unless [`Copies::records_removals`].
+    pub removed: Vec<String>,
+    /// Results of its tasks to verify copies.
+    pub verifications: Vec<VerificationReport>,
+}
+
+/// A [`Verification`](zephyrfs_core::command::Verification), as received.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub struct VerificationReport {
+    pub task_id: String,
+    pub chunk_id: String,
+    pub deadline: i64,
+    pub good: Vec<String>,
+    pub bad: Vec<String>,
+    pub unreachable: Vec<String>,
+}
+
+impl Copies {
+    /// Returns true if the data version allows removals in a [`ChangeReport`].
+    pub fn records_removals(&self) -> bool {
+        self.base.rules_context().tracks_copies()
+    }
+
+    /// Records that a node has stored chunks. Repeating it changes nothing.
+    ///
+    /// # Errors
+    /// [`ServiceError`]; `Rejected` if the node does not exist or was unregistered.
+    pub async fn report_chunks(
+        &self,
+        node_id: String,
+        chunks: Vec<ChunkDescription>,
+        context: RequestContext,
+    ) -> Result<At<RejectedCopies>, ServiceError> {
+        self.report_changes(
+            node_id,
+            ChangeReport {
+                chunks,
+                ..ChangeReport::default()
+            },
+            context,
+        )
+        .await
+    }
+
+    /// Records changes on a node, unless it has reported newer ones.
+    ///
+    /// # Errors
+    /// As for [`Self::report_chunks`]; also `Rejected` if another process has registered under the id.
+    pub async fn report_changes(
+        &self,
+        node_id: String,
+        ChangeReport {
+            chunks,
+            removed,
+            verifications,
+        }: ChangeReport,
+        context: RequestContext,
+    ) -> Result<At<RejectedCopies>, ServiceError> {
+        let node: NodeId = validate::id(&self.base.limits, "node_id", node_id)?;
+        context.scope.check(node.as_str())?;
+        let held = validate::stored_chunks(&self.base.limits, chunks)?;
+        let ids: BTreeSet<ChunkId> = held.iter().map(|held| held.chunk.clone()).collect();
+        let policy = self.base.settings();
+        let removed = validate::removed_chunks(&self.base.limits, removed)?;
+        let results = validate::verifications(&self.base.limits, verifications)?;
+        let command = Command::RecordInventory(RecordInventory {
+            node: node.clone(),
+            held: held.clone(),
+            missing: Vec::new(),
+            removed: if removed.is_empty() || self.records_removals() {
+                removed
+            } else {
+                Vec::new()
+            },
+            is_verified: self.base.has_version(Version::SIZES),
+            order: self.base.order_of(context.process.as_deref())?,
+            quarantine: policy.quarantine.into(),
+            max_replicas: policy.max_nodes_per_chunk,
+        });
+        let (mut index, recorded) = match self.base.propose(command, None, context.deadline).await {
+            Ok(At {
+                index,
+                value:
+                    Response::InventoryRecorded {
+                        found, quarantined, ..
+                    },
+            }) => (index, found + quarantined),
+            Ok(_) => return Err(unexpected_response("record_inventory")),
+            // Only the sender of a repeated request still waits for the answer.
+            Err(ServiceError::Rejected {
+                rejection: Rejection::OutdatedReport { .. },
+                index,
+            }) => (index, 0),
+            Err(error) => return Err(error),
+        };
+        if !results.is_empty() {
+            let command = Command::RecordVerifications(RecordVerifications {
+                node: node.clone(),
+                results,
+                wanted: policy.replication_factor,
+                time: policy.task_time(),
+            });
+            index = self.base.propose(command, None, context.deadline).await?.index;
+        }
+        if recorded == ids.len() as u64 {
+            return Ok(At {
+                index,
+                value: RejectedCopies::default(),
+            });
+        }
+        // Some copies counted before, or do not count.
+        let reads = ReadSet {
+            chunks: ids.iter().cloned().collect(),
+            ..ReadSet::default()
+        };
+        let rows = self
+            .base
+            .view("the chunks", reads, local_at(index), context.deadline)
+            .await?
+            .value
+            .chunks;
+        let rules = self.base.rules_context();
+        let counts = |held: &&HeldChunk| {
+            rows.get(&held.chunk).is_some_and(|row| {
+                let replica = row.replica_on(&node);
+                rules.has_content(row, &held.hash, held.size)
+                    && replica.is_some_and(|replica| replica.state == CopyState::Stored)
+            })
+        };
+        let counted: BTreeSet<&ChunkId> = held.iter().filter(counts).map(|held| &held.chunk).collect();
+        let rejected = ids.iter().filter(|id| !counted.contains(id));
+        Ok(At {
+            index,
+            value: RejectedCopies(rejected.cloned().collect()),
+        })
+    }
+}

@@ -1,0 +1,382 @@
+//! Delivery of tasks to nodes, as JSON objects in heartbeat responses.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use zephyrfs_core::command::{PAGE, StartDeletions, TaskRef};
+use zephyrfs_core::engine::{At, Freshness, TaskKey};
+use zephyrfs_core::id::{ChunkId, NodeId};
+use zephyrfs_core::repair::{NodeLookup, TaskClass, holders_to_verify};
+use zephyrfs_core::row::{
+    ChunkCopy, ChunkRow, ClusterRow, CopyState, DiskEvidence, NodeRow, TaskKind, TaskRow,
+};
+use zephyrfs_core::units::{AppliedIndex, Millis, Timestamp};
+use zephyrfs_core::{Command, ReadSet, View};
+use zephyrfs_proto::task::{Source, Task};
+use zephyrfs_runtime::clock;
+
+use crate::base::{ServiceError, inconsistent_state, local_at};
+use crate::copies::Copies;
+use crate::placement::NodeMap;
+
+/// Maximum number of tasks in a heartbeat response.
+const MAX_TASKS: usize = 300;
+
+/// Maximum number of tasks that are read to select these. Only nodes with a lot of replaced content have more.
+const MAX_TASKS_READ: usize = 5_000;
+
+/// Maximum total size of the tasks in the response to a window of heartbeats.
+const MAX_BYTES: usize = 256 << 10;
+
+/// Time in which the leader notices that a restarted node is empty.
+const REVIEW_TIME: Millis = Millis::from_seconds(30);
+/// Maximum number of sources in a task.
+const MAX_SOURCES: usize = 5;
+
+/// Maximum time that a heartbeat response waits for the leader. After that the next response delivers the tasks.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
+
+impl Copies {
+    /// Returns the current tasks of a node. Called if this replica's state contains tasks for it.
+    ///
+    /// The tasks are read linearizably: a stale replica must not tell a node to delete a copy that is needed again.
+    pub(crate) async fn tasks_for(
+        &self,
+        node: &NodeId,
+        deadline: Option<Instant>,
+    ) -> Result<Vec<String>, ServiceError> {
+        let delivery = self.load_delivery(std::slice::from_ref(node), deadline).await?;
+        delivery.map_or_else(|| Ok(Vec::new()), |delivery| delivery.messages_for(node))
+    }
+
+    /// Does the same as [`Self::tasks_for`] for many nodes with one read. `nodes` contains the number of tasks of each
+    /// node. Tasks that exceed the size limit are left out and delivered with a later heartbeat.
+    pub(crate) async fn tasks_for_many(
+        &self,
+        nodes: &[(NodeId, usize)],
+        deadline: Option<Instant>,
+    ) -> Result<Vec<(NodeId, Vec<String>)>, ServiceError> {
+        let nodes = select_nodes(nodes, self.base.ids.seed());
+        let Some(delivery) = self.load_delivery(&nodes, deadline).await? else {
+            return Ok(Vec::new());
+        };
+        let mut bytes_left = MAX_BYTES;
+        let mut delivered = Vec::new();
+        for node in nodes {
+            let mut tasks = delivery.messages_for(&node)?;
+            tasks.retain(|task| {
+                let left = bytes_left.checked_sub(task.len());
+                bytes_left = left.unwrap_or(bytes_left);
+                left.is_some()
+            });
+            if !tasks.is_empty() {
+                delivered.push((node, tasks));
+            }
+        }
+        Ok(delivered)
+    }
+
+    /// Reads the data for the delivery of tasks. Returns `None` while the brake stops repair: then nodes copy and
+    /// delete nothing.
+    async fn load_delivery(
+        &self,
+        nodes: &[NodeId],
+        deadline: Option<Instant>,
+    ) -> Result<Option<Delivery>, ServiceError> {
+        let all = ReadSet {
+            node_tasks: nodes.iter().map(|node| (node.clone(), MAX_TASKS_READ)).collect(),
+            replica_nodes: true,
+            cluster: true,
+            ..ReadSet::default()
+        };
+        let latest = clock::now() + LEADER_TIMEOUT;
+        let deadline = Some(deadline.map_or(latest, |deadline| deadline.min(latest)));
+        let node_map = self.placement.cached_node_map(deadline).await?;
+        if node_map.brake.is_some() {
+            return Ok(None);
+        }
+        let At { index, value: view } = self
+            .base
+            .view("the nodes' tasks", all.clone(), Freshness::default(), deadline)
+            .await?;
+        let status = self.base.engine.status();
+        let mut delivery = Delivery {
+            view,
+            node_map,
+            wanted: self.base.settings().replication_factor as usize,
+            now: self.base.now(),
+            is_disputed: status.is_disputed(),
+            cluster_id: status.cluster_id,
+        };
+        if let Some(index) = self.start_deletions(&delivery, index, deadline).await? {
+            delivery.view = self
+                .base
+                .view("the nodes' tasks", all, local_at(index), deadline)
+                .await?
+                .value;
+        }
+        Ok(Some(delivery))
+    }
+
+    /// Checks planned deletions again before the nodes are told. Returns the index of the result if there were any.
+    async fn start_deletions(
+        &self,
+        delivery: &Delivery,
+        index: AppliedIndex,
+        deadline: Option<Instant>,
+    ) -> Result<Option<AppliedIndex>, ServiceError> {
+        let is_due = |((node, chunk), task): &(&TaskKey, &TaskRow)| {
+            task.is_planned
+                && delivery.may_tell(node, chunk, task)
+                && !delivery.depends_on_late_nodes(node, chunk, task)
+        };
+        let planned = delivery.view.tasks.iter().filter(is_due);
+        let planned: Vec<TaskRef> = planned
+            .map(|((node, chunk), task)| TaskRef {
+                node: node.clone(),
+                chunk: chunk.clone(),
+                id: task.id,
+            })
+            .collect();
+        if planned.is_empty() {
+            return Ok(None);
+        }
+        let wanted = self.base.settings().replication_factor;
+        let mut last = index;
+        for tasks in planned.chunks(PAGE) {
+            let tasks = tasks.to_vec();
+            let command = Command::StartDeletions(StartDeletions { tasks, wanted });
+            last = self.base.propose(command, None, deadline).await?.index;
+        }
+        Ok(Some(last))
+    }
+}
+
+/// Data for the delivery of tasks.
+struct Delivery {
+    /// Tasks with their chunks and the nodes of these chunks.
+    view: View,
+    /// Recent heartbeats.
+    node_map: Arc<NodeMap>,
+    /// Desired copies of each chunk.
+    wanted: usize,
+    now: Timestamp,
+    /// The replicas disagree about the rows.
+    is_disputed: bool,
+    cluster_id: String,
+}
+
+/// Selects as many nodes as one read can cover. `seed` selects the start in the list, so that no node is always left
+/// out.
+fn select_nodes(nodes: &[(NodeId, usize)], seed: u64) -> Vec<NodeId> {
+    let start = usize::try_from(seed)
+        .unwrap_or_default()
+        .checked_rem(nodes.len())
+        .unwrap_or_default();
+    let mut tasks_read = 0;
+    nodes
+        .iter()
+        .cycle()
+        .skip(start)
+        .take(nodes.len())
+        .take_while(|(_, tasks)| {
+            let fits = tasks_read < MAX_TASKS_READ;
+            tasks_read += tasks;
+            fits
+        })
+        .map(|(node, _)| node.clone())
+        .collect()
+}
+
+impl Delivery {
+    /// Returns a node's tasks as JSON, the most urgent first.
+    fn messages_for(&self, node: &NodeId) -> Result<Vec<String>, ServiceError> {
+        by_urgency(node, &self.view)
+            .into_iter()
+            .filter(|((_, chunk), task)| {
+                !task.is_planned && self.may_tell(node, chunk, task) && self.is_still_safe(node, chunk, task)
+            })
+            .filter_map(|((node, chunk), task)| task_message(node, chunk, task, &self.view))
+            .take(MAX_TASKS)
+            .map(|message| {
+                serde_json::to_string(&message)
+                    .map_err(|error| inconsistent_state(&format!("cannot write a task as JSON: {error}")))
+            })
+            .collect()
+    }
+
+    /// Returns true unless the task is a deletion that a restored state does not justify, or whose verification is too old.
+    /// A pause holds back all but audits.
+    fn may_tell(&self, node: &NodeId, chunk: &ChunkId, task: &TaskRow) -> bool {
+        if self
+            .view
+            .cluster
+            .as_ref()
+            .is_some_and(|cluster| cluster.repair.is_paused)
+        {
+            return task.kind == TaskKind::Verify && task.source.is_none();
+        }
+        let is_blind = |node: &Arc<NodeRow>| task.may_delete_unknown_content(chunk, node);
+        if self.view.nodes.get(node).is_some_and(is_blind)
+            || task.is_verified_deletion() && self.now >= task.deadline
+        {
+            return false;
+        }
+        let may_delete = |cluster: &ClusterRow| cluster.may_tell_deletion(&self.cluster_id, task.created_at);
+        task.kind != TaskKind::Delete
+            || !self.is_disputed && self.view.cluster.as_ref().is_none_or(may_delete)
+    }
+
+    /// Returns true if a task can still be delivered. A copy that was surplus when the task was planned may be needed
+    /// by now, because other nodes fell silent or are late.
+    fn is_still_safe(&self, node: &NodeId, chunk: &ChunkId, task: &TaskRow) -> bool {
+        if !task.deletes_surplus_copy() {
+            return true;
+        }
+        self.has_enough_others(node, chunk, |other| !self.node_map.is_late(other))
+    }
+
+    /// Returns true if there are only enough other copies if late nodes send another heartbeat. Then it is too early to
+    /// start or cancel the deletion.
+    fn depends_on_late_nodes(&self, node: &NodeId, chunk: &ChunkId, task: &TaskRow) -> bool {
+        !self.is_still_safe(node, chunk, task) && self.has_enough_others(node, chunk, |_| true)
+    }
+
+    /// Returns true if no file references the chunk, or if enough other copies are certainly stored on nodes that match
+    /// `filter`.
+    fn has_enough_others(&self, node: &NodeId, chunk: &ChunkId, filter: impl Fn(&NodeId) -> bool) -> bool {
+        let Some(row) = self.view.chunks.get(chunk).filter(|row| row.is_referenced()) else {
+            return true;
+        };
+        let is_sure = |other: &&ChunkCopy| {
+            other.state == CopyState::Stored
+                && other.node != *node
+                && filter(&other.node)
+                && self
+                    .view
+                    .nodes
+                    .get(&other.node)
+                    .is_some_and(|node| node.proves_copy(row.created_at))
+        };
+        row.replicas.iter().filter(is_sure).count() >= row.wanted(self.wanted).max(1)
+    }
+}
+
+/// Returns the tasks of a node by priority: copies before deletions, then by the fewest attempts.
+fn by_urgency<'a>(node: &NodeId, view: &'a View) -> Vec<(&'a TaskKey, &'a TaskRow)> {
+    // The empty id sorts before all others.
+    let from = (node.clone(), ChunkId::from(""));
+    let mut tasks: Vec<_> = view
+        .tasks
+        .range(from..)
+        .take_while(|((of, _), _)| of == node)
+        .collect();
+    tasks.sort_by_key(|(_, task)| (task.kind, task.attempt, TaskClass::from(task.reason), task.reason));
+    tasks
+}
+
+/// Returns a task in its JSON form; `None` if a copy task has no source or its chunk is no longer needed.
+fn task_message(node: &NodeId, chunk: &ChunkId, task: &TaskRow, view: &View) -> Option<Task> {
+    let row = view.chunks.get(chunk)?;
+    let sources = match task.kind {
+        TaskKind::Delete if !task.is_verified_deletion() => Vec::new(),
+        TaskKind::Delete | TaskKind::Verify => {
+            let leaving = task.source.as_ref().filter(|_| task.kind == TaskKind::Verify);
+            let others = holders_to_verify(row, view).filter(|id| Some(*id) != leaving);
+            others
+                .filter_map(|id| Some(source((id, view.nodes.get(id)?))))
+                .collect()
+        }
+        TaskKind::Replicate => {
+            let sources = sources(node, row, task, view);
+            if sources.is_empty() || !row.is_referenced() || may_be_emptied(node, view) {
+                return None;
+            }
+            sources
+        }
+    };
+    Some(Task {
+        id: task.id.to_string(),
+        kind: task.kind.as_str().to_owned(),
+        chunk_id: chunk.public().into(),
+        hash: row.hash.as_str().to_owned(),
+        size: row.size.to_wire().cast_unsigned(),
+        sources,
+        deadline: task.deadline.as_unix_seconds(),
+    })
+}
+
+/// Returns the nodes to fetch a chunk from: those that confirmed a copy, or if there are none, those that
+/// may have one. The list starts with the source of the task, and with the next node at each further attempt.
+fn sources(to: &NodeId, row: &ChunkRow, task: &TaskRow, view: &View) -> Vec<Source> {
+    let matching = |filter: &dyn Fn(&NodeRow, CopyState) -> bool| -> Vec<(&NodeId, &NodeRow)> {
+        row.replicas
+            .iter()
+            .filter_map(|replica| {
+                let node = view.node(&replica.node)?;
+                (replica.node != *to && node.serves_reads() && filter(node, replica.state))
+                    .then_some((&replica.node, node))
+            })
+            .collect()
+    };
+    let mut sources = matching(&|node, state| state == CopyState::Stored && !node.is_unreachable());
+    if sources.is_empty() {
+        sources = matching(&|node, state| state == CopyState::Stored || node.may_serve(row, state));
+    }
+    let first = sources
+        .iter()
+        .position(|(id, _)| Some(*id) == task.source.as_ref());
+    let passed_over = task.attempt.saturating_sub(1) as usize;
+    if let Some(count) = std::num::NonZeroUsize::new(sources.len()) {
+        sources.rotate_left((first.unwrap_or_default() + passed_over) % count);
+    }
+
+    sources.into_iter().map(source).take(MAX_SOURCES).collect()
+}
+
+fn source((id, node): (&NodeId, &NodeRow)) -> Source {
+    Source {
+        node_id: id.as_str().to_owned(),
+        address: node.first_address().to_owned(),
+    }
+}
+
+/// Returns true if all copies on a node without inventories may soon be recorded as lost. That would include a new one.
+fn may_be_emptied(id: &NodeId, view: &View) -> bool {
+    let (Some(node), Some(beat)) = (view.nodes.get(id), view.beats.get(id)) else {
+        return false;
+    };
+    let disk = &node.disk;
+    let is_unreviewed = disk.evidence == DiskEvidence::Missing
+        && disk.chunks_before > 0
+        && (beat.at <= disk.since
+            || beat.stats.chunks_stored == 0 && beat.at.since(disk.since) < REVIEW_TIME);
+    !node.exchanges_over_http() && (is_unreviewed || disk.has_lost_copy(Timestamp::EPOCH))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use zephyrfs_core::id::NodeId;
+
+    use super::{MAX_TASKS_READ, select_nodes};
+
+    #[test]
+    fn nodes_take_turns_if_they_have_too_many_tasks() {
+        let half = MAX_TASKS_READ / 2;
+        let nodes: Vec<_> = ["a", "b", "c", "d"].map(|id| (NodeId::from(id), half)).to_vec();
+        let mut ever = BTreeSet::new();
+        for seed in 0..4 {
+            let some = select_nodes(&nodes, seed);
+            assert_eq!(some.len(), 2, "{some:?}");
+            ever.extend(some);
+        }
+        assert_eq!(ever.len(), 4);
+        let few: Vec<_> = nodes.iter().map(|(id, _)| (id.clone(), 1)).collect();
+        assert_eq!(select_nodes(&few, 7).len(), 4);
+        let very_busy = [(NodeId::from("a"), 10 * MAX_TASKS_READ)];
+        assert_eq!(select_nodes(&very_busy, 7), [NodeId::from("a")]);
+        assert!(select_nodes(&[], 7).is_empty());
+    }
+}

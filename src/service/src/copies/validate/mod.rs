@@ -1,0 +1,164 @@
+//! Validation of chunk reports from nodes.
+
+mod tasks;
+
+use zephyrfs_core::command::{HeldChunk, LocationChange, PAGE, Verification};
+use zephyrfs_core::id::{ChunkId, ContentHash, NodeId};
+
+use super::reports::VerificationReport;
+use super::request::LocationUpdate;
+use crate::base::validate::{byte_size, invalid, node_ids, plain_text, quoted};
+use crate::base::{ChunkDescription, Limits, ServiceError};
+
+pub(super) use crate::base::validate::{at_most, count_or_all, id, optional_id, page_size};
+pub(super) use tasks::{TaskState, task_state};
+
+/// A validated location update.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct ValidLocationUpdate {
+    pub(crate) chunk: ChunkId,
+    pub(crate) nodes: Vec<NodeId>,
+    pub(crate) change: LocationChange,
+    /// Hash of the stored content, if it was given.
+    pub(crate) hash: Option<ContentHash>,
+}
+
+/// Validates a location update.
+pub(crate) fn location_update(
+    limits: &Limits,
+    update: LocationUpdate,
+) -> Result<ValidLocationUpdate, ServiceError> {
+    let LocationUpdate {
+        chunk_id,
+        node_ids: ids,
+        operation,
+        hash,
+    } = update;
+    let hash = optional_id(limits, "hash", hash)?;
+    let chunk = id(limits, "chunk_id", chunk_id)?;
+    if ids.is_empty() {
+        return invalid("node_ids", "must name at least one node");
+    }
+    let nodes = node_ids(limits, "node_ids", ids)?;
+    let change = match operation.as_str() {
+        "add" => LocationChange::Add,
+        "remove" => LocationChange::Remove,
+        _ => {
+            return Err(ServiceError::UnknownOperation {
+                operation: quoted(&operation),
+            });
+        }
+    };
+    Ok(ValidLocationUpdate {
+        chunk,
+        nodes,
+        change,
+        hash,
+    })
+}
+
+/// Validates chunks that a node has just stored.
+pub(crate) fn stored_chunks(
+    limits: &Limits,
+    chunks: Vec<ChunkDescription>,
+) -> Result<Vec<HeldChunk>, ServiceError> {
+    at_most("chunks", "chunks", chunks.len(), PAGE)?;
+    held_chunks(limits, chunks)
+}
+
+/// Validates the chunks that a node reported in its inventory.
+pub(crate) fn held_chunks(
+    limits: &Limits,
+    chunks: Vec<ChunkDescription>,
+) -> Result<Vec<HeldChunk>, ServiceError> {
+    let check = |(position, description): (usize, ChunkDescription)| {
+        let field = |name: &str| format!("chunks[{position}].{name}");
+        let hash = plain_text(field("hash"), description.hash, limits.max_id_length)?;
+        Ok(HeldChunk {
+            chunk: id(limits, field("chunk_id"), description.chunk_id)?,
+            hash: ContentHash::from(hash),
+            size: byte_size(field("size"), description.size, limits.max_chunk_size)?,
+        })
+    };
+    chunks.into_iter().enumerate().map(check).collect()
+}
+
+/// Validates the ids of chunks that a node no longer has.
+pub(crate) fn removed_chunks(limits: &Limits, ids: Vec<String>) -> Result<Vec<ChunkId>, ServiceError> {
+    at_most("removed", "chunks", ids.len(), PAGE)?;
+    ids.into_iter().map(|text| id(limits, "removed", text)).collect()
+}
+
+/// Validates the results of tasks to verify copies.
+pub(crate) fn verifications(
+    limits: &Limits,
+    reports: Vec<VerificationReport>,
+) -> Result<Vec<Verification>, ServiceError> {
+    at_most("verifications", "results", reports.len(), PAGE)?;
+    let check = |report: VerificationReport| {
+        Ok(Verification {
+            chunk: id(limits, "verifications.chunk_id", report.chunk_id)?,
+            task: report
+                .task_id
+                .parse()
+                .or_else(|_| invalid("verifications.task_id", "must be the id of a task"))?,
+            deadline: report.deadline,
+            good: node_ids(limits, "verifications.good", report.good)?,
+            bad: node_ids(limits, "verifications.bad", report.bad)?,
+            unreachable: node_ids(limits, "verifications.unreachable", report.unreachable)?,
+        })
+    };
+    reports.into_iter().map(check).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use zephyrfs_core::command::LocationChange;
+
+    use super::location_update;
+    use crate::base::{Limits, ServiceError};
+    use crate::copies::request::LocationUpdate;
+
+    fn update(operation: &str) -> LocationUpdate {
+        LocationUpdate {
+            chunk_id: "chunk-1".to_owned(),
+            node_ids: vec!["node-1".to_owned()],
+            operation: operation.to_owned(),
+            hash: String::new(),
+        }
+    }
+
+    #[test]
+    fn only_add_and_remove_are_valid_operations() {
+        let change =
+            |operation| location_update(&Limits::default(), update(operation)).map(|valid| valid.change);
+        assert_eq!(change("add"), Ok(LocationChange::Add));
+        assert_eq!(change("remove"), Ok(LocationChange::Remove));
+        for operation in ["", "Add", "move"] {
+            let expected = ServiceError::UnknownOperation {
+                operation: operation.to_owned(),
+            };
+            assert_eq!(change(operation), Err(expected));
+        }
+        let endless = change(&"x".repeat(10_000))
+            .expect_err("no such operation")
+            .to_string();
+        assert!(endless.len() < 200, "{endless}");
+    }
+
+    #[test]
+    fn location_update_without_nodes_or_chunk_is_rejected() {
+        let no_nodes = LocationUpdate {
+            node_ids: Vec::new(),
+            ..update("add")
+        };
+        let error = location_update(&Limits::default(), no_nodes).expect_err("no nodes");
+        assert_eq!(error.to_string(), "node_ids: must name at least one node");
+        let no_chunk = LocationUpdate {
+            chunk_id: String::new(),
+            ..update("add")
+        };
+        let error = location_update(&Limits::default(), no_chunk).expect_err("no chunk");
+        assert_eq!(error.to_string(), "chunk_id: must not be empty");
+    }
+}

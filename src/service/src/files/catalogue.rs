@@ -1,0 +1,243 @@
+//! Queries and deletion of files.
+
+use zephyrfs_core::command::{DeleteFile, DeleteFileIf};
+use zephyrfs_core::engine::{At, Page};
+use zephyrfs_core::id::{ChunkId, ContentHash, FileId, NodeId, Stage};
+use zephyrfs_core::row::{FileKind, FileRow};
+use zephyrfs_core::units::{ByteSize, Timestamp};
+use zephyrfs_core::{Command, ReadSet, Rejection, Response, View};
+
+use super::Files;
+use super::request::FileListQuery;
+use crate::base::{
+    Fingerprinter, ListPage, RequestContext, ServiceError, decode_token, encode_token, inconsistent_state,
+    local_at, unexpected_response, validate,
+};
+
+/// A file with its chunks.
+#[derive(Debug, Clone, PartialEq)]
+pub struct FileDetails {
+    /// File id.
+    pub id: FileId,
+    /// Stored row.
+    pub file: FileRow,
+    /// Chunks in ascending order of their index.
+    pub chunks: Vec<FileChunkDetails>,
+    /// Time of the last registration. The coordinator only hands out locations and does not see reads.
+    pub last_accessed: Timestamp,
+}
+
+/// A chunk of a file.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FileChunkDetails {
+    /// Chunk id.
+    pub id: ChunkId,
+    /// Hash of the content.
+    pub hash: ContentHash,
+    /// Length.
+    pub size: ByteSize,
+    /// Index in the file.
+    pub index: u32,
+    /// Nodes that store the chunk, followed by assigned nodes.
+    pub nodes: Vec<NodeId>,
+}
+
+/// A file in a list, without its chunks.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FileSummary {
+    /// File id.
+    pub id: FileId,
+    /// Stored row.
+    pub file: FileRow,
+}
+
+impl Files {
+    /// Returns one file with its chunks.
+    ///
+    /// # Errors
+    /// [`ServiceError`]; `Rejected` if the file does not exist.
+    pub async fn file(
+        &self,
+        file_id: String,
+        context: RequestContext,
+    ) -> Result<At<FileDetails>, ServiceError> {
+        let id: FileId = validate::id(&self.base.limits.for_files(), "file_id", file_id)?;
+        self.check_lookup(&id, &context)?;
+        let reads = ReadSet {
+            file_chunks: vec![(id.clone(), usize::MAX)],
+            files: vec![id.clone()],
+            ..ReadSet::default()
+        };
+        let At { index, value: view } = self
+            .base
+            .view("the file", reads, context.freshness, context.deadline)
+            .await?;
+        let Some(file) = view.files.get(&id) else {
+            let rejection = Rejection::FileNotFound { file: id };
+            return Err(ServiceError::Rejected { rejection, index });
+        };
+        let value = FileDetails {
+            chunks: chunks_of(&id, file, &view)?,
+            last_accessed: file.created_at,
+            file: file.clone(),
+            id,
+        };
+        Ok(At { index, value })
+    }
+
+    /// Checks that a request may read a file. A folder above its prefixes is no file, whatever is stored.
+    fn check_lookup(&self, id: &FileId, context: &RequestContext) -> Result<(), ServiceError> {
+        match (context.scope.is_parent(id), context.scope.is_enforced()) {
+            (false, _) => context.scope.check_file(id),
+            (true, false) => Ok(()),
+            (true, true) => Err(ServiceError::Rejected {
+                rejection: Rejection::missing(id),
+                index: self.base.engine.totals().index,
+            }),
+        }
+    }
+
+    /// Deletes a file. It can be restored for a while if its chunks were stored.
+    ///
+    /// # Errors
+    /// [`ServiceError`]; `Rejected` if the file does not exist.
+    pub async fn delete_file(
+        &self,
+        file_id: String,
+        context: RequestContext,
+    ) -> Result<At<()>, ServiceError> {
+        self.delete_file_if(file_id, None, context).await
+    }
+
+    /// Deletes a file like [`Self::delete_file`]. With `expected_hash`, the file must have this hash.
+    ///
+    /// # Errors
+    /// [`ServiceError`]; `Rejected` if the file does not exist or has another hash.
+    pub async fn delete_file_if(
+        &self,
+        file_id: String,
+        expected_hash: Option<String>,
+        context: RequestContext,
+    ) -> Result<At<()>, ServiceError> {
+        let file: FileId = validate::id(&self.base.limits.for_files(), "file_id", file_id)?;
+        context.scope.check_file(&file)?;
+        let fingerprint = Fingerprinter::of("delete_file").text(file.as_str());
+        self.base.refresh_cluster_state().await?;
+        let deletion = DeleteFile {
+            file: file.clone(),
+            keep_for: self.keep_for(),
+        };
+        let (fingerprint, command) = match expected_hash {
+            None => (fingerprint, Command::DeleteFile(deletion)),
+            Some(hash) => {
+                let hash = ContentHash::from(validate::plain_text(
+                    "expected_hash",
+                    hash,
+                    self.base.limits.max_id_length,
+                )?);
+                (
+                    fingerprint.text(hash.as_str()),
+                    Command::DeleteFileIf(DeleteFileIf { deletion, hash }),
+                )
+            }
+        };
+        let idempotency = self.base.idempotency(&context, || fingerprint.finish())?;
+        let deleting = self.base.propose(command, idempotency, context.deadline);
+        let At { index, value } = context.scope.audit(&file, deleting, |_| Some("deleted")).await?;
+        let Response::FileDeleted = value else {
+            return Err(unexpected_response("delete_file"));
+        };
+        Ok(At { index, value: () })
+    }
+
+    /// Returns a page of files, ordered by id.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    pub async fn list_files(
+        &self,
+        FileListQuery {
+            prefix,
+            page,
+            all_kinds,
+        }: FileListQuery,
+        context: RequestContext,
+    ) -> Result<At<ListPage<FileSummary>>, ServiceError> {
+        let limits = self.base.limits.for_files();
+        let limit = validate::page_size(&limits, page.limit)?;
+        let prefix = validate::plain_text("prefix", prefix, limits.max_id_length)?;
+        let after: Option<FileId> = decode_token(&limits, &page.token)?;
+        let files = self.visible_files((Stage::Current, &prefix), after, limit, &context);
+        let At { index, value: page } = files.await?;
+        let items = page.items.into_iter();
+        let value = ListPage {
+            items: items
+                .filter(|(_, file)| all_kinds || *file.kind() == FileKind::Regular)
+                .map(|(id, file)| FileSummary { id, file })
+                .collect(),
+            next_page_token: page.next.as_ref().map(|id| encode_token(id.as_str())),
+        };
+        Ok(At { index, value })
+    }
+
+    /// Like [`Self::files_below`], with only the files that a request may see.
+    pub(super) async fn visible_files(
+        &self,
+        (stage, prefix): (Stage, &str),
+        after: Option<FileId>,
+        limit: usize,
+        context: &RequestContext,
+    ) -> Result<At<Page<FileId, FileRow>>, ServiceError> {
+        let (mut items, mut index) = (Vec::<(FileId, FileRow)>::new(), None);
+        let mut next = None;
+        for prefix in context.scope.narrow(prefix)? {
+            if items.len() >= limit {
+                next = items.last().map(|(id, _)| id.clone());
+                break;
+            }
+            let after = after.clone().filter(|after| after.parts().0 >= prefix);
+            let freshness = index.map_or(context.freshness, local_at);
+            let page = self
+                .base
+                .files_below(
+                    (stage, prefix),
+                    after,
+                    limit - items.len(),
+                    freshness,
+                    context.deadline,
+                )
+                .await?;
+            items.extend(page.value.items);
+            (index, next) = (Some(page.index), page.value.next);
+            if next.is_some() {
+                break;
+            }
+        }
+        Ok(At {
+            index: index.unwrap_or_default(),
+            value: Page { items, next },
+        })
+    }
+}
+
+/// Returns the chunks of a file with their nodes.
+fn chunks_of(id: &FileId, file: &FileRow, view: &View) -> Result<Vec<FileChunkDetails>, ServiceError> {
+    file.chunks
+        .iter()
+        .map(|entry| {
+            let chunk = view.chunks.get(&entry.id).ok_or_else(|| {
+                inconsistent_state(&format!(
+                    "file {id} contains chunk {}, which does not exist",
+                    entry.id
+                ))
+            })?;
+            Ok(FileChunkDetails {
+                id: entry.id.clone(),
+                hash: chunk.hash.clone(),
+                size: file.size_of(&entry.id, chunk),
+                index: entry.index,
+                nodes: chunk.nodes_stored_first().cloned().collect(),
+            })
+        })
+        .collect()
+}

@@ -1,0 +1,58 @@
+//! Files, from their upload until their deleted versions expire.
+
+mod batch;
+mod catalogue;
+mod jobs;
+mod no_room;
+mod owner;
+mod policies;
+mod registration;
+mod request;
+mod stages;
+mod uploads;
+mod validate;
+
+use std::sync::Arc;
+
+use crate::access::Access;
+use crate::base::Base;
+use crate::nodes::Nodes;
+use crate::placement::Placer;
+use batch::FileSlots;
+
+pub use batch::{FileResults, RegisteredFiles};
+pub use catalogue::{FileChunkDetails, FileDetails, FileSummary};
+pub use jobs::{PolicyChanges, Retention};
+pub use policies::{ChangedPolicy, PolicyDetails, PolicyEffect};
+pub use registration::RegisteredFile;
+pub use request::{
+    FileAttributes, FileListQuery, FileRegistration, FileRestoration, NewUpload, PolicyChange, UploadCommit,
+};
+pub use stages::StagedFile;
+pub use uploads::{BegunUpload, UploadLimits};
+
+/// Files, uploads, deleted versions and policies.
+pub struct Files {
+    base: Arc<Base>,
+    access: Arc<Access>,
+    placement: Arc<Placer>,
+    nodes: Arc<Nodes>,
+    file_slots: FileSlots,
+}
+
+impl Files {
+    pub(crate) fn new(
+        base: &Arc<Base>,
+        access: &Arc<Access>,
+        placement: &Arc<Placer>,
+        nodes: &Arc<Nodes>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            base: Arc::clone(base),
+            access: Arc::clone(access),
+            placement: Arc::clone(placement),
+            nodes: Arc::clone(nodes),
+            file_slots: FileSlots::new(base.limits.max_pending_writes),
+        })
+    }
+}

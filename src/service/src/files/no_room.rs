@@ -1,0 +1,69 @@
+//! Explains why no node can take a chunk.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use zephyrfs_core::Rejection;
+use zephyrfs_core::engine::At;
+use zephyrfs_core::row::NodeStatus;
+use zephyrfs_core::units::AppliedIndex;
+
+use super::Files;
+use crate::base::{RequestContext, ServiceError};
+use crate::nodes::NodeDetails;
+
+impl Files {
+    /// Adds the states of the nodes to the rejection of a file for which no node has room.
+    pub(super) async fn no_room(
+        &self,
+        rejection: Rejection,
+        capability: &str,
+        index: AppliedIndex,
+        deadline: Option<Instant>,
+    ) -> ServiceError {
+        let context = RequestContext {
+            deadline,
+            ..RequestContext::default()
+        };
+        // Without them, the rejection is still correct.
+        match self.nodes.all_nodes(&context).await {
+            Ok(At { value, .. }) => ServiceError::NoRoom {
+                rejection,
+                nodes: states_of(&value, capability),
+                index,
+            },
+            Err(_) => ServiceError::Rejected { rejection, index },
+        }
+    }
+}
+
+/// Describes how many nodes have which status: "all 3 nodes are draining". Only nodes with the capability count, if it is not
+/// empty.
+fn states_of(nodes: &[NodeDetails], capability: &str) -> String {
+    let is_capable =
+        |node: &&NodeDetails| capability.is_empty() || node.node.capabilities.contains_key(capability);
+    if !nodes.is_empty() && !nodes.iter().any(|node| is_capable(&node)) {
+        return format!("no storage node has the capability {capability}");
+    }
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+    for node in nodes.iter().filter(is_capable) {
+        let state = match node.status() {
+            NodeStatus::Active if node.node.disk_fault().is_some() => "active with a faulty disk",
+            NodeStatus::Active if node.node.is_unreachable() => "active but unreachable",
+            NodeStatus::Active if node.node.disk.shared_at.is_some() => "active on two machines",
+            NodeStatus::Active => "active but too full",
+            status => status.as_str(),
+        };
+        *counts.entry(state).or_default() += 1;
+    }
+    let mut states = counts.iter();
+    match (states.next(), states.next()) {
+        (None, _) => "no storage node is registered".to_owned(),
+        (Some((status, 1)), None) => format!("the only node is {status}"),
+        (Some((status, count)), None) => format!("all {count} nodes are {status}"),
+        _ => {
+            let counts = counts.iter().map(|(status, count)| format!("{count} {status}"));
+            format!("the nodes are {}", counts.collect::<Vec<_>>().join(", "))
+        }
+    }
+}

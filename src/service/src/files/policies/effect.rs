@@ -1,0 +1,174 @@
+//! Estimates what a change of a policy would do.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use zephyrfs_core::ReadSet;
+use zephyrfs_core::engine::Freshness;
+use zephyrfs_core::id::{ChunkId, FileId, Stage};
+use zephyrfs_core::row::{ChunkRow, CopyState, FileRow, Policies};
+use zephyrfs_core::units::ByteSize;
+
+use crate::base::{ServiceError, has_passed};
+use crate::files::Files;
+use crate::files::stages::batches;
+
+/// Shared chunks that are remembered until their other files were seen. They take about 30 MB.
+const MAX_SHARED: usize = 100_000;
+
+/// What a change of a policy would do.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct PolicyEffect {
+    /// Size of the copies that repair would make.
+    pub to_copy: ByteSize,
+    /// Size of the copies that nodes would delete.
+    pub to_delete: ByteSize,
+    /// Number of deleted versions that would expire at once.
+    pub expiring_files: u64,
+    /// All files were examined.
+    pub is_complete: bool,
+}
+
+/// A chunk whose files change.
+struct ChangedChunk {
+    /// The row after the changes so far, without its replicas.
+    row: ChunkRow,
+    stored: usize,
+    wanted_before: usize,
+    /// Number of its files that were not seen yet.
+    unseen: u32,
+}
+
+struct Estimate {
+    effect: PolicyEffect,
+    factor: usize,
+    shared: BTreeMap<ChunkId, ChangedChunk>,
+}
+
+impl Estimate {
+    /// Records that a file of a chunk needs another number of copies, or expires.
+    fn change(
+        &mut self,
+        (id, row): (&ChunkId, &ChunkRow),
+        (old, new): (Option<u32>, Option<u32>),
+        expires: bool,
+    ) {
+        let mut chunk = self.shared.remove(id).unwrap_or_else(|| ChangedChunk {
+            row: ChunkRow {
+                replicas: Vec::new(),
+                ..row.clone()
+            },
+            stored: row.nodes_in(CopyState::Stored).count(),
+            wanted_before: row.wanted(self.factor),
+            unseen: row.sharers.saturating_add(1),
+        });
+        for (copies, files) in [(old, -1), (new.filter(|_| !expires), 1)] {
+            if let Some(copies) = copies {
+                chunk.row.count_need(copies, files);
+            }
+        }
+        match chunk.row.sharers.checked_sub(expires.into()) {
+            Some(sharers) => chunk.row.sharers = sharers,
+            None => chunk.row.home = None,
+        }
+        chunk.unseen = chunk.unseen.saturating_sub(1);
+        if chunk.unseen == 0 {
+            self.count(&chunk);
+        } else {
+            self.shared.insert(id.clone(), chunk);
+        }
+    }
+
+    fn count(&mut self, chunk: &ChangedChunk) {
+        let wanted = if chunk.row.is_referenced() {
+            chunk.row.wanted(self.factor)
+        } else {
+            0
+        };
+        let bytes = |copies: usize| ByteSize::new(chunk.row.size.get().saturating_mul(copies as u64));
+        if wanted > chunk.wanted_before && chunk.stored > 0 {
+            self.effect.to_copy = self
+                .effect
+                .to_copy
+                .plus(bytes(wanted.saturating_sub(chunk.stored)));
+        } else if wanted < chunk.wanted_before {
+            self.effect.to_delete = self
+                .effect
+                .to_delete
+                .plus(bytes(chunk.stored.saturating_sub(wanted)));
+        }
+    }
+
+    fn finish(mut self, is_complete: bool) -> PolicyEffect {
+        std::mem::take(&mut self.shared)
+            .values()
+            .for_each(|chunk| self.count(chunk));
+        PolicyEffect {
+            is_complete,
+            ..self.effect
+        }
+    }
+}
+
+impl Files {
+    /// Compares the files below a prefix under two sets of policies, and counts them in the new ones.
+    pub(super) async fn estimate(
+        &self,
+        prefix: &str,
+        (old, new): (&Policies, &mut Policies),
+        freshness: Freshness,
+        until: Instant,
+    ) -> Result<PolicyEffect, ServiceError> {
+        self.base.refresh_cluster_state().await?;
+        let (lifetimes, now) = (self.lifetimes(), self.base.now());
+        let mut estimate = Estimate {
+            effect: PolicyEffect::default(),
+            factor: self.base.settings().replication_factor as usize,
+            shared: BTreeMap::new(),
+        };
+        for stage in Stage::ALL {
+            let mut scan = self.base.scan_files((stage, prefix), freshness, None);
+            while let Some(mut page) = scan.next_page().await? {
+                for (id, row) in &page {
+                    let applied = new.applied_to(id);
+                    new.count(&row.policies, row.size, -1);
+                    new.count(&applied, row.size, 1);
+                }
+                let expires = |id: &FileId, row: &FileRow| {
+                    stage == Stage::Deleted
+                        && lifetimes.end(id, row, new) <= now
+                        && now < lifetimes.end(id, row, old)
+                };
+                page.retain(|(id, row)| row.policies.copies != new.copies(id) || expires(id, row));
+                for files in batches(page) {
+                    if has_passed(Some(until)) || estimate.shared.len() >= MAX_SHARED {
+                        return Ok(estimate.finish(false));
+                    }
+                    let reads = ReadSet {
+                        file_chunks: files.into_iter().map(|file| (file, usize::MAX)).collect(),
+                        ..ReadSet::default()
+                    };
+                    let view = self
+                        .base
+                        .view("the files' chunks", reads, freshness, None)
+                        .await?
+                        .value;
+                    for (id, row) in &view.files {
+                        let (copies, expires) = ((row.policies.copies, new.copies(id)), expires(id, row));
+                        estimate.effect.expiring_files += u64::from(expires);
+                        for chunk in row
+                            .distinct_chunks()
+                            .filter_map(|chunk| view.chunks.get_key_value(&chunk.id))
+                        {
+                            estimate.change(chunk, copies, expires);
+                        }
+                    }
+                }
+                if !scan.is_complete() && has_passed(Some(until)) {
+                    return Ok(estimate.finish(false));
+                }
+            }
+        }
+        Ok(estimate.finish(true))
+    }
+}

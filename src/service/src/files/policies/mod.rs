@@ -1,0 +1,200 @@
+//! Policies by prefix: their changes, and the passes that apply them to existing files.
+
+mod effect;
+
+use std::time::{Duration, Instant};
+
+use zephyrfs_core::Command;
+use zephyrfs_core::command::{ApplyPolicies, ChangePolicy};
+use zephyrfs_core::engine::{At, Freshness};
+use zephyrfs_core::id::Stage;
+use zephyrfs_core::row::{Policies, PolicySettings};
+use zephyrfs_core::units::ByteSize;
+use zephyrfs_runtime::clock;
+
+use super::request::PolicyChange;
+use super::stages::batches;
+use super::{Files, validate};
+use crate::base::{Fingerprinter, RequestContext, ServiceError, has_passed, local, local_at, time_left};
+
+pub use effect::PolicyEffect;
+
+/// Longest time for which a request applies its change itself. The leader does the rest.
+const APPLY_TIME: Duration = Duration::from_secs(2);
+
+/// A policy with its usage.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PolicyDetails {
+    /// Start of the ids of its files.
+    pub prefix: String,
+    /// Settings.
+    pub settings: PolicySettings,
+    /// Number and size of the files that count for its quota.
+    pub usage: (u64, ByteSize),
+    /// The last change has not reached all files yet.
+    pub is_pending: bool,
+}
+
+/// Result of a change of a policy.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ChangedPolicy {
+    /// The policy after the change; `None` if it is removed.
+    pub policy: Option<PolicyDetails>,
+    /// What the change would do, in a dry run.
+    pub effect: Option<PolicyEffect>,
+}
+
+fn details(policies: &Policies, prefix: &str) -> Option<PolicyDetails> {
+    let row = policies.0.get(prefix).filter(|row| !row.is_removed())?;
+    Some(PolicyDetails {
+        prefix: prefix.to_owned(),
+        settings: row.settings,
+        usage: policies.usage(prefix),
+        is_pending: row.pending.is_some(),
+    })
+}
+
+impl Files {
+    /// Returns all policies, ordered by prefix.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    pub async fn list_policies(
+        &self,
+        context: RequestContext,
+    ) -> Result<At<Vec<PolicyDetails>>, ServiceError> {
+        let At {
+            index,
+            value: policies,
+        } = self.base.policies(context.freshness, context.deadline).await?;
+        let value = policies
+            .0
+            .keys()
+            .filter(|prefix| context.scope.shows(prefix))
+            .filter_map(|prefix| details(&policies, prefix))
+            .collect();
+        Ok(At { index, value })
+    }
+
+    /// Creates, changes or removes a policy.
+    ///
+    /// # Errors
+    /// [`ServiceError`]; `Rejected` if there is none to remove, `Unsupported` before data version 10.
+    pub async fn change_policy(
+        &self,
+        request: PolicyChange,
+        context: RequestContext,
+    ) -> Result<At<ChangedPolicy>, ServiceError> {
+        let (deadline, is_dry_run) = (context.deadline, request.dry_run);
+        let change = validate::policy_change(
+            &self.base.limits,
+            self.base.settings().max_nodes_per_chunk,
+            request,
+        )?;
+        self.require_stages()?;
+        let prefix = change.prefix.clone();
+        if is_dry_run {
+            return self.try_policy(&change, deadline).await;
+        }
+        let idempotency = self.base.idempotency(&context, || {
+            Fingerprinter::of("change_policy")
+                .text(&format!("{change:?}"))
+                .finish()
+        })?;
+        let At { index, .. } = self
+            .base
+            .propose(Command::ChangePolicy(change), idempotency, deadline)
+            .await?;
+        let mut policies = self.base.policies(local_at(index), deadline).await?;
+        if policies
+            .value
+            .0
+            .get(&prefix)
+            .is_some_and(|row| row.pending.is_some())
+        {
+            let until = clock::now() + APPLY_TIME.min(time_left(deadline) / 2);
+            match self.apply_policy(&prefix, &policies, Some(until)).await {
+                Ok(()) => policies = self.base.policies(Freshness::default(), deadline).await?,
+                Err(error) => tracing::debug!(%error, prefix, "The leader will apply the policy"),
+            }
+        }
+        let value = ChangedPolicy {
+            policy: details(&policies.value, &prefix),
+            effect: None,
+        };
+        Ok(At {
+            index: policies.index,
+            value,
+        })
+    }
+
+    async fn try_policy(
+        &self,
+        change: &ChangePolicy,
+        deadline: Option<Instant>,
+    ) -> Result<At<ChangedPolicy>, ServiceError> {
+        let At { index, value: old } = self.base.policies(Freshness::default(), deadline).await?;
+        let row = change.changed(self.base.ids.request(), &old);
+        let row = row.map_err(|rejection| ServiceError::Rejected { rejection, index })?;
+        let mut new = old.clone();
+        new.0.insert(change.prefix.clone(), row);
+        let until = clock::now() + time_left(deadline) * 3 / 4;
+        let effect = self
+            .estimate(&change.prefix, (&old, &mut new), local_at(index), until)
+            .await?;
+        let value = ChangedPolicy {
+            policy: details(&new, &change.prefix).map(|policy| PolicyDetails {
+                is_pending: false,
+                ..policy
+            }),
+            effect: Some(effect),
+        };
+        Ok(At { index, value })
+    }
+
+    /// Applies pending changes of policies; with `all`, also checks the files of the others. Returns the settings of all.
+    pub(super) async fn apply_policies(&self, all: bool) -> Result<Vec<PolicySettings>, ServiceError> {
+        if !self.has_stages() {
+            return Ok(Vec::new());
+        }
+        let policies = self.base.policies(local(), None).await?;
+        for (prefix, row) in &policies.value.0 {
+            if all || row.pending.is_some() {
+                self.apply_policy(prefix, &policies, None).await?;
+            }
+        }
+        Ok(policies.value.0.values().map(|row| row.settings).collect())
+    }
+
+    /// Lets the files below a prefix follow the policies. The change stays pending if that takes until after `until`.
+    async fn apply_policy(
+        &self,
+        prefix: &str,
+        policies: &At<Policies>,
+        until: Option<Instant>,
+    ) -> Result<(), ServiceError> {
+        let apply = |files, finished| {
+            self.base
+                .propose_internal(Command::ApplyPolicies(ApplyPolicies { files, finished }))
+        };
+        for stage in Stage::ALL {
+            let mut scan = self
+                .base
+                .scan_files((stage, prefix), local_at(policies.index), until);
+            while let Some(mut page) = scan.next_page().await? {
+                page.retain(|(id, row)| row.policies != policies.value.applied_to(id));
+                for files in batches(page) {
+                    if has_passed(until) {
+                        return Ok(());
+                    }
+                    apply(files, None).await?;
+                }
+            }
+        }
+        if let Some(change) = policies.value.0.get(prefix).and_then(|row| row.pending) {
+            apply(Vec::new(), Some((prefix.to_owned(), change))).await?;
+            tracing::info!(prefix, "Policy applied to existing files");
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,500 @@
+//! Registration of files: selects nodes for the chunks and proposes them together with the file.
+//!
+//! The selection uses a cached node map that may be a second old. If a selected node turns out to be unavailable, the
+//! nodes are read again and the selection is repeated.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Instant;
+
+use tracing::debug;
+use zephyrfs_core::command::{Author, ChunkPlan, PromoteFile, RegisterFile};
+use zephyrfs_core::engine::{At, Freshness};
+use zephyrfs_core::id::{ChunkId, NodeId};
+use zephyrfs_core::placement::PlanNodes;
+use zephyrfs_core::row::{CopyState, FileRow, Fingerprint};
+use zephyrfs_core::units::ByteSize;
+use zephyrfs_core::{Command, Idempotency, Placement, ReadSet, Rejection, Response};
+use zephyrfs_tls::Permission;
+
+use super::request::FileRegistration;
+use super::validate::ValidFile;
+use super::{Files, validate};
+use crate::base::{
+    Fingerprinter, InvalidField, RequestContext, Scope, ServiceError, inconsistent_state, local,
+    unexpected_response,
+};
+use crate::placement::{NodeMap, ReservedPlan};
+
+/// Attempts to select nodes before the network counts as full.
+const MAX_ATTEMPTS: u32 = 3;
+
+/// Chunks of the file that are already stored in the coordinator.
+struct KnownChunks {
+    /// These chunks reserve no further space.
+    chunks: BTreeSet<ChunkId>,
+    /// Some node has confirmed a copy of these.
+    stored: BTreeSet<ChunkId>,
+    /// Highest number of nodes with an old copy of the same chunk. They cannot take a new one, or would overwrite it.
+    max_deleting: usize,
+    /// The file gives one of them other content.
+    overwrites: bool,
+    /// Number of copies that the file's policy asks for.
+    policy_copies: Option<u32>,
+}
+
+/// A file whose chunks need nodes.
+#[derive(Clone, Copy)]
+pub(crate) struct Placing<'a> {
+    pub(crate) file: &'a ValidFile,
+    /// For an upload: the number of copies that the client has requested.
+    pub(crate) upload_copies: Option<u32>,
+    /// Nodes that get no new copies.
+    pub(crate) avoid: &'a [NodeId],
+    pub(crate) author: &'a Author,
+    pub(crate) scope: &'a Scope,
+}
+
+/// What the selection of nodes was based on.
+pub(crate) struct Placed {
+    pub(crate) node_map: Arc<NodeMap>,
+    /// Chunks that some node had confirmed before.
+    pub(crate) stored: BTreeSet<ChunkId>,
+    /// Number of copies that the file's policy asks for.
+    pub(crate) policy_copies: Option<u32>,
+}
+
+/// Placement of a registered file's chunks.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RegisteredFile {
+    /// One for each chunk index, in order.
+    pub placements: Vec<Placement>,
+    /// Desired number of replicas of each chunk.
+    pub wanted: u32,
+}
+
+impl Placing<'_> {
+    /// Returns the number of copies that the commit of an upload needs; 0 for a registration.
+    fn needed_copies(self, known: &KnownChunks) -> u32 {
+        self.upload_copies
+            .map_or(0, |copies| PromoteFile::copies_for(copies, known.policy_copies))
+    }
+}
+
+impl Files {
+    /// Registers a file and selects nodes for its chunks.
+    ///
+    /// # Errors
+    /// [`ServiceError`]; `Rejected` with `NoRoom` if no node has room for a chunk, `Conflict` if a chunk id is already
+    /// in use for different content.
+    pub async fn register_file(
+        &self,
+        registration: FileRegistration,
+        context: RequestContext,
+    ) -> Result<At<RegisteredFile>, ServiceError> {
+        let file = validate::file(&self.base.limits, registration)?;
+        if let Some(owner) = &file.owner {
+            context.scope.check(owner.as_str())?;
+        }
+        check_hashes(&file, &context.scope)?;
+        let is_same = |known: &FileRow| {
+            let ids = file.places().map(|at| &file.chunks[at].id);
+            known.hash == file.hash
+                && known.size == file.size
+                && known.chunks.iter().map(|chunk| &chunk.id).eq(ids)
+        };
+        let author = self.access.author_for(&[&file.id], is_same, &context).await?;
+        self.access.check_place(&file.id, &context).await?;
+        let idempotency = self.base.idempotency(&context, || fingerprint_of(&file))?;
+        let placing = Placing {
+            file: &file,
+            upload_copies: None,
+            avoid: &[],
+            author: &author,
+            scope: &context.scope,
+        };
+        let registering = self.place_file(placing, Command::RegisterFile, idempotency, context.deadline);
+        let result_of = |(registered, _): &(At<Response>, _)| {
+            matches!(
+                registered.value,
+                Response::FileRegistered {
+                    is_replaced: true,
+                    ..
+                }
+            )
+            .then_some("replaced")
+        };
+        let (At { index, value }, placed) = context.scope.audit(&file.id, registering, result_of).await?;
+        let Response::FileRegistered {
+            mut placements,
+            wanted,
+            ..
+        } = value
+        else {
+            return Err(unexpected_response("register_file"));
+        };
+        if !file.repeats.is_empty() {
+            placements = file
+                .places()
+                .filter_map(|chunk| placements.get(chunk).cloned())
+                .collect();
+        }
+        let value = RegisteredFile { placements, wanted };
+        let mut registered = At { index, value };
+        if let Some(owner) = file
+            .owner
+            .as_ref()
+            .filter(|owner| placed.node_map.is_active(owner))
+        {
+            let may_get =
+                |chunk: &ChunkId| !matches!(author, Author::Node(..)) || !placed.stored.contains(chunk);
+            self.add_owner(owner, may_get, &mut registered, context.deadline)
+                .await;
+        }
+        Ok(registered)
+    }
+
+    /// Selects nodes for a file, and proposes the `command` that contains them.
+    pub(super) async fn place_file(
+        &self,
+        placing: Placing<'_>,
+        command: impl Fn(RegisterFile) -> Command,
+        idempotency: Option<Idempotency>,
+        deadline: Option<Instant>,
+    ) -> Result<(At<Response>, Placed), ServiceError> {
+        let file = placing.file;
+        let mut known = self.known_chunks(file, local(), deadline).await?;
+        let mut node_map = self.placement.cached_node_map(deadline).await?;
+        let mut attempts = 1;
+        loop {
+            let (registration, reserved) = self.plan_registration(placing, &known, &node_map);
+            let result = self
+                .base
+                .propose(command(registration), idempotency.clone(), deadline)
+                .await;
+            // If the outcome is unknown, the space may be in use.
+            if !matches!(result, Ok(_) | Err(ServiceError::UnknownOutcome { .. })) {
+                self.placement.release_reservations(&reserved);
+            } else if let Ok(At {
+                index,
+                value: Response::UploadBegun { .. },
+            }) = result
+                && let Some(new) = file.chunks.iter().find(|chunk| !known.chunks.contains(&chunk.id))
+            {
+                let began = At {
+                    index,
+                    value: self.base.now(),
+                };
+                self.placement
+                    .reservations()
+                    .watch(new.id.clone(), began, reserved);
+            }
+            let is_freed = match &result {
+                Err(ServiceError::Rejected {
+                    rejection: Rejection::ChunkConflict { chunk, .. },
+                    ..
+                }) => {
+                    self.free_chunk_id((&file.id, placing.scope), chunk, deadline)
+                        .await?
+                }
+                _ => false,
+            };
+            let may_improve = should_retry(&result, placing.needed_copies(&known), attempts > 1);
+            if !is_freed && (attempts == MAX_ATTEMPTS || !may_improve) {
+                let placed = Placed {
+                    node_map,
+                    stored: known.stored,
+                    policy_copies: known.policy_copies,
+                };
+                return Ok((self.translate_rejection(file, result, deadline).await?, placed));
+            }
+            debug!(file_id = %file.id.public(), tries = attempts, "Selecting nodes for a file again");
+            known = self.known_chunks(file, Freshness::default(), deadline).await?;
+            node_map = self
+                .placement
+                .fresh_node_map(Freshness::default(), deadline)
+                .await?;
+            attempts += u32::from(!is_freed);
+        }
+    }
+
+    /// Returns the command for a file, and the space that is reserved for it.
+    fn plan_registration(
+        &self,
+        placing @ Placing {
+            file,
+            avoid,
+            author,
+            scope,
+            ..
+        }: Placing<'_>,
+        known: &KnownChunks,
+        node_map: &NodeMap,
+    ) -> (RegisterFile, Vec<(NodeId, ByteSize)>) {
+        let wanted = known
+            .policy_copies
+            .unwrap_or(self.base.settings().replication_factor)
+            .max(placing.needed_copies(known));
+        let sizes: Vec<_> = file.chunks.iter().map(|chunk| chunk.size).collect();
+        let new_bytes: Vec<_> = file
+            .chunks
+            .iter()
+            .map(|chunk| {
+                if known.chunks.contains(&chunk.id) {
+                    ByteSize::ZERO
+                } else {
+                    chunk.size
+                }
+            })
+            .collect();
+        // A lack of space is no error yet: the file may already be registered and need none.
+        let holder = file.owner.as_ref().filter(|owner| node_map.is_active(owner));
+        let nodes = PlanNodes {
+            holder,
+            is_eligible: &|node| {
+                (file.capability.is_empty() || node_map.has_capability(node, &file.capability))
+                    && !avoid.contains(node)
+            },
+        };
+        let ReservedPlan { plan, reserved } = self.placement.plan_placement(
+            node_map,
+            nodes,
+            &sizes,
+            &new_bytes,
+            wanted as usize + known.max_deleting,
+        );
+        let mut chunks = chunk_plans(file, plan.targets);
+        if let Author::Node(own, _) = author {
+            // Otherwise it would get a task to fetch any chunk that it names.
+            for chunk in chunks.iter_mut().filter(|chunk| known.stored.contains(&chunk.id)) {
+                chunk
+                    .targets
+                    .retain(|target| plan.nodes.get(*target as usize) != Some(own));
+            }
+        }
+        let command = RegisterFile {
+            file: file.id.clone(),
+            name: file.name.clone(),
+            size: file.size,
+            hash: file.hash.clone(),
+            owner: file.owner.clone().or_else(|| scope.owner()),
+            author: author.clone(),
+            chunks,
+            nodes: plan.nodes,
+            wanted,
+            max_replicas: self.base.settings().max_nodes_per_chunk,
+            task_time: self.base.settings().task_time(),
+            overwrites: known.overwrites,
+            replaces: file.replaces.clone(),
+            repeats: file.repeats.clone(),
+            keep_for: self.keep_for(),
+        };
+        (command, reserved)
+    }
+
+    /// Reads the rows of the file's chunks.
+    async fn known_chunks(
+        &self,
+        file: &ValidFile,
+        freshness: Freshness,
+        deadline: Option<Instant>,
+    ) -> Result<KnownChunks, ServiceError> {
+        let reads = ReadSet {
+            chunks: file.chunks.iter().map(|chunk| chunk.id.clone()).collect(),
+            policies: true,
+            ..ReadSet::default()
+        };
+        let view = self
+            .base
+            .view("the file's chunks", reads, freshness, deadline)
+            .await?;
+        let (chunks, policy_copies) = (view.value.chunks, view.value.policies.copies(&file.id));
+        let context = if chunks.is_empty() {
+            None
+        } else {
+            Some(self.base.rules_context())
+        };
+        let mut max_deleting = 0;
+        let mut overwrites = false;
+        for chunk in &file.chunks {
+            let Some(known) = chunks.get(&chunk.id) else {
+                continue;
+            };
+            let is_overwritten = context.is_some_and(|context| {
+                context.requires_proof() && !context.has_content(known, &chunk.hash, chunk.size)
+            });
+            let old_copies = if is_overwritten {
+                known.replicas.len()
+            } else {
+                known.replicas.len() - known.copies()
+            };
+            overwrites |= is_overwritten;
+            max_deleting = max_deleting.max(old_copies);
+        }
+        Ok(KnownChunks {
+            max_deleting,
+            overwrites,
+            policy_copies,
+            stored: chunks
+                .iter()
+                .filter(|(_, row)| row.nodes_in(CopyState::Stored).next().is_some())
+                .map(|(id, _)| id.clone())
+                .collect(),
+            chunks: chunks.into_keys().collect(),
+        })
+    }
+
+    /// Expresses a rejection in terms of the client's request.
+    async fn translate_rejection(
+        &self,
+        file: &ValidFile,
+        result: Result<At<Response>, ServiceError>,
+        deadline: Option<Instant>,
+    ) -> Result<At<Response>, ServiceError> {
+        let Err(ServiceError::Rejected { rejection, index }) = result else {
+            return result;
+        };
+        let problem = rejection.to_string();
+        Err(match rejection {
+            Rejection::ChunkConflict { chunk, .. } => ServiceError::Conflict {
+                field: InvalidField::new(self.conflicting_field(file, &chunk, deadline).await?, problem),
+                index,
+            },
+            // The selected nodes became unavailable in every attempt.
+            Rejection::PlacementStale { chunk } => {
+                let size = file.chunk(&chunk).map_or(ByteSize::ZERO, |chunk| chunk.size);
+                let rejection = Rejection::NoRoom { chunk, size };
+                self.no_room(rejection, &file.capability, index, deadline).await
+            }
+            rejection @ Rejection::NoRoom { .. } => {
+                self.no_room(rejection, &file.capability, index, deadline).await
+            }
+            rejection => ServiceError::Rejected { rejection, index },
+        })
+    }
+
+    /// Returns the field of the request that contradicts the stored chunk.
+    async fn conflicting_field(
+        &self,
+        file: &ValidFile,
+        id: &ChunkId,
+        deadline: Option<Instant>,
+    ) -> Result<String, ServiceError> {
+        let Some(described) = file.chunk(id) else {
+            return Err(inconsistent_state(&format!(
+                "chunk {id} conflicts with a file that does not contain it"
+            )));
+        };
+        let reads = ReadSet {
+            chunks: vec![id.clone()],
+            ..ReadSet::default()
+        };
+        let view = self
+            .base
+            .view("the conflicting chunk", reads, Freshness::default(), deadline)
+            .await?
+            .value;
+        let has_same_hash = view
+            .chunks
+            .get(id)
+            .is_some_and(|chunk| chunk.hash == described.hash);
+        let name = if has_same_hash { "size" } else { "hash" };
+        Ok(format!("chunks[{}].{name}", described.position))
+    }
+}
+
+/// Refuses another hash for an id that looks like one. It would keep everybody from storing that content.
+fn check_hashes(file: &ValidFile, scope: &Scope) -> Result<(), ServiceError> {
+    if scope
+        .identity()
+        .is_none_or(|identity| identity.reach(Permission::Operate).is_some())
+    {
+        return Ok(());
+    }
+    let wrong = file.chunks.iter().find(|chunk| {
+        validate::is_hash(chunk.id.as_str()) && !chunk.id.as_str().eq_ignore_ascii_case(chunk.hash.as_str())
+    });
+    wrong.map_or(Ok(()), |chunk| {
+        scope.forbid(format!("chunks[{}].hash: must equal the chunk id, because an id of 64 hex digits is reserved for the content with that hash", chunk.position))
+    })
+}
+
+/// Returns true if selecting nodes again may succeed. `is_fresh` says that the nodes were read for this attempt.
+fn should_retry(result: &Result<At<Response>, ServiceError>, needed: u32, is_fresh: bool) -> bool {
+    if let Ok(Response::UploadBegun { chunks }) = result.as_ref().map(|begun| &begun.value) {
+        // A selected node may have failed since. The client would conclude that there is no other.
+        return !is_fresh
+            && chunks.iter().any(|chunk| {
+                !chunk.is_waiting && chunk.stored.len() + chunk.assigned.len() < needed as usize
+            });
+    }
+    let Err(ServiceError::Rejected { rejection, .. }) = result else {
+        return false;
+    };
+    match rejection {
+        Rejection::PlacementStale { .. } | Rejection::ChunkBeingDeleted { .. } => true,
+        // The cached node map may have missed free space.
+        Rejection::NoRoom { .. } => !is_fresh,
+        _ => false,
+    }
+}
+
+fn chunk_plans(file: &ValidFile, targets: Vec<Vec<u32>>) -> Vec<ChunkPlan> {
+    file.chunks
+        .iter()
+        .zip(targets)
+        .map(|(chunk, targets)| ChunkPlan {
+            id: chunk.id.clone(),
+            hash: chunk.hash.clone(),
+            size: chunk.size,
+            index: chunk.index,
+            targets,
+        })
+        .collect()
+}
+
+pub(crate) fn fingerprint_of(file: &ValidFile) -> Fingerprint {
+    let ValidFile {
+        id,
+        name,
+        size,
+        hash,
+        owner,
+        chunks,
+        repeats,
+        replaces,
+        capability,
+    } = file;
+    let fingerprint = Fingerprinter::of("register_file")
+        .text(id.as_str())
+        .text(name)
+        .number(size.get())
+        .text(hash.as_str())
+        .text(owner.as_ref().map_or("", NodeId::as_str))
+        .list(chunks, |fingerprinter, chunk| {
+            fingerprinter
+                .text(chunk.id.as_str())
+                .text(chunk.hash.as_str())
+                .number(chunk.size.get())
+                .number(u64::from(chunk.index))
+        });
+    let fingerprint = if repeats.is_empty() {
+        fingerprint
+    } else {
+        fingerprint.list(repeats, |fingerprinter, repeat| {
+            fingerprinter
+                .number(u64::from(repeat.chunk))
+                .number(u64::from(repeat.index))
+        })
+    };
+    let fingerprint = if capability.is_empty() {
+        fingerprint
+    } else {
+        fingerprint.text("capability").text(capability)
+    };
+    // Requests without newer fields have the same fingerprint as in older programs.
+    match replaces {
+        Some(replaces) => fingerprint.text(replaces.as_str()).finish(),
+        None => fingerprint.finish(),
+    }
+}

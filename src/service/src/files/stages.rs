@@ -1,0 +1,323 @@
+//! What uploads and deleted versions have in common: they are listed, become the current file, or expire.
+
+use std::time::Instant;
+
+use zephyrfs_core::command::{Author, DiscardFiles, Lifetimes, PAGE, PromoteFile};
+use zephyrfs_core::encoding::Version;
+use zephyrfs_core::engine::{At, EngineError, Freshness};
+use zephyrfs_core::id::{ChunkId, FileId, Stage};
+use zephyrfs_core::row::{FileRow, Policies};
+use zephyrfs_core::units::{Millis, Timestamp};
+use zephyrfs_core::{Command, FileOutcome, ReadSet, Response};
+
+use super::Files;
+use super::catalogue::FileSummary;
+use super::request::{FileListQuery, FileRestoration};
+use crate::base::{
+    Fingerprinter, ListPage, RequestContext, Scope, ServiceError, decode_token_pair, encode_token_pair,
+    local, translate, unexpected_response, validate,
+};
+
+/// An upload or a deleted version in a list.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StagedFile {
+    /// The file, under the id that clients know.
+    pub file: FileSummary,
+    /// Id of the upload or the version.
+    pub token: String,
+    /// Time of the deletion; `None` for an upload.
+    pub deleted_at: Option<Timestamp>,
+    /// Earliest time at which it expires.
+    pub expires_at: Timestamp,
+}
+
+/// Result of the last search for expired files.
+#[derive(Debug, Default)]
+pub(crate) struct ExpirySchedule {
+    /// The lifetimes of the cluster and the policies.
+    lifetimes: Option<(Lifetimes, Vec<(String, Millis)>)>,
+    /// With these, no file expires before this time.
+    next: Timestamp,
+}
+
+impl Files {
+    /// Returns true if the data version has uploads, deleted versions and policies.
+    pub(super) fn has_stages(&self) -> bool {
+        self.base.has_version(Version::STAGES)
+    }
+
+    pub(super) fn require_stages(&self) -> Result<(), ServiceError> {
+        if self.has_stages() {
+            return Ok(());
+        }
+        let status = self.base.engine.status();
+        Err(match status.not_ready {
+            // The replica may not know the version yet.
+            Some(reason) => ServiceError::Unavailable { reason },
+            None => translate(
+                EngineError::unsupported(Version::STAGES, status.version.current),
+                false,
+            ),
+        })
+    }
+
+    /// Returns the time for which a deleted or replaced file without a policy is kept.
+    pub(super) fn keep_for(&self) -> Millis {
+        if self.has_stages() {
+            self.lifetimes().deleted
+        } else {
+            Millis::new(0)
+        }
+    }
+
+    pub(super) fn lifetimes(&self) -> Lifetimes {
+        let policy = self.base.settings();
+        Lifetimes {
+            deleted: policy.gc_grace.into(),
+            upload: policy.upload_timeout.into(),
+        }
+    }
+
+    /// Validates the ids of a file and of its upload or version.
+    pub(super) fn staged_id(
+        &self,
+        file_id: String,
+        stage: Stage,
+        token: String,
+    ) -> Result<FileId, ServiceError> {
+        let file: FileId = validate::id(&self.base.limits.for_files(), "file_id", file_id)?;
+        let field = if stage == Stage::Upload {
+            "upload_id"
+        } else {
+            "version"
+        };
+        let token: String = validate::id(&self.base.limits, field, token)?;
+        Ok(file.staged(stage, &token))
+    }
+
+    /// Returns a page of uploads or of deleted versions, ordered by file.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    pub async fn list_staged(
+        &self,
+        stage: Stage,
+        FileListQuery { prefix, page, .. }: FileListQuery,
+        context: RequestContext,
+    ) -> Result<At<ListPage<StagedFile>>, ServiceError> {
+        let (limits, deadline) = (self.base.limits.for_files(), context.deadline);
+        let limit = validate::page_size(&limits, page.limit)?;
+        let prefix = validate::plain_text("prefix", prefix, limits.max_id_length)?;
+        let after: Option<(FileId, String)> = decode_token_pair(&limits, &page.token)?;
+        let after = after.map(|(file, token)| file.staged(stage, &token));
+        let policies = self.base.policies(context.freshness, deadline).await?.value;
+        self.base.refresh_cluster_state().await?;
+        let lifetimes = self.lifetimes();
+        // Last, because a page of large files must not stay in memory while other reads wait for the database.
+        let At { index, value: page } = self
+            .visible_files((stage, &prefix), after, limit, &context)
+            .await?;
+        let item = |(id, file): (FileId, FileRow)| StagedFile {
+            token: id.parts().1.to_owned(),
+            deleted_at: id.deleted_at(),
+            expires_at: lifetimes.end(&id, &file, &policies),
+            file: FileSummary {
+                id: id.public(),
+                file,
+            },
+        };
+        let value = ListPage {
+            items: page.items.into_iter().map(item).collect(),
+            next_page_token: page.next.map(|id| encode_token_pair(id.parts().0, id.parts().1)),
+        };
+        Ok(At { index, value })
+    }
+
+    /// Makes a deleted version the current file.
+    ///
+    /// # Errors
+    /// [`ServiceError`]; `Rejected` if the version does not exist, cannot be read now, or exceeds a quota.
+    pub async fn restore_file(
+        &self,
+        request: FileRestoration,
+        context: RequestContext,
+    ) -> Result<At<FileOutcome>, ServiceError> {
+        let source = self.staged_id(request.file_id, Stage::Deleted, request.version)?;
+        let author = self.access.author_for(&[&source], |_| false, &context).await?;
+        self.promote((source, author), 1, request.replaces, context).await
+    }
+
+    pub(super) async fn promote(
+        &self,
+        (source, author): (FileId, Author),
+        copies: u32,
+        replaces: Option<String>,
+        context: RequestContext,
+    ) -> Result<At<FileOutcome>, ServiceError> {
+        let replaces = replaces
+            .map(|hash| validate::plain_text("replaces", hash, self.base.limits.max_id_length))
+            .transpose()?;
+        let idempotency = self.base.idempotency(&context, || {
+            let digest = Fingerprinter::of("promote_file")
+                .text(source.as_str())
+                .number(copies.into());
+            digest
+                .list(replaces.as_slice(), |digest, hash| digest.text(hash))
+                .finish()
+        })?;
+        self.base.refresh_cluster_state().await?;
+        let command = PromoteFile {
+            source: source.clone(),
+            author,
+            copies,
+            replaces: replaces.map(Into::into),
+            keep_for: self.lifetimes().deleted,
+        };
+        self.check_commit(&command, context.deadline).await?;
+        let result_of = |promoted: &At<Response>| match promoted.value {
+            Response::FilePromoted {
+                outcome: FileOutcome::Replaced,
+            } => Some("replaced"),
+            _ => (source.stage() == Stage::Deleted).then_some("restored"),
+        };
+        let promoting = self
+            .base
+            .propose(Command::PromoteFile(command), idempotency, context.deadline);
+        let At { index, value } = context.scope.audit(&source, promoting, result_of).await?;
+        let Response::FilePromoted { outcome } = value else {
+            return Err(unexpected_response("promote_file"));
+        };
+        Ok(At {
+            index,
+            value: outcome,
+        })
+    }
+
+    /// Discards a deleted version that keeps a file from giving a chunk id other content, as it could before deleted files were
+    /// kept. Returns false if there is none. An id that is the hash of its chunk never gets other content.
+    pub(super) async fn free_chunk_id(
+        &self,
+        (file, scope): (&FileId, &Scope),
+        chunk: &ChunkId,
+        deadline: Option<Instant>,
+    ) -> Result<bool, ServiceError> {
+        let reads = ReadSet {
+            chunks: vec![chunk.clone()],
+            sharers: Some(Vec::new()),
+            ..ReadSet::default()
+        };
+        let view = self
+            .base
+            .view("the conflicting chunk", reads, Freshness::default(), deadline)
+            .await?
+            .value;
+        let row = view
+            .chunks
+            .get(chunk)
+            .filter(|row| row.hash.as_str() != chunk.as_str());
+        let holder = match row.and_then(|row| row.home.as_ref()) {
+            Some(home) if home == file => view.first_sharer(chunk).map(|(sharer, _)| sharer),
+            home => home,
+        };
+        let Some(version) = holder.filter(|holder| holder.stage() == Stage::Deleted) else {
+            return Ok(false);
+        };
+        // Only who could have replaced the file may end its version.
+        if scope.author() != Author::Trusted && scope.is_enforced() {
+            let context = RequestContext {
+                deadline,
+                ..RequestContext::default()
+            };
+            let view = self.base.view_of_files(&[version], &context).await?.value;
+            if !scope.shows(version.parts().0)
+                || scope.author().check(version, view.files.get(version)).is_err()
+            {
+                return Ok(false);
+            }
+        }
+        let command = Command::DiscardFiles(DiscardFiles {
+            files: vec![version.clone()],
+            lifetimes: None,
+        });
+        self.base.propose(command, None, deadline).await?;
+        Ok(true)
+    }
+
+    /// Discards the uploads and deleted versions that have expired, unless none can have.
+    pub(super) async fn discard_expired(&self, schedule: &mut ExpirySchedule) -> Result<(), ServiceError> {
+        if !self.has_stages() {
+            return Ok(());
+        }
+        self.base.refresh_cluster_state().await?;
+        let (policies, lifetimes) = (self.base.policies(local(), None).await?.value, self.lifetimes());
+        let own = policies
+            .0
+            .iter()
+            .filter_map(|(prefix, row)| Some((prefix.clone(), row.settings.keep_deleted?)));
+        let (own, now): (Vec<_>, _) = (own.collect(), self.base.now());
+        // Files without a lifetime are not kept in the first place.
+        let spans = own.iter().map(|(_, span)| *span).chain([lifetimes.deleted]);
+        let shortest = spans
+            .filter(|span| span.get() > 0)
+            .fold(lifetimes.upload, Millis::min);
+        let known = Some((lifetimes, own));
+        if schedule.lifetimes == known && now < schedule.next {
+            return Ok(());
+        }
+        let mut next = now.plus(shortest);
+        for stage in [Stage::Upload, Stage::Deleted] {
+            next = next.min(
+                self.discard_expired_in(stage, &policies, lifetimes)
+                    .await?
+                    .unwrap_or(next),
+            );
+        }
+        *schedule = ExpirySchedule {
+            lifetimes: known,
+            next,
+        };
+        Ok(())
+    }
+
+    /// Returns the earliest end of a file in the stage. A command may skip a file, so the discarded ones count too.
+    async fn discard_expired_in(
+        &self,
+        stage: Stage,
+        policies: &Policies,
+        lifetimes: Lifetimes,
+    ) -> Result<Option<Timestamp>, ServiceError> {
+        let mut earliest = None;
+        let mut scan = self.base.scan_files((stage, ""), local(), None);
+        while let Some(mut page) = scan.next_page().await? {
+            let ends = page.iter().map(|(id, row)| lifetimes.end(id, row, policies));
+            earliest = Timestamp::earlier(earliest, ends.min());
+            let (cluster, now) = (self.base.cluster_state.get(), self.base.now());
+            page.retain(|(id, row)| lifetimes.has_expired((id, row), policies, cluster.as_ref(), now));
+            for files in batches(page) {
+                let lifetimes = Some(lifetimes);
+                let command = Command::DiscardFiles(DiscardFiles { files, lifetimes });
+                let Response::FilesDiscarded { files } = self.base.propose_internal(command).await? else {
+                    return Err(unexpected_response("discard_files"));
+                };
+                tracing::info!(files, ?stage, "Expired files discarded");
+            }
+        }
+        Ok(earliest)
+    }
+}
+
+/// Groups files for commands that load all their chunks. A group has about one page of rows, or a single file.
+pub(crate) fn batches(files: Vec<(FileId, FileRow)>) -> Vec<Vec<FileId>> {
+    let (mut batches, mut rows) = (Vec::<Vec<FileId>>::new(), 0);
+    for (id, file) in files {
+        rows += file.chunks.len() + 1;
+        match batches.last_mut().filter(|_| rows <= PAGE) {
+            Some(batch) => batch.push(id),
+            None => {
+                batches.push(vec![id]);
+                rows = file.chunks.len() + 1;
+            }
+        }
+    }
+    batches
+}

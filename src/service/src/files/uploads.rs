@@ -1,0 +1,311 @@
+//! Uploads: a file appears only when its chunks are stored.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use zephyrfs_core::command::{Author, BeginUpload, DiscardFiles, PromoteFile, RegisterFile};
+use zephyrfs_core::encoding::Version;
+use zephyrfs_core::engine::{At, Freshness};
+use zephyrfs_core::id::{FileId, NodeId, RequestId, Stage};
+use zephyrfs_core::repair::NodeLookup as _;
+use zephyrfs_core::row::{Attributes, FileKind};
+use zephyrfs_core::units::ByteSize;
+use zephyrfs_core::{Command, FileOutcome, ReadSet, Rejection, Response, UploadTargets};
+
+use super::batch::FileResults;
+use super::registration::{Placing, fingerprint_of};
+use super::request::{NewUpload, UploadCommit};
+use super::validate::ValidFile;
+use super::{Files, validate};
+use crate::base::{Fingerprinter, RequestContext, ServiceError, unexpected_response};
+
+/// Limits of uploads.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct UploadLimits {
+    /// Size of a file.
+    pub max_file_size: ByteSize,
+    /// Size of a chunk.
+    pub max_chunk_size: ByteSize,
+    /// Chunks of a file.
+    pub max_chunks: usize,
+    /// Files in one request.
+    pub max_files: usize,
+    /// Bytes of a file id.
+    pub max_file_id_length: usize,
+    /// Time after which an upload expires unless it is begun again.
+    pub timeout: Duration,
+}
+
+/// An upload that has begun.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BegunUpload {
+    /// Id of the upload.
+    pub upload_id: String,
+    /// Number of confirmed copies that the commit needs.
+    pub copies: u32,
+    /// Nodes for each chunk, in the order of the request.
+    pub chunks: Vec<UploadTargets>,
+    /// For each chunk: the commit needs a receipt for it.
+    pub needs_receipt: Vec<bool>,
+    /// Addresses of these nodes.
+    pub addresses: BTreeMap<NodeId, String>,
+}
+
+impl Files {
+    /// Returns the limits of uploads. With a file id, they include its quota.
+    ///
+    /// # Errors
+    /// [`ServiceError`]; `Unsupported` before data version 10.
+    pub async fn upload_limits(
+        &self,
+        file_id: String,
+        context: RequestContext,
+    ) -> Result<At<UploadLimits>, ServiceError> {
+        let file: Option<FileId> = validate::optional_id(&self.base.limits.for_files(), "file_id", file_id)?;
+        file.iter().try_for_each(|file| context.scope.check_file(file))?;
+        let reads = ReadSet {
+            files: file.iter().cloned().collect(),
+            policies: true,
+            ..ReadSet::default()
+        };
+        let At { index, value: view } = self
+            .base
+            .view("the policies", reads, context.freshness, context.deadline)
+            .await?;
+        self.require_stages()?;
+        let mut max_file_size = ByteSize::new(self.base.limits.max_file_size);
+        if let Some(file) = &file
+            && let Err(Rejection::QuotaExceeded { quota, used, .. }) =
+                view.policies.check_quota(file, max_file_size)
+        {
+            let own = view.files.get(file).map_or(ByteSize::ZERO, |row| row.size);
+            max_file_size = max_file_size.min(quota.minus(used).plus(own));
+        }
+        let value = UploadLimits {
+            max_file_size,
+            max_chunk_size: ByteSize::new(self.base.limits.max_chunk_size),
+            max_chunks: self.base.limits.max_chunks_per_file,
+            max_files: self.base.limits.max_files_per_request,
+            max_file_id_length: self.base.limits.for_files().max_id_length,
+            timeout: self.base.settings().upload_timeout,
+        };
+        Ok(At { index, value })
+    }
+
+    /// Begins or continues uploads, and selects nodes for their chunks. Each has its own result.
+    ///
+    /// # Errors
+    /// [`ServiceError`] if the request as a whole is invalid; `Unsupported` before data version 10.
+    pub async fn begin_uploads(
+        &self,
+        uploads: Vec<NewUpload>,
+        avoid_nodes: Vec<String>,
+        context: RequestContext,
+    ) -> Result<FileResults<BegunUpload>, ServiceError> {
+        self.require_stages()?;
+        let avoid = validate::node_ids(&self.base.limits, "avoid_nodes", avoid_nodes)?;
+        let begin = |upload, context| self.begin_upload(upload, &avoid, context);
+        self.for_each_file("uploads", uploads, |upload| upload.chunks.len(), context, begin)
+            .await
+    }
+
+    async fn begin_upload(
+        &self,
+        upload: NewUpload,
+        avoid: &[NodeId],
+        context: RequestContext,
+    ) -> Result<At<BegunUpload>, ServiceError> {
+        let copies = validate::copies(self.base.settings().max_nodes_per_chunk, upload.copies)?;
+        let (mut file, attributes) = validate::upload(&self.base.limits, upload)?;
+        let author = self.access.author_for(&[&file.id], |_| false, &context).await?;
+        self.access.check_place(&file.id, &context).await?;
+        let proven = self.access.proven_chunks(&file.id, &context).await?;
+        let upload_id = upload_id(&file, attributes.as_ref(), context.scope.owner().as_ref());
+        file.id = file.id.staged(Stage::Upload, &upload_id);
+        let placing = Placing {
+            file: &file,
+            upload_copies: Some(copies),
+            avoid,
+            author: &author,
+            scope: &context.scope,
+        };
+        let names_copies = copies > 0 && self.base.rules_context().uploads_avoid_drains();
+        let command = |registration: RegisterFile| {
+            Command::BeginUpload(BeginUpload {
+                registration,
+                attributes: attributes.clone(),
+                avoid: avoid.to_vec(),
+                copies: if names_copies { copies } else { 0 },
+            })
+        };
+        let begun = self.place_file(placing, command, None, context.deadline).await;
+        let (At { index, value }, placed) = begun.inspect_err(|error| context.scope.note_rejection(error))?;
+        let Response::UploadBegun { chunks } = value else {
+            return Err(unexpected_response("begin_upload"));
+        };
+        let nodes: BTreeSet<&NodeId> = chunks
+            .iter()
+            .flat_map(|chunk| chunk.stored.iter().chain(&chunk.assigned))
+            .collect();
+        let mut node_map = placed.node_map;
+        if nodes.iter().any(|id| node_map.node(id).is_none()) || !avoid.is_empty() {
+            // A node that has failed may have another address by now.
+            node_map = self
+                .placement
+                .fresh_node_map(Freshness::default(), context.deadline)
+                .await?;
+        }
+        let address = |id: &NodeId| Some((id.clone(), node_map.node(id)?.first_address().to_owned()));
+        let value = BegunUpload {
+            upload_id,
+            copies: PromoteFile::copies_for(copies, placed.policy_copies),
+            needs_receipt: file
+                .places()
+                .map(|at| {
+                    proven
+                        .as_ref()
+                        .is_some_and(|proven| !proven.contains(&file.chunks[at].id))
+                })
+                .collect(),
+            addresses: nodes.into_iter().filter_map(address).collect(),
+            chunks: file
+                .places()
+                .filter_map(|chunk| chunks.get(chunk).cloned())
+                .collect(),
+        };
+        Ok(At { index, value })
+    }
+
+    /// Makes uploads the current files. Each has its own result.
+    ///
+    /// # Errors
+    /// As [`Self::begin_uploads`].
+    pub async fn commit_uploads(
+        &self,
+        uploads: Vec<UploadCommit>,
+        context: RequestContext,
+    ) -> Result<FileResults<FileOutcome>, ServiceError> {
+        self.require_stages()?;
+        let commit = |commit: UploadCommit, context: RequestContext| async move {
+            let source = self.staged_id(commit.file_id, Stage::Upload, commit.upload_id)?;
+            let copies = validate::copies(self.base.settings().max_nodes_per_chunk, commit.copies)?;
+            let mut author = self
+                .access
+                .author_for(&[&source, &source.public()], |_| false, &context)
+                .await?;
+            if context.scope.prefixes().is_some()
+                && self
+                    .access
+                    .check_receipts(&source, commit.receipts, &context)
+                    .await?
+            {
+                author = Author::Trusted;
+            }
+            let deadline = context.deadline;
+            let promoted = self
+                .promote((source.clone(), author), copies, commit.replaces, context)
+                .await;
+            // No later commit can succeed.
+            if let Err(ServiceError::Rejected {
+                rejection: Rejection::WrongSize { .. },
+                ..
+            }) = promoted
+                && let Err(error) = self.base.propose(discard(source), None, deadline).await
+            {
+                tracing::debug!(%error, "Cannot end a refused upload; it will expire");
+            }
+            promoted
+        };
+        self.for_each_file(
+            "uploads",
+            uploads,
+            |commit| commit.receipts.len(),
+            context,
+            commit,
+        )
+        .await
+    }
+
+    /// Checks a commit by the newest rule while the replicas still count copies on draining nodes. A drain that begins after this
+    /// check finds the copies.
+    pub(super) async fn check_commit(
+        &self,
+        commit: &PromoteFile,
+        deadline: Option<Instant>,
+    ) -> Result<(), ServiceError> {
+        let mut rules = self.base.rules_context();
+        if rules.uploads_avoid_drains() || commit.source.stage() != Stage::Upload {
+            return Ok(());
+        }
+        rules.version = Version::NEWEST;
+        let At { index, value: view } = self
+            .base
+            .view("the upload", commit.reads(), Freshness::default(), deadline)
+            .await?;
+        commit
+            .check_copies(&view, &rules)
+            .map_err(|rejection| ServiceError::Rejected { rejection, index })
+    }
+
+    /// Ends an upload without changing its file.
+    ///
+    /// # Errors
+    /// [`ServiceError`]; `Rejected` if the upload does not exist.
+    pub async fn abort_upload(
+        &self,
+        file_id: String,
+        upload_id: String,
+        context: RequestContext,
+    ) -> Result<At<()>, ServiceError> {
+        let upload = self.staged_id(file_id, Stage::Upload, upload_id)?;
+        context.scope.check_file(&upload)?;
+        self.access.check_owner(&[&upload], |_| false, &context).await?;
+        let idempotency = self.base.idempotency(&context, || {
+            Fingerprinter::of("abort_upload").text(upload.as_str()).finish()
+        })?;
+        let rejection = Rejection::missing(&upload);
+        match self
+            .base
+            .propose(discard(upload), idempotency, context.deadline)
+            .await?
+        {
+            At {
+                index,
+                value: Response::FilesDiscarded { files: 0 },
+            } => Err(ServiceError::Rejected { rejection, index }),
+            At { index, .. } => Ok(At { index, value: () }),
+        }
+    }
+}
+
+fn discard(upload: FileId) -> Command {
+    Command::DiscardFiles(DiscardFiles {
+        files: vec![upload],
+        lifetimes: None,
+    })
+}
+
+/// Derives the id of an upload from its file, so that a client that starts again continues it.
+fn upload_id(file: &ValidFile, attributes: Option<&Attributes>, owner: Option<&NodeId>) -> String {
+    let mut digest = Fingerprinter::of("upload").list(fingerprint_of(file).as_bytes(), |digest, byte| {
+        digest.number((*byte).into())
+    });
+    if let Some(Attributes { kind, mode, modified }) = attributes {
+        digest = digest
+            .number((*mode).into())
+            .number(modified.0.cast_unsigned())
+            .number(modified.1.into());
+        digest = match kind {
+            FileKind::Regular => digest,
+            FileKind::Folder => digest.text(""),
+            FileKind::Link(target) => digest.text(target),
+        };
+    }
+    // Otherwise a node could take over the upload of another client.
+    if let Some(owner) = owner {
+        digest = digest.text("owner").text(owner.as_str());
+    }
+    let mut id = [0; 16];
+    id.copy_from_slice(&digest.finish().as_bytes()[..16]);
+    RequestId::from_bytes(id).to_string()
+}

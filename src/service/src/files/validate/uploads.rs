@@ -1,0 +1,167 @@
+//! Validation of uploads and policies.
+
+use std::time::Duration;
+
+use zephyrfs_core::command::ChangePolicy;
+use zephyrfs_core::row::{Attributes, CHUNKS_HTTP, FileKind};
+use zephyrfs_core::units::{ByteSize, Millis};
+use zephyrfs_runtime::duration;
+
+use super::{ValidFile, file};
+use crate::base::validate::{byte_size, free_text, id, invalid, plain_text};
+use crate::base::{ChunkDescription, Limits, ServiceError};
+use crate::files::request::{FileAttributes, FileRegistration, NewUpload, PolicyChange};
+
+/// Room for a path of 4,096 bytes that are all escaped.
+const MAX_LINK_TARGET: usize = 20 << 10;
+
+/// Longest retention of deleted files.
+const MAX_KEEP: Duration = Duration::from_hours(36_500 * 24);
+
+/// Validates a number of copies. 0 stands for the default.
+pub(crate) fn copies(max: u32, copies: u32) -> Result<u32, ServiceError> {
+    if copies > max {
+        return invalid(
+            "copies",
+            format!("must be at most {max} (coordinator.max_nodes_per_chunk), got {copies}"),
+        );
+    }
+    Ok(copies)
+}
+
+/// Returns true if a text has the form of the ids that `store` derives from the content.
+pub(crate) fn is_hash(text: &str) -> bool {
+    text.len() == 64
+        && text
+            .bytes()
+            .all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'))
+}
+
+/// Validates an upload.
+pub(crate) fn upload(
+    limits: &Limits,
+    upload: NewUpload,
+) -> Result<(ValidFile, Option<Attributes>), ServiceError> {
+    let id = id(&limits.for_files(), "file_id", upload.file_id)?;
+    if let Some(position) = upload.chunks.iter().position(|(hash, _)| !is_hash(hash)) {
+        return invalid(
+            format_args!("chunks[{position}].hash"),
+            "must be a BLAKE3 hash of 64 lowercase hex digits",
+        );
+    }
+    let total: i128 = upload.chunks.iter().map(|(_, size)| i128::from(*size)).sum();
+    if total != i128::from(upload.file_size) {
+        return invalid(
+            "file_size",
+            format!(
+                "must be {total}, the size of the chunks, got {}",
+                upload.file_size
+            ),
+        );
+    }
+    let has_content = !upload.chunks.is_empty();
+    let chunks = upload
+        .chunks
+        .into_iter()
+        .zip(0..)
+        .map(|((hash, size), index)| ChunkDescription {
+            chunk_id: hash.clone(),
+            hash,
+            size,
+            index,
+        });
+    let registration = FileRegistration {
+        // The real one may be too long for a registration.
+        file_id: "upload".to_owned(),
+        file_name: upload.file_name,
+        file_size: upload.file_size,
+        file_hash: upload.file_hash,
+        chunks: chunks.collect(),
+        owner_node_id: String::new(),
+        replaces: upload.replaces,
+        required_capability: CHUNKS_HTTP.to_owned(),
+    };
+    let attributes = upload
+        .attributes
+        .map(|found| attributes(found, has_content))
+        .transpose()?;
+    Ok((
+        ValidFile {
+            id,
+            ..file(limits, registration)?
+        },
+        attributes,
+    ))
+}
+
+fn attributes(attributes: FileAttributes, has_content: bool) -> Result<Attributes, ServiceError> {
+    let FileAttributes {
+        kind,
+        mode,
+        modified_at,
+        modified_nanos,
+        link_target,
+    } = attributes;
+    let target = free_text("attributes.link_target", link_target, MAX_LINK_TARGET)?;
+    if (kind == "link") == target.is_empty() {
+        return invalid(
+            "attributes.link_target",
+            "must be given for a link, and only then",
+        );
+    }
+    let kind = match kind.as_str() {
+        "" | "file" => FileKind::Regular,
+        "folder" | "link" if has_content => return invalid("chunks", format!("must be empty for a {kind}")),
+        "folder" => FileKind::Folder,
+        "link" => FileKind::Link(target),
+        _ => return invalid("attributes.kind", "must be file, folder or link"),
+    };
+    if mode > 0o7777 {
+        return invalid("attributes.mode", format!("must be at most 4095, got {mode}"));
+    }
+    if modified_nanos >= 1_000_000_000 {
+        return invalid("attributes.modified_nanos", "must be less than a second");
+    }
+    Ok(Attributes {
+        kind,
+        mode,
+        modified: (modified_at, modified_nanos),
+    })
+}
+
+/// Validates a change of a policy.
+pub(crate) fn policy_change(
+    limits: &Limits,
+    max_copies: u32,
+    change: PolicyChange,
+) -> Result<ChangePolicy, ServiceError> {
+    let PolicyChange {
+        prefix,
+        copies: requested,
+        keep_deleted,
+        quota,
+        dry_run: _,
+    } = change;
+    if requested.is_none() && keep_deleted.is_none() && quota.is_none() {
+        return invalid("body", "must have at least one of copies, keep_deleted and quota");
+    }
+    let span = |text: String| match duration::parse(&text).filter(|span| *span <= MAX_KEEP) {
+        None if !text.is_empty() => invalid(
+            "keep_deleted",
+            "must be a duration of at most 36500d, such as 30d or 0s",
+        ),
+        span => Ok(span.map(Millis::from)),
+    };
+    let requested = requested
+        .map(|requested| copies(max_copies, requested))
+        .transpose()?;
+    let quota = quota
+        .map(|quota| byte_size("quota", quota, u64::MAX))
+        .transpose()?;
+    Ok(ChangePolicy {
+        prefix: plain_text("prefix", prefix, limits.for_files().max_id_length)?,
+        copies: requested.map(|copies| Some(copies).filter(|copies| *copies > 0)),
+        keep_deleted: keep_deleted.map(span).transpose()?,
+        quota: quota.map(|quota| Some(quota).filter(|quota| *quota > ByteSize::ZERO)),
+    })
+}

@@ -1,0 +1,307 @@
+//! Explanation of a chunk's state.
+
+use std::time::Instant;
+
+use zephyrfs_core::engine::{At, TaskKey};
+use zephyrfs_core::id::{ChunkId, FileId, NodeId};
+use zephyrfs_core::repair::{ChunkHealth, NodeLookup as _, TaskClass, assess};
+use zephyrfs_core::row::{ChunkCopy, ChunkRow, CopyState, NodeRow, NodeStatus, TaskRow};
+use zephyrfs_core::units::{ByteSize, Millis, Timestamp};
+use zephyrfs_core::{ReadSet, Rejection};
+
+use super::{MAX_TASKS, Why, rfc3339};
+use crate::base::{RequestContext, ServiceError, local_at, validate};
+use crate::copies::is_waiting;
+use crate::health::Health;
+use crate::placement::NodeMap;
+use crate::watch::RecentChanges;
+
+impl Health {
+    /// Explains the state of a chunk.
+    pub(super) async fn why_chunk(
+        &self,
+        id: String,
+        context: &RequestContext,
+    ) -> Result<At<Why>, ServiceError> {
+        let id: ChunkId = validate::id(&self.base.limits, "id", id)?;
+        let reads = ReadSet {
+            chunks: vec![id.clone(), id.previous()],
+            ..ReadSet::default()
+        };
+        let At { index, value: view } = self
+            .base
+            .view("the chunk", reads, context.freshness, context.deadline)
+            .await?;
+        let Some(row) = view.chunks.get(&id) else {
+            let rejection = Rejection::ChunkNotFound { chunk: id };
+            return Err(ServiceError::Rejected { rejection, index });
+        };
+        let node_map = self
+            .placement
+            .fresh_node_map(local_at(index), context.deadline)
+            .await?;
+        let (facts, mut obstacles) = self.chunk_facts(&id, row, &node_map, context.deadline).await?;
+        if let Some(previous) = view.chunks.get(&id.previous()) {
+            obstacles.push(format!(
+                "{} copies of its previous content ({}) are kept until the new one is stored, and then for gc_grace",
+                previous.copies(),
+                previous.hash
+            ));
+        }
+        let reads = ReadSet {
+            tasks: row
+                .replicas
+                .iter()
+                .map(|replica| (replica.node.clone(), id.clone()))
+                .collect(),
+            ..ReadSet::default()
+        };
+        let tasks = self
+            .base
+            .view("the chunk's tasks", reads, local_at(index), context.deadline)
+            .await?;
+        let tasks: Vec<(TaskKey, TaskRow)> = tasks.value.tasks.into_iter().take(MAX_TASKS).collect();
+        let tasks = self.copies.task_details(tasks, context, local_at(index)).await?;
+        let RecentChanges { changes, after } =
+            self.watch.recent_changes(&["chunk", "task"], id.as_str()).await?;
+        let value = Why {
+            summary: summary(&id, &facts, &obstacles),
+            kind: "chunk",
+            id: id.into(),
+            obstacles,
+            chunk: Some(facts),
+            node: None,
+            tasks,
+            events: changes,
+            events_after: after,
+        };
+        Ok(At { index, value })
+    }
+
+    /// Returns the facts about a chunk, and the reasons why it has too few copies or will be deleted.
+    pub(super) async fn chunk_facts(
+        &self,
+        id: &ChunkId,
+        row: &ChunkRow,
+        node_map: &NodeMap,
+        deadline: Option<Instant>,
+    ) -> Result<(ChunkFacts, Vec<String>), ServiceError> {
+        let now = self.base.now();
+        let health = assess(row, node_map, now, &self.base.settings().repair());
+        let wanted = row.wanted(self.base.settings().replication_factor as usize);
+        let in_quarantine = row.unreferenced_since.is_some_and(|until| now < until);
+        let mut obstacles = Vec::new();
+        match row.unreferenced_since {
+            Some(_) if is_waiting(row, self.base.cluster_state.get().as_ref()) => {
+                obstacles.push(waiting_reason(row));
+            }
+            Some(_)
+                if self
+                    .base
+                    .cluster_state
+                    .get()
+                    .is_some_and(|cluster| cluster.is_kept(row)) =>
+            {
+                obstacles.push("no known file contains it: an operator decided to keep it".to_owned());
+            }
+            Some(until) if in_quarantine => obstacles.push(format!(
+                "a node reported it and no known file contains it: it is kept until {}",
+                rfc3339(until)
+            )),
+            Some(since) => obstacles.push(format!(
+                "no file contains it: its copies are deleted after {}",
+                rfc3339(since.plus(Millis::from(self.base.settings().gc_grace)))
+            )),
+            None if health.available.len() < wanted => {
+                let waits = self
+                    .repair
+                    .missing_copy_reason(id, row, &health, node_map, deadline);
+                obstacles.push(waits.await?.into_text());
+            }
+            None => {}
+        }
+        let facts = ChunkFacts {
+            size: row.size,
+            created_at: row.created_at,
+            home: row.home.clone(),
+            sharers: row.sharers,
+            unreferenced_since: row.unreferenced_since.filter(|_| !in_quarantine),
+            quarantine_until: row.unreferenced_since.filter(|_| in_quarantine),
+            replicas: row
+                .replicas
+                .iter()
+                .map(|replica| WhyReplica {
+                    node: replica.node.clone(),
+                    state: replica.state,
+                    node_status: node_map.node(&replica.node).map(|node| node.status()),
+                    counts: counts(row, replica, node_map.node(&replica.node), &health),
+                })
+                .collect(),
+            wanted,
+            available: health.available.len(),
+            missing: health.missing,
+            class: health.lacking_since.map(|_| TaskClass::from(health.reason)),
+            lacking_since: health.lacking_since,
+            waits_until: health.waits_until,
+        };
+        Ok((facts, obstacles))
+    }
+}
+
+/// Explains how a copy counts for repair.
+fn counts(row: &ChunkRow, replica: &ChunkCopy, node: Option<&NodeRow>, health: &ChunkHealth) -> &'static str {
+    let is_among = |nodes: &[NodeId]| nodes.contains(&replica.node);
+    match replica.state {
+        CopyState::Deleting => "not counted: its node was told to delete it",
+        _ if !row.is_referenced() => "not counted: no file contains the chunk",
+        CopyState::Stored if node.is_some_and(NodeRow::is_unreachable) => {
+            "not available: its node fails verification, or shares its address"
+        }
+        CopyState::Stored if is_among(&health.proven) => "counted: stored on an available node",
+        CopyState::Stored if is_among(&health.available) => {
+            "counted, but not certain: its node has not confirmed it since a restart or restore"
+        }
+        CopyState::Stored if is_among(&health.draining) => "source for further copies: its node is draining",
+        CopyState::Stored if is_among(&health.counted) => "expected: its inactive node may return",
+        CopyState::Stored => "not counted: its node is gone, or inactive for too long",
+        CopyState::Assigned if is_among(&health.counted) => "expected: the copy is not confirmed yet",
+        CopyState::Fetching if is_among(&health.counted) => "expected: its node has a task to fetch it",
+        CopyState::Assigned | CopyState::Fetching => "not counted: its node takes no copies now",
+        CopyState::Missing if is_among(&health.counted) => "expected: its disk may be mounted late",
+        CopyState::Missing if node.and_then(NodeRow::disk_fault).is_some() => {
+            "not counted: it may be on a failed or read-only disk"
+        }
+        CopyState::Missing => "not counted: it was not found on its node, or was damaged",
+    }
+}
+
+fn summary(id: &ChunkId, facts: &ChunkFacts, obstacles: &[String]) -> String {
+    let obstacle = obstacles.first().map_or("", String::as_str);
+    let Some(home) = &facts.home else {
+        return format!("Chunk {id} ({}): {obstacle}.", facts.size);
+    };
+    let ChunkFacts {
+        size,
+        wanted,
+        available,
+        ..
+    } = facts;
+    let holders = match facts.sharers {
+        0 => format!("of {}", home.describe()),
+        sharers => format!("of {} and {sharers} others", home.describe()),
+    };
+    let copies = |state| {
+        facts
+            .replicas
+            .iter()
+            .filter(move |replica| replica.state == state)
+    };
+    // The time of a loss is stored for nodes, but not for single copies.
+    let is_exact = copies(CopyState::Missing).count() == 0 && facts.lacking_since != Some(facts.created_at);
+    let caveat = if is_exact { "" } else { " (estimated)" };
+    let draining =
+        copies(CopyState::Stored).filter(|replica| replica.node_status == Some(NodeStatus::Draining));
+    let draining = match draining.count() {
+        0 => String::new(),
+        count => format!(", not counting {count} on draining nodes"),
+    };
+    match facts.lacking_since {
+        None => format!(
+            "Chunk {id} ({size}, {holders}) has enough copies: {available} are available, {wanted} are desired."
+        ),
+        Some(since) => format!(
+            "Chunk {id} ({size}, {holders}) has been under-replicated since {}{caveat}: {available} of {wanted} copies are \
+             available{draining}; {obstacle}.",
+            rfc3339(since)
+        ),
+    }
+}
+
+/// State of a chunk and its assessment by repair.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ChunkFacts {
+    /// Length.
+    pub size: ByteSize,
+    /// Registration time.
+    pub created_at: Timestamp,
+    /// File under which the chunk is listed; `None` if no file contains it.
+    pub home: Option<FileId>,
+    /// Number of other files that contain it.
+    pub sharers: u32,
+    /// Time since which no file contains it.
+    pub unreferenced_since: Option<Timestamp>,
+    /// Time until which an unknown chunk is kept.
+    pub quarantine_until: Option<Timestamp>,
+    /// Replicas with their assessment.
+    pub replicas: Vec<WhyReplica>,
+    /// Desired number of copies.
+    pub wanted: usize,
+    /// Copies on nodes that are in service and send heartbeats.
+    pub available: usize,
+    /// Missing copies that are not assigned to a node yet.
+    pub missing: usize,
+    /// Urgency of the repair; `None` if no copies are missing.
+    pub class: Option<TaskClass>,
+    /// Time since which copies are missing.
+    pub lacking_since: Option<Timestamp>,
+    /// Time until which repair waits for a silent node.
+    pub waits_until: Option<Timestamp>,
+}
+
+/// A replica with its assessment.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct WhyReplica {
+    /// Node id.
+    pub node: NodeId,
+    /// State of the replica.
+    pub state: CopyState,
+    /// Status of the node; `None` if it does not exist.
+    pub node_status: Option<NodeStatus>,
+    /// Explanation of how the copy counts for repair.
+    pub counts: &'static str,
+}
+
+/// A restored state also keeps the chunks of an aborted upload that never arrived.
+fn waiting_reason(chunk: &ChunkRow) -> String {
+    let kept = if chunk.was_stored() {
+        "its copies are kept"
+    } else {
+        "no node has confirmed a copy, and its record is kept"
+    };
+    format!(
+        "no known file contains it, but the coordinator's state may be incomplete: {kept} until an operator decides, see \
+         `coordinator deletions status`"
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use zephyrfs_core::row::{ChunkCopy, ChunkRow, CopyState};
+    use zephyrfs_core::units::{ByteSize, Timestamp};
+
+    use super::waiting_reason;
+
+    #[test]
+    fn waiting_chunk_has_copies_only_if_a_node_confirmed_one() {
+        let reason = |state| {
+            waiting_reason(&ChunkRow {
+                hash: "h".into(),
+                size: ByteSize::new(1),
+                created_at: Timestamp::EPOCH,
+                home: None,
+                index: 0,
+                sharers: 0,
+                unreferenced_since: Some(Timestamp::EPOCH),
+                replicas: vec![ChunkCopy {
+                    node: "a".into(),
+                    state,
+                }],
+                is_lost: false,
+                needs: Vec::new(),
+                other_sizes: Vec::new(),
+            })
+        };
+        assert!(reason(CopyState::Stored).contains("its copies are kept"));
+        assert!(reason(CopyState::Assigned).contains("no node has confirmed a copy"));
+    }
+}

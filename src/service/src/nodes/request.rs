@@ -1,0 +1,70 @@
+//! Requests about nodes, with unchecked values.
+
+use std::collections::BTreeMap;
+
+use crate::base::PageQuery;
+
+/// Registration of a new or returning node.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct NodeRegistration {
+    /// Node id. If it is empty, an id of 32 hex digits is assigned.
+    pub node_id: String,
+    /// Addresses of the node. Clients get the first one.
+    pub addresses: Vec<String>,
+    /// Capacity in bytes.
+    pub storage_capacity: i64,
+    /// Properties of the node. `region`, `zone`, `rack` and `host` are its failure domains; others are only stored.
+    pub capabilities: BTreeMap<String, String>,
+}
+
+/// Removal of a node.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct NodeRemoval {
+    /// Node id.
+    pub node_id: String,
+    /// Reason as free text.
+    pub reason: String,
+}
+
+/// Query for active nodes.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ActiveNodesQuery {
+    /// Maximum number of nodes; 0 means all.
+    pub limit: i64,
+    /// Ids of nodes to exclude.
+    pub exclude: Vec<String>,
+}
+
+/// Query for a page of nodes.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct NodeListQuery {
+    /// Id of the only node to return.
+    pub id: Option<String>,
+    /// Status to filter by; empty means all.
+    pub status: String,
+    /// Requested page.
+    pub page: PageQuery,
+}
+
+/// A heartbeat.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct HeartbeatReport {
+    /// Node id.
+    pub node_id: String,
+    /// Statistics; without them the previous ones remain valid.
+    pub stats: Option<ReportedStats>,
+}
+
+/// Statistics reported by a node. The units are those of [`zephyrfs_core::row::NodeStats`].
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+#[allow(missing_docs)]
+pub struct ReportedStats {
+    pub storage_used: i64,
+    pub storage_available: i64,
+    pub chunks_stored: i64,
+    pub bandwidth_up: i64,
+    pub bandwidth_down: i64,
+    pub cpu_usage: f64,
+    pub memory_usage: f64,
+    pub uptime_seconds: i64,
+}

@@ -1,0 +1,97 @@
+//! Supervision of the cluster by the leader, and the settings that all replicas share.
+
+use zephyrfs_core::Command;
+use zephyrfs_core::command::{PAGE, ReviewDisks, UpdateCluster};
+use zephyrfs_core::engine::EngineStatus;
+use zephyrfs_core::id::NodeId;
+use zephyrfs_core::row::ClusterRow;
+use zephyrfs_core::units::Millis;
+
+use super::Repairer;
+use crate::base::{ServiceError, Settings, local};
+
+/// Interval at which the leader records that it supervises the nodes.
+const SUPERVISION_INTERVAL: Millis = Millis::new(4_000);
+
+impl Repairer {
+    /// As the leader, records that the nodes are supervised. After the state was restored, puts their copies in doubt.
+    pub(super) async fn supervise(&self) -> Result<(), ServiceError> {
+        if !self.base.rules_context().requires_proof() {
+            return Ok(());
+        }
+        let status = self.base.engine.status();
+        let mut row = self.base.read_cluster_state(local()).await?;
+        let is_due = row.as_ref().is_none_or(|row| {
+            row.cluster_id != status.cluster_id
+                || self.base.now().since(row.supervised_at) >= SUPERVISION_INTERVAL
+        });
+        if is_due {
+            let update = UpdateCluster::Supervise {
+                cluster_id: status.cluster_id.clone(),
+                settings: self.base.configured.data_settings(),
+            };
+            row = self.base.update_cluster_state(update).await?;
+        }
+        let Some(row) = row else { return Ok(()) };
+        if row.was_restored {
+            self.doubt_all_copies().await?;
+        }
+        self.compare_settings(&status, &row).await
+    }
+
+    /// After the state was restored, nodes may have other chunks than it says.
+    async fn doubt_all_copies(&self) -> Result<(), ServiceError> {
+        let nodes = self
+            .base
+            .read("the nodes", None, self.base.engine.nodes(local()))
+            .await?
+            .value;
+        let nodes: Vec<NodeId> = nodes.into_iter().map(|(id, _)| id).collect();
+        for restored in nodes.chunks(PAGE) {
+            self.base
+                .propose_internal(Command::ReviewDisks(ReviewDisks {
+                    restored: restored.to_vec(),
+                    ..ReviewDisks::default()
+                }))
+                .await?;
+        }
+        self.base
+            .update_cluster_state(UpdateCluster::FinishRestoration)
+            .await?;
+        if !nodes.is_empty() {
+            tracing::warn!(
+                nodes = nodes.len(),
+                "The state of the cluster was restored, so nodes may have chunks that differ from its records. No copy is deleted in \
+                 favour of another one until its node has sent an inventory; see `coordinator deletions status`"
+            );
+        }
+        Ok(())
+    }
+
+    /// Applies changed settings once all replicas have the same, and logs differences.
+    async fn compare_settings(&self, status: &EngineStatus, row: &ClusterRow) -> Result<(), ServiceError> {
+        let own = self.base.configured.data_settings();
+        let configured = Settings::describe(&own);
+        let is_common =
+            !status.members.is_empty() && status.members.iter().all(|member| member.settings == configured);
+        if row.settings != own && is_common {
+            tracing::info!(
+                settings = configured,
+                "Applying the changed settings of all replicas"
+            );
+            self.base
+                .update_cluster_state(UpdateCluster::ChangeSettings(own))
+                .await?;
+            return Ok(());
+        }
+        if self.base.cluster_state.is_new_difference(row.settings != own) {
+            tracing::warn!(
+                cluster = Settings::describe(&row.settings),
+                configured,
+                "This replica is configured with settings that differ from the cluster's. They take effect once all replicas \
+                 have them, or after `coordinator cluster apply-settings`"
+            );
+        }
+        Ok(())
+    }
+}

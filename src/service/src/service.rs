@@ -1,0 +1,95 @@
+//! Builds the components, and starts their jobs.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use prometheus::IntCounterVec;
+use zephyrfs_core::Engine;
+use zephyrfs_core::units::Timestamp;
+
+use crate::backups::{BackupSettings, Backups};
+use crate::base::{Base, IdSource, Limits, Settings};
+use crate::jobs::{
+    Expiry, Housekeeping, Jobs, PolicyChanges, Releases, RepairRounds, RestartedNodes, Retention,
+};
+use crate::placement::Placer;
+use crate::{Access, Cluster, Copies, Drains, Files, Health, Nodes, Repairer, Watches};
+
+/// The coordinator's components. Each process has one instance, shared by the APIs.
+#[expect(missing_docs, reason = "the types describe the fields")]
+pub struct Service {
+    base: Arc<Base>,
+    pub access: Arc<Access>,
+    pub watch: Arc<Watches>,
+    pub copies: Arc<Copies>,
+    pub nodes: Arc<Nodes>,
+    pub files: Arc<Files>,
+    pub repair: Arc<Repairer>,
+    pub drains: Arc<Drains>,
+    pub health: Arc<Health>,
+    pub backups: Arc<Backups>,
+    pub cluster: Arc<Cluster>,
+}
+
+impl Service {
+    /// Creates a service that uses an engine. `commands` counts the proposed commands by name and outcome.
+    pub fn new(
+        engine: Arc<dyn Engine>,
+        limits: Limits,
+        settings: Settings,
+        backups: impl Into<BackupSettings>,
+        ids: IdSource,
+        commands: IntCounterVec,
+    ) -> Self {
+        // A component can use only those above it.
+        let base = Arc::new(Base::new(engine, limits, settings, ids, commands));
+        let access = Access::new(&base);
+        let watch = Watches::new(&base);
+        let placement = Placer::new(&base);
+        let copies = Copies::new(&base, &placement);
+        let nodes = Nodes::new(&base, &access, &placement, &copies);
+        let files = Files::new(&base, &access, &placement, &nodes);
+        let repair = Repairer::new(&base, &placement, &nodes);
+        let drains = Drains::new(&base, &placement, &repair);
+        let health = Health::new(
+            &base, &watch, &placement, &copies, &nodes, &files, &repair, &drains,
+        );
+        let backups = Backups::new(&base, &repair, backups.into());
+        let cluster = Cluster::new(&base, &access, &nodes, &repair);
+        Self {
+            base,
+            access,
+            watch,
+            copies,
+            nodes,
+            files,
+            repair,
+            drains,
+            health,
+            backups,
+            cluster,
+        }
+    }
+
+    /// Starts the jobs that every coordinator needs.
+    pub fn start_jobs(&self, jobs: &Jobs, cleanup_interval: Duration) {
+        let inactive_after = self.base.configured.node_inactive_after;
+        jobs.start(Expiry::new(Arc::clone(&self.nodes), inactive_after));
+        jobs.start(Releases::new(Arc::clone(&self.cluster)));
+        jobs.start(Retention::new(Arc::clone(&self.files)));
+        jobs.start(PolicyChanges::new(Arc::clone(&self.files)));
+        jobs.start(RestartedNodes::new(Arc::clone(&self.repair)));
+        jobs.start(RepairRounds::new(Arc::clone(&self.repair)));
+        jobs.start(Housekeeping::new(Arc::clone(&self.cluster), cleanup_interval));
+    }
+
+    /// Returns the current time of the engine.
+    pub fn now(&self) -> Timestamp {
+        self.base.now()
+    }
+
+    /// Returns the limits of requests.
+    pub fn limits(&self) -> &Limits {
+        &self.base.limits
+    }
+}
