@@ -197,3 +197,49 @@ async fn duplicate_instance_name_logs_warning() {
     assert_eq!(one.stop().await, Some(0));
     assert_eq!(other.stop().await, Some(0));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
+async fn read_only_database_is_blamed_and_first_tickets_are_issued() {
+    let server = PostgresServer::start(&["fsync=off"]);
+    let url = server.url("frozen");
+    let authority = zephyrfs_tests::TestAuthority::new();
+    authority.issue("server", "replica");
+    let settings: Vec<_> = authority
+        .settings("server")
+        .iter()
+        .map(|setting| format!("--set={setting}"))
+        .collect();
+    let environment = [
+        ("DATABASE_URL", url.as_str()),
+        ("TLS_MODE", "optional"),
+        ("AUTH_MODE", "log"),
+        ("AUTH_LEGACY_NODE_ACCESS", "false"),
+    ];
+    let node = TestNode::start_with(
+        &environment,
+        &settings.iter().map(String::as_str).collect::<Vec<_>>(),
+    )
+    .await;
+    let sql = |statement| server.sql("frozen", statement).unwrap();
+    until("the key is stored", async || {
+        (sql("SELECT count(*) FROM tokens") == "1").then_some(())
+    })
+    .await;
+    sql("ALTER SYSTEM SET default_transaction_read_only = on");
+    sql("SELECT pg_reload_conf()");
+    until("the status names the database", async || {
+        node.rest()
+            .get("/api/v1/repair")
+            .await
+            .body
+            .to_string()
+            .find("database_refuses_writes")
+    })
+    .await;
+    let issued = node
+        .rest()
+        .post("/api/v1/tickets", &json!({"operation": "read"}))
+        .await;
+    assert_eq!(issued.status, 200, "{issued:?}");
+}

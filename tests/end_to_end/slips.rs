@@ -12,7 +12,7 @@ async fn unknown_limits_and_unsupported_safeguards_are_refused() {
     let node = TestNode::start().await;
     node.register_nodes(1).await;
     let rest = node.rest();
-    let file = json!({"file_id": "f", "file_name": "f", "file_size": 0, "file_hash": "h", "chunks": [], "comment": {"dry_run": true}});
+    let file = json!({"file_id": "f", "file_name": "f", "file_size": 0, "file_hash": "h", "chunks": [], "comment": "no dry_run"});
     assert_eq!(rest.post("/api/v1/files/register", &file).await.status, 201);
     for (method, path, body, named) in [
         (
@@ -52,6 +52,20 @@ async fn unknown_limits_and_unsupported_safeguards_are_refused() {
             refused.status == 400 && refused.body.to_string().contains(named),
             "{path}: {refused:?}"
         );
+    }
+    for body in [
+        "{dry_run:true}",
+        "'{'dry_run': true}'",
+        "a=1&dry_run=true",
+        r#"{\"dry_run\": true}"#,
+        r#"{"options": {"dry_run": true}}"#,
+    ] {
+        let sent = rest
+            .http()
+            .delete(format!("{}/api/v1/files/f", rest.base()))
+            .body(body)
+            .send();
+        assert_eq!(sent.await.unwrap().status(), 400, "{body}");
     }
     assert_eq!(rest.get("/api/v1/tokens").await.body["items"], json!([]));
     assert_eq!(

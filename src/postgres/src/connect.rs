@@ -54,6 +54,11 @@ struct State {
 
 impl Connector {
     pub(crate) fn new(servers: Servers) -> Self {
+        if servers.servers.len() > 1 && servers.addresses.is_empty() {
+            for server in servers.servers.iter().filter(|server| is_on_network(server)) {
+                dns::keep_current(server.get_host());
+            }
+        }
         Self(Arc::new(State {
             servers,
             primary: Mutex::default(),

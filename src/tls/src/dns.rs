@@ -16,6 +16,8 @@ use tokio::time::timeout;
 /// Bounds memory and threads.
 const MAX_NAMES: usize = 4_096;
 
+const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
+
 static NAMES: LazyLock<Names> = LazyLock::new(Names::default);
 
 /// A host name has no known address.
@@ -35,8 +37,19 @@ pub async fn resolve(host: &str, limit: Duration) -> Result<Vec<IpAddr>, DnsErro
     if let Ok(address) = host.trim_matches(['[', ']']).parse() {
         return Ok(vec![address]);
     }
-    let look_up = |host: &str| Ok((host, 0).to_socket_addrs()?.map(|found| found.ip()).collect());
+
     NAMES.resolve(host, limit, look_up).await
+}
+
+/// Looks a host up from now on, so that a failover to it works during an outage of DNS. Only for configured hosts: each takes a thread.
+pub fn keep_current(host: &str) {
+    if host.trim_matches(['[', ']']).parse::<IpAddr>().is_err() {
+        NAMES.keep_current(host, look_up);
+    }
+}
+
+fn look_up(host: &str) -> io::Result<Vec<IpAddr>> {
+    Ok((host, 0).to_socket_addrs()?.map(|found| found.ip()).collect())
 }
 
 /// Returns why the last lookup of a host failed. Its known addresses may then be outdated.
@@ -57,6 +70,7 @@ struct Name {
     failure: Option<String>,
     /// Start of the running lookup.
     asked_at: Option<Instant>,
+    is_kept_current: bool,
 }
 
 impl Names {
@@ -99,11 +113,38 @@ impl Names {
         Ok(name.addresses.clone())
     }
 
+    fn keep_current(&self, host: &str, look_up: fn(&str) -> io::Result<Vec<IpAddr>>) {
+        let (Some(name), mut is_running) = (self.entry(host), false) else {
+            return;
+        };
+        name.send_if_modified(|name| {
+            is_running = std::mem::replace(&mut name.is_kept_current, true);
+            false
+        });
+        let host = host.to_owned();
+        let refresh = move || loop {
+            record(&name, look_up(&host));
+            std::thread::sleep(REFRESH_INTERVAL);
+        };
+        if !is_running && let Err(error) = std::thread::Builder::new().name("dns".to_owned()).spawn(refresh) {
+            tracing::warn!(%error, "Cannot look up a host in advance");
+        }
+    }
+
     fn entry(&self, host: &str) -> Option<watch::Sender<Name>> {
         let mut names = self.0.lock();
         if names.len() >= MAX_NAMES && !names.contains_key(host) {
             names
-                .extract_if(|_, name| name.borrow().asked_at.is_none())
+                .extract_if(|_, name| {
+                    matches!(
+                        *name.borrow(),
+                        Name {
+                            asked_at: None,
+                            is_kept_current: false,
+                            ..
+                        }
+                    )
+                })
                 .next()?;
         }
         Some(names.entry(host.to_owned()).or_default().clone())
@@ -153,5 +194,15 @@ mod tests {
         let (_silent, never) = std::sync::mpsc::channel();
         let hanging = names.resolve("a", SHORT, move |_| never.recv().map_err(io::Error::other));
         assert_eq!(hanging.await.unwrap(), address(2));
+    }
+
+    #[tokio::test]
+    async fn configured_host_is_known_before_its_first_use() {
+        let names = Names::default();
+        let mut name = names.entry("a").unwrap().subscribe();
+        names.keep_current("a", |_| Ok(address(1)));
+        name.changed().await.unwrap();
+        let failing = names.resolve("a", LONG, |_| Err(io::ErrorKind::NotFound.into()));
+        assert_eq!(failing.await.unwrap(), address(1));
     }
 }

@@ -52,6 +52,9 @@ impl Coordinators {
         } else {
             None
         };
+        uris.iter()
+            .filter_map(Uri::host)
+            .for_each(zephyrfs_tls::dns::keep_current);
         let clients = uris.iter().map(|uri| {
             let endpoint = Endpoint::from(uri.clone())
                 .connect_timeout(CONNECT_TIMEOUT)

@@ -27,7 +27,7 @@ use super::opened::OpenedEngine;
 use super::settings::DRAIN_TIMEOUT;
 use super::tls::Tls;
 use super::{descriptors, disk_space, memory, origin, previous_server, settings, start_report};
-use crate::config::Config;
+use crate::config::{AuthMode, Config, DatabaseEngine};
 use crate::signals::{StopSignal, StopSignals};
 
 /// Time for connections of peers to close during shutdown.
@@ -218,6 +218,15 @@ pub(super) async fn run(config: &Config, mut signals: StopSignals) -> Result<(),
     let serving = async {
         opened.wait_until_ready().await?;
         service.start_jobs(&jobs, config.coordinator.cleanup_interval);
+        if config.auth.mode != AuthMode::Off && config.database.engine == DatabaseEngine::Postgres {
+            let (access, stop) = (Arc::clone(&service.access), tasks.stop.clone());
+            tasks.spawn(async move {
+                stop.run_until_cancelled(panics::supervise("key for tickets", || {
+                    access.keep_key_published()
+                }))
+                .await;
+            });
+        }
         jobs.start(UpgradeBackup::new(Arc::clone(&service.backups), upgrade_gate));
         if !config.backup.interval.is_zero() {
             let (interval, keep) = (config.backup.interval, config.backup.keep);

@@ -24,6 +24,8 @@ const VALIDITY: u64 = 600;
 /// Time for which the public key of a replica is stored. It is renewed after half of it, which is left for receipts.
 const KEY_VALIDITY: Duration = Duration::from_hours(30 * 24);
 
+const KEY_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+
 /// Files of one request that are read at the same time. Each can be large.
 const FILES_AT_ONCE: usize = 4;
 
@@ -213,6 +215,33 @@ impl Access {
         )
     }
 
+    /// Stores the key for tickets before it is needed, so that files stay readable while the database takes no writes. Never returns.
+    pub async fn keep_key_published(&self) {
+        loop {
+            if self.base.has_authors()
+                && self.base.engine.status().not_ready.is_none()
+                && let Err(error) = self.published_key(&RequestContext::default()).await
+            {
+                tracing::debug!(%error, "Cannot store the key for tickets");
+            }
+            tokio::time::sleep(KEY_CHECK_INTERVAL).await;
+        }
+    }
+
+    async fn published_key(&self, context: &RequestContext) -> Result<&TicketKey, ServiceError> {
+        let key = self.ticket_key.as_ref().ok_or(ServiceError::Internal)?;
+        let reads = ReadSet {
+            tokens: key_row(key.id()).into_iter().collect(),
+            ..ReadSet::default()
+        };
+        let view = self
+            .base
+            .view("the key", reads, local(), context.deadline)
+            .await?;
+        self.publish(key, &view.value, context).await?;
+        Ok(key)
+    }
+
     /// Stores the public key of this replica, unless that was done recently.
     async fn publish(
         &self,
@@ -391,17 +420,7 @@ impl Access {
             ..Permit::default()
         };
         if check.wants_receipt && may_write {
-            let own = self.ticket_key.as_ref().ok_or(ServiceError::Internal)?;
-            let reads = ReadSet {
-                tokens: key_row(own.id()).into_iter().collect(),
-                ..ReadSet::default()
-            };
-            let view = self
-                .base
-                .view("the key", reads, local(), context.deadline)
-                .await?
-                .value;
-            self.publish(own, &view, context).await?;
+            let own = self.published_key(context).await?;
             permit.receipt = own.receipt(head.holder, &check.chunk_id);
         }
         Ok(Verdict::Permitted(permit))

@@ -15,8 +15,8 @@ use zephyrfs_service::{Scope, ServiceError};
 use zephyrfs_trace::{Stage, StageTimer};
 
 use super::deadline::Deadline;
-use super::outline::{self, Field};
-use super::query::QueryPairs;
+use super::outline;
+
 use super::{json, safeguards};
 use crate::auth::Operation;
 use crate::memory::{Reservation, SMALL_BODY};
@@ -89,18 +89,7 @@ pub(in crate::rest) async fn receive(
     drop(receiving);
     // The parser reports a wrong encoding.
     if let Ok(text) = text::decode(&bytes) {
-        let check = |field: Field<'_>| safeguards::check_field(operation, &field);
-        outline::walk(&text, check)?;
-        // A form, as from `curl -d dry_run=true`.
-        if !text.trim_start().starts_with('{') {
-            QueryPairs::new(&text).encoded().try_for_each(|(name, value)| {
-                check(Field {
-                    list: "",
-                    name,
-                    value,
-                })
-            })?;
-        }
+        outline::walk(&text, |field| safeguards::check_field(operation, &field))?;
     }
     parts.extensions.insert(Received(bytes));
     Ok(Request::from_parts(parts, Body::empty()))

@@ -11,9 +11,9 @@ use crate::rest::api_error::ApiError;
 /// More fields or levels than any request has count as entries too.
 const USUAL_SIZE: usize = 32;
 
-/// A field of the body, or of an entry of one of its lists.
+/// A field of the body, of an object in it, or of an entry of one of its lists.
 pub(super) struct Field<'t> {
-    /// Name of the list; empty for a field of the body.
+    /// Name of the list or object; empty for a field of the body.
     pub(super) list: &'t str,
     pub(super) name: &'t str,
     /// The rest of the body, which begins with the value.
@@ -32,7 +32,7 @@ pub(super) fn walk(
 ) -> Result<(), ApiError> {
     let allowed = max_entries(text.len() as u64);
     let (mut open, mut entries, mut string, mut list) = (Vec::new(), 0, "", "body");
-    let mut bytes = text.bytes().enumerate();
+    let mut bytes = text.bytes().enumerate().peekable();
     while let Some((at, byte)) = bytes.next() {
         match (byte, open.as_mut_slice()) {
             (b'"', _) => {
@@ -53,10 +53,23 @@ pub(super) fn walk(
                     Open::Object { fields: 0 }
                 });
             }
+            (b'\\', _) => {
+                bytes.next();
+            }
             (b']' | b'}', _) => {
                 open.pop();
             }
             (b',', [.., Open::List]) => entries += 1,
+            // A name without its quotes: in a form, or after a shell has removed them.
+            (b'a'..=b'z' | b'A'..=b'Z', _) => {
+                let in_word = |(_, byte): &(usize, u8)| byte.is_ascii_alphanumeric() || b"-_".contains(byte);
+                let end = at + 1 + std::iter::from_fn(|| bytes.next_if(in_word)).count();
+                check(Field {
+                    list: "",
+                    name: &text[at..end],
+                    value: text[end..].trim_start_matches(['\'', '\\', ':', '=']),
+                })?;
+            }
             (b':', [outer @ .., Open::Object { fields }]) => {
                 *fields += 1;
                 entries += u64::from(*fields > USUAL_SIZE);
@@ -70,7 +83,8 @@ pub(super) fn walk(
                             value,
                         })?;
                     }
-                    [Open::Object { .. }, Open::List] => check(Field { list, name, value })?,
+                    // Nodes choose the names of their capabilities.
+                    [Open::Object { .. }, _] if list != "capabilities" => check(Field { list, name, value })?,
                     _ => {}
                 }
             }

@@ -98,7 +98,7 @@ fn check(operation: Operation, place: Place<'_>, name: &str, value: &str) -> Res
     let says = |words: &[&str]| {
         let word = value
             .trim_start()
-            .split([',', '}', ' ', '\t', '\r', '\n'])
+            .split([',', '&', '}', ' ', '\t', '\r', '\n'])
             .next()
             .unwrap_or_default();
         words
@@ -109,7 +109,7 @@ fn check(operation: Operation, place: Place<'_>, name: &str, value: &str) -> Res
     let (is_wanted, advice) = if is_one_of(&DRY_RUNS) {
         (
             !says(&["false", "0", "no", "null"]),
-            "only policies have a dry run",
+            "only policies have `dry_run`: in the body of POST, or in the query of DELETE",
         )
     } else {
         let is_condition = is_one_of(&CONDITIONS)
