@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-SETTINGS = Path("src/coordinator/src/config/table.rs")
+SETTINGS = [Path("src/coordinator/src/config/table.rs"), Path("src/coordinator/src/config/sections.rs")]
 # Options of the command line that can also be set in the environment.
 OPTIONS = [
     Path("src/cli/src/arguments.rs"),
@@ -23,7 +23,7 @@ class Facts:
     def __init__(self, root: Path) -> None:
         cargo = (root / "Cargo.toml").read_text(encoding="utf-8")
         dockerfile = (root / "Dockerfile").read_text(encoding="utf-8")
-        settings = (root / SETTINGS).read_text(encoding="utf-8")
+        settings = "".join((root / file).read_text(encoding="utf-8") for file in SETTINGS)
         version = find(r'^version = "([^"]+)"', cargo, "Cargo.toml")
         self.image = f"{IMAGE}:{version}"
         self.rust = find(r'^rust-version = "([^"]+)"', cargo, "Cargo.toml")

@@ -20,7 +20,7 @@ COPIED = [
     "Dockerfile",
     "config",
     "k8s",
-    str(SETTINGS),
+    *map(str, SETTINGS),
     *map(str, OPTIONS),
 ]
 

@@ -7,6 +7,7 @@ pub mod json_field;
 pub mod memory;
 pub mod panics;
 mod random;
+pub mod settings;
 pub mod shared_syncs;
 #[cfg(target_os = "linux")]
 mod syncfs;

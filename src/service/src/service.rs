@@ -1,7 +1,6 @@
 //! Builds the components, and starts their jobs.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use prometheus::IntCounterVec;
 use zephyrfs_core::Engine;
@@ -72,7 +71,7 @@ impl Service {
     }
 
     /// Starts the jobs that every coordinator needs.
-    pub fn start_jobs(&self, jobs: &Jobs, cleanup_interval: Duration) {
+    pub fn start_jobs(&self, jobs: &Jobs) {
         let inactive_after = self.base.configured.node_inactive_after;
         jobs.start(Expiry::new(Arc::clone(&self.nodes), inactive_after));
         jobs.start(Releases::new(Arc::clone(&self.cluster)));
@@ -80,7 +79,10 @@ impl Service {
         jobs.start(PolicyChanges::new(Arc::clone(&self.files)));
         jobs.start(RestartedNodes::new(Arc::clone(&self.repair)));
         jobs.start(RepairRounds::new(Arc::clone(&self.repair)));
-        jobs.start(Housekeeping::new(Arc::clone(&self.cluster), cleanup_interval));
+        jobs.start(Housekeeping::new(
+            Arc::clone(&self.cluster),
+            self.base.configured.cleanup_interval,
+        ));
     }
 
     /// Returns the current time of the engine.

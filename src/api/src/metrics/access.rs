@@ -1,6 +1,8 @@
 //! Metrics of the protection of the API.
 
-use prometheus::{IntCounterVec, IntGauge, Opts, Registry};
+use prometheus::{IntCounterVec, IntGauge};
+
+use super::declare::{Declarations, Group};
 
 /// Metrics of the protection of the API. Clones share them.
 #[derive(Debug, Clone)]
@@ -9,26 +11,24 @@ pub struct AccessMetrics {
     is_open: IntGauge,
 }
 
-impl AccessMetrics {
-    pub(super) fn register(registry: &Registry) -> prometheus::Result<Self> {
-        let metrics = Self {
-            denied: IntCounterVec::new(
-                Opts::new(
-                    "coordinator_denied_requests_total",
-                    "Number of requests without the necessary permission, by result: `denied`, or `would be denied` in the mode `log`.",
-                ),
+impl Group for AccessMetrics {
+    fn declare(declare: &Declarations) -> prometheus::Result<Self> {
+        Ok(Self {
+            denied: declare.counters(
+                "coordinator_denied_requests_total",
+                "Number of requests without the necessary permission, by result: `denied`, or `would be \
+         denied` in the mode `log`.",
                 &["result"],
             )?,
-            is_open: IntGauge::new(
+            is_open: declare.gauge(
                 "coordinator_open_access",
                 "1 if everybody who can reach the API can change data.",
             )?,
-        };
-        registry.register(Box::new(metrics.denied.clone()))?;
-        registry.register(Box::new(metrics.is_open.clone()))?;
-        Ok(metrics)
+        })
     }
+}
 
+impl AccessMetrics {
     /// Shows whether the API is open for everybody.
     pub fn set_open(&self, is_open: bool) {
         self.is_open.set(is_open.into());

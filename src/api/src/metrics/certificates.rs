@@ -2,8 +2,10 @@
 
 use std::time::SystemTime;
 
-use prometheus::{IntGauge, IntGaugeVec, Opts, Registry};
+use prometheus::{IntGauge, IntGaugeVec};
 use zephyrfs_tls::Expiry;
+
+use super::declare::{Declarations, Group};
 
 /// Metrics of the certificates in use. Clones share them.
 #[derive(Debug, Clone)]
@@ -12,26 +14,24 @@ pub struct CertificateMetrics {
     unusable: IntGauge,
 }
 
-impl CertificateMetrics {
-    pub(super) fn register(registry: &Registry) -> prometheus::Result<Self> {
-        let metrics = Self {
-            expires: IntGaugeVec::new(
-                Opts::new(
-                    "coordinator_tls_expires_timestamp_seconds",
-                    "Time at which the certificate of this replica, or the first trusted authority, expires.",
-                ),
+impl Group for CertificateMetrics {
+    fn declare(declare: &Declarations) -> prometheus::Result<Self> {
+        Ok(Self {
+            expires: declare.gauges(
+                "coordinator_tls_expires_timestamp_seconds",
+                "Time at which the certificate of this replica, or the first trusted authority, expires.",
                 &["file"],
             )?,
-            unusable: IntGauge::new(
+            unusable: declare.gauge(
                 "coordinator_tls_files_unusable",
-                "1 if the certificate files have changed and cannot be used, so that the previous ones stay in use.",
+                "1 if the certificate files have changed and cannot be used, so that the previous ones stay \
+         in use.",
             )?,
-        };
-        registry.register(Box::new(metrics.expires.clone()))?;
-        registry.register(Box::new(metrics.unusable.clone()))?;
-        Ok(metrics)
+        })
     }
+}
 
+impl CertificateMetrics {
     /// Shows the state of the certificates.
     pub fn observe(&self, Expiry { certificate, ca }: Expiry, unusable: bool) {
         let seconds = |time: SystemTime| {

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use prometheus::{HistogramOpts, HistogramVec, IntCounterVec, IntGaugeVec, Opts, Registry};
+use prometheus::{HistogramVec, IntCounterVec, IntGaugeVec};
 
+use super::declare::{Declarations, Group};
 use super::write_stages::STAGE_BUCKETS;
 
 /// Histogram buckets in seconds, from a short statement to a complete dump.
@@ -20,48 +21,37 @@ pub struct DatabaseMetrics {
     connections: IntGaugeVec,
 }
 
-impl DatabaseMetrics {
-    pub(super) fn register(registry: &Registry) -> prometheus::Result<Self> {
-        let metrics = Self {
-            durations: HistogramVec::new(
-                HistogramOpts::new(
-                    "coordinator_database_operation_duration_seconds",
-                    "Duration of database operations in seconds, including retries.",
-                )
-                .buckets(BUCKETS.to_vec()),
+impl Group for DatabaseMetrics {
+    fn declare(declare: &Declarations) -> prometheus::Result<Self> {
+        Ok(Self {
+            durations: declare.histograms(
+                "coordinator_database_operation_duration_seconds",
+                "Duration of database operations in seconds, including retries.",
+                &BUCKETS,
                 &["operation", "outcome"],
             )?,
-            statements: HistogramVec::new(
-                HistogramOpts::new(
-                    "coordinator_database_statement_duration_seconds",
-                    "Time in seconds until the database has executed a statement, by kind: `begin` and `commit` of a \
-                    transaction, or `query`. `begin` takes little more than a round trip.",
-                )
-                .buckets(STAGE_BUCKETS.to_vec()),
+            statements: declare.histograms(
+                "coordinator_database_statement_duration_seconds",
+                "Time in seconds until the database has executed a statement, by kind: `begin` and `commit` \
+         of a transaction, or `query`. `begin` takes little more than a round trip.",
+                &STAGE_BUCKETS,
                 &["kind"],
             )?,
-            retries: IntCounterVec::new(
-                Opts::new(
-                    "coordinator_database_retries_total",
-                    "Number of retried database operations by cause.",
-                ),
+            retries: declare.counters(
+                "coordinator_database_retries_total",
+                "Number of retried database operations by cause.",
                 &["operation", "cause"],
             )?,
-            connections: IntGaugeVec::new(
-                Opts::new(
-                    "coordinator_database_connections",
-                    "Number of database connections for requests by state.",
-                ),
+            connections: declare.gauges(
+                "coordinator_database_connections",
+                "Number of database connections for requests by state.",
                 &["state"],
             )?,
-        };
-        registry.register(Box::new(metrics.durations.clone()))?;
-        registry.register(Box::new(metrics.statements.clone()))?;
-        registry.register(Box::new(metrics.retries.clone()))?;
-        registry.register(Box::new(metrics.connections.clone()))?;
-        Ok(metrics)
+        })
     }
+}
 
+impl DatabaseMetrics {
     /// Records the duration and the result of an operation.
     pub fn operation_ended(&self, operation: &'static str, took: Duration, is_ok: bool) {
         let outcome = if is_ok { "ok" } else { "error" };

@@ -1,7 +1,8 @@
 //! Free and used space for the data.
 
-use prometheus::{IntGauge, IntGaugeVec, Opts, Registry};
+use prometheus::{IntGauge, IntGaugeVec};
 
+use super::declare::{Declarations, Group};
 use super::registry::gauge_value;
 
 /// Free and used space for the data. Clones share the metrics.
@@ -11,26 +12,24 @@ pub struct DiskMetrics {
     used: IntGaugeVec,
 }
 
-impl DiskMetrics {
-    pub(super) fn register(registry: &Registry) -> prometheus::Result<Self> {
-        let metrics = Self {
-            available: IntGauge::new(
+impl Group for DiskMetrics {
+    fn declare(declare: &Declarations) -> prometheus::Result<Self> {
+        Ok(Self {
+            available: declare.gauge(
                 "coordinator_disk_available_bytes",
-                "Free space of the disk with the data. Below a reserve of 5 %, at least 64 MiB and at most 1 GiB, no files can be registered.",
+                "Free space of the disk with the data. Below a reserve of 5 %, at least 64 MiB and at most 1 \
+         GiB, no files can be registered.",
             )?,
-            used: IntGaugeVec::new(
-                Opts::new(
-                    "coordinator_disk_used_bytes",
-                    "Size of the data of this replica on disk, by content: the Raft log, or the state.",
-                ),
+            used: declare.gauges(
+                "coordinator_disk_used_bytes",
+                "Size of the data of this replica on disk, by content: the Raft log, or the state.",
                 &["content"],
             )?,
-        };
-        registry.register(Box::new(metrics.available.clone()))?;
-        registry.register(Box::new(metrics.used.clone()))?;
-        Ok(metrics)
+        })
     }
+}
 
+impl DiskMetrics {
     /// Sets the free space.
     pub fn set_available(&self, bytes: u64) {
         self.available.set(gauge_value(bytes));

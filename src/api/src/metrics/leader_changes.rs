@@ -1,15 +1,15 @@
 //! Counter of leader changes, including re-elections of the same replica.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
-use prometheus::IntCounter;
 use zephyrfs_core::engine::EngineStatus;
 
 /// Counter with the last known leader and term. Clones share both.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct LeaderChanges {
-    counter: IntCounter,
+    counter: Arc<AtomicU64>,
     last: Arc<Mutex<Option<Leadership>>>,
 }
 
@@ -20,17 +20,6 @@ struct Leadership {
 }
 
 impl LeaderChanges {
-    /// Creates a counter without a known leader.
-    pub(super) fn new() -> prometheus::Result<Self> {
-        Ok(Self {
-            counter: IntCounter::new(
-                "coordinator_leader_changes_total",
-                "Number of leader changes seen by this replica since its start, including re-elections of the same leader.",
-            )?,
-            last: Arc::default(),
-        })
-    }
-
     /// Counts a change if `status` has a new leader or term. The first leader and a missing leader do not count.
     pub(super) fn observe_status(&self, status: &EngineStatus) {
         let Some(leader) = &status.leader else { return };
@@ -46,13 +35,12 @@ impl LeaderChanges {
             leader: leader.clone(),
         };
         if last.replace(seen).is_some() {
-            self.counter.inc();
+            self.counter.fetch_add(1, Ordering::Relaxed);
         }
     }
 
-    /// Returns the counter.
-    pub(super) const fn counter(&self) -> &IntCounter {
-        &self.counter
+    pub(super) fn count(&self) -> u64 {
+        self.counter.load(Ordering::Relaxed)
     }
 }
 
@@ -73,7 +61,7 @@ mod tests {
 
     #[test]
     fn new_leader_or_term_is_counted_but_missing_leader_is_not() {
-        let changes = LeaderChanges::new().unwrap();
+        let changes = LeaderChanges::default();
         for (term, leader, count) in [
             (0, None, 0),
             (1, Some("a"), 0),
@@ -87,7 +75,7 @@ mod tests {
             (5, Some("a"), 3),
         ] {
             changes.observe_status(&status(term, leader));
-            assert_eq!(changes.counter().get(), count, "term {term}, {leader:?}");
+            assert_eq!(changes.count(), count, "term {term}, {leader:?}");
         }
     }
 }

@@ -5,23 +5,23 @@
 
 mod access;
 mod certificates;
-mod cluster_gauges;
 mod database;
+mod declare;
 mod disk;
-mod engine_gauges;
+mod engine;
 mod grpc_requests;
 mod labels;
 mod leader_changes;
 mod registry;
 mod removed_nodes;
-mod repair_gauges;
+mod service;
 mod stalls;
-mod watcher_metrics;
 mod write_stages;
 
 pub use access::AccessMetrics;
 pub use certificates::CertificateMetrics;
 pub use database::DatabaseMetrics;
+pub use declare::{Declarations, Group};
 pub use disk::DiskMetrics;
 pub use grpc_requests::{CountGrpcRequests, CountedBody, GrpcRequestsLayer, HeartbeatStreamCounter};
 pub use registry::{Metrics, MetricsError, count_rest_request};

@@ -8,28 +8,18 @@ use axum::middleware::Next;
 use axum::response::Response;
 #[cfg(target_os = "linux")]
 use prometheus::process_collector::ProcessCollector;
-use prometheus::{
-    Encoder, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, Opts, Registry, TextEncoder,
-};
+use prometheus::{Encoder, HistogramVec, IntCounter, IntCounterVec, TextEncoder};
 use tokio_util::sync::CancellationToken;
 use zephyrfs_core::Engine;
 use zephyrfs_core::engine::EngineStatus;
 use zephyrfs_runtime::clock;
-use zephyrfs_service::backups::BackupMetrics;
-use zephyrfs_service::{Service, Watchers};
+use zephyrfs_service::Service;
 
-use super::access::AccessMetrics;
-use super::certificates::CertificateMetrics;
-use super::database::DatabaseMetrics;
-use super::disk::DiskMetrics;
-use super::engine_gauges::EngineGauges;
+use super::declare::{Declarations, Group};
 use super::labels::{self, Api};
 use super::leader_changes::LeaderChanges;
 use super::removed_nodes::RemovedNodes;
-use super::repair_gauges::RepairGauges;
-use super::stalls::Stalls;
-use super::watcher_metrics::WatcherMetrics;
-use super::write_stages::WriteStages;
+use super::{engine, service};
 
 /// Histogram buckets in seconds, from a read in memory to the default request timeout.
 const DURATION_BUCKETS: [f64; 13] = [
@@ -39,7 +29,7 @@ const DURATION_BUCKETS: [f64; 13] = [
 /// Metrics of the process. Clones share the same registry.
 #[derive(Debug, Clone)]
 pub struct Metrics {
-    registry: Registry,
+    declare: Declarations,
     requests: IntCounterVec,
     durations: HistogramVec,
     commands: IntCounterVec,
@@ -58,54 +48,41 @@ impl Metrics {
     }
 
     fn create() -> prometheus::Result<Self> {
-        let metrics = Self {
-            registry: Registry::new(),
-            requests: IntCounterVec::new(
-                Opts::new(
-                    "coordinator_api_requests_total",
-                    "Number of answered requests by API, route or RPC, and HTTP or gRPC status.",
-                ),
+        let declare = Declarations::default();
+        let build = declare.gauges(
+            "coordinator_build_info",
+            "Always 1; the label contains the version.",
+            &["version"],
+        )?;
+        build.with_label_values(&[env!("CARGO_PKG_VERSION")]).set(1);
+        #[cfg(target_os = "linux")]
+        declare.0.register(Box::new(ProcessCollector::for_self()))?;
+        Ok(Self {
+            requests: declare.counters(
+                "coordinator_api_requests_total",
+                "Number of answered requests by API, route or RPC, and HTTP or gRPC status.",
                 &["api", "method", "code"],
             )?,
-            durations: HistogramVec::new(
-                HistogramOpts::new(
-                    "coordinator_api_request_duration_seconds",
-                    "Request duration in seconds, from the headers to the end of the response, by API and route or RPC.",
-                )
-                .buckets(DURATION_BUCKETS.to_vec()),
+            durations: declare.histograms(
+                "coordinator_api_request_duration_seconds",
+                "Request duration in seconds, from the headers to the end of the response, by API and route \
+         or RPC.",
+                &DURATION_BUCKETS,
                 &["api", "method"],
             )?,
-            commands: IntCounterVec::new(
-                Opts::new(
-                    "coordinator_commands_total",
-                    "Number of commands proposed by this replica, by command and outcome.",
-                ),
+            commands: declare.counters(
+                "coordinator_commands_total",
+                "Number of commands proposed by this replica, by command and outcome.",
                 &["command", "outcome"],
             )?,
-            heartbeats: IntCounter::new(
+            heartbeats: declare.add(IntCounter::new(
                 "coordinator_heartbeats_received_total",
                 "Number of heartbeats of storage nodes received by this replica.",
-            )?,
-            leader_changes: LeaderChanges::new()?,
+            )?)?,
+            leader_changes: LeaderChanges::default(),
             removed_nodes: RemovedNodes::default(),
-        };
-        let build = IntGauge::with_opts(
-            Opts::new(
-                "coordinator_build_info",
-                "Always 1; the label contains the version.",
-            )
-            .const_label("version", env!("CARGO_PKG_VERSION")),
-        )?;
-        build.set(1);
-        let registry = &metrics.registry;
-        registry.register(Box::new(metrics.requests.clone()))?;
-        registry.register(Box::new(metrics.durations.clone()))?;
-        registry.register(Box::new(metrics.commands.clone()))?;
-        registry.register(Box::new(metrics.heartbeats.clone()))?;
-        registry.register(Box::new(build))?;
-        #[cfg(target_os = "linux")]
-        registry.register(Box::new(ProcessCollector::for_self()))?;
-        Ok(metrics)
+            declare,
+        })
     }
 
     /// Adds the metrics of the engine, which is not kept alive by them. Call this once per process.
@@ -113,94 +90,38 @@ impl Metrics {
     /// # Errors
     /// [`MetricsError::Setup`] on the second call.
     pub fn observe(&self, engine: &Arc<dyn Engine>) -> Result<(), MetricsError> {
-        let gauges = EngineGauges::new(engine, self.removed_nodes.clone(), self.leader_changes.clone())
-            .map_err(MetricsError::Setup)?;
-        self.registry
-            .register(Box::new(gauges))
+        let (removed, changes) = (self.removed_nodes.clone(), self.leader_changes.clone());
+        let added = self.declare.read("engine", engine, move |engine, scrape| {
+            let status = engine.status();
+            // So that a scrape includes a change that it detects itself.
+            changes.observe_status(&status);
+            engine::totals(&engine.totals().value, removed.get(), scrape)?;
+            engine::cluster(&status, changes.count(), scrape)
+        });
+        added.map_err(MetricsError::Setup)
+    }
+
+    /// Like [`Self::observe`], for the service.
+    ///
+    /// # Errors
+    /// [`MetricsError::Setup`] on the second call.
+    pub fn observe_service(&self, service: &Arc<Service>) -> Result<(), MetricsError> {
+        self.declare
+            .read("service", service, service::read)
             .map_err(MetricsError::Setup)
     }
 
-    /// Adds the longest stall of the runtime. Call this once per process.
+    /// Adds a group of metrics.
     ///
     /// # Errors
-    /// [`MetricsError::Setup`] on the second call.
-    pub fn stalls(&self) -> Result<Stalls, MetricsError> {
-        Stalls::register(&self.registry).map_err(MetricsError::Setup)
-    }
-
-    /// Adds the metrics of certificates. Call this once per process.
-    ///
-    /// # Errors
-    /// [`MetricsError::Setup`] on the second call.
-    pub fn certificates(&self) -> Result<CertificateMetrics, MetricsError> {
-        CertificateMetrics::register(&self.registry).map_err(MetricsError::Setup)
-    }
-
-    /// Adds the metrics of scheduled backups. Call this once per process.
-    ///
-    /// # Errors
-    /// [`MetricsError::Setup`] on the second call.
-    pub fn backups(&self) -> Result<BackupMetrics, MetricsError> {
-        BackupMetrics::register(&self.registry).map_err(MetricsError::Setup)
-    }
-
-    /// Adds the free and the used space for the data. Call this once per process.
-    ///
-    /// # Errors
-    /// [`MetricsError::Setup`] on the second call.
-    pub fn disk(&self) -> Result<DiskMetrics, MetricsError> {
-        DiskMetrics::register(&self.registry).map_err(MetricsError::Setup)
-    }
-
-    /// Adds the durations of the steps of a write. Call this once per process.
-    ///
-    /// # Errors
-    /// [`MetricsError::Setup`] on the second call.
-    pub fn write_stages(&self) -> Result<WriteStages, MetricsError> {
-        WriteStages::register(&self.registry).map_err(MetricsError::Setup)
-    }
-
-    /// Adds the metrics of the protection of the API. Call this once per process.
-    ///
-    /// # Errors
-    /// [`MetricsError::Setup`] on the second call.
-    pub fn access(&self) -> Result<AccessMetrics, MetricsError> {
-        AccessMetrics::register(&self.registry).map_err(MetricsError::Setup)
+    /// [`MetricsError::Setup`] if it was added before.
+    pub fn add<G: Group>(&self) -> Result<G, MetricsError> {
+        G::declare(&self.declare).map_err(MetricsError::Setup)
     }
 
     /// Keeps the number of unregistered nodes current until `stop`.
     pub async fn count_removed_nodes(&self, engine: &dyn Engine, stop: CancellationToken) {
         self.removed_nodes.count_until(engine, stop).await;
-    }
-
-    /// Adds the metrics of watchers. Call this once per process.
-    ///
-    /// # Errors
-    /// [`MetricsError::Setup`] on the second call.
-    pub fn observe_watchers(&self, watchers: Arc<Watchers>) -> Result<(), MetricsError> {
-        let counts = WatcherMetrics::new(watchers).map_err(MetricsError::Setup)?;
-        self.registry
-            .register(Box::new(counts))
-            .map_err(MetricsError::Setup)
-    }
-
-    /// Adds the metrics of the PostgreSQL engine. Call this once per process.
-    ///
-    /// # Errors
-    /// [`MetricsError::Setup`] on the second call.
-    pub fn database(&self) -> Result<DatabaseMetrics, MetricsError> {
-        DatabaseMetrics::register(&self.registry).map_err(MetricsError::Setup)
-    }
-
-    /// Adds the metrics of repair. They do not keep the service alive. Call this once per process.
-    ///
-    /// # Errors
-    /// [`MetricsError::Setup`] on the second call.
-    pub fn observe_repair(&self, service: &Arc<Service>) -> Result<(), MetricsError> {
-        let gauges = RepairGauges::new(service).map_err(MetricsError::Setup)?;
-        self.registry
-            .register(Box::new(gauges))
-            .map_err(MetricsError::Setup)
     }
 
     /// Formats all metrics in the Prometheus text format. Reads only memory and the files of this process in `/proc`.
@@ -209,7 +130,7 @@ impl Metrics {
     /// [`MetricsError::Render`].
     pub fn render(&self) -> Result<String, MetricsError> {
         TextEncoder::new()
-            .encode_to_string(&self.registry.gather())
+            .encode_to_string(&self.declare.0.gather())
             .map_err(MetricsError::Render)
     }
 

@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
-use prometheus::{Gauge, Registry};
+use prometheus::Gauge;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
+
+use super::declare::{Declarations, Group};
 
 /// A stall is measured as up to this much shorter.
 const INTERVAL: Duration = Duration::from_millis(50);
@@ -16,16 +18,18 @@ const PERIOD: Duration = Duration::from_mins(5);
 #[derive(Debug)]
 pub struct Stalls(Gauge);
 
-impl Stalls {
-    pub(super) fn register(registry: &Registry) -> prometheus::Result<Self> {
-        let gauge = Gauge::new(
+impl Group for Stalls {
+    fn declare(declare: &Declarations) -> prometheus::Result<Self> {
+        let gauge = declare.add(Gauge::new(
             "coordinator_runtime_longest_stall_seconds",
-            "Longest time in the last 5 to 10 minutes for which this replica could serve no request, probe or Raft message.",
-        )?;
-        registry.register(Box::new(gauge.clone()))?;
+            "Longest time in the last 5 to 10 minutes for which this replica could serve no request, \
+         probe or Raft message.",
+        )?)?;
         Ok(Self(gauge))
     }
+}
 
+impl Stalls {
     /// Updates the metric until `stop`.
     pub async fn measure_until(self, stop: CancellationToken) {
         let (mut began, mut previous, mut current) = (Instant::now(), Duration::ZERO, Duration::ZERO);
@@ -47,7 +51,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn stall_is_shown_for_a_while() {
-        let stalls = Stalls::register(&Registry::new()).unwrap();
+        let stalls = Stalls::declare(&Declarations::default()).unwrap();
         let gauge = stalls.0.clone();
         tokio::spawn(stalls.measure_until(CancellationToken::new()));
         tokio::task::yield_now().await;

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use prometheus::{Histogram, HistogramOpts, HistogramVec, Registry};
+use prometheus::{Histogram, HistogramOpts, HistogramVec};
+
+use super::declare::{Declarations, Group};
 
 /// Histogram buckets in seconds, from a write to the cache of a disk to a disk or network that hangs.
 pub(super) const STAGE_BUCKETS: [f64; 16] = [
@@ -23,42 +25,39 @@ fn options(name: &str, help: &str) -> HistogramOpts {
     HistogramOpts::new(name, help).buckets(STAGE_BUCKETS.to_vec())
 }
 
-impl WriteStages {
-    pub(super) fn register(registry: &Registry) -> prometheus::Result<Self> {
-        let stages = Self {
-            log_sync: Histogram::with_opts(options(
+impl Group for WriteStages {
+    fn declare(declare: &Declarations) -> prometheus::Result<Self> {
+        let stage = |name, help| declare.add(Histogram::with_opts(options(name, help))?);
+        Ok(Self {
+            log_sync: stage(
                 "coordinator_log_sync_duration_seconds",
                 "Time in seconds to write a batch to the Raft log of this replica and sync it.",
-            ))?,
-            replication: HistogramVec::new(
-                options(
-                    "coordinator_replication_duration_seconds",
-                    "Time in seconds until a replica has acknowledged log entries as durable, by replica. Leader only.",
-                ),
+            )?,
+            replication: declare.histograms(
+                "coordinator_replication_duration_seconds",
+                "Time in seconds until a replica has acknowledged log entries as durable, by replica. Leader \
+         only.",
+                &STAGE_BUCKETS,
                 &["member"],
             )?,
-            commit: Histogram::with_opts(options(
+            commit: stage(
                 "coordinator_commit_duration_seconds",
-                "Time in seconds from the proposal of a command until a majority of the replicas has stored it. Leader \
-                only.",
-            ))?,
-            apply: Histogram::with_opts(options(
+                "Time in seconds from the proposal of a command until a majority of the replicas has stored \
+         it. Leader only.",
+            )?,
+            apply: stage(
                 "coordinator_apply_duration_seconds",
                 "Time in seconds to apply a committed log entry to the state.",
-            ))?,
-            state_commit: Histogram::with_opts(options(
+            )?,
+            state_commit: stage(
                 "coordinator_state_commit_duration_seconds",
                 "Time in seconds to write the changes of the state to disk. This happens in the background.",
-            ))?,
-        };
-        registry.register(Box::new(stages.log_sync.clone()))?;
-        registry.register(Box::new(stages.replication.clone()))?;
-        registry.register(Box::new(stages.commit.clone()))?;
-        registry.register(Box::new(stages.apply.clone()))?;
-        registry.register(Box::new(stages.state_commit.clone()))?;
-        Ok(stages)
+            )?,
+        })
     }
+}
 
+impl WriteStages {
     /// Records the sync of a batch in the log.
     pub fn log_synced(&self, took: Duration) {
         self.log_sync.observe(took.as_secs_f64());

@@ -9,7 +9,7 @@ use tokio_util::task::TaskTracker;
 use zephyrfs_api::connections::incoming;
 use zephyrfs_api::grpc;
 use zephyrfs_api::health::{self, HealthChecks, Lifecycle, Phase, Watchdog};
-use zephyrfs_api::metrics::{GrpcRequestsLayer, Metrics};
+use zephyrfs_api::metrics::{GrpcRequestsLayer, Metrics, Stalls};
 use zephyrfs_api::rest::Rest;
 use zephyrfs_api::spans::SpanExport;
 use zephyrfs_core::Engine;
@@ -70,9 +70,9 @@ pub(super) async fn run(config: &Config, mut signals: StopSignals) -> Result<(),
 
     // Serve health checks from the beginning, so that the process is not killed during a long recovery.
     tasks.spawn(async move { watchdog.run_until(stop).await });
-    tasks.spawn(metrics.stalls()?.measure_until(tasks.stop.clone()));
+    tasks.spawn(metrics.add::<Stalls>()?.measure_until(tasks.stop.clone()));
     let shown = config.health.metrics_enabled.then(|| metrics.clone());
-    let gate = settings::gate(config, metrics.access()?)?;
+    let gate = settings::gate(config, metrics.add()?)?;
     let health_app = health::router(checks.clone(), shown, gate.clone());
     let health_port = port_of(&listeners.health);
     let options = settings::health_options(config, connections.probes, &tls);
@@ -80,7 +80,7 @@ pub(super) async fn run(config: &Config, mut signals: StopSignals) -> Result<(),
     tasks.spawn(async move { http::serve(listeners.health, health_app, options, health_stop).await });
 
     if tls.is_used() {
-        let (watched, shown, stop) = (tls.clone(), metrics.certificates()?, tasks.stop.clone());
+        let (watched, shown, stop) = (tls.clone(), metrics.add()?, tasks.stop.clone());
         tasks.spawn(panics::supervise("certificates", move || {
             watched.clone().watch(shown.clone(), stop.clone())
         }));
@@ -115,7 +115,7 @@ pub(super) async fn run(config: &Config, mut signals: StopSignals) -> Result<(),
     let engine = opened.engine();
     if let OpenedEngine::Raft(_) = &opened {
         let files = Files::new(config.database_path()).map_err(StartError::from)?;
-        let (path, shown, stop) = (config.data_path.clone(), metrics.disk()?, tasks.stop.clone());
+        let (path, shown, stop) = (config.data_path.clone(), metrics.add()?, tasks.stop.clone());
         let engine = Arc::clone(&engine);
         tasks.spawn(panics::supervise("disk space", move || {
             disk_space::watch(
@@ -139,7 +139,7 @@ pub(super) async fn run(config: &Config, mut signals: StopSignals) -> Result<(),
     let service = Arc::new(Service::new(
         Arc::clone(&engine),
         settings::limits(config),
-        settings::policy(config),
+        settings::service(config),
         BackupSettings {
             location: config.backup_location(),
             origins: origin::origins(config),
@@ -166,8 +166,7 @@ pub(super) async fn run(config: &Config, mut signals: StopSignals) -> Result<(),
         stop.run_until_cancelled(panics::supervise("credentials", follow))
             .await;
     });
-    metrics.observe_watchers(service.watch.watchers())?;
-    metrics.observe_repair(&service)?;
+    metrics.observe_service(&service)?;
     let beats = Arc::clone(&service);
     let beats_stop = tasks.beats_stop.clone();
     tasks.spawn(async move {
@@ -217,7 +216,7 @@ pub(super) async fn run(config: &Config, mut signals: StopSignals) -> Result<(),
     // why there is none.
     let serving = async {
         opened.wait_until_ready().await?;
-        service.start_jobs(&jobs, config.coordinator.cleanup_interval);
+        service.start_jobs(&jobs);
         if config.auth.mode != AuthMode::Off && config.database.engine == DatabaseEngine::Postgres {
             let (access, stop) = (Arc::clone(&service.access), tasks.stop.clone());
             tasks.spawn(async move {
@@ -230,7 +229,7 @@ pub(super) async fn run(config: &Config, mut signals: StopSignals) -> Result<(),
         jobs.start(UpgradeBackup::new(Arc::clone(&service.backups), upgrade_gate));
         if !config.backup.interval.is_zero() {
             let (interval, keep) = (config.backup.interval, config.backup.keep);
-            let shown = metrics.backups()?;
+            let shown = metrics.add()?;
             jobs.start(ScheduledBackups::new(
                 Arc::clone(&service.backups),
                 shown,

@@ -4,10 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use zephyrfs_api::auth::{AuthMode, Gate, Provider, ProviderOptions, TrustedProxies};
-use zephyrfs_api::metrics::{AccessMetrics, Metrics};
+use zephyrfs_api::metrics::{AccessMetrics, DatabaseMetrics, Metrics, WriteStages};
 use zephyrfs_api::{grpc, rest};
 use zephyrfs_core::encoding::Version;
-use zephyrfs_core::repair::CopyRates;
 use zephyrfs_core::upgrade::UpgradeGate;
 use zephyrfs_postgres::PasswordFile;
 use zephyrfs_raft::{
@@ -91,8 +90,8 @@ pub(super) fn raft_options(
             .unwrap_or_else(|| memory::for_cache(config.health.memory_limit)),
         max_pending_bytes: MAX_PENDING_BYTES,
         newest_version: Version::NEWEST,
-        settings: policy(config).settings_text(),
-        observer: Arc::new(Observed(metrics.write_stages()?)),
+        settings: config.coordinator.settings_text(),
+        observer: Arc::new(Observed(metrics.add::<WriteStages>()?)),
         timing: Timing {
             heartbeat: config.raft.heartbeat_interval,
             election: (config.raft.election_timeout_min, config.raft.election_timeout_max),
@@ -136,27 +135,14 @@ pub(super) fn postgres_options(
         keep_events: EVENT_RETENTION,
         upgrade_after: config.cluster.upgrade_after,
         upgrade_gate,
-        settings: policy(config).settings_text(),
-        observer: Arc::new(Observed(metrics.database()?)),
+        settings: config.coordinator.settings_text(),
+        observer: Arc::new(Observed(metrics.add::<DatabaseMetrics>()?)),
     })
 }
 
 /// Returns the limits for requests.
 pub(super) fn limits(config: &Config) -> Limits {
-    let limits = &config.limits;
     Limits {
-        max_id_length: limits.max_id_length,
-        max_name_length: limits.max_name_length,
-        max_address_length: limits.max_address_length,
-        max_addresses_per_node: limits.max_addresses_per_node,
-        max_capabilities_per_node: limits.max_capabilities_per_node,
-        max_capability_length: limits.max_capability_length,
-        max_chunks_per_file: limits.max_chunks_per_file,
-        max_chunk_size: limits.max_chunk_size,
-        max_file_size: limits.max_file_size,
-        max_node_ids_per_request: limits.max_node_ids_per_request,
-        max_pending_writes: limits.max_pending_writes,
-        max_watchers: limits.max_watchers,
         max_health_bytes: memory::for_repair(config.health.memory_limit),
         max_node_bytes: memory::for_nodes(config.health.memory_limit),
         max_searched_changes: match config.database.engine {
@@ -164,43 +150,16 @@ pub(super) fn limits(config: &Config) -> Limits {
             // Most of these are in the engine's cache. Each older one has to be fetched and decoded.
             DatabaseEngine::Postgres => 25_000,
         },
-        ..Limits::default()
+        ..config.limits
     }
 }
 
-/// Returns the policy of the service.
-pub(super) fn policy(config: &Config) -> Settings {
-    let coordinator = &config.coordinator;
+/// Returns the settings of the service.
+pub(super) fn service(config: &Config) -> Settings {
     Settings {
         legacy_node_access: config.auth.legacy_node_access,
-        replication_factor: coordinator.replication_factor,
-        max_nodes_per_chunk: coordinator.max_nodes_per_chunk,
-        geographic_spread: coordinator.geographic_spread,
-        heartbeat_interval: coordinator.heartbeat_interval,
-        heartbeat_flush: coordinator.heartbeat_flush,
-        keep_requests: config.limits.idempotency_ttl,
-        gc_grace: coordinator.gc_grace,
-        upload_timeout: coordinator.upload_timeout,
-        node_timeout: coordinator.node_timeout,
-        repair_delay: coordinator.repair_delay,
-        repair_delay_few: coordinator.repair_delay_few,
-        repair_delay_last: coordinator.repair_delay_last,
-        node_inactive_after: coordinator.node_inactive_after,
-        // The configuration guarantees a value from 0 to 1.
-        brake_permille: (coordinator.brake_ratio * 1_000.0).round() as u64,
-        trim_after: coordinator.trim_after,
-        quarantine: coordinator.quarantine,
-        repair_rates: CopyRates {
-            overall: rate_limit(coordinator.repair_bandwidth),
-            per_node: rate_limit(coordinator.repair_node_bandwidth),
-        },
-        rebalance: coordinator.rebalance,
+        ..config.coordinator
     }
-}
-
-/// Converts a configured rate, of which 0 means unlimited.
-fn rate_limit(rate: u64) -> Option<u64> {
-    Some(rate).filter(|rate| *rate > 0)
 }
 
 /// Returns what decides about requests.

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use clap::{Arg, ArgAction, ArgMatches, Command, FromArgMatches, builder::ValueParser, value_parser};
 
 use super::setting::Setting;
-use super::table::SETTINGS;
+use super::table::all_settings;
 
 const HEADING: &str = "Configuration";
 const FILE: &str = "config";
@@ -31,7 +31,7 @@ pub(crate) struct ConfigArgs {
 pub(crate) fn flag_names() -> impl Iterator<Item = &'static str> {
     [FILE, PROFILE, ASSIGNMENT]
         .into_iter()
-        .chain(SETTINGS.iter().filter_map(|setting| setting.flag))
+        .chain(all_settings().filter_map(|setting| setting.flag))
 }
 
 impl clap::Args for ConfigArgs {
@@ -91,9 +91,7 @@ impl FromArgMatches for ConfigArgs {
 }
 
 fn flagged_settings() -> impl Iterator<Item = (&'static Setting, &'static str)> {
-    SETTINGS
-        .iter()
-        .filter_map(|setting| setting.flag.map(|flag| (setting, flag)))
+    all_settings().filter_map(|setting| setting.flag.map(|flag| (setting, flag)))
 }
 
 fn option(name: &'static str, value_name: &'static str, parser: ValueParser) -> Arg {

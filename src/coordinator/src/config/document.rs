@@ -10,7 +10,7 @@ use super::error::ConfigError;
 use super::nearest::nearest;
 use super::origin::Origin;
 use super::setting::{Setting, describe_type};
-use super::table::{self, SETTINGS};
+use super::table::{self, all_settings};
 
 /// Profiles at the top level of the file; others are below `profiles`.
 const TOP_LEVEL_PROFILES: [&str; 2] = ["dev", "prod"];
@@ -156,7 +156,7 @@ fn collect(
 
 /// Suggests a section for an unknown key that contains other keys, and a setting for one that has a value.
 fn nearest_known(key: &str, value: &Json, at_top: bool) -> &'static str {
-    let settings = SETTINGS.iter().map(|setting| setting.key);
+    let settings = all_settings().map(|setting| setting.key);
     let overlays = TOP_LEVEL_PROFILES
         .into_iter()
         .chain([PROFILES])

@@ -8,8 +8,8 @@ use serde_json::{Map, Value as Json};
 use super::error::{ConfigError, ConflictingSetting};
 use super::origin::Origin;
 use super::sections::Config;
-use super::setting::Setting;
-use super::table::SETTINGS;
+use super::setting::{self, Setting};
+use super::table::all_settings;
 use super::value::Value;
 
 /// Value of a setting and its origin.
@@ -30,11 +30,11 @@ impl EffectiveSettings {
     /// `ConfigError::Invalid` if the table contains an invalid default, which is a bug.
     pub(crate) fn defaults() -> Result<Self, ConfigError> {
         let mut values = BTreeMap::new();
-        for setting in SETTINGS {
+        for setting in all_settings() {
             values.insert(
                 setting.key,
                 SourcedValue {
-                    value: setting.default_value()?,
+                    value: setting::default_value(setting)?,
                     origin: Origin::Default,
                 },
             );
@@ -47,7 +47,7 @@ impl EffectiveSettings {
     /// # Errors
     /// `ConfigError::Invalid` if `raw` is not valid for the setting.
     pub(crate) fn set(&mut self, setting: &Setting, raw: &Json, origin: Origin) -> Result<(), ConfigError> {
-        let value = setting.read(raw, &origin)?;
+        let value = setting::read(setting, raw, &origin)?;
         self.0.insert(setting.key, SourcedValue { value, origin });
         Ok(())
     }

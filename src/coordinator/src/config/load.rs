@@ -19,7 +19,7 @@ use super::nearest::nearest;
 use super::origin::Origin;
 use super::sections::Config;
 use super::setting::Setting;
-use super::table::{self, SETTINGS};
+use super::table::{self, all_settings};
 use super::value::Value;
 
 /// Configuration file if none is given; it need not exist.
@@ -166,7 +166,7 @@ fn apply_environment(
     effective: &mut EffectiveSettings,
     environment: &BTreeMap<String, String>,
 ) -> Result<(), ConfigError> {
-    for setting in SETTINGS {
+    for setting in all_settings() {
         let Some(name) = setting.env else { continue };
         if let Some(text) = variable(environment, name) {
             effective.set(setting, &Json::String(text.to_owned()), Origin::Environment(name))?;
@@ -199,7 +199,7 @@ fn parse_assignment(assignment: &str) -> Result<(&'static Setting, &str), Config
     let setting = table::find(key).ok_or_else(|| ConfigError::UnknownKey {
         origin: Origin::Assignment,
         key: key.to_owned(),
-        nearest: nearest(key, SETTINGS.iter().map(|setting| setting.key)).to_owned(),
+        nearest: nearest(key, all_settings().map(|setting| setting.key)).to_owned(),
     })?;
     Ok((setting, text))
 }

@@ -5,7 +5,7 @@ use serde_json::Value as Json;
 use super::effective::{EffectiveSettings, SourcedValue};
 use super::origin::Origin;
 use super::setting::{DefaultValue, Setting};
-use super::table::SETTINGS;
+use super::table::all_settings;
 use super::value::Value;
 
 /// Formats the values as a YAML file that results in the same configuration, except for secrets, which are masked. A
@@ -13,7 +13,7 @@ use super::value::Value;
 pub(crate) fn effective_yaml(effective: &EffectiveSettings) -> String {
     let mut yaml = String::new();
     let mut open_section = "";
-    for setting in SETTINGS {
+    for setting in all_settings() {
         let Some(sourced) = effective.get(setting.key) else {
             continue;
         };
@@ -32,7 +32,7 @@ pub(crate) fn effective_yaml(effective: &EffectiveSettings) -> String {
 pub(crate) fn markdown_table() -> String {
     let mut table =
         String::from("| key | default | environment | flag | meaning |\n| --- | --- | --- | --- | --- |\n");
-    for setting in SETTINGS {
+    for setting in all_settings() {
         table.push_str(&row(setting));
     }
     table

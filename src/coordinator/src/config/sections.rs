@@ -1,16 +1,25 @@
-//! Typed configuration: one struct for each section, one field for each row of the table of settings. All values have
-//! been validated, also against each other.
+//! The settings by section, except those that the service declares. All values have been validated, also against each other.
 
 use std::net::IpAddr;
 use std::path::{Component, PathBuf};
 use std::time::Duration;
 
 use serde::Deserialize;
+use zephyrfs_runtime::section;
+use zephyrfs_runtime::settings::kind::{
+    BILLION, DAY, EIB, GIB, HOUR, KIB, Kind, MIB, MINUTE, MONTH, TIB, YEARS, bytes, count, duration, ms,
+};
+use zephyrfs_runtime::settings::{default, optional};
 use zephyrfs_server::logging::Log;
 use zephyrfs_service::backups::Location;
+use zephyrfs_service::{Limits, Settings};
 
 use super::host_port::HostPort;
 use super::secret::Secret;
+
+const DATABASES: Kind = Kind::Choice(&[("redb", "redb"), ("bbolt", "redb"), ("postgres", "postgres")]);
+const TLS_MODES: Kind = Kind::Choice(&[("off", "off"), ("optional", "optional"), ("required", "required")]);
+const AUTH_MODES: Kind = Kind::Choice(&[("off", "off"), ("log", "log"), ("enforce", "enforce")]);
 
 /// Configuration of a replica.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
@@ -25,7 +34,7 @@ pub(crate) struct Config {
     /// REST API.
     pub(crate) http: Http,
     /// Placement, heartbeats and repair.
-    pub(crate) coordinator: Coordinator,
+    pub(crate) coordinator: Settings,
     /// This replica and its peers.
     pub(crate) cluster: Cluster,
     /// Raft timing and log.
@@ -68,31 +77,34 @@ impl Config {
     }
 }
 
-/// Database that stores the state.
-#[derive(Debug, Clone, PartialEq, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct Database {
-    /// Storage engine.
-    #[serde(rename = "type")]
-    pub(crate) engine: DatabaseEngine,
-    /// Configured path of the embedded database; see `Config::database_path`.
-    pub(crate) path: PathBuf,
-    /// PostgreSQL URL; always set if the engine is PostgreSQL.
-    pub(crate) url: Option<Secret>,
-    /// PostgreSQL password; overrides a password in the URL.
-    pub(crate) password: Option<Secret>,
-    /// File with the PostgreSQL password; never set together with `password`.
-    pub(crate) password_file: Option<PathBuf>,
-    /// Maximum number of PostgreSQL connections for requests.
-    pub(crate) max_connections: u32,
-    /// Maximum wait for a free PostgreSQL connection.
-    pub(crate) acquire_timeout: Duration,
-    /// Maximum duration of a PostgreSQL statement.
-    pub(crate) statement_timeout: Duration,
-    /// Another instance takes over if the leader has not renewed its lease for this long.
-    pub(crate) lease: Duration,
-    /// Cache of the embedded database, in bytes; `None` for a share of the memory limit.
-    pub(crate) cache_size: Option<usize>,
+section! {
+    /// Database that stores the state.
+    pub(crate) struct Database("database") {
+        /// `redb` (embedded; `bbolt` is an alias) or `postgres`; defaults to `postgres` if DATABASE_URL is set
+        #[serde(rename = "type")]
+        engine: DatabaseEngine = default("redb", DATABASES).key("database.type"),
+        /// file of the embedded database; relative to `data_path` unless absolute
+        // See `Config::database_path`.
+        path: PathBuf = default("./coordinator.db", Kind::Path),
+        /// PostgreSQL URL; masked in all output
+        // Always set if the engine is PostgreSQL.
+        url: Option<Secret> = optional(Kind::DatabaseUrl).env("DATABASE_URL"),
+        /// PostgreSQL password; overrides a password in the URL; masked in all output
+        password: Option<Secret> = optional(Kind::Password).env("DATABASE_PASSWORD"),
+        /// file that contains the PostgreSQL password, such as a mounted secret
+        // Never set together with `password`.
+        password_file: Option<PathBuf> = optional(Kind::Path).env("DATABASE_PASSWORD_FILE"),
+        /// maximum PostgreSQL connections for requests; each instance opens one more for itself, so keep the sum below the server's limit
+        max_connections: u32 = default("16", count(1, 10_000)),
+        /// maximum time a request waits for a free PostgreSQL connection
+        acquire_timeout: Duration = default("5s", duration(ms(10), HOUR)),
+        /// maximum duration of a PostgreSQL statement; longer ones are cancelled
+        statement_timeout: Duration = default("10s", duration(ms(10), HOUR)),
+        /// with PostgreSQL, another instance takes over if the leader has not renewed its lease for this long
+        lease: Duration = default("5s", duration(ms(500), MINUTE)),
+        /// page cache of the embedded database, in bytes, at least 1 MiB; its id filter may grow to the same size
+        cache_size: Option<usize> = optional(bytes(MIB, TIB)).derived("an eighth of the memory limit"),
+    }
 }
 
 /// Warning if [`Database::is_url_ignored`].
@@ -115,100 +127,57 @@ pub(crate) enum DatabaseEngine {
     Postgres,
 }
 
-/// gRPC API.
-#[derive(Debug, Clone, PartialEq, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct Grpc {
-    /// Port; 0 picks a free one.
-    pub(crate) port: u16,
-    /// Address on which it listens; `None` for all.
-    pub(crate) listen_address: Option<IpAddr>,
-    /// Age at which a connection is closed after its requests.
-    pub(crate) max_connection_age: Duration,
-    /// Maximum size of a message, in bytes.
-    pub(crate) max_message_size: usize,
-    /// Serve gRPC reflection.
-    pub(crate) enable_reflection: bool,
+section! {
+    /// gRPC API.
+    pub(crate) struct Grpc("grpc") {
+        /// port of the gRPC API; 0 picks a free port (for tests)
+        port: u16 = default("8080", Kind::Port).env("GRPC_PORT").flag("grpc-port"),
+        /// IP address on which the gRPC API listens
+        listen_address: Option<IpAddr> = optional(Kind::IpAddress).derived("all addresses"),
+        /// age at which a gRPC connection is closed once its requests finish, so that clients spread over new replicas
+        max_connection_age: Duration = default("30m", duration(ms(1000), MONTH)),
+        /// maximum uncompressed size of a gRPC message, in bytes; larger responses name fewer nodes, and files that no response could describe are rejected
+        max_message_size: usize = default("4194304", bytes(KIB, GIB)),
+        /// serve gRPC reflection, for tools such as grpcurl
+        enable_reflection: bool = default("false", Kind::Boolean),
+    }
 }
 
-/// REST API.
-#[derive(Debug, Clone, PartialEq, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct Http {
-    /// Serve the REST API.
-    pub(crate) enabled: bool,
-    /// Port; 0 picks a free one.
-    pub(crate) port: u16,
-    /// Address on which it listens; `None` for all.
-    pub(crate) listen_address: Option<IpAddr>,
-    /// Origins whose web pages may call the API: `["*"]` for all, otherwise a list without `*`, which can be empty.
-    pub(crate) cors_origins: Vec<String>,
-    /// Proxies that name the address of the client.
-    pub(crate) trusted_proxies: Vec<IpAddr>,
+section! {
+    /// REST API.
+    pub(crate) struct Http("http") {
+        /// serve the REST API
+        enabled: bool = default("true", Kind::Boolean),
+        /// port of the REST API; 0 picks a free port (for tests)
+        port: u16 = default("8090", Kind::Port).env("HTTP_PORT").flag("http-port"),
+        /// IP address on which the REST API listens
+        listen_address: Option<IpAddr> = optional(Kind::IpAddress).derived("all addresses"),
+        /// origins whose web pages may call the REST API; `*` allows all, an empty list none
+        cors_origins: Vec<String> = default("*", Kind::CorsOrigins),
+        /// IP addresses of proxies whose `X-Forwarded-For` header identifies the client in the audit log
+        trusted_proxies: Vec<IpAddr> = optional(Kind::IpAddresses),
+    }
 }
 
-/// Placement, heartbeats and repair.
-#[derive(Debug, Clone, PartialEq, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct Coordinator {
-    /// Desired number of replicas of a chunk, from 1 to `max_nodes_per_chunk`.
-    pub(crate) replication_factor: u32,
-    /// Maximum number of replicas of a chunk.
-    pub(crate) max_nodes_per_chunk: u32,
-    /// Expected interval between heartbeats of a node.
-    pub(crate) heartbeat_interval: Duration,
-    /// Interval at which received heartbeats are proposed as one command.
-    pub(crate) heartbeat_flush: Duration,
-    /// Time without a heartbeat after which a node is inactive; longer than `heartbeat_interval` and `heartbeat_flush`.
-    pub(crate) node_inactive_after: Duration,
-    /// Time that a node has to finish or renew a task.
-    pub(crate) node_timeout: Duration,
-    /// Interval between removals of expired idempotency keys.
-    pub(crate) cleanup_interval: Duration,
-    /// Spread the replicas of a chunk over failure domains.
-    pub(crate) geographic_spread: bool,
-    /// Delay before repair.
-    pub(crate) repair_delay: Duration,
-    /// Delay before repair if at most half of the replicas are left.
-    pub(crate) repair_delay_few: Duration,
-    /// Delay before repair if one replica is left.
-    pub(crate) repair_delay_last: Duration,
-    /// Time that an unreferenced chunk is kept.
-    pub(crate) gc_grace: Duration,
-    /// Time after which an upload expires.
-    pub(crate) upload_timeout: Duration,
-    /// Fraction of the active nodes, from 0 to 1, that stops repair if more of them fall silent together.
-    pub(crate) brake_ratio: f64,
-    /// Time that surplus replicas are kept.
-    pub(crate) trim_after: Duration,
-    /// Time that an unknown chunk reported by a node is kept before it counts as unreferenced.
-    pub(crate) quarantine: Duration,
-    /// Maximum copy rate of all nodes together, in bytes per second; 0 means unlimited.
-    pub(crate) repair_bandwidth: u64,
-    /// Maximum copy rate into each node, and out of each node, in bytes per second; 0 means unlimited.
-    pub(crate) repair_node_bandwidth: u64,
-    /// Move replicas from full to empty nodes.
-    pub(crate) rebalance: bool,
-}
-
-/// This replica and its peers.
-#[derive(Debug, Clone, PartialEq, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct Cluster {
-    /// Unique, stable name of this replica; valid as a host.
-    pub(crate) name: String,
-    /// Number of replicas that form a new cluster.
-    pub(crate) replicas: u32,
-    /// Addresses of the replicas; may include this one. Can be empty if there is only one replica.
-    pub(crate) peers: Vec<HostPort>,
-    /// Port for Raft and forwarded requests; 0 picks a free one.
-    pub(crate) peer_port: u16,
-    /// Address on which it listens; `None` for all.
-    pub(crate) listen_address: Option<IpAddr>,
-    /// Configured address of this replica for its peers; see `Cluster::advertised`.
-    pub(crate) advertise: Option<HostPort>,
-    /// Time after an upgrade of all replicas during which the previous program can be started again.
-    pub(crate) upgrade_after: Duration,
+section! {
+    /// This replica and its peers.
+    pub(crate) struct Cluster("cluster") {
+        /// unique, stable name of this replica
+        name: String = optional(Kind::Name).derived("host name").env("REPLICA_NAME"),
+        /// number of replicas that form a new cluster
+        replicas: u32 = default("1", count(1, 15)).env("CLUSTER_REPLICAS"),
+        /// comma-separated `host:port` of the peer ports, or one DNS name with port that resolves to all replicas; may include this replica
+        peers: Vec<HostPort> = optional(Kind::Addresses).env("CLUSTER_PEERS"),
+        /// port for Raft and for requests forwarded between replicas; 0 picks a free port (for tests)
+        peer_port: u16 = default("8092", Kind::Port).env("PEER_PORT"),
+        /// IP address on which this replica listens for the others
+        listen_address: Option<IpAddr> = optional(Kind::IpAddress).derived("all addresses"),
+        /// address at which the other replicas reach this one
+        // See `Cluster::advertised`.
+        advertise: Option<HostPort> = optional(Kind::Address).derived("name:peer_port; 127.0.0.1:peer_port when alone").env("PEER_ADVERTISE"),
+        /// after an upgrade of all replicas, rollback to the previous release stays possible for this long; use a long time such as `365d` to keep that option
+        upgrade_after: Duration = default("1h", duration(ms(0), YEARS)),
+    }
 }
 
 impl Cluster {
@@ -228,72 +197,77 @@ impl Cluster {
     }
 }
 
-/// Raft timing and log.
-#[derive(Debug, Clone, PartialEq, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct Raft {
-    /// Number of log entries between snapshots.
-    pub(crate) snapshot_every: u64,
-    /// Number of log entries kept after a snapshot.
-    pub(crate) keep_entries: u64,
-    /// Interval between heartbeats of the leader; shorter than `election_timeout_min`.
-    pub(crate) heartbeat_interval: Duration,
-    /// Minimum time without a leader before an election; shorter than `election_timeout_max`.
-    pub(crate) election_timeout_min: Duration,
-    /// Maximum time without a leader before an election.
-    pub(crate) election_timeout_max: Duration,
+section! {
+    /// Raft timing and log.
+    pub(crate) struct Raft("raft") {
+        /// number of log entries between snapshots
+        snapshot_every: u64 = default("50000", count(1, BILLION)),
+        /// log entries kept after a snapshot, up to 2 GiB; a replica that lags by more needs a snapshot
+        keep_entries: u64 = default("100000", count(0, BILLION)),
+        /// interval between the leader's heartbeats
+        heartbeat_interval: Duration = default("60ms", duration(ms(1), MINUTE)),
+        /// minimum of the random time that a replica waits before an election, in addition to `raft.election_timeout_max`; raise on slow disks or networks
+        election_timeout_min: Duration = default("180ms", duration(ms(2), MINUTE)),
+        /// time without a message from the leader after which a replica prepares an election, and maximum of the random time that it then waits
+        election_timeout_max: Duration = default("280ms", duration(ms(3), MINUTE)),
+    }
 }
 
-/// Health checks and metrics.
-#[derive(Debug, Clone, PartialEq, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct Health {
-    /// Interval between checks of the memory usage.
-    pub(crate) check_interval: Duration,
-    /// Serve metrics. Health checks are always served.
-    pub(crate) metrics_enabled: bool,
-    /// Port; 0 picks a free one.
-    pub(crate) metrics_port: u16,
-    /// Address on which it listens; `None` for all.
-    pub(crate) listen_address: Option<IpAddr>,
-    /// Time for which connections are accepted after SIGTERM.
-    pub(crate) shutdown_delay: Duration,
-    /// Memory limit in bytes. 0 uses the limit of the container.
-    pub(crate) memory_limit: u64,
-    /// Require TLS on this port too.
-    pub(crate) tls: bool,
+section! {
+    /// Health checks and metrics.
+    pub(crate) struct Health("health") {
+        /// interval between memory usage checks
+        check_interval: Duration = default("30s", duration(ms(10), DAY)),
+        /// serve metrics on the health port; health checks are always served
+        metrics_enabled: bool = default("true", Kind::Boolean),
+        /// port of health checks and metrics; 0 picks a free port (for tests)
+        metrics_port: u16 = default("8091", Kind::Port).env("METRICS_PORT").flag("metrics-port"),
+        /// IP address on which health checks and metrics are served
+        listen_address: Option<IpAddr> = optional(Kind::IpAddress).derived("all addresses"),
+        /// after SIGTERM, requests and new connections are accepted for this long while `/ready` fails, so that load balancers notice
+        shutdown_delay: Duration = default("3s", duration(ms(0), HOUR)).env("SHUTDOWN_DELAY"),
+        /// memory limit in bytes, which determines the budgets for requests, caches and repair; a warning is logged above 80 %; 0 uses the container's limit, or budgets for 512 MiB
+        memory_limit: u64 = default("0", bytes(0, EIB)),
+        /// require TLS for health checks and metrics too; probes then need `scheme: HTTPS`
+        tls: bool = default("false", Kind::Boolean),
+    }
 }
 
-/// Backups.
-#[derive(Debug, Clone, PartialEq, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct Backup {
-    /// As configured; see `Config::backup_location`.
-    location: Location,
-    /// Interval of scheduled backups; zero for none.
-    pub(crate) interval: Duration,
-    /// Number of scheduled backups to keep.
-    pub(crate) keep: usize,
-    /// The group may read the backups in a directory.
-    pub(crate) group_readable: bool,
+section! {
+    /// Backups.
+    pub(crate) struct Backup("backup") {
+        /// directory for backups, relative to `data_path` unless absolute, or `s3://BUCKET/FOLDER`
+        // See `Config::backup_location`.
+        location: Location = default("backups", Kind::BackupLocation).env("BACKUP_LOCATION"),
+        /// interval of scheduled backups by the leader, such as `6h`; 0 for none
+        interval: Duration = default("0s", duration(ms(0), MONTH)).env("BACKUP_INTERVAL"),
+        /// number of scheduled backups to keep
+        keep: usize = default("7", count(1, 100_000)).env("BACKUP_KEEP"),
+        /// let the group read the backup directory and its backups, for a backup agent
+        group_readable: bool = default("false", Kind::Boolean).env("BACKUP_GROUP_READABLE"),
+    }
 }
 
-/// Encryption.
-#[derive(Debug, Clone, PartialEq, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct Tls {
-    /// Connections that are accepted.
-    pub(crate) mode: TlsMode,
-    /// Certificate; always set if TLS is used.
-    pub(crate) cert_file: Option<PathBuf>,
-    /// Private key; always set if TLS is used.
-    pub(crate) key_file: Option<PathBuf>,
-    /// Certificate for other replicas, if it differs.
-    pub(crate) peer_cert_file: Option<PathBuf>,
-    /// Its private key; always set together with it.
-    pub(crate) peer_key_file: Option<PathBuf>,
-    /// Trusted authorities; always set if TLS is used between replicas.
-    pub(crate) ca_file: Option<PathBuf>,
+section! {
+    /// Encryption.
+    pub(crate) struct Tls("tls") {
+        /// TLS on all ports except the health port: `off`, `required`, or `optional` while a running cluster migrates between the two
+        mode: TlsMode = default("off", TLS_MODES).env("TLS_MODE"),
+        /// certificate of this replica in PEM format, followed by any intermediate certificates; reloaded when it changes, like the other TLS files
+        // Always set if TLS is used.
+        cert_file: Option<PathBuf> = optional(Kind::Path).env("TLS_CERT_FILE"),
+        /// private key of the certificate
+        // Always set if TLS is used.
+        key_file: Option<PathBuf> = optional(Kind::Path).env("TLS_KEY_FILE"),
+        /// certificate for other replicas, if `tls.cert_file` is only for clients, such as one from a public CA
+        peer_cert_file: Option<PathBuf> = optional(Kind::Path).env("TLS_PEER_CERT_FILE"),
+        /// private key of the certificate for other replicas
+        // Always set together with it.
+        peer_key_file: Option<PathBuf> = optional(Kind::Path).env("TLS_PEER_KEY_FILE"),
+        /// trusted CA certificates for verifying other replicas, storage nodes and clients
+        // Always set if TLS is used between replicas.
+        ca_file: Option<PathBuf> = optional(Kind::Path).env("TLS_CA_FILE"),
+    }
 }
 
 /// Connections that are accepted.
@@ -308,22 +282,23 @@ pub(crate) enum TlsMode {
     Required,
 }
 
-/// Permissions.
-#[derive(Debug, Clone, PartialEq, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct Auth {
-    /// Effect of missing permissions.
-    pub(crate) mode: AuthMode,
-    /// Provider whose tokens are accepted.
-    pub(crate) oidc_issuer: Option<String>,
-    /// Audience of its tokens; always set together with the provider.
-    pub(crate) oidc_audience: Option<String>,
-    /// Claim with the role.
-    pub(crate) oidc_role_claim: String,
-    /// Authorities of the provider.
-    pub(crate) oidc_ca_file: Option<PathBuf>,
-    /// Storage nodes accept certificates, and tickets for all chunks.
-    pub(crate) legacy_node_access: bool,
+section! {
+    /// Permissions.
+    pub(crate) struct Auth("auth") {
+        /// client authorization: `off`, `log` (all requests are allowed, missing permissions are logged) or `enforce`
+        mode: AuthMode = default("off", AUTH_MODES).env("AUTH_MODE"),
+        /// storage nodes accept certificates and tickets for all chunks, which clients and nodes before 0.13 need
+        legacy_node_access: bool = default("true", Kind::Boolean).env("AUTH_LEGACY_NODE_ACCESS"),
+        /// URL of an OpenID Connect provider whose tokens are also accepted; must exactly match the issuer in its tokens
+        oidc_issuer: Option<String> = optional(Kind::Issuer),
+        /// audience that its tokens must have: the coordinator's client id at the provider
+        // Always set together with the provider.
+        oidc_audience: Option<String> = optional(Kind::Word),
+        /// claim of its tokens that contains the role, or a list of roles; use dots for nested claims
+        oidc_role_claim: String = default("zephyrfs_role", Kind::Word),
+        /// trusted CA certificates for verifying the provider, instead of the system's CAs
+        oidc_ca_file: Option<PathBuf> = optional(Kind::Path),
+    }
 }
 
 /// Effect of missing permissions.
@@ -338,52 +313,10 @@ pub(crate) enum AuthMode {
     Enforce,
 }
 
-/// Export of requests to OpenTelemetry.
-#[derive(Debug, Clone, PartialEq, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct Spans {
-    /// Address of the collector; `None` for no export.
-    pub(crate) collector: Option<String>,
-}
-
-/// Limits for clients. Lengths and sizes are in bytes.
-#[derive(Debug, Clone, PartialEq, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct Limits {
-    /// Maximum length of a node, file or chunk ID.
-    pub(crate) max_id_length: usize,
-    /// Maximum length of a file name.
-    pub(crate) max_name_length: usize,
-    /// Maximum length of a node address.
-    pub(crate) max_address_length: usize,
-    /// Maximum number of addresses of a node.
-    pub(crate) max_addresses_per_node: usize,
-    /// Maximum number of capabilities of a node.
-    pub(crate) max_capabilities_per_node: usize,
-    /// Maximum length of the name and of the value of a capability.
-    pub(crate) max_capability_length: usize,
-    /// Maximum number of chunks of a file.
-    pub(crate) max_chunks_per_file: usize,
-    /// Maximum size of a chunk.
-    pub(crate) max_chunk_size: u64,
-    /// Maximum size of a file.
-    pub(crate) max_file_size: u64,
-    /// Maximum number of node IDs in a request.
-    pub(crate) max_node_ids_per_request: usize,
-    /// Maximum size of a REST request body.
-    pub(crate) max_body_size: usize,
-    /// Maximum number of open connections of each API.
-    pub(crate) max_connections: usize,
-    /// Timeout of requests without a deadline.
-    pub(crate) request_timeout: Duration,
-    /// Maximum time to receive the headers of a request.
-    pub(crate) header_timeout: Duration,
-    /// Time after which an idle REST connection is closed.
-    pub(crate) idle_timeout: Duration,
-    /// Time that an idempotency key and its response are kept.
-    pub(crate) idempotency_ttl: Duration,
-    /// Maximum number of concurrent writes.
-    pub(crate) max_pending_writes: usize,
-    /// Maximum number of concurrent watchers.
-    pub(crate) max_watchers: usize,
+section! {
+    /// Export of requests to OpenTelemetry.
+    pub(crate) struct Spans("spans") {
+        /// address of an OpenTelemetry collector that receives requests as spans, using OTLP over HTTP
+        collector: Option<String> = optional(Kind::ServerUrl).env("OTEL_EXPORTER_OTLP_ENDPOINT"),
+    }
 }

@@ -141,7 +141,7 @@ impl Base {
         Ok(Some(Idempotency::new(
             key,
             fingerprint(),
-            Millis::from(self.settings().keep_requests),
+            Millis::from(self.limits.idempotency_ttl),
         )))
     }
 

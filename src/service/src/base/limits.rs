@@ -1,46 +1,66 @@
 //! Limits of requests, so that no input uses an unbounded amount of memory or time.
 
-/// Maximum sizes in requests. A request that exceeds one is rejected as a whole.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Limits {
-    /// Bytes of an id, a hash or an idempotency key.
-    pub max_id_length: usize,
-    /// Bytes of a file name, or of a reason.
-    pub max_name_length: usize,
-    /// Bytes of one address.
-    pub max_address_length: usize,
-    /// Addresses of one node.
-    pub max_addresses_per_node: usize,
-    /// Capabilities of one node.
-    pub max_capabilities_per_node: usize,
-    /// Bytes of a capability's key or value.
-    pub max_capability_length: usize,
-    /// Chunks of one file.
-    pub max_chunks_per_file: usize,
-    /// Files in one request.
-    pub max_files_per_request: usize,
-    /// Bytes of one chunk.
-    pub max_chunk_size: u64,
-    /// Bytes of one file.
-    pub max_file_size: u64,
-    /// Node ids in one request.
-    pub max_node_ids_per_request: usize,
-    /// Items on one page of a list.
-    pub max_page_size: usize,
-    /// Writes that wait for the engine at the same time.
-    pub max_pending_writes: usize,
-    /// Concurrent watchers.
-    pub max_watchers: usize,
-    /// Ids in the filter of one watcher.
-    pub max_ids_per_watch: usize,
-    /// Unknown chunks that one inventory may add; the next inventory adds more.
-    pub max_unknown_per_inventory: usize,
-    /// Bytes in which repair tracks chunks that are not healthy. Passes over all chunks count further ones.
-    pub max_health_bytes: usize,
-    /// Bytes for the records of all storage nodes. Beyond them, new nodes are refused.
-    pub max_node_bytes: Option<usize>,
-    /// Recent changes that an explanation searches for those of its object.
-    pub max_searched_changes: usize,
+use std::time::Duration;
+
+use zephyrfs_runtime::section;
+use zephyrfs_runtime::settings::default;
+use zephyrfs_runtime::settings::kind::{DAY, EIB, GIB, KIB, MONTH, bytes, count, duration, ms};
+
+section! {
+    /// Maximum sizes in requests. A request that exceeds one is rejected as a whole.
+    pub struct Limits("limits") {
+        /// maximum length of a node, file or chunk ID, in bytes
+        max_id_length: usize = default("256", count(32, 4096)),
+        /// maximum length of a file name, in bytes
+        max_name_length: usize = default("4096", count(1, 65_536)),
+        /// maximum length of a node address, in bytes
+        max_address_length: usize = default("256", count(16, 4096)),
+        /// maximum number of addresses of a node
+        max_addresses_per_node: usize = default("16", count(1, 1024)),
+        /// maximum number of capabilities of a node
+        max_capabilities_per_node: usize = default("64", count(0, 1024)),
+        /// maximum length of the name and of the value of a capability, in bytes
+        max_capability_length: usize = default("256", count(1, 65_536)),
+        /// maximum number of chunks of a file
+        max_chunks_per_file: usize = default("32768", count(1, 1_048_576)),
+        /// maximum size of a chunk, in bytes
+        max_chunk_size: u64 = default("1099511627776", bytes(1, EIB)),
+        /// maximum size of a file, in bytes
+        max_file_size: u64 = default("1152921504606846976", bytes(1, EIB)),
+        /// maximum number of node IDs in a request
+        max_node_ids_per_request: usize = default("1000", count(1, 100_000)),
+        /// maximum size of a REST request body, in bytes
+        max_body_size: usize = default("4194304", bytes(KIB, GIB)),
+        /// maximum number of open connections of each API; needs as many file descriptors
+        max_connections: usize = default("4096", count(1, 1_048_576)),
+        /// timeout of REST requests, and of gRPC requests without a deadline
+        request_timeout: Duration = default("30s", duration(ms(10), DAY)),
+        /// maximum time to receive the headers of a request
+        header_timeout: Duration = default("10s", duration(ms(10), DAY)),
+        /// time after which an idle REST connection is closed; keep it above the idle timeout of load balancers, which is up to 600 s
+        idle_timeout: Duration = default("620s", duration(ms(1000), DAY)),
+        /// time that an idempotency key and its response are kept
+        idempotency_ttl: Duration = default("24h", duration(ms(1000), MONTH)),
+        /// maximum number of concurrent writes; more are rejected as overloaded
+        max_pending_writes: usize = default("4096", count(1, 1_048_576)),
+        /// maximum number of concurrent watchers
+        max_watchers: usize = default("256", count(0, 65_536)),
+    } derived {
+        /// Files in one request.
+        max_files_per_request: usize = 1_000,
+        /// Items on one page of a list.
+        max_page_size: usize = 1_000,
+        /// Ids in the filter of one watcher.
+        max_ids_per_watch: usize = 100,
+        /// Unknown chunks that one inventory may add; the next inventory adds more.
+        max_unknown_per_inventory: usize = 100_000,
+        /// Bytes in which repair tracks chunks that are not healthy. Passes over all chunks count further ones.
+        max_health_bytes: usize = 100 << 20,
+        /// Bytes for the records of all storage nodes. Beyond them, new nodes are refused.
+        max_node_bytes: Option<usize> = None,
+        /// Recent changes that an explanation searches for those of its object.
+        max_searched_changes: usize = 100_000,
+    }
 }
 
 /// Bytes of the id of an uploaded file. An entry of a PostgreSQL index holds little more.
@@ -64,31 +84,5 @@ impl Limits {
             None => 1,
         };
         self.max_id_length.saturating_sub(digits + 1)
-    }
-}
-
-impl Default for Limits {
-    fn default() -> Self {
-        Self {
-            max_id_length: 256,
-            max_name_length: 4_096,
-            max_address_length: 256,
-            max_addresses_per_node: 16,
-            max_capabilities_per_node: 64,
-            max_capability_length: 256,
-            max_chunks_per_file: 32_768,
-            max_files_per_request: 1_000,
-            max_chunk_size: 1 << 40,
-            max_file_size: 1 << 60,
-            max_node_ids_per_request: 1_000,
-            max_page_size: 1_000,
-            max_pending_writes: 4_096,
-            max_watchers: 256,
-            max_ids_per_watch: 100,
-            max_unknown_per_inventory: 100_000,
-            max_health_bytes: 100 << 20,
-            max_node_bytes: None,
-            max_searched_changes: 100_000,
-        }
     }
 }

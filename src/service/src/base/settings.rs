@@ -6,80 +6,66 @@ use zephyrfs_core::repair::{BrakePolicy, CopyRates};
 use zephyrfs_core::row::DataSettings;
 use zephyrfs_core::units::Millis;
 use zephyrfs_core::{placement, repair};
+use zephyrfs_runtime::section;
+use zephyrfs_runtime::settings::default;
+use zephyrfs_runtime::settings::kind::{DAY, Kind, MINUTE, MONTH, bytes, count, duration, ms};
 
-/// Settings of the service, filled from the configuration by `app`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Settings {
-    /// Desired number of replicas of each chunk.
-    pub replication_factor: u32,
-    /// Maximum number of replicas of a chunk.
-    pub max_nodes_per_chunk: u32,
-    /// Spreads the replicas of a chunk over failure domains.
-    pub geographic_spread: bool,
-    /// Interval at which nodes should send heartbeats.
-    pub heartbeat_interval: Duration,
-    /// Interval at which received heartbeats are recorded in one command.
-    pub heartbeat_flush: Duration,
-    /// Time for which the response to an idempotency key is kept.
-    pub keep_requests: Duration,
-    /// Time for which an unreferenced chunk is kept.
-    pub gc_grace: Duration,
-    /// Time after which an upload expires unless it is renewed.
-    pub upload_timeout: Duration,
-    /// Storage nodes accept certificates, and tickets for all chunks.
-    pub legacy_node_access: bool,
-    /// Time that a node has to finish or renew a task.
-    pub node_timeout: Duration,
-    /// Time to wait for a silent node before its copies are replaced.
-    pub repair_delay: Duration,
-    /// The same if at most half of the desired copies are stored elsewhere.
-    pub repair_delay_few: Duration,
-    /// The same if only one copy is stored elsewhere.
-    pub repair_delay_last: Duration,
-    /// Silence after which a node becomes inactive.
-    pub node_inactive_after: Duration,
-    /// Share of active nodes, in permille, whose simultaneous silence stops repair.
-    pub brake_permille: u64,
-    /// Time for which an over-replicated chunk keeps its extra copies.
-    pub trim_after: Duration,
-    /// Time for which an unknown chunk that a node reported is kept before it counts as unreferenced.
-    pub quarantine: Duration,
-    /// Bandwidth limits for copying between nodes.
-    pub repair_rates: CopyRates,
-    /// Moves copies from full nodes to emptier ones.
-    pub rebalance: bool,
-}
-
-impl Default for Settings {
-    fn default() -> Self {
-        Self {
-            replication_factor: 3,
-            max_nodes_per_chunk: 10,
-            geographic_spread: true,
-            heartbeat_interval: Duration::from_secs(10),
-            heartbeat_flush: Duration::from_secs(1),
-            keep_requests: Duration::from_secs(24 * 60 * 60),
-            gc_grace: Duration::from_secs(60 * 60),
-            upload_timeout: Duration::from_secs(24 * 60 * 60),
-            legacy_node_access: true,
-            node_timeout: Duration::from_secs(30),
-            repair_delay: Duration::from_secs(15 * 60),
-            repair_delay_few: Duration::from_secs(3 * 60),
-            repair_delay_last: Duration::from_secs(60),
-            node_inactive_after: Duration::from_secs(60),
-            brake_permille: 300,
-            trim_after: Duration::from_secs(60 * 60),
-            quarantine: Duration::from_secs(24 * 60 * 60),
-            repair_rates: CopyRates {
-                overall: None,
-                per_node: Some(64 << 20),
-            },
-            rebalance: true,
-        }
+section! {
+    /// Settings of the service, filled from the configuration by `app`.
+    pub struct Settings("coordinator") {
+        /// desired number of copies of each chunk
+        replication_factor: u32 = default("3", count(1, 100)),
+        /// maximum number of copies of a chunk
+        max_nodes_per_chunk: u32 = default("10", count(1, 100)),
+        /// expected interval between heartbeats of a node; `store` follows it, other nodes may need the same setting
+        heartbeat_interval: Duration = default("10s", duration(ms(10), DAY)),
+        /// interval at which received heartbeats are written, as one batch
+        heartbeat_flush: Duration = default("1s", duration(ms(1), MINUTE)),
+        /// time without a heartbeat after which a node is inactive
+        node_inactive_after: Duration = default("60s", duration(ms(10), MONTH)),
+        /// time that a node has to finish or renew a task
+        node_timeout: Duration = default("30s", duration(ms(10), DAY)),
+        /// interval between removals of expired idempotency keys
+        cleanup_interval: Duration = default("5m", duration(ms(10), DAY)),
+        /// spread the copies of a chunk over failure domains
+        geographic_spread: bool = default("true", Kind::Boolean),
+        /// delay before repairing a chunk that lost copies; allow enough time for a node to restart
+        repair_delay: Duration = default("15m", duration(ms(0), MONTH)),
+        /// repair delay if at most half of the copies are left
+        repair_delay_few: Duration = default("3m", duration(ms(0), MONTH)),
+        /// repair delay if one copy is left
+        repair_delay_last: Duration = default("1m", duration(ms(0), MONTH)),
+        /// time that an unreferenced chunk is kept before nodes delete it, and that a deleted file can be restored unless a policy overrides it
+        gc_grace: Duration = default("1h", duration(ms(0), MONTH)),
+        /// time after which an upload expires if its client does not renew it
+        upload_timeout: Duration = default("24h", duration(ms(1_000), MONTH)),
+        /// repair stops if more than this fraction of the active nodes become inactive together
+        brake_ratio: f64 = default("0.3", Kind::Ratio { min: 0.01, max: 1.0 }),
+        /// time that surplus copies are kept, for example after a lost node returns
+        trim_after: Duration = default("1h", duration(ms(0), MONTH)),
+        /// time that an unknown chunk reported by a node is kept before it counts as unreferenced
+        quarantine: Duration = default("24h", duration(ms(0), MONTH)),
+        /// maximum total copy rate of all nodes, in bytes per second; 0 means unlimited
+        repair_bandwidth: u64 = default("0", bytes(0, u64::MAX >> 1)),
+        /// maximum copy rate into each node, and out of each node, in bytes per second; 0 means unlimited
+        repair_node_bandwidth: u64 = default("67108864", bytes(0, u64::MAX >> 1)),
+        /// move copies from full to empty nodes while no repair is pending
+        rebalance: bool = default("true", Kind::Boolean),
+    } derived {
+        /// Storage nodes accept certificates, and tickets for all chunks.
+        legacy_node_access: bool = true,
     }
 }
 
 impl Settings {
+    pub(crate) fn repair_rates(&self) -> CopyRates {
+        let limit = |rate| Some(rate).filter(|rate| *rate > 0);
+        CopyRates {
+            overall: limit(self.repair_bandwidth),
+            per_node: limit(self.repair_node_bandwidth),
+        }
+    }
+
     /// Returns the settings that decide about data. All replicas use the same.
     pub(crate) fn data_settings(&self) -> DataSettings {
         DataSettings {
@@ -122,7 +108,7 @@ impl Settings {
     /// within `node_inactive_after` if that is shorter.
     pub(crate) fn brake(&self) -> BrakePolicy {
         BrakePolicy {
-            ratio_permille: self.brake_permille,
+            ratio_permille: (self.brake_ratio * 1_000.0).round() as u64,
             window: self.node_inactive_after.min(Duration::from_secs(60)).into(),
             late_after: self.late_after().into(),
         }

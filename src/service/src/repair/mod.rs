@@ -106,7 +106,7 @@ impl Repairer {
         if repair.term != term {
             *repair = Repair {
                 term,
-                memory: RepairMemory::new(BandwidthBudget::new(self.base.settings().repair_rates)),
+                memory: RepairMemory::new(BandwidthBudget::new(self.base.settings().repair_rates())),
                 ..Repair::default()
             };
         }
@@ -131,7 +131,7 @@ impl Repairer {
             .map(|row| row.repair)
             .unwrap_or_default();
         let is_stopped = node_map.brake.is_some() || control.is_paused;
-        let rate = control.rate.or(self.base.settings().repair_rates.overall);
+        let rate = control.rate.or(self.base.settings().repair_rates().overall);
         repair.memory.budget.set_overall_rate(rate);
         let backlog = self
             .follow_changes(&mut repair.backlog, &node_map, &mut repair.memory)

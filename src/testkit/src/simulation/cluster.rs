@@ -1,7 +1,6 @@
 //! Replicas of the coordinator: the real APIs, service and jobs on the engine in memory.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::Router;
 use parking_lot::Mutex;
@@ -114,7 +113,7 @@ impl Cluster {
             .run(&format!("{}{replica}", self.name), routes, async move {
                 let stop = CancellationToken::new();
                 let _killed = stop.clone().drop_guard();
-                service.start_jobs(&Jobs::new(engine, stop.clone()), Duration::from_mins(5));
+                service.start_jobs(&Jobs::new(engine, stop.clone()));
                 service.nodes.flush_heartbeats_until(stop).await;
             })
     }

@@ -1,5 +1,5 @@
 use super::super::sections::DatabaseEngine;
-use super::super::table::SETTINGS;
+use super::super::table::all_settings;
 use super::setup;
 
 const DEFAULT_FILE: &str = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../config/config.yaml"));
@@ -21,7 +21,7 @@ fn environment_overrides_default_file() {
 #[test]
 fn default_file_lists_every_setting_in_order() {
     let mut rest = DEFAULT_FILE;
-    for setting in SETTINGS {
+    for setting in all_settings() {
         let (section, name) = setting.key.split_once('.').unwrap_or(("", setting.key));
         let indent = if section.is_empty() { "" } else { "  " };
         let (live, commented) = (format!("\n{indent}{name}:"), format!("\n{indent}# {name}:"));

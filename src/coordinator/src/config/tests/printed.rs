@@ -1,4 +1,4 @@
-use super::super::table::SETTINGS;
+use super::super::table::all_settings;
 use super::super::{effective_yaml, markdown_table};
 use super::setup;
 
@@ -46,7 +46,7 @@ fn printed_configuration_shows_origins() {
 #[test]
 fn reference_lists_every_setting() {
     let table = markdown_table();
-    assert_eq!(table.lines().count(), SETTINGS.len() + 2);
+    assert_eq!(table.lines().count(), all_settings().count() + 2);
     for row in [
         "| `grpc.port` | `8080` | GRPC_PORT | `--grpc-port` | port of the gRPC API; 0 picks a free port (for tests) |",
         "| `cluster.name` | host name | REPLICA_NAME |  | unique, stable name of this replica |",

@@ -2,7 +2,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use super::super::setting::DefaultValue;
-use super::super::table::{SETTINGS, sections};
+use super::super::table::{all_settings, sections};
 use super::setup;
 
 /// Keys and defaults that existing deployments depend on.
@@ -43,7 +43,7 @@ const RELEASED_DEFAULTS: [(&str, &str); 31] = [
 #[test]
 fn released_keys_keep_their_defaults() {
     for (key, default) in RELEASED_DEFAULTS {
-        let setting = SETTINGS.iter().find(|setting| setting.key == key).unwrap();
+        let setting = all_settings().find(|setting| setting.key == key).unwrap();
         let expected = if default.is_empty() {
             DefaultValue::Unset
         } else {
@@ -55,20 +55,20 @@ fn released_keys_keep_their_defaults() {
 
 #[test]
 fn settings_have_unique_names_and_a_description() {
-    let keys: BTreeSet<&str> = SETTINGS.iter().map(|setting| setting.key).collect();
-    assert_eq!(keys.len(), SETTINGS.len());
+    let keys: BTreeSet<&str> = all_settings().map(|setting| setting.key).collect();
+    assert_eq!(keys.len(), all_settings().count());
     for name in [
         |s: &super::super::setting::Setting| s.env,
         |s: &super::super::setting::Setting| s.flag,
     ] {
-        let names: Vec<&str> = SETTINGS.iter().filter_map(name).collect();
+        let names: Vec<&str> = all_settings().filter_map(name).collect();
         assert_eq!(
             names.iter().collect::<BTreeSet<_>>().len(),
             names.len(),
             "{names:?}"
         );
     }
-    for setting in SETTINGS {
+    for setting in all_settings() {
         assert!(
             !setting.meaning.is_empty() && !setting.meaning.contains(['\n', '|']),
             "{}",

@@ -183,8 +183,7 @@ impl Replica {
             metrics.commands(),
         ));
         metrics.observe(&engine).unwrap();
-        metrics.observe_watchers(service.watch.watchers()).unwrap();
-        metrics.observe_repair(&service).unwrap();
+        metrics.observe_service(&service).unwrap();
         let (lifecycle, watchdog) = (Lifecycle::starting(&["rest"]), Watchdog::begin());
         lifecycle.enter(settings.phase);
         let checks = HealthChecks::new(lifecycle.clone(), watchdog.clone());
