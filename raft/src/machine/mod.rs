@@ -8,7 +8,6 @@ mod apply_waiters;
 mod compaction;
 mod decision;
 mod digests;
-mod events;
 mod log_durability;
 mod open;
 mod snapshot;

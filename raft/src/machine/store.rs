@@ -7,12 +7,12 @@ use futures::SinkExt;
 use futures::channel::{mpsc, oneshot};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use zephyrfs_core::engine::Events;
+use zephyrfs_core::event::{Bounds, EventBuffer};
 use zephyrfs_core::row::Row;
 use zephyrfs_core::units::AppliedIndex;
 
 use super::apply_waiters::{ApplyWaiters, Closed};
 use super::digests::Digests;
-use super::events::{EventBuffer, TooOld};
 use super::snapshot::{IncomingSnapshot, ReceiveError, SnapshotId, SnapshotReceiver, SnapshotView};
 use super::writer::{CompactionStep, Job};
 use crate::disk::CheckedFile;
@@ -21,6 +21,12 @@ use crate::meter::Meter;
 use crate::queue::Queue;
 use crate::state::{Header, State};
 use crate::workers::Workers;
+
+/// Changes are also added when entries are applied again after a start, so every replica has the same ones for an index.
+const KEPT_EVENTS: Bounds = Bounds {
+    changes: 65_536,
+    bytes: 16 << 20,
+};
 
 /// The state of a replica.
 pub(crate) struct StateStore {
@@ -33,7 +39,7 @@ pub(crate) struct StateStore {
     failed: Mutex<Option<String>>,
     apply_waiters: ApplyWaiters,
     /// Updated under the lock of `state`, so the changes of an applied index are always available.
-    events: EventBuffer,
+    events: parking_lot::Mutex<EventBuffer>,
     path: String,
     workers: Arc<dyn Workers>,
     pub(super) receiver: Arc<SnapshotReceiver>,
@@ -83,7 +89,7 @@ impl StateStore {
         let applied = state.header().applied.map_or(0, |applied| applied.index);
         Self {
             apply_waiters: ApplyWaiters::default(),
-            events: EventBuffer::starting_at(applied),
+            events: EventBuffer::new(KEPT_EVENTS, applied).into(),
             state: RwLock::new(state),
             file: Mutex::new(file),
             digests: Digests::default(),
@@ -144,8 +150,8 @@ impl StateStore {
         reached.map_err(|Closed| self.stopped())
     }
 
-    pub(super) const fn event_buffer(&self) -> &EventBuffer {
-        &self.events
+    pub(super) fn event_buffer(&self) -> parking_lot::MutexGuard<'_, EventBuffer> {
+        self.events.lock()
     }
 
     /// Returns about `limit` changes after an index. If there are none, waits for the next change.
@@ -169,8 +175,8 @@ impl StateStore {
     /// # Errors
     /// [`WatchError::TooOld`].
     pub(crate) fn events_now(&self, after: AppliedIndex, limit: usize) -> Result<Events, WatchError> {
-        let events = self.events.after(after, limit);
-        events.map_err(|TooOld { oldest }| WatchError::TooOld { oldest })
+        let events = self.event_buffer().after(after, limit);
+        events.map_err(|oldest| WatchError::TooOld { oldest })
     }
 
     /// Name of the database in messages.

@@ -5,10 +5,12 @@
 //! The same command on the same rows produces the same changes on every replica. Heartbeats, remembered requests,
 //! sharers and releases produce none.
 
+mod buffer;
 mod recorder;
 #[cfg(test)]
 mod tests;
 
+pub use buffer::{Bounds, EventBuffer, take_groups};
 pub use recorder::{PreviousFile, Recorder};
 
 use serde::{Deserialize, Serialize};

@@ -6,11 +6,10 @@ use std::time::{Duration, Instant};
 use sqlx::query;
 use sqlx::{AssertSqlSafe, Row as _};
 use zephyrfs_core::engine::{EngineError, Events, EventsError};
-use zephyrfs_core::event::EventGroup;
+use zephyrfs_core::event::{EventGroup, take_groups};
 use zephyrfs_core::units::AppliedIndex;
 
 use super::errors::not_applied;
-use super::event_cache::take_groups;
 use super::start::PostgresEngine;
 use crate::columns::{from_bigint, to_bigint};
 use crate::error::StoreError;
@@ -84,35 +83,35 @@ impl PostgresEngine {
         last_sequence: u64,
     ) -> Result<Events, EventsError> {
         let mut cache = self.event_cache.lock().await;
-        if cache.through == 0 && cache.groups.is_empty() {
+        if cache.through() == 0 {
             // The position of the first watcher determines where the cache starts.
-            cache.restart(after.get());
+            cache.start_at(after.get());
         }
-        if after.get() < cache.after {
+        if after.get() < cache.complete_after() {
             drop(cache);
             return self.read_uncached(after, limit, last_sequence).await;
         }
-        if after.get() > cache.through.saturating_add(QUERY_LIMIT.cast_unsigned()) {
-            cache.restart(after.get());
+        if after.get() > cache.through().saturating_add(QUERY_LIMIT.cast_unsigned()) {
+            cache.start_at(after.get());
         }
-        while cache.through < last_sequence {
-            let from = cache.through;
+        while cache.through() < last_sequence {
+            let from = cache.through();
             let read = self.select(from, last_sequence, QUERY_BYTES).await?;
             if from < read.deleted_through {
-                cache.restart(read.deleted_through.max(after.get()));
+                cache.start_at(read.deleted_through.max(after.get()));
                 continue;
             }
             if read.through == from {
                 break;
             }
-            cache.add(read.groups, read.through);
+            cache.extend(read.groups, read.through);
         }
-        if after.get() < cache.after {
-            // There were too many new events for the cache.
-            drop(cache);
-            return self.read_uncached(after, limit, last_sequence).await;
+        if let Ok(events) = cache.after(after, limit) {
+            return Ok(events);
         }
-        Ok(cache.after(after, limit))
+        // There were too many new events for the cache.
+        drop(cache);
+        self.read_uncached(after, limit, last_sequence).await
     }
 
     /// Serves a watcher that is far behind, without changing the cache for the others.

@@ -5,7 +5,6 @@ mod clock;
 mod duties;
 mod engine_trait;
 mod errors;
-mod event_cache;
 mod events;
 mod execute;
 mod instances;

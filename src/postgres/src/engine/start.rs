@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 use rand::Rng as _;
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::JoinHandle;
+use zephyrfs_core::event::{Bounds, EventBuffer};
 use zephyrfs_trace::{Stage, StageTimer};
 
-use super::event_cache::EventCache;
 use super::own_writes::OwnWrites;
 use super::pool::{ConnectionPool, PooledConnection};
 use super::queued_command::QueuedCommand;
@@ -21,6 +21,11 @@ use crate::error::StoreError;
 use crate::options::Options;
 use crate::schema::SchemaError;
 use crate::url::{self, UrlError};
+
+const CACHED_EVENTS: Bounds = Bounds {
+    changes: 16_384,
+    bytes: 8 << 20,
+};
 
 /// Permanent error at the start.
 #[derive(Debug, thiserror::Error)]
@@ -83,7 +88,7 @@ pub struct PostgresEngine {
     /// Increases with every change of a node that this instance made or saw.
     pub(super) registry_version: AtomicU64,
     /// Latest events, shared by all watchers.
-    pub(super) event_cache: Mutex<EventCache>,
+    pub(super) event_cache: Mutex<EventBuffer>,
     /// Own writes that the totals do not include yet.
     pub(super) own_writes: OwnWrites,
     pub(super) usage_turns: UsageTurns,
@@ -110,7 +115,7 @@ impl PostgresEngine {
             writes: WriteGate::default(),
             last_poll: watch::Sender::new(PollResult::default()),
             registry_version: AtomicU64::new(1),
-            event_cache: Mutex::default(),
+            event_cache: Mutex::new(EventBuffer::new(CACHED_EVENTS, 0)),
             poller: Mutex::default(),
             run_state: watch::Sender::new(RunState::Running),
             options,
