@@ -2,6 +2,8 @@
 //!
 //! The crate depends only on the wire contract and the node agent. `main.rs` is the command line; tests call the
 //! modules directly. Start reading at `runner` (simulates nodes) or `bench` (measures the coordinator under load).
+//!
+//! Internal: any release may change this crate.
 
 pub mod address;
 pub mod bench;

@@ -1,14 +1,15 @@
-//! Closed loop, the same for both systems: each client sends its next request after the response to the previous one.
-//!
-//! The calls that end within the measurement window count, whenever they began: otherwise slow calls would be undercounted. The
-//! calls of a client rotate over a few shared connections.
+//! Runs the load of `fleet bench` on either system. The calls of a client rotate over a few shared connections.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, sleep_until};
-use zephyrfs_fleet::measure::latency::Latencies;
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+use zephyrfs_fleet::bench::load::{LoadClient, closed_loop};
+use zephyrfs_fleet::cli::bench::WindowArgs;
+use zephyrfs_fleet::client::error::CallError;
+use zephyrfs_fleet::operation::Operation as Rpc;
 
 use crate::api::{Api, BATCH, Content, Operation};
 use crate::cluster::Cluster;
@@ -36,13 +37,6 @@ pub(crate) struct Load {
     pub(crate) target: Target,
 }
 
-/// Length of the warm-up and of the measurement.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Timing {
-    pub(crate) warm_up: Duration,
-    pub(crate) window: Duration,
-}
-
 /// Measurements of a load.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LoadResult {
@@ -57,24 +51,11 @@ pub(crate) struct LoadResult {
     pub(crate) elections: u64,
 }
 
-#[derive(Clone, Copy)]
-struct Window {
-    from: Instant,
-    to: Instant,
-}
-
-#[derive(Default)]
-struct Tally {
-    latencies: Latencies,
-    errors: u64,
-    last_error: Option<String>,
-}
-
 /// Runs a load on a cluster and measures it.
 pub(crate) async fn run<A: Api>(
     cluster: &Cluster<A>,
     load: Load,
-    timing: Timing,
+    timing: WindowArgs,
     dataset: &A::Dataset,
 ) -> Result<LoadResult, CompareError> {
     let (leader, term) = cluster.leader().await?;
@@ -83,36 +64,25 @@ pub(crate) async fn run<A: Api>(
         Target::Spread => cluster.all(),
     };
     let connections: Arc<[A]> = cluster.connections(&members, CONNECTIONS).into();
-    let from = Instant::now() + timing.warm_up;
-    let window = Window {
-        from,
-        to: from + timing.window,
-    };
-    let mut clients = JoinSet::new();
-    for number in 0..load.clients {
-        let connections = Arc::clone(&connections);
-        clients.spawn(drive(
-            connections,
-            load.operation,
-            number,
-            dataset.clone(),
-            window,
-        ));
-    }
+    let clients = (0..load.clients).map(|turn| Client {
+        connections: Arc::clone(&connections),
+        operation: load.operation,
+        dataset: dataset.clone(),
+        content: Content::new(),
+        turn,
+    });
     let mut background = JoinSet::new();
     background.spawn(keep_alive(connections[0].clone()));
 
-    sleep_until(window.from).await;
-    let cpu_before = cluster.cpu()?;
-    sleep_until(window.to).await;
-    let cpu = cluster.cpu()?.saturating_sub(cpu_before);
-    let mut total = Tally::default();
-    while let Some(tally) = clients.join_next().await {
-        let tally = tally?;
-        total.latencies.merge(&tally.latencies);
-        total.errors += tally.errors;
-        total.last_error = tally.last_error.or(total.last_error);
-    }
+    let cpu = async {
+        sleep(timing.warm_up).await;
+        let before = cluster.cpu()?;
+        sleep(timing.duration).await;
+        cluster.cpu().map(|after| after.saturating_sub(before))
+    };
+    let never = CancellationToken::new();
+    let (total, cpu) = tokio::join!(closed_loop(clients.collect(), timing, &never), cpu);
+    let (total, cpu) = (total?, cpu?);
     let (_, term_after) = cluster.leader().await?;
     let summary = total.latencies.summary();
     let count = summary.count
@@ -122,45 +92,38 @@ pub(crate) async fn run<A: Api>(
             1
         };
     Ok(LoadResult {
-        per_second: count as f64 / timing.window.as_secs_f64(),
+        per_second: count as f64 / timing.duration.as_secs_f64(),
         p50_ms: summary.p50_ms,
         p99_ms: summary.p99_ms,
         cpu_micros: cpu.as_secs_f64() * 1e6 / count.max(1) as f64,
-        errors: total.errors,
-        last_error: total.last_error,
+        errors: total.errors.total(),
+        last_error: total.errors.lines().pop().map(|line| line.last_message),
         elections: term_after.saturating_sub(term),
     })
 }
 
-async fn drive<A: Api>(
+struct Client<A: Api> {
     connections: Arc<[A]>,
     operation: Operation,
-    number: usize,
     dataset: A::Dataset,
-    window: Window,
-) -> Tally {
-    let (mut tally, mut content, mut turn) = (Tally::default(), Content::new(), number);
-    loop {
-        let begin = Instant::now();
-        if begin >= window.to {
-            return tally;
-        }
-        let connection = &connections[turn % connections.len()];
-        turn += 1;
-        let result = connection.call(operation, &dataset, &mut content).await;
-        let end = Instant::now();
-        let counts = (window.from..=window.to).contains(&end);
-        match result {
-            Ok(()) if counts => tally.latencies.record(end - begin),
-            Ok(()) => {}
-            Err(status) => {
-                if counts {
-                    tally.errors += 1;
-                    tally.last_error = Some(format!("{:?}: {}", status.code(), status.message()));
-                }
-                sleep(PAUSE_AFTER_ERROR).await;
-            }
-        }
+    content: Content,
+    turn: usize,
+}
+
+impl<A: Api> LoadClient for Client<A> {
+    async fn call(&mut self) -> Result<(), CallError> {
+        self.turn += 1;
+        let connection = &self.connections[self.turn % self.connections.len()];
+        let call = connection.call(self.operation, &self.dataset, &mut self.content);
+        call.await.map_err(|status| CallError::Refused {
+            operation: match self.operation {
+                Operation::Write => Rpc::RegisterFile,
+                Operation::WriteBatch => Rpc::RegisterFiles,
+                Operation::Read | Operation::ReadLocal => Rpc::FindChunkLocations,
+                Operation::Heartbeat => Rpc::NodeHeartbeat,
+            },
+            message: format!("{:?}: {}", status.code(), status.message()),
+        })
     }
 }
 

@@ -11,6 +11,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser;
+use zephyrfs_fleet::cli::bench::WindowArgs;
 use zephyrfs_fleet::shutdown::Shutdown;
 
 use crate::api::{Api, Operation, Timers};
@@ -18,7 +19,7 @@ use crate::cluster::Cluster;
 use crate::coordinator::Coordinator;
 use crate::error::CompareError;
 use crate::etcd::Etcd;
-use crate::load::{Load, LoadResult, Timing};
+use crate::load::{Load, LoadResult};
 use crate::outage::Outage;
 use crate::plan::{LEADER_FAILURES, LeaderFailure, ROWS};
 use crate::report::{Pair, Results};
@@ -149,9 +150,9 @@ async fn measure<A: Api>(
     options: &Options,
     loads: &[Load],
 ) -> Result<Vec<LoadResult>, CompareError> {
-    let timing = Timing {
+    let timing = WindowArgs {
         warm_up: options.warm_up,
-        window: options.duration,
+        duration: options.duration,
     };
     let cluster = Cluster::<A>::start(program, &options.dir, Timers::Default)?;
     let dataset = cluster.wait_until_ready().await?;

@@ -1,6 +1,6 @@
 //! Closed loop: each client sends its next request after the response to the previous one.
 //!
-//! Only operations that start and end within the measurement window count, which excludes warm-up and shutdown.
+//! Operations count if they end within the measurement window, whenever they began: otherwise slow ones would be undercounted.
 
 use std::future::Future;
 use std::time::Duration;
@@ -78,7 +78,7 @@ async fn drive<C: LoadClient>(mut client: C, window: Window, stop: CancellationT
         }
         let result = client.call().await;
         let end = Instant::now();
-        let counts = begin >= window.from && end <= window.to;
+        let counts = window.from < end && end <= window.to;
         match result {
             Ok(()) if counts => tally.latencies.record(end - begin),
             Ok(()) => {}
@@ -164,5 +164,15 @@ mod tests {
         let tally = tally.unwrap();
         assert_eq!(tally.latencies.summary().count, 2 * 5);
         assert_eq!(tally.measured, Duration::from_millis(50));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn operation_that_begins_in_the_warm_up_counts() {
+        let window = WindowArgs {
+            warm_up: Duration::from_millis(5),
+            duration: Duration::from_millis(20),
+        };
+        let tally = closed_loop(clients(), window, &CancellationToken::new()).await;
+        assert_eq!(tally.unwrap().latencies.summary().count, 2 * 2);
     }
 }
