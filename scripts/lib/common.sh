@@ -42,7 +42,7 @@ build_dev() { (cd "$repository" && cargo build --workspace --locked "$@"); }
 # Installs scripts/NAME/requirements.txt into the cache, once. Prints the directory of the virtual environment.
 python_tools() {
     local requirements=$repository/scripts/$1/requirements.txt venv
-    venv=$cache/$1-$(cksum <"$requirements" | cut -d ' ' -f 1)
+    venv=$cache/${1##*/}-$(cksum <"$requirements" | cut -d ' ' -f 1)
     if [[ ! -e $venv/complete ]]; then
         has_python && python3 -m venv --clear "$venv" >&2 &&
             "$venv/bin/pip" install --quiet --disable-pip-version-check --requirement "$requirements" >&2 &&
@@ -53,7 +53,7 @@ python_tools() {
 
 # Installs the linters of the status page into the cache, once. Prints their directory.
 page_tools() {
-    local package=$repository/scripts/lint/page tools
+    local package=$repository/scripts/lib/lint/page tools
     tools=$cache/lint-page-$(cksum <"$package/package-lock.json" | cut -d ' ' -f 1)
     if [[ ! -e $tools/complete ]]; then
         mkdir -p "$tools" && cp "$package/package.json" "$package/package-lock.json" "$tools" &&

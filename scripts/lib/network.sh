@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# A coordinator with storage nodes on this machine, for scripts/start and scripts/demo.
+# A coordinator with storage nodes on this machine, for scripts/start, scripts/demo and benchmarks.
 
 # shellcheck source=scripts/lib/common.sh
 source "$(dirname "${BASH_SOURCE[0]}")/common.sh"
@@ -98,6 +98,15 @@ wait_for() {
 
 logged_port() { sed -n "s/.*\"Coordinator ready\".*\"$1\":\([0-9]*\).*/\1/p" "$data/coordinator.log"; }
 
+# Starts the coordinator with these variables, and sets those of its ports.
+start_coordinator() {
+    launch coordinator DATA_PATH=coordinator SHUTDOWN_DELAY=0s "GRPC_PORT=$GRPC_PORT" "HTTP_PORT=$HTTP_PORT" \
+        "METRICS_PORT=$METRICS_PORT" "$@" "$bin/coordinator" --set={grpc,http,health}.listen_address=127.0.0.1
+    coordinator_pid=$!
+    wait_for coordinator "$coordinator_pid" "Coordinator ready"
+    GRPC_PORT=$(logged_port grpcPort) HTTP_PORT=$(logged_port httpPort) METRICS_PORT=$(logged_port metricsPort)
+}
+
 # Starts the coordinator and this many storage nodes. The caller runs stop_network when it exits.
 start_network() {
     trap 'exit 130' INT
@@ -105,11 +114,7 @@ start_network() {
     trap 'exit 129' HUP
     trap 'exit 141' PIPE
     step "Starting a coordinator and $1 storage nodes in $ZONES zones"
-    launch coordinator DATA_PATH=coordinator SHUTDOWN_DELAY=0s "GRPC_PORT=$GRPC_PORT" "HTTP_PORT=$HTTP_PORT" \
-        "METRICS_PORT=$METRICS_PORT" "$bin/coordinator" --set={grpc,http,health}.listen_address=127.0.0.1
-    coordinator_pid=$!
-    wait_for coordinator "$coordinator_pid" "Coordinator ready"
-    GRPC_PORT=$(logged_port grpcPort) HTTP_PORT=$(logged_port httpPort) METRICS_PORT=$(logged_port metricsPort)
+    start_coordinator LOG_LEVEL=info
     local number
     for ((number = 1; number <= $1; number++)); do
         launch "store-$number" "$bin/store" --coordinator "http://127.0.0.1:$GRPC_PORT" --data "store-$number" \

@@ -8,7 +8,7 @@ import tempfile
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
-from manifests.facts import OPTIONS, SETTINGS
+from lib.manifests.facts import OPTIONS, SETTINGS
 
 COPIED = [
     "Cargo.toml",

@@ -12,17 +12,17 @@ from typing import Any
 import kubernetes_validate
 import yaml
 
-from manifests.facts import Facts
-from manifests.objects import Objects
-from manifests.rules import (
+from lib.manifests.facts import Facts
+from lib.manifests.objects import Objects
+from lib.manifests.rules import (
     RULES,
     containers_are_restricted,
     image_has_this_version,
     pod_is_restricted,
     resources_are_set,
 )
-from manifests.rules_postgres import POSTGRES_RULES, example_secret_is_safe, services_match_base
-from manifests.rules_raft import RAFT_RULES
+from lib.manifests.rules_postgres import POSTGRES_RULES, example_secret_is_safe, services_match_base
+from lib.manifests.rules_raft import RAFT_RULES
 
 # Services on PostgreSQL must match the Services in this folder.
 BASE = "k8s/base"

@@ -7,7 +7,7 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
-from manifests.facts import IMAGE, Facts
+from lib.manifests.facts import IMAGE, Facts
 
 PAGE = "docs/containers.md"
 

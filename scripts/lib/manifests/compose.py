@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 
 import yaml
 
-from manifests.facts import IMAGE, PEER_PORT, Facts
+from lib.manifests.facts import IMAGE, PEER_PORT, Facts
 
 # Services of a compose file by name.
 Services = dict[str, dict[str, Any]]

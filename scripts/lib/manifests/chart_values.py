@@ -10,10 +10,10 @@ from typing import Any
 
 import yaml
 
-from manifests.chart import MONITORING, NAMESPACE, STORES, rendered
-from manifests.facts import Facts
-from manifests.objects import Objects
-from manifests.rules import RULES
+from lib.manifests.chart import MONITORING, NAMESPACE, STORES, rendered
+from lib.manifests.facts import Facts
+from lib.manifests.objects import Objects
+from lib.manifests.rules import RULES
 
 README = "k8s/README.md"
 PART_OF = {"app.kubernetes.io/part-of": "zephyrfs"}

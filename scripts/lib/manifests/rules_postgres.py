@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from manifests.facts import PEER_PORT, Facts
-from manifests.objects import Objects, Rule
+from lib.manifests.facts import PEER_PORT, Facts
+from lib.manifests.objects import Objects, Rule
 
 DATABASE_PORT = 5432
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from manifests.facts import Facts
+from lib.manifests.facts import Facts
 
 
 class Objects:

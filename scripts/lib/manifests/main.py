@@ -6,11 +6,11 @@ import sys
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from manifests import alerts, chart, chart_values, compose, image, kustomization
-from manifests.facts import Facts
-from manifests.self_test import self_test
+from lib.manifests import alerts, chart, chart_values, compose, image, kustomization
+from lib.manifests.facts import Facts
+from lib.manifests.self_test import self_test
 
-REPOSITORY = Path(__file__).resolve().parents[2]
+REPOSITORY = Path(__file__).resolve().parents[3]
 
 
 def kustomizations(root: Path) -> list[Path]:

@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from manifests.facts import Facts
-from manifests.objects import Objects, Rule, selects
+from lib.manifests.facts import Facts
+from lib.manifests.objects import Objects, Rule, selects
 
 
 def variables_are_known(objects: Objects, facts: Facts) -> Iterator[str]:

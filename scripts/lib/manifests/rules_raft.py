@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from manifests.facts import PEER_PORT, Facts
-from manifests.objects import Objects, Rule, selects
+from lib.manifests.facts import PEER_PORT, Facts
+from lib.manifests.objects import Objects, Rule, selects
 
 
 def replica_count_is_consistent(objects: Objects, _facts: Facts) -> Iterator[str]:

@@ -10,8 +10,8 @@ from typing import Any
 
 import yaml
 
-from manifests.facts import Facts
-from manifests.kustomization import render, schema_problems
+from lib.manifests.facts import Facts
+from lib.manifests.kustomization import render, schema_problems
 
 CHART = "k8s/chart"
 NAMESPACE = "zephyrfs"
