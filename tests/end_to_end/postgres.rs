@@ -239,7 +239,7 @@ async fn read_only_database_is_blamed_and_first_tickets_are_issued() {
     .await;
     let issued = node
         .rest()
-        .post("/api/v1/tickets", &json!({"operation": "read"}))
+        .post("/api/v1/tickets", &serde_json::json!({"operation": "read"}))
         .await;
     assert_eq!(issued.status, 200, "{issued:?}");
 }

@@ -3,6 +3,8 @@
 //!
 //! The harness waits for conditions instead of sleeping. Every wait has a description and a generous timeout, and a
 //! failed test shows the log of the process.
+//!
+//! Internal: any release may change this crate.
 
 mod binary;
 mod certificates;

@@ -1,5 +1,7 @@
 //! The public gRPC and REST APIs. Each handler converts the request, calls [`zephyrfs_service::Service`], and converts
 //! the result.
+//!
+//! Internal: any release may change this crate.
 
 pub mod auth;
 mod batched_writes;
@@ -12,7 +14,6 @@ pub mod health;
 pub mod leader;
 pub mod memory;
 pub mod metrics;
-pub mod records;
 mod request_trace;
 pub mod response_margin;
 pub mod response_message;

@@ -1,11 +1,5 @@
 //! Response messages of `coordinator.proto`. The REST API sends some of them as JSON.
 
-/// A response to a successful request.
-pub trait ResponseMessage<T> {
-    /// Builds the response from a result of the service.
-    fn success(value: T) -> Self;
-}
-
 /// A response that can report a domain error, in its fields `success` and `message`.
 pub trait RejectionMessage {
     /// Builds the response to a request that failed with a domain error.

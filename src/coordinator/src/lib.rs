@@ -1,6 +1,8 @@
 //! ZephyrFS coordinator: server and command line. The binary only calls [`main`].
 //!
 //! `config` reads the settings, `app` connects the parts and runs the server, and `tools` is the command line.
+//!
+//! Internal: any release may change this crate.
 
 mod app;
 mod config;

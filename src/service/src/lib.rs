@@ -2,6 +2,8 @@
 //!
 //! Requests are plain structs of unchecked values, and results are core types. Each folder is a component with its own state,
 //! validation and jobs. [`Service`] connects them.
+//!
+//! Internal: any release may change this crate.
 
 pub mod backups;
 
@@ -19,8 +21,8 @@ mod service;
 mod watch;
 
 pub use access::{
-    Access, CreatedToken, NewToken, Permit, TicketCheck, TicketPlace, TicketRequest, Tickets, TokenDetails,
-    TokenText, Verdict, id_in_token, is_own_token,
+    Access, CreatedToken, NewToken, Permit, Tickets, TokenDetails, TokenText, Verdict, id_in_token,
+    is_own_token,
 };
 pub use backups::dump_file;
 pub use base::{
@@ -30,31 +32,31 @@ pub use base::{
 pub use cluster::{Cluster, DatabaseStats, HousekeepingResult};
 pub use copies::{
     ChangeReport, ChunkDetails, ChunkExplanation, ChunkLocation, Copies, DeletionDecision, DeletionStatus,
-    ExplainedCandidate, ExplainedReplica, FoundChunks, Inventory, InventoryResult, LocationUpdate,
-    LocationsQuery, RejectedCopies, TaskDetails, TaskListQuery, VerificationReport,
+    ExplainedCandidate, ExplainedCopy, FoundChunks, Inventory, InventoryResult, LocationsQuery,
+    RejectedCopies, TaskDetails, TaskListQuery,
 };
 pub use drains::{
     DrainStatus, Drains, LeftChunk, MAX_NAMED_CHUNKS, NodeStateRequest, NodeStateSet, StopCheck, TooFewNodes,
 };
 pub use files::{
-    BegunUpload, ChangedPolicy, FileAttributes, FileChunkDetails, FileDetails, FileListQuery,
-    FileRegistration, FileRestoration, FileResults, FileSummary, Files, NewUpload, PolicyChange,
-    PolicyDetails, PolicyEffect, RegisteredFile, RegisteredFiles, StagedFile, UploadCommit, UploadLimits,
+    BegunUpload, ChangedPolicy, FileChunkDetails, FileDetails, FileListQuery, FileRegistration, FileResults,
+    FileSummary, Files, PolicyDetails, PolicyEffect, RegisteredFile, RegisteredFiles, StagedFile,
+    UploadLimits,
 };
 pub use health::{
     ChunkFacts, DataSummary, FileHealth, Health, NodeFacts, Problem, ProblemKind, RepairStatus, Severity,
-    TaskCount, Why, WhyReplica,
+    TaskCount, Why, WhyCopy,
 };
 pub use nodes::{
-    ActiveNodesQuery, HeartbeatOutcome, HeartbeatReport, NetworkStats, NetworkStatus, NetworkSummary,
-    NodeDetails, NodeListQuery, NodeRegistration, NodeRemoval, Nodes, RegisteredNode, ReportedStats,
+    ActiveNodesQuery, HeartbeatOutcome, NetworkStats, NetworkStatus, NetworkSummary, NodeDetails,
+    NodeListQuery, NodeRegistration, Nodes, RegisteredNode,
 };
 pub use repair::{
     BackupSchedule, BrakeRelease, PassReport, Repair, RepairChange, RepairReport, RepairStatistics, Repairer,
     RunningPass,
 };
 pub use service::Service;
-pub use watch::{ChangeDetails, ChangedReplica, CutOff, Watch, WatchItem, WatchQuery, Watchers, Watches};
+pub use watch::{ChangeDetails, ChangedCopy, CutOff, Watch, WatchItem, WatchQuery, Watchers, Watches};
 pub use zephyrfs_core::engine::{At, Consistency, Freshness};
 
 /// Periodic jobs of the leader. Their commands check their own preconditions, so a replica that wrongly considers itself

@@ -1,44 +1,19 @@
 //! Converts messages about chunks.
 
-use zephyrfs_core::row::{ChunkRow, NodeStatus};
+use zephyrfs_core::row::NodeStatus;
 use zephyrfs_proto::rest::{CandidateDetails, ReplicaDetails};
 use zephyrfs_proto::{coordinator as wire, rest};
 use zephyrfs_service::{
-    ChunkDetails, ChunkExplanation, ChunkLocation, ExplainedCandidate, ExplainedReplica, FoundChunks,
-    LocationUpdate, LocationsQuery, RejectedCopies, VerificationReport,
+    ChunkDetails, ChunkExplanation, ChunkLocation, ExplainedCandidate, ExplainedCopy, FoundChunks,
+    LocationsQuery, RejectedCopies,
 };
 
-use crate::convert::{Convert, Converted as _};
-use crate::response_message::ResponseMessage;
-use crate::saturate::to_i32;
+use crate::convert::Convert;
 
-copy_fields!(UpdateChunkLocationsRequest => LocationUpdate { chunk_id, node_ids, operation, hash });
+request!(wire::FindChunkLocationsRequest => LocationsQuery { chunk_id, preferred_count });
 
-impl ResponseMessage<()> for wire::UpdateChunkLocationsResponse {
-    fn success((): ()) -> Self {
-        Self {
-            success: true,
-            message: "chunk locations updated".to_owned(),
-        }
-    }
-}
-
-impl ResponseMessage<RejectedCopies> for wire::ReportChunksResponse {
-    fn success(RejectedCopies(rejected): RejectedCopies) -> Self {
-        Self {
-            success: true,
-            message: "chunks recorded".to_owned(),
-            recorded_removals: false,
-            rejected: rejected.into_iter().map(String::from).collect(),
-        }
-    }
-}
-
-copy_fields!(Verification => VerificationReport { task_id, chunk_id, deadline, good, bad, unreachable });
-copy_fields!(FindChunkLocationsRequest => LocationsQuery { chunk_id, preferred_count });
-
-impl ResponseMessage<Vec<ChunkLocation>> for wire::FindChunkLocationsResponse {
-    fn success(locations: Vec<ChunkLocation>) -> Self {
+impl Convert<Vec<ChunkLocation>> for wire::FindChunkLocationsResponse {
+    fn convert(locations: Vec<ChunkLocation>) -> Self {
         let message = if locations.is_empty() {
             "no active node has the chunk"
         } else {
@@ -57,8 +32,8 @@ impl ResponseMessage<Vec<ChunkLocation>> for wire::FindChunkLocationsResponse {
     }
 }
 
-impl ResponseMessage<FoundChunks> for wire::FindChunksResponse {
-    fn success(FoundChunks { holders, addresses }: FoundChunks) -> Self {
+impl Convert<FoundChunks> for wire::FindChunksResponse {
+    fn convert(FoundChunks { holders, addresses }: FoundChunks) -> Self {
         let result = |nodes: Option<Vec<_>>| wire::FoundChunk {
             is_known: nodes.is_some(),
             node_ids: nodes.into_iter().flatten().map(String::from).collect(),
@@ -74,130 +49,55 @@ impl ResponseMessage<FoundChunks> for wire::FindChunksResponse {
     }
 }
 
-impl ResponseMessage<ChunkDetails> for wire::GetChunkResponse {
-    fn success(details: ChunkDetails) -> Self {
-        Self {
-            success: true,
-            message: "chunk found".to_owned(),
-            chunk: Some(details.converted()),
-        }
-    }
-}
+fields!(_done: () => {
+    success: true,
+    message: "chunk locations updated",
+} for wire::UpdateChunkLocationsResponse);
 
-impl Convert<ChunkDetails> for wire::ChunkDetails {
-    fn convert(ChunkDetails { id, chunk }: ChunkDetails) -> Self {
-        let stored_at_nodes = chunk
-            .nodes_stored_first()
-            .map(|node| node.as_str().to_owned())
-            .collect();
-        let ChunkRow {
-            is_lost: _,
-            needs: _,
-            other_sizes: _,
-            hash,
-            size,
-            created_at,
-            home,
-            index,
-            sharers: _,
-            unreferenced_since: _,
-            replicas: _,
-        } = chunk;
-        Self {
-            chunk_id: id.into(),
-            hash: hash.into(),
-            size: size.to_wire(),
-            index: to_i32(index),
-            file_id: home.map_or_else(String::new, |home| home.public().into()),
-            stored_at_nodes,
-            created_at: created_at.as_unix_seconds(),
-        }
-    }
-}
+fields!(copies: RejectedCopies => {
+    success: true,
+    message: "chunks recorded",
+    recorded_removals: false,
+    rejected: copies.0,
+} for wire::ReportChunksResponse);
 
-impl ResponseMessage<ChunkExplanation> for wire::ExplainChunkResponse {
-    fn success(explanation: ChunkExplanation) -> Self {
-        let ChunkExplanation {
-            chunk,
-            wanted,
-            replicas,
-            candidates,
-        } = explanation;
-        Self {
-            success: true,
-            message: "chunk found".to_owned(),
-            chunk_id: chunk.into(),
-            wanted_replicas: to_i32(wanted),
-            replicas: replicas.into_iter().map(replica_details).collect(),
-            candidates: candidates.into_iter().map(candidate_details).collect(),
-        }
-    }
-}
+fields!(details: ChunkDetails => {
+    success: true,
+    message: "chunk found",
+    chunk: Some(details),
+} for wire::GetChunkResponse);
 
-fn replica_details(replica: ExplainedReplica) -> wire::ReplicaDetails {
-    let ExplainedReplica {
-        node,
-        state,
-        node_status,
-    } = replica;
-    wire::ReplicaDetails {
-        node_id: node.into(),
-        state: state.as_str().to_owned(),
-        node_status: node_status.map_or("unknown", NodeStatus::as_str).to_owned(),
-    }
-}
+fields!(details: ChunkDetails => {
+    stored_at_nodes: details.chunk.nodes_stored_first().collect::<Vec<_>>(),
+    chunk_id: details.id,
+    hash: details.chunk.hash,
+    size: details.chunk.size,
+    index: details.chunk.index,
+    file_id: details.chunk.home.map(|home| home.public()),
+    created_at: details.chunk.created_at,
+} for wire::ChunkDetails);
 
-fn candidate_details(candidate: ExplainedCandidate) -> wire::CandidateDetails {
-    let ExplainedCandidate { node, exclusion } = candidate;
-    wire::CandidateDetails {
-        node_id: node.into(),
-        eligible: exclusion.is_none(),
-        reason: exclusion.unwrap_or_default(),
-    }
-}
+fields!(explanation: ChunkExplanation => {
+    replicas, candidates,
+    chunk_id: explanation.chunk,
+    wanted_replicas: explanation.wanted,
+} for rest::ChunkExplanation, wire::ExplainChunkResponse {
+    success: true,
+    message: "chunk found",
+});
 
-impl Convert<ChunkExplanation> for rest::ChunkExplanation {
-    fn convert(explanation: ChunkExplanation) -> Self {
-        let ChunkExplanation {
-            chunk,
-            wanted,
-            replicas,
-            candidates,
-        } = explanation;
-        Self {
-            chunk_id: chunk.into(),
-            wanted_replicas: to_i32(wanted),
-            replicas: replicas.into_iter().map(ReplicaDetails::convert).collect(),
-            candidates: candidates.into_iter().map(CandidateDetails::convert).collect(),
-        }
-    }
-}
+fields!(copy: ExplainedCopy => {
+    state,
+    node_id: copy.node,
+} for ReplicaDetails { node_status }, wire::ReplicaDetails {
+    node_status: copy.node_status.map_or("unknown", NodeStatus::as_str),
+});
 
-impl Convert<ExplainedReplica> for ReplicaDetails {
-    fn convert(replica: ExplainedReplica) -> Self {
-        let ExplainedReplica {
-            node,
-            state,
-            node_status,
-        } = replica;
-        Self {
-            node_id: node.into(),
-            state: state.as_str().to_owned(),
-            node_status: node_status.map(|status| status.as_str().to_owned()),
-        }
-    }
-}
-
-impl Convert<ExplainedCandidate> for CandidateDetails {
-    fn convert(candidate: ExplainedCandidate) -> Self {
-        let ExplainedCandidate { node, exclusion } = candidate;
-        Self {
-            node_id: node.into(),
-            eligible: exclusion.is_none(),
-            reason: exclusion,
-        }
-    }
-}
+fields!(candidate: ExplainedCandidate => {
+    node_id: candidate.node,
+    eligible: candidate.exclusion.is_none(),
+    reason: candidate.exclusion,
+} for wire::CandidateDetails, CandidateDetails);
 
 #[cfg(test)]
 mod tests {
@@ -206,9 +106,9 @@ mod tests {
     use zephyrfs_core::units::{ByteSize, Timestamp};
     use zephyrfs_proto::coordinator as wire;
 
-    use crate::response_message::ResponseMessage as _;
+    use crate::convert::Convert as _;
     use zephyrfs_service::{
-        ChunkDetails, ChunkExplanation, ChunkLocation, ExplainedCandidate, ExplainedReplica,
+        ChunkDetails, ChunkExplanation, ChunkLocation, ExplainedCandidate, ExplainedCopy,
     };
 
     #[test]
@@ -218,11 +118,11 @@ mod tests {
             address: address.to_owned(),
         };
         let response =
-            wire::FindChunkLocationsResponse::success(vec![location("a", "a:1"), location("b", "")]);
+            wire::FindChunkLocationsResponse::convert(vec![location("a", "a:1"), location("b", "")]);
         assert!(response.success);
         assert_eq!(response.node_ids, ["a", "b"]);
         assert_eq!(response.node_addresses, ["a:1", ""]);
-        let empty = wire::FindChunkLocationsResponse::success(Vec::new());
+        let empty = wire::FindChunkLocationsResponse::convert(Vec::new());
         assert!(empty.success);
         assert_eq!(empty.message, "no active node has the chunk");
     }
@@ -250,7 +150,7 @@ mod tests {
             other_sizes: Vec::new(),
         };
         let id = ChunkId::from("c");
-        let response = wire::GetChunkResponse::success(ChunkDetails { id, chunk });
+        let response = wire::GetChunkResponse::convert(ChunkDetails { id, chunk });
         let expected = wire::ChunkDetails {
             chunk_id: "c".to_owned(),
             hash: "h".to_owned(),
@@ -265,16 +165,16 @@ mod tests {
 
     #[test]
     fn explanation_has_the_reason_of_each_ineligible_node() {
-        let response = wire::ExplainChunkResponse::success(ChunkExplanation {
+        let response = wire::ExplainChunkResponse::convert(ChunkExplanation {
             chunk: ChunkId::from("c"),
             wanted: 3,
             replicas: vec![
-                ExplainedReplica {
+                ExplainedCopy {
                     node: NodeId::from("a"),
                     state: CopyState::Stored,
                     node_status: Some(NodeStatus::Inactive),
                 },
-                ExplainedReplica {
+                ExplainedCopy {
                     node: NodeId::from("b"),
                     state: CopyState::Assigned,
                     node_status: None,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use zephyrfs_core::engine::{ClusterVersion, EngineStatus, StorageReport};
+use zephyrfs_core::engine::{EngineStatus, ForeignReplica, Member, StorageReport};
 use zephyrfs_core::row::NodeStatus;
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::rest::{
@@ -11,112 +11,8 @@ use zephyrfs_proto::rest::{
 use zephyrfs_service::backups::WrittenBackup;
 use zephyrfs_service::{self as service, DatabaseStats, HousekeepingResult, TokenDetails};
 
-use super::rfc3339;
 use crate::convert::Convert;
-use crate::records::{cluster_member, foreign_replica};
-use crate::response_message::ResponseMessage;
-use crate::saturate::{to_i32, to_millis};
-
-impl ResponseMessage<EngineStatus> for wire::GetClusterStatusResponse {
-    fn success(status: EngineStatus) -> Self {
-        let EngineStatus {
-            database_problem: _,
-            engine,
-            cluster_id,
-            leader,
-            leader_address,
-            leads: _,
-            term,
-            committed,
-            applied,
-            failure_tolerance,
-            stalled,
-            stalls: _,
-            members,
-            foreign,
-            comparison,
-            version: ClusterVersion { current, pending },
-            settings,
-            not_ready,
-            failed: _,
-        } = status;
-        Self {
-            cluster_id,
-            engine: engine.to_owned(),
-            leader: leader.unwrap_or_default(),
-            term,
-            commit_index: committed.get(),
-            applied_index: applied.get(),
-            failure_tolerance: to_i32(failure_tolerance),
-            members: members.into_iter().map(cluster_member).collect(),
-            leader_address: leader_address.unwrap_or_default(),
-            not_ready: not_ready.unwrap_or_default(),
-            stalled_ms: stalled.map_or(0, to_millis),
-            data_version: current.0,
-            upgrade: pending.unwrap_or_default(),
-            verification: comparison
-                .map(|comparison| comparison.summary)
-                .unwrap_or_default(),
-            settings,
-            foreign_replicas: foreign.into_iter().map(foreign_replica).collect(),
-        }
-    }
-}
-
-impl ResponseMessage<String> for wire::ClusterChangeResponse {
-    fn success(message: String) -> Self {
-        let success = true;
-        Self { success, message }
-    }
-}
-
-pub(crate) fn cluster_status(
-    status: EngineStatus,
-    open_addresses: Vec<String>,
-    legacy_node_access: bool,
-) -> ClusterStatus {
-    let EngineStatus {
-        database_problem: _,
-        engine,
-        cluster_id,
-        leader,
-        leader_address,
-        term,
-        committed,
-        applied,
-        failure_tolerance,
-        stalled,
-        stalls: _,
-        members,
-        foreign,
-        comparison,
-        version: ClusterVersion { current, pending },
-        settings,
-        not_ready,
-        failed: _,
-        leads: _,
-    } = status;
-    ClusterStatus {
-        cluster_id,
-        engine: engine.to_owned(),
-        leader,
-        leader_address,
-        not_ready,
-        term,
-        commit_index: committed.get(),
-        applied_index: applied.get(),
-        failure_tolerance,
-        stalled_ms: stalled.map_or(0, to_millis),
-        data_version: current.0,
-        upgrade: pending,
-        verification: comparison.map(|comparison| comparison.summary),
-        settings,
-        open_addresses,
-        legacy_node_access,
-        members: members.into_iter().map(cluster_member).collect(),
-        foreign_replicas: foreign.into_iter().map(foreign_replica).collect(),
-    }
-}
+use crate::saturate::to_millis;
 
 impl Convert<DatabaseStats> for DatabaseStatsResponse {
     fn convert(stats: DatabaseStats) -> Self {
@@ -143,77 +39,76 @@ impl Convert<DatabaseStats> for DatabaseStatsResponse {
     }
 }
 
-impl Convert<WrittenBackup> for BackupResponse {
-    fn convert(backup: WrittenBackup) -> Self {
-        let WrittenBackup {
-            path,
-            bytes,
-            rows,
-            digest,
-            is_stale,
-        } = backup;
-        Self {
-            success: true,
-            message: if is_stale {
-                "Backup written, but it may be stale: this replica could not confirm with a leader that it has all acknowledged writes"
-            } else {
-                "Backup written"
-            }.to_owned(),
-            path,
-            size_bytes: bytes,
-            rows,
-            digest: digest.to_string(),
-        }
+fields!(status: EngineStatus => {
+    cluster_id, engine, leader, leader_address, not_ready, term, failure_tolerance, members, settings,
+    commit_index: status.committed,
+    applied_index: status.applied,
+    stalled_ms: status.stalled.map(to_millis),
+    data_version: status.version.current.0,
+    upgrade: status.version.pending,
+    verification: status.comparison.map(|comparison| comparison.summary),
+    foreign_replicas: status.foreign,
+} for wire::GetClusterStatusResponse, ClusterStatus {
+    open_addresses: Vec::<String>::new(),
+    legacy_node_access: false,
+});
+
+pub(crate) fn cluster_status(
+    status: EngineStatus,
+    open_addresses: Vec<String>,
+    legacy_node_access: bool,
+) -> ClusterStatus {
+    ClusterStatus {
+        open_addresses,
+        legacy_node_access,
+        ..ClusterStatus::convert(status)
     }
 }
 
-impl Convert<HousekeepingResult> for CleanupResponse {
-    fn convert(reclaimed: HousekeepingResult) -> Self {
-        let HousekeepingResult {
-            requests,
-            chunks,
-            releases,
-            keeps_chunks,
-        } = reclaimed;
-        let message = if keeps_chunks {
-            "Cleanup done, except for chunks: repair is stopped because many nodes failed together; see \
-             /api/v1/repair"
-        } else {
-            "Cleanup done"
-        };
-        Self {
-            success: true,
-            message: message.to_owned(),
-            requests,
-            chunks,
-            releases,
-        }
-    }
-}
+fields!(member: Member => {
+    name, raft_id, address, healthy, lag, settings, program_version,
+    raft_id_text: member.raft_id.to_string(),
+    role: if member.voter { "voter" } else { "learner" },
+    newest_data_version: member.newest_version.map(|version| version.0),
+} for wire::ClusterMember);
 
-impl Convert<service::CreatedToken> for CreatedToken {
-    fn convert(created: service::CreatedToken) -> Self {
-        Self {
-            success: true,
-            id: created.id,
-            token: created.text.reveal().to_owned(),
-        }
-    }
-}
+fields!(replica: ForeignReplica => { name, address, cluster_id } for wire::ForeignReplica);
 
-impl Convert<TokenDetails> for TokenRecord {
-    fn convert(TokenDetails { id, row }: TokenDetails) -> Self {
-        Self {
-            id,
-            name: row.name,
-            role: row.role,
-            node_id: row.node.map(|node| node.to_string()),
-            created_at: rfc3339(row.created_at),
-            expires_at: row.expires_at.map(rfc3339),
-            prefixes: row.prefixes,
-        }
-    }
-}
+fields!(text: String => { success: true, message: text } for wire::ClusterChangeResponse);
+
+const STALE_BACKUP: &str = "Backup written, but it may be stale: this replica could not confirm with a leader that it has all acknowledged writes";
+
+fields!(backup: WrittenBackup => {
+    path, rows,
+    success: true,
+    message: if backup.is_stale { STALE_BACKUP } else { "Backup written" },
+    size_bytes: backup.bytes,
+    digest: backup.digest.to_string(),
+} for BackupResponse);
+
+const CHUNKS_KEPT: &str = "Cleanup done, except for chunks: repair is stopped because many nodes failed together; see /api/v1/repair";
+
+fields!(result: HousekeepingResult => {
+    requests, chunks, releases,
+    success: true,
+    message: if result.keeps_chunks { CHUNKS_KEPT } else { "Cleanup done" },
+} for CleanupResponse);
+
+fields!(created: service::CreatedToken => {
+    id,
+    success: true,
+    token: created.text.reveal(),
+} for CreatedToken);
+
+fields!(token: TokenDetails => {
+    id,
+    name: token.row.name,
+    role: token.row.role,
+    node_id: token.row.node,
+    created_at: token.row.created_at,
+    expires_at: token.row.expires_at,
+    prefixes: token.row.prefixes,
+} for TokenRecord);
 
 #[cfg(test)]
 mod tests {
@@ -224,7 +119,7 @@ mod tests {
     use zephyrfs_core::units::AppliedIndex;
     use zephyrfs_proto::coordinator as wire;
 
-    use crate::response_message::ResponseMessage as _;
+    use crate::convert::Convert as _;
 
     #[test]
     fn leader_is_empty_while_there_is_none() {
@@ -239,7 +134,7 @@ mod tests {
             program_version: "0.7.0".to_owned(),
             settings: String::new(),
         };
-        let response = wire::GetClusterStatusResponse::success(EngineStatus {
+        let response = wire::GetClusterStatusResponse::convert(EngineStatus {
             engine: "raft",
             cluster_id: "id".to_owned(),
             term: 3,

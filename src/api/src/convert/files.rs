@@ -2,9 +2,8 @@
 
 use tonic::Code;
 use zephyrfs_core::Placement;
-use zephyrfs_core::row::FileRow;
 use zephyrfs_proto::coordinator as wire;
-use zephyrfs_proto::rest::{ChunkMetadata, FileItem, Object, RegisterFileRequest, RegisterFilesRequest};
+use zephyrfs_proto::rest::{ChunkMetadata, FileItem, RegisterFileRequest};
 use zephyrfs_service::{
     At, ChunkDescription, FileChunkDetails, FileDetails, FileListQuery, FileRegistration, FileSummary,
     ListPage, PageQuery, RegisteredFile, RegisteredFiles, ServiceError,
@@ -12,38 +11,11 @@ use zephyrfs_service::{
 
 use crate::convert::{Convert, Converted as _};
 use crate::error::error_status;
-use crate::response_message::{RejectionMessage, ResponseMessage};
-use crate::saturate::{to_i32, to_i64};
+use crate::response_message::RejectionMessage;
+use crate::saturate::to_i32;
 
-impl Convert<wire::RegisterFileRequest> for FileRegistration {
-    fn convert(request: wire::RegisterFileRequest) -> Self {
-        let wire::RegisterFileRequest {
-            file_id,
-            file_name,
-            file_size,
-            file_hash,
-            chunks,
-            owner_node_id,
-            replaces,
-            required_capability,
-        } = request;
-        Self {
-            file_id,
-            file_name,
-            file_size,
-            file_hash,
-            chunks: chunks.into_iter().map(ChunkDescription::convert).collect(),
-            owner_node_id,
-            replaces,
-            required_capability,
-        }
-    }
-}
-
-copy_fields!(ChunkMetadata => ChunkDescription { chunk_id, hash, size, index });
-
-impl ResponseMessage<RegisteredFile> for wire::RegisterFileResponse {
-    fn success(RegisteredFile { placements, wanted }: RegisteredFile) -> Self {
+impl Convert<RegisteredFile> for wire::RegisterFileResponse {
+    fn convert(RegisteredFile { placements, wanted }: RegisteredFile) -> Self {
         let is_complete = placements
             .iter()
             .all(|placement| placement.nodes.len() >= wanted as usize);
@@ -69,8 +41,8 @@ impl ResponseMessage<RegisteredFile> for wire::RegisterFileResponse {
     }
 }
 
-impl ResponseMessage<RegisteredFiles> for wire::RegisterFilesResponse {
-    fn success(RegisteredFiles { results }: RegisteredFiles) -> Self {
+impl Convert<RegisteredFiles> for wire::RegisterFilesResponse {
+    fn convert(RegisteredFiles { results }: RegisteredFiles) -> Self {
         Self {
             results: results.into_iter().map(file_result).collect(),
         }
@@ -79,7 +51,7 @@ impl ResponseMessage<RegisteredFiles> for wire::RegisterFilesResponse {
 
 fn file_result(result: Result<At<RegisteredFile>, ServiceError>) -> wire::RegisterFileResult {
     let (code, response) = match result {
-        Ok(At { value, .. }) => (Code::Ok, wire::RegisterFileResponse::success(value)),
+        Ok(At { value, .. }) => (Code::Ok, wire::RegisterFileResponse::convert(value)),
         Err(error) => (
             error_status(&error).grpc,
             wire::RegisterFileResponse::rejection(error.to_string()),
@@ -88,25 +60,6 @@ fn file_result(result: Result<At<RegisteredFile>, ServiceError>) -> wire::Regist
     wire::RegisterFileResult {
         code: code.into(),
         response: Some(response),
-    }
-}
-
-impl ResponseMessage<FileDetails> for wire::GetFileInfoResponse {
-    fn success(details: FileDetails) -> Self {
-        Self {
-            success: true,
-            message: "file found".to_owned(),
-            file_info: Some(details.converted()),
-        }
-    }
-}
-
-impl ResponseMessage<()> for wire::DeleteFileResponse {
-    fn success((): ()) -> Self {
-        Self {
-            success: true,
-            message: "file deleted".to_owned(),
-        }
     }
 }
 
@@ -125,97 +78,6 @@ impl Convert<wire::ListFilesRequest> for FileListQuery {
                 limit: limit.into(),
                 token: page_token,
             },
-        }
-    }
-}
-
-impl ResponseMessage<ListPage<FileSummary>> for wire::ListFilesResponse {
-    fn success(page: ListPage<FileSummary>) -> Self {
-        Self {
-            items: page.items.into_iter().map(wire::FileSummary::convert).collect(),
-            next_page_token: page.next_page_token.unwrap_or_default(),
-        }
-    }
-}
-
-impl Convert<FileDetails> for wire::FileRecord {
-    fn convert(details: FileDetails) -> Self {
-        let FileDetails {
-            id,
-            file,
-            chunks,
-            last_accessed,
-        } = details;
-        let FileRow {
-            provenance: _,
-            name,
-            size,
-            hash,
-            owner,
-            created_at,
-            chunks: _,
-            attributes,
-            policies: _,
-        } = file;
-        Self {
-            file_id: id.into(),
-            file_name: name,
-            file_size: size.to_wire(),
-            file_hash: hash.into(),
-            chunks: chunks.into_iter().map(wire::ChunkRecord::convert).collect(),
-            owner_node_id: owner.map_or_else(String::new, String::from),
-            created_at: created_at.as_unix_seconds(),
-            attributes: attributes.map(|attributes| (*attributes).converted()),
-            last_accessed: last_accessed.as_unix_seconds(),
-        }
-    }
-}
-
-impl Convert<FileChunkDetails> for wire::ChunkRecord {
-    fn convert(chunk: FileChunkDetails) -> Self {
-        let FileChunkDetails {
-            id,
-            hash,
-            size,
-            index,
-            nodes,
-        } = chunk;
-        Self {
-            chunk_id: id.into(),
-            hash: hash.into(),
-            size: size.to_wire(),
-            index: to_i32(index),
-            replication_count: to_i32(nodes.len()),
-            stored_at_nodes: nodes.into_iter().map(String::from).collect(),
-        }
-    }
-}
-
-impl Convert<FileSummary> for wire::FileSummary {
-    fn convert(FileSummary { id, file }: FileSummary) -> Self {
-        let FileRow {
-            provenance,
-            name,
-            size,
-            hash,
-            owner,
-            created_at,
-            chunks,
-            attributes,
-            policies: _,
-        } = file;
-        Self {
-            hash_is_chunk_id: matches!(&*chunks, [only] if only.id.as_str() == hash.as_str()),
-            file_id: id.into(),
-            file_name: name,
-            file_size: size.to_wire(),
-            file_hash: hash.into(),
-            chunk_count: to_i64(chunks.len()),
-            created_at_millis: i64::try_from(created_at.as_millis()).unwrap_or(i64::MAX),
-            is_restored: provenance.is_restored,
-            owner_node_id: owner.map_or_else(String::new, String::from),
-            created_at: created_at.as_unix_seconds(),
-            attributes: attributes.map(|attributes| (*attributes).converted()),
         }
     }
 }
@@ -244,56 +106,52 @@ impl Convert<FileDetails> for FileItem {
     }
 }
 
-impl Convert<RegisterFilesRequest> for Vec<FileRegistration> {
-    fn convert(RegisterFilesRequest { files }: RegisterFilesRequest) -> Self {
-        files.into_iter().map(|Object(file)| file.converted()).collect()
-    }
-}
+request!(wire::RegisterFileRequest, RegisterFileRequest => FileRegistration {
+    file_id, file_name, file_size, file_hash, chunks, owner_node_id, replaces, required_capability
+});
+request!(wire::ChunkMetadata, ChunkMetadata => ChunkDescription { chunk_id, hash, size, index });
 
-impl Convert<RegisterFileRequest> for FileRegistration {
-    fn convert(request: RegisterFileRequest) -> Self {
-        let RegisterFileRequest {
-            file_id,
-            file_name,
-            file_size,
-            file_hash,
-            chunks,
-            owner_node_id,
-            replaces,
-            required_capability,
-        } = request;
-        Self {
-            file_id,
-            file_name,
-            file_size: file_size.0,
-            file_hash,
-            chunks: chunks
-                .into_iter()
-                .map(|Object(chunk)| chunk.converted())
-                .collect(),
-            owner_node_id: owner_node_id.unwrap_or_default(),
-            replaces,
-            required_capability: required_capability.unwrap_or_default(),
-        }
-    }
-}
+fields!(details: FileDetails => {
+    success: true,
+    message: "file found",
+    file_info: Some(details),
+} for wire::GetFileInfoResponse);
 
-impl Convert<ChunkMetadata> for ChunkDescription {
-    fn convert(chunk: ChunkMetadata) -> Self {
-        let ChunkMetadata {
-            chunk_id,
-            hash,
-            size,
-            index,
-        } = chunk;
-        Self {
-            chunk_id,
-            hash,
-            size: size.0,
-            index: index.unwrap_or_default().0,
-        }
-    }
-}
+fields!(_done: () => { success: true, message: "file deleted" } for wire::DeleteFileResponse);
+
+fields!(page: ListPage<FileSummary> => { items, next_page_token } for wire::ListFilesResponse);
+
+fields!(details: FileDetails => {
+    chunks, last_accessed,
+    file_id: details.id,
+    file_name: details.file.name,
+    file_size: details.file.size,
+    file_hash: details.file.hash,
+    owner_node_id: details.file.owner,
+    created_at: details.file.created_at,
+    attributes: details.file.attributes.map(|attributes| *attributes),
+} for wire::FileRecord);
+
+fields!(chunk: FileChunkDetails => {
+    hash, size, index,
+    chunk_id: chunk.id,
+    replication_count: chunk.nodes.len(),
+    stored_at_nodes: chunk.nodes,
+} for wire::ChunkRecord);
+
+fields!(item: FileSummary => {
+    hash_is_chunk_id: matches!(&*item.file.chunks, [only] if only.id.as_str() == item.file.hash.as_str()),
+    chunk_count: item.file.chunks.len(),
+    created_at_millis: item.file.created_at.as_millis(),
+    is_restored: item.file.provenance.is_restored,
+    file_id: item.id,
+    file_name: item.file.name,
+    file_size: item.file.size,
+    file_hash: item.file.hash,
+    owner_node_id: item.file.owner,
+    created_at: item.file.created_at,
+    attributes: item.file.attributes.map(|attributes| *attributes),
+} for wire::FileSummary);
 
 #[cfg(test)]
 mod tests {
@@ -304,7 +162,6 @@ mod tests {
     use zephyrfs_proto::coordinator as wire;
 
     use crate::convert::Convert as _;
-    use crate::response_message::ResponseMessage as _;
     use zephyrfs_service::{
         FileChunkDetails, FileDetails, FileRegistration, FileSummary, ListPage, RegisteredFile,
     };
@@ -358,7 +215,7 @@ mod tests {
 
     #[test]
     fn placements_have_the_replication_factor() {
-        let response = wire::RegisterFileResponse::success(RegisteredFile {
+        let response = wire::RegisterFileResponse::convert(RegisteredFile {
             placements: vec![Placement {
                 chunk: ChunkId::from("c"),
                 nodes: vec![NodeId::from("a"), NodeId::from("b")],
@@ -376,7 +233,7 @@ mod tests {
 
     #[test]
     fn file_has_the_nodes_of_its_chunks() {
-        let response = wire::GetFileInfoResponse::success(FileDetails {
+        let response = wire::GetFileInfoResponse::convert(FileDetails {
             id: FileId::from("f"),
             file: file(),
             chunks: vec![FileChunkDetails {
@@ -418,12 +275,12 @@ mod tests {
             }],
             next_page_token,
         };
-        let last = wire::ListFilesResponse::success(page(None));
+        let last = wire::ListFilesResponse::convert(page(None));
         assert_eq!(
             (last.items[0].chunk_count, last.next_page_token.as_str()),
             (1, "")
         );
-        let first = wire::ListFilesResponse::success(page(Some("66".to_owned())));
+        let first = wire::ListFilesResponse::convert(page(Some("66".to_owned())));
         assert_eq!(first.next_page_token, "66");
     }
 }

@@ -4,7 +4,6 @@ use zephyrfs_proto::coordinator as wire;
 use zephyrfs_service::{ChunkDescription, InventoryResult};
 
 use crate::convert::Convert;
-use crate::response_message::ResponseMessage;
 use crate::saturate::to_i64;
 
 impl Convert<wire::HeldChunk> for ChunkDescription {
@@ -18,8 +17,8 @@ impl Convert<wire::HeldChunk> for ChunkDescription {
     }
 }
 
-impl ResponseMessage<InventoryResult> for wire::ReportInventoryResponse {
-    fn success(taken: InventoryResult) -> Self {
+impl Convert<InventoryResult> for wire::ReportInventoryResponse {
+    fn convert(taken: InventoryResult) -> Self {
         let message = match taken.left_out {
             0 => "inventory recorded".to_owned(),
             left_out => format!(
@@ -40,7 +39,7 @@ impl ResponseMessage<InventoryResult> for wire::ReportInventoryResponse {
 
 #[cfg(test)]
 mod tests {
-    use super::{InventoryResult, ResponseMessage as _, wire};
+    use super::{Convert as _, InventoryResult, wire};
 
     #[test]
     fn message_has_the_number_of_omitted_chunks() {
@@ -49,7 +48,7 @@ mod tests {
                 left_out,
                 ..InventoryResult::default()
             };
-            wire::ReportInventoryResponse::success(taken).message
+            wire::ReportInventoryResponse::convert(taken).message
         };
         assert_eq!(message(0), "inventory recorded");
         assert_eq!(

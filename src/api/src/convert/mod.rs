@@ -6,16 +6,37 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use zephyrfs_core::units::Timestamp;
 
-/// Converts a message to a type of the service with the same fields.
-macro_rules! copy_fields {
-    ($message:ident => $request:ident { $($field:ident),* }) => {
-        impl Convert<wire::$message> for $request {
-            fn convert(message: wire::$message) -> Self {
-                let wire::$message { $($field),* } = message;
-                Self { $($field: $field.into()),* }
+/// Converts messages to a request with the same fields.
+macro_rules! request {
+    ($message:path, $other:path => $($rest:tt)+) => {
+        request!($message => $($rest)+);
+        request!($other => $($rest)+);
+    };
+    ($message:path => $request:ty { $($field:ident),* }) => {
+        impl Convert<$message> for $request {
+            fn convert($message { $($field),* }: $message) -> Self {
+                Self { $($field: Convert::convert($field)),* }
             }
         }
     };
+}
+
+/// Converts a result to its messages: `value: Type => { shared fields } for Message { own fields }, ...`.
+///
+/// A field without an expression comes from the value's field of that name. Its type in the message selects its form; see `values`.
+macro_rules! fields {
+    ($value:ident: $source:ty => $shared:tt for $($target:ty $({ $($own:tt)* })?),+) => {
+        $(fields!(@one $value, $source, $target, { $($($own)*)? } $shared);)+
+    };
+    (@one $value:ident, $source:ty, $target:ty, $({ $($field:ident $(: $from:expr)?),* $(,)? })+) => {
+        impl Convert<$source> for $target {
+            fn convert($value: $source) -> Self {
+                Self { $($($field: Convert::convert(fields!(@from $value $field $($from)?)),)*)+ }
+            }
+        }
+    };
+    (@from $value:ident $field:ident) => { $value.$field };
+    (@from $value:ident $field:ident $from:expr) => { $from };
 }
 
 mod chunks;
@@ -31,11 +52,13 @@ mod repair;
 mod tasks;
 mod tickets;
 mod uploads;
+mod values;
 mod watch;
 mod why;
 mod windows;
 
 pub(crate) use cluster::cluster_status;
+pub(crate) use policies::policy_removal;
 pub(crate) use windows::acknowledgement;
 
 /// Like `From`, which this crate cannot implement for two types of other crates.

@@ -4,86 +4,38 @@ use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::rest::{GetNetworkStatusResponse, NetworkStatsResponse};
 use zephyrfs_service::{self as service, NetworkStats, NetworkStatus};
 
-use crate::convert::{Convert, Converted as _};
-use crate::response_message::ResponseMessage;
-use crate::saturate::{to_i32, to_i64};
+use crate::convert::Convert;
 
-impl ResponseMessage<NetworkStatus> for wire::GetNetworkStatusResponse {
-    fn success(status: NetworkStatus) -> Self {
-        let NetworkStatus {
-            summary,
-            active_nodes,
-        } = status;
-        Self {
-            network_stats: Some(summary.stats.converted()),
-            active_nodes: active_nodes.into_iter().map(wire::NodeStatus::convert).collect(),
-            timestamp: summary.taken_at.as_unix_seconds(),
-        }
-    }
-}
+fields!(status: NetworkStatus => {
+    active_nodes,
+    timestamp: status.summary.taken_at,
+} for wire::GetNetworkStatusResponse {
+    network_stats: Some(status.summary.stats),
+}, GetNetworkStatusResponse {
+    network_stats: status.summary.stats,
+});
 
-impl Convert<NetworkStats> for wire::NetworkStats {
-    fn convert(stats: NetworkStats) -> Self {
-        let NetworkStats {
-            total_nodes,
-            removed_nodes,
-            active_nodes,
-            total_storage_capacity,
-            total_storage_used,
-            total_files,
-            total_chunks,
-            average_node_uptime,
-            network_uptime_seconds,
-        } = stats;
-        Self {
-            total_nodes: to_i32(total_nodes),
-            removed_nodes: to_i32(removed_nodes),
-            active_nodes: to_i32(active_nodes),
-            total_storage_capacity: total_storage_capacity.to_wire(),
-            total_storage_used: total_storage_used.to_wire(),
-            total_files: to_i64(total_files),
-            total_chunks: to_i64(total_chunks),
-            average_node_uptime,
-            network_uptime_seconds: to_i64(network_uptime_seconds),
-        }
-    }
-}
+fields!(stats: NetworkStats => {
+    total_nodes, removed_nodes, active_nodes, total_storage_capacity, total_storage_used, total_files,
+    total_chunks, average_node_uptime, network_uptime_seconds,
+} for wire::NetworkStats);
 
-impl Convert<service::NetworkSummary> for NetworkStatsResponse {
-    fn convert(summary: service::NetworkSummary) -> Self {
-        let service::NetworkSummary { stats, taken_at } = summary;
-        Self {
-            stats: stats.converted(),
-            timestamp: taken_at.as_unix_seconds(),
-        }
-    }
-}
-
-impl Convert<NetworkStatus> for GetNetworkStatusResponse {
-    fn convert(status: NetworkStatus) -> Self {
-        let NetworkStatus {
-            summary: service::NetworkSummary { stats, taken_at },
-            active_nodes,
-        } = status;
-        Self {
-            network_stats: stats.converted(),
-            active_nodes: active_nodes.into_iter().map(wire::NodeStatus::convert).collect(),
-            timestamp: taken_at.as_unix_seconds(),
-        }
-    }
-}
+fields!(summary: service::NetworkSummary => {
+    stats,
+    timestamp: summary.taken_at,
+} for NetworkStatsResponse);
 
 #[cfg(test)]
 mod tests {
     use zephyrfs_core::units::{ByteSize, Timestamp};
     use zephyrfs_proto::coordinator as wire;
 
-    use crate::response_message::ResponseMessage as _;
+    use crate::convert::Convert as _;
     use zephyrfs_service::{NetworkStats, NetworkStatus, NetworkSummary};
 
     #[test]
     fn every_number_is_in_its_own_field() {
-        let response = wire::GetNetworkStatusResponse::success(NetworkStatus {
+        let response = wire::GetNetworkStatusResponse::convert(NetworkStatus {
             summary: NetworkSummary {
                 stats: NetworkStats {
                     total_nodes: u64::MAX,

@@ -1,89 +1,18 @@
 //! Converts messages about nodes.
 
-use zephyrfs_core::row::HeartbeatRow;
+use zephyrfs_core::row::NodeStats;
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::rest::{NodeHeartbeatResponse, NodeRecord, RegisterNodeRequest, ReportedNodeStats};
 use zephyrfs_service::{
-    ActiveNodesQuery, HeartbeatReport, ListPage, NodeDetails, NodeListQuery, NodeRegistration, NodeRemoval,
-    NodeStateSet, PageQuery, RegisteredNode, ReportedStats,
+    ActiveNodesQuery, ListPage, NodeDetails, NodeListQuery, NodeRegistration, NodeStateSet, PageQuery,
+    RegisteredNode,
 };
 
-use super::rfc3339;
 use crate::convert::Convert;
-use crate::records::node_stats;
-use crate::response_message::{RejectionMessage, ResponseMessage};
-use crate::saturate::to_i32;
+use crate::response_message::RejectionMessage;
 
-impl Convert<wire::RegisterNodeRequest> for NodeRegistration {
-    fn convert(request: wire::RegisterNodeRequest) -> Self {
-        let wire::RegisterNodeRequest {
-            node_id,
-            addresses,
-            storage_capacity,
-            capabilities,
-        } = request;
-        Self {
-            node_id,
-            addresses,
-            storage_capacity,
-            capabilities: capabilities.into_iter().collect(),
-        }
-    }
-}
-
-impl ResponseMessage<RegisteredNode> for wire::RegisterNodeResponse {
-    fn success(registered: RegisteredNode) -> Self {
-        let RegisteredNode {
-            node,
-            peers,
-            known,
-            cluster_id,
-            heartbeat_interval_ms,
-        } = registered;
-        let message = if known {
-            "node registered again"
-        } else {
-            "node registered"
-        };
-        Self {
-            success: true,
-            message: message.to_owned(),
-            assigned_node_id: node.into(),
-            bootstrap_peers: peers,
-            cluster_id,
-            heartbeat_interval_ms,
-        }
-    }
-}
-
-copy_fields!(UnregisterNodeRequest => NodeRemoval { node_id, reason });
-
-impl ResponseMessage<()> for wire::UnregisterNodeResponse {
-    fn success((): ()) -> Self {
-        Self {
-            success: true,
-            message: "node unregistered".to_owned(),
-        }
-    }
-}
-
-impl Convert<wire::NodeHeartbeatRequest> for HeartbeatReport {
-    fn convert(request: wire::NodeHeartbeatRequest) -> Self {
-        let wire::NodeHeartbeatRequest { node_id, stats } = request;
-        Self {
-            node_id,
-            stats: stats.map(ReportedStats::convert),
-        }
-    }
-}
-
-copy_fields!(NodeStats => ReportedStats {
-    storage_used, storage_available, chunks_stored, bandwidth_up, bandwidth_down, cpu_usage, memory_usage,
-    uptime_seconds
-});
-
-impl ResponseMessage<(Vec<String>, u32)> for wire::NodeHeartbeatResponse {
-    fn success((tasks, heartbeat_interval_ms): (Vec<String>, u32)) -> Self {
+impl Convert<(Vec<String>, u32)> for wire::NodeHeartbeatResponse {
+    fn convert((tasks, heartbeat_interval_ms): (Vec<String>, u32)) -> Self {
         Self {
             success: true,
             message: "heartbeat received".to_owned(),
@@ -99,25 +28,6 @@ impl Convert<wire::GetActiveNodesRequest> for ActiveNodesQuery {
         Self {
             limit: limit.into(),
             exclude: exclude_nodes,
-        }
-    }
-}
-
-impl ResponseMessage<Vec<NodeDetails>> for wire::GetActiveNodesResponse {
-    fn success(nodes: Vec<NodeDetails>) -> Self {
-        Self {
-            total_nodes: to_i32(nodes.len()),
-            nodes: nodes.into_iter().map(wire::NodeStatus::convert).collect(),
-        }
-    }
-}
-
-impl ResponseMessage<NodeDetails> for wire::GetNodeResponse {
-    fn success(node: NodeDetails) -> Self {
-        Self {
-            success: true,
-            message: "node found".to_owned(),
-            node: Some(node_record(node)),
         }
     }
 }
@@ -140,143 +50,6 @@ impl Convert<wire::ListNodesRequest> for NodeListQuery {
     }
 }
 
-impl ResponseMessage<ListPage<NodeDetails>> for wire::ListNodesResponse {
-    fn success(page: ListPage<NodeDetails>) -> Self {
-        Self {
-            items: page.items.into_iter().map(node_record).collect(),
-            next_page_token: page.next_page_token.unwrap_or_default(),
-        }
-    }
-}
-
-impl ResponseMessage<NodeStateSet> for wire::NodeStateResponse {
-    fn success(set: NodeStateSet) -> Self {
-        Self {
-            success: true,
-            message: format!("node is {set}"),
-            status: set.status.to_string(),
-        }
-    }
-}
-
-impl Convert<NodeDetails> for wire::NodeStatus {
-    fn convert(details: NodeDetails) -> Self {
-        let status = details.status();
-        let NodeDetails {
-            id,
-            node,
-            beat,
-            flapping: _,
-        } = details;
-        Self {
-            node_id: id.into(),
-            addresses: node.addresses.clone(),
-            stats: beat.map(|beat| node_stats(beat.stats)),
-            last_heartbeat: last_heartbeat(beat),
-            status: status.to_string(),
-        }
-    }
-}
-
-fn node_record(details: NodeDetails) -> wire::NodeRecord {
-    let status = details.status();
-    let drained = details.drained();
-    let NodeDetails {
-        id,
-        node,
-        beat,
-        flapping,
-    } = details;
-    wire::NodeRecord {
-        node_id: id.into(),
-        addresses: node.addresses.clone(),
-        storage_capacity: node.capacity.to_wire(),
-        capabilities: node.capabilities.clone().into_iter().collect(),
-        status: status.to_string(),
-        registered_at: node.registered_at.as_unix_seconds(),
-        last_heartbeat: last_heartbeat(beat),
-        stats: beat.map(|beat| node_stats(beat.stats)),
-        drained,
-        held_until: flapping.map(|(until, _)| until.as_unix_seconds()),
-        returns: flapping.map(|(_, returns)| returns),
-        removed: node.is_removed(),
-    }
-}
-
-/// Returns Unix seconds, or 0 if the node never sent a heartbeat.
-fn last_heartbeat(beat: Option<HeartbeatRow>) -> i64 {
-    beat.map_or(0, |beat| beat.at.as_unix_seconds())
-}
-
-impl Convert<NodeDetails> for NodeRecord {
-    fn convert(details: NodeDetails) -> Self {
-        let status = details.status().as_str();
-        let drained = details.drained();
-        let NodeDetails {
-            id,
-            node,
-            beat,
-            flapping,
-        } = details;
-        Self {
-            node_id: id.into(),
-            addresses: node.addresses.clone(),
-            storage_capacity: node.capacity.to_wire(),
-            capabilities: node.capabilities.clone(),
-            status: status.to_owned(),
-            registered_at: rfc3339(node.registered_at),
-            last_heartbeat: beat.map(|beat| rfc3339(beat.at)),
-            stats: beat.map(|beat| node_stats(beat.stats)),
-            drained,
-            held_until: flapping.map(|(until, _)| rfc3339(until)),
-            returns: flapping.map(|(_, returns)| returns),
-            removed: node.is_removed(),
-        }
-    }
-}
-
-impl Convert<RegisterNodeRequest> for NodeRegistration {
-    fn convert(request: RegisterNodeRequest) -> Self {
-        let RegisterNodeRequest {
-            node_id,
-            addresses,
-            storage_capacity,
-            capabilities,
-        } = request;
-        Self {
-            node_id: node_id.unwrap_or_default(),
-            addresses,
-            storage_capacity: storage_capacity.0,
-            capabilities: capabilities.unwrap_or_default(),
-        }
-    }
-}
-
-impl Convert<ReportedNodeStats> for ReportedStats {
-    fn convert(stats: ReportedNodeStats) -> Self {
-        let ReportedNodeStats {
-            storage_used,
-            storage_available,
-            chunks_stored,
-            bandwidth_up,
-            bandwidth_down,
-            cpu_usage,
-            memory_usage,
-            uptime_seconds,
-        } = stats;
-        Self {
-            storage_used: storage_used.unwrap_or_default().0,
-            storage_available: storage_available.unwrap_or_default().0,
-            chunks_stored: chunks_stored.unwrap_or_default().0,
-            bandwidth_up: bandwidth_up.unwrap_or_default().0,
-            bandwidth_down: bandwidth_down.unwrap_or_default().0,
-            cpu_usage: cpu_usage.unwrap_or_default(),
-            memory_usage: memory_usage.unwrap_or_default(),
-            uptime_seconds: uptime_seconds.unwrap_or_default().0,
-        }
-    }
-}
-
 impl RejectionMessage for NodeHeartbeatResponse {
     fn rejection(message: String) -> Self {
         Self {
@@ -288,6 +61,68 @@ impl RejectionMessage for NodeHeartbeatResponse {
     }
 }
 
+request!(wire::RegisterNodeRequest, RegisterNodeRequest => NodeRegistration {
+    node_id, addresses, storage_capacity, capabilities
+});
+request!(ReportedNodeStats => wire::NodeStats {
+    storage_used, storage_available, chunks_stored, bandwidth_up, bandwidth_down, cpu_usage, memory_usage,
+    uptime_seconds
+});
+
+fields!(stats: NodeStats => {
+    storage_used, storage_available, chunks_stored, bandwidth_up, bandwidth_down, cpu_usage, memory_usage,
+    uptime_seconds,
+} for wire::NodeStats);
+
+fields!(registered: RegisteredNode => {
+    cluster_id, heartbeat_interval_ms,
+    success: true,
+    message: if registered.known { "node registered again" } else { "node registered" },
+    assigned_node_id: registered.node,
+    bootstrap_peers: registered.peers,
+} for wire::RegisterNodeResponse);
+
+fields!(_done: () => { success: true, message: "node unregistered" } for wire::UnregisterNodeResponse);
+
+fields!(all: Vec<NodeDetails> => { total_nodes: all.len(), nodes: all } for wire::GetActiveNodesResponse);
+
+fields!(details: NodeDetails => {
+    success: true,
+    message: "node found",
+    node: Some(details),
+} for wire::GetNodeResponse);
+
+fields!(page: ListPage<NodeDetails> => { items, next_page_token } for wire::ListNodesResponse);
+
+fields!(set: NodeStateSet => {
+    status,
+    success: true,
+    message: format!("node is {set}"),
+} for wire::NodeStateResponse);
+
+fields!(details: NodeDetails => {
+    status: details.status(),
+    addresses: details.node.addresses.clone(),
+    stats: details.beat.map(|beat| beat.stats),
+    last_heartbeat: details.beat.map(|beat| beat.at),
+    node_id: details.id,
+} for wire::NodeStatus);
+
+fields!(details: NodeDetails => {
+    status: details.status(),
+    addresses: details.node.addresses.clone(),
+    stats: details.beat.map(|beat| beat.stats),
+    last_heartbeat: details.beat.map(|beat| beat.at),
+    drained: details.drained(),
+    storage_capacity: details.node.capacity,
+    capabilities: details.node.capabilities.clone(),
+    registered_at: details.node.registered_at,
+    held_until: details.flapping.map(|(until, _)| until),
+    returns: details.flapping.map(|(_, returns)| returns),
+    removed: details.node.is_removed(),
+    node_id: details.id,
+} for wire::NodeRecord, NodeRecord);
+
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
@@ -298,9 +133,8 @@ mod tests {
     use zephyrfs_core::units::{ByteSize, Timestamp};
     use zephyrfs_proto::coordinator as wire;
 
-    use super::node_record;
     use crate::convert::Convert as _;
-    use zephyrfs_service::{HeartbeatReport, NodeDetails, ReportedStats};
+    use zephyrfs_service::NodeDetails;
 
     fn details() -> NodeDetails {
         NodeDetails {
@@ -359,7 +193,7 @@ mod tests {
             status: "draining".to_owned(),
         };
         assert_eq!(wire::NodeStatus::convert(details()), expected);
-        let record = node_record(details());
+        let record = wire::NodeRecord::convert(details());
         assert_eq!(record.storage_capacity, i64::MAX);
         assert_eq!(record.registered_at, 5);
         assert_eq!(record.capabilities["zone"], "z");
@@ -374,24 +208,5 @@ mod tests {
         };
         let status = wire::NodeStatus::convert(silent);
         assert_eq!((status.last_heartbeat, status.stats), (0, None));
-    }
-
-    #[test]
-    fn statistics_are_converted_without_validation() {
-        let request = wire::NodeHeartbeatRequest {
-            node_id: "n".to_owned(),
-            stats: Some(wire_stats()),
-        };
-        let expected = ReportedStats {
-            storage_used: 1,
-            storage_available: 2,
-            chunks_stored: i64::MAX,
-            bandwidth_up: 4,
-            bandwidth_down: 5,
-            cpu_usage: 6.5,
-            memory_usage: 7.5,
-            uptime_seconds: 8,
-        };
-        assert_eq!(HeartbeatReport::convert(request).stats, Some(expected));
     }
 }

@@ -1,65 +1,12 @@
 //! Converts messages about access to storage nodes.
 
 use zephyrfs_proto::coordinator as wire;
-use zephyrfs_service::{Permit, TicketCheck, TicketPlace, TicketRequest, Tickets, Verdict};
+use zephyrfs_service::{Permit, Tickets, Verdict};
 
 use crate::convert::Convert;
-use crate::response_message::ResponseMessage;
 
-copy_fields!(ChunkOnNode => TicketPlace { chunk_id, node_id, file_id, upload_id });
-
-impl Convert<wire::IssueTicketsRequest> for TicketRequest {
-    fn convert(
-        wire::IssueTicketsRequest {
-            operation,
-            file_id,
-            upload_id,
-            chunks,
-        }: wire::IssueTicketsRequest,
-    ) -> Self {
-        Self {
-            operation,
-            file_id,
-            upload_id,
-            chunks: chunks.into_iter().map(TicketPlace::convert).collect(),
-        }
-    }
-}
-
-impl ResponseMessage<Tickets> for wire::IssueTicketsResponse {
-    fn success(Tickets { tickets, expires_at }: Tickets) -> Self {
-        Self {
-            tickets,
-            expires_at: i64::try_from(expires_at).unwrap_or(i64::MAX),
-        }
-    }
-}
-
-impl Convert<wire::CheckTicketRequest> for TicketCheck {
-    fn convert(request: wire::CheckTicketRequest) -> Self {
-        let wire::CheckTicketRequest {
-            ticket,
-            node_id,
-            chunk_id,
-            operation,
-            certificate,
-            wants_receipt,
-        } = request;
-        let certificate =
-            certificate.map(|wire::ClientCertificate { name, roles, serial }| (name, roles, serial));
-        Self {
-            ticket,
-            certificate,
-            node_id,
-            chunk_id,
-            operation,
-            wants_receipt,
-        }
-    }
-}
-
-impl ResponseMessage<Verdict> for wire::CheckTicketResponse {
-    fn success(verdict: Verdict) -> Self {
+impl Convert<Verdict> for wire::CheckTicketResponse {
+    fn convert(verdict: Verdict) -> Self {
         let refusal = |message, is_forbidden| Self {
             message,
             is_forbidden,
@@ -92,3 +39,5 @@ impl ResponseMessage<Verdict> for wire::CheckTicketResponse {
         }
     }
 }
+
+fields!(issued: Tickets => { tickets, expires_at } for wire::IssueTicketsResponse);

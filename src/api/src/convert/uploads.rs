@@ -5,47 +5,10 @@ use std::collections::BTreeMap;
 use zephyrfs_core::row::{Attributes, FileKind};
 use zephyrfs_core::{FileOutcome, UploadTargets};
 use zephyrfs_proto::coordinator as wire;
-use zephyrfs_service::{
-    At, BegunUpload, FileAttributes, FileRestoration, FileResults, ListPage, NewUpload, ServiceError,
-    StagedFile, UploadCommit, UploadLimits,
-};
+use zephyrfs_service::{At, BegunUpload, FileResults, ListPage, ServiceError, StagedFile, UploadLimits};
 
-use crate::convert::{Convert, Converted as _};
+use crate::convert::Convert;
 use crate::error::error_status;
-use crate::response_message::ResponseMessage;
-use crate::saturate::to_i64;
-
-copy_fields!(FileAttributes => FileAttributes { kind, mode, modified_at, modified_nanos, link_target });
-copy_fields!(UploadCommit => UploadCommit { file_id, upload_id, copies, replaces, receipts });
-copy_fields!(RestoreFileRequest => FileRestoration { file_id, version, replaces });
-
-impl Convert<wire::NewUpload> for NewUpload {
-    fn convert(upload: wire::NewUpload) -> Self {
-        let wire::NewUpload {
-            file_id,
-            file_name,
-            file_size,
-            file_hash,
-            chunks,
-            attributes,
-            copies,
-            replaces,
-        } = upload;
-        Self {
-            file_id,
-            file_name,
-            file_size,
-            file_hash,
-            chunks: chunks
-                .into_iter()
-                .map(|wire::UploadChunk { hash, size }| (hash, size))
-                .collect(),
-            attributes: attributes.map(Convert::convert),
-            copies,
-            replaces,
-        }
-    }
-}
 
 impl Convert<Attributes> for wire::FileAttributes {
     fn convert(Attributes { kind, mode, modified }: Attributes) -> Self {
@@ -64,19 +27,6 @@ impl Convert<Attributes> for wire::FileAttributes {
     }
 }
 
-impl ResponseMessage<UploadLimits> for wire::UploadLimits {
-    fn success(limits: UploadLimits) -> Self {
-        Self {
-            max_file_size: limits.max_file_size.to_wire(),
-            max_chunk_size: limits.max_chunk_size.to_wire(),
-            max_chunks: to_i64(limits.max_chunks),
-            max_files: to_i64(limits.max_files),
-            max_file_id_length: to_i64(limits.max_file_id_length),
-            timeout_seconds: to_i64(limits.timeout.as_secs()),
-        }
-    }
-}
-
 fn refusal(error: &ServiceError) -> Option<wire::Refusal> {
     let status = error_status(error);
     Some(wire::Refusal {
@@ -87,8 +37,8 @@ fn refusal(error: &ServiceError) -> Option<wire::Refusal> {
     })
 }
 
-impl ResponseMessage<FileResults<BegunUpload>> for wire::BeginUploadsResponse {
-    fn success(FileResults { results }: FileResults<BegunUpload>) -> Self {
+impl Convert<FileResults<BegunUpload>> for wire::BeginUploadsResponse {
+    fn convert(FileResults { results }: FileResults<BegunUpload>) -> Self {
         let mut nodes = BTreeMap::new();
         let targets = |(
             UploadTargets {
@@ -136,8 +86,8 @@ impl ResponseMessage<FileResults<BegunUpload>> for wire::BeginUploadsResponse {
     }
 }
 
-impl ResponseMessage<FileResults<FileOutcome>> for wire::CommitUploadsResponse {
-    fn success(FileResults { results }: FileResults<FileOutcome>) -> Self {
+impl Convert<FileResults<FileOutcome>> for wire::CommitUploadsResponse {
+    fn convert(FileResults { results }: FileResults<FileOutcome>) -> Self {
         let results = results.into_iter().map(|result| wire::CommittedUpload {
             refusal: result.as_ref().err().and_then(refusal),
             outcome: result.map_or("", |outcome| outcome.value.as_str()).to_owned(),
@@ -148,60 +98,24 @@ impl ResponseMessage<FileResults<FileOutcome>> for wire::CommitUploadsResponse {
     }
 }
 
-impl ResponseMessage<()> for wire::AbortUploadResponse {
-    fn success((): ()) -> Self {
-        Self {
-            success: true,
-            message: "upload aborted".to_owned(),
-        }
-    }
-}
+fields!(limits: UploadLimits => {
+    max_file_size, max_chunk_size, max_chunks, max_files, max_file_id_length,
+    timeout_seconds: limits.timeout.as_secs(),
+} for wire::UploadLimits);
 
-impl ResponseMessage<FileOutcome> for wire::RestoreFileResponse {
-    fn success(outcome: FileOutcome) -> Self {
-        Self {
-            success: true,
-            message: "file restored".to_owned(),
-            outcome: outcome.as_str().to_owned(),
-        }
-    }
-}
+fields!(_done: () => { success: true, message: "upload aborted" } for wire::AbortUploadResponse);
 
-impl Convert<StagedFile> for wire::UploadSummary {
-    fn convert(upload: StagedFile) -> Self {
-        Self {
-            file: Some(upload.file.converted()),
-            upload_id: upload.token,
-            expires_at: upload.expires_at.as_unix_seconds(),
-        }
-    }
-}
+fields!(outcome: FileOutcome => {
+    success: true,
+    message: "file restored",
+    outcome: outcome.as_str(),
+} for wire::RestoreFileResponse);
 
-impl Convert<StagedFile> for wire::DeletedFile {
-    fn convert(deleted: StagedFile) -> Self {
-        Self {
-            file: Some(deleted.file.converted()),
-            version: deleted.token,
-            deleted_at: deleted.deleted_at.unwrap_or_default().as_unix_seconds(),
-            expires_at: deleted.expires_at.as_unix_seconds(),
-        }
-    }
-}
+fields!(staged: StagedFile => {
+    expires_at,
+    file: Some(staged.file),
+} for wire::UploadSummary { upload_id: staged.token }, wire::DeletedFile { deleted_at, version: staged.token });
 
-impl ResponseMessage<ListPage<StagedFile>> for wire::ListUploadsResponse {
-    fn success(page: ListPage<StagedFile>) -> Self {
-        Self {
-            items: page.items.into_iter().map(Convert::convert).collect(),
-            next_page_token: page.next_page_token.unwrap_or_default(),
-        }
-    }
-}
-
-impl ResponseMessage<ListPage<StagedFile>> for wire::ListDeletedFilesResponse {
-    fn success(page: ListPage<StagedFile>) -> Self {
-        Self {
-            items: page.items.into_iter().map(Convert::convert).collect(),
-            next_page_token: page.next_page_token.unwrap_or_default(),
-        }
-    }
-}
+fields!(page: ListPage<StagedFile> => {
+    items, next_page_token,
+} for wire::ListUploadsResponse, wire::ListDeletedFilesResponse);

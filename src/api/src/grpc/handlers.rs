@@ -13,8 +13,8 @@ use zephyrfs_core::id::Stage;
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::coordinator::coordinator_service_server::CoordinatorService;
 use zephyrfs_service::{
-    ChangeReport, ChunkDescription, FileRegistration, FileResults, NodeStateRequest, PolicyChange,
-    RepairChange, Service, ServiceError, Watch, WatchQuery,
+    ChangeReport, ChunkDescription, FileRegistration, FileResults, NodeStateRequest, RepairChange, Service,
+    ServiceError, Watch, WatchQuery,
 };
 
 use super::context::{accept, accept_stream, with_state_time};
@@ -23,8 +23,8 @@ use super::inventories::Inventories;
 use super::message_size::{check_readable, check_uploads, fit, max_readable_chunks};
 use super::status::{RpcResult, respond, respond_or_reject, status, stream_with_index, with_index};
 use super::stream_age::{end_of_stream, too_old};
-use crate::convert::{Convert, Converted as _};
-use crate::response_message::{RejectionMessage, ResponseMessage};
+use crate::convert::{Convert, Converted as _, policy_removal};
+use crate::response_message::RejectionMessage;
 use crate::saturate::to_i64;
 
 /// The RPCs of `CoordinatorService`.
@@ -80,12 +80,7 @@ impl CoordinatorService for Handlers {
         request: Request<wire::UnregisterNodeRequest>,
     ) -> RpcResult<wire::UnregisterNodeResponse> {
         let (context, message) = accept(request)?;
-        respond_or_reject(
-            self.service
-                .nodes
-                .unregister_node(message.converted(), context)
-                .await,
-        )
+        respond_or_reject(self.service.nodes.unregister_node(message, context).await)
     }
 
     async fn get_active_nodes(
@@ -110,7 +105,7 @@ impl CoordinatorService for Handlers {
     ) -> RpcResult<wire::NodeHeartbeatResponse> {
         let (context, message) = accept(request)?;
         let remembers = context.process.is_some();
-        let tasks = self.service.nodes.heartbeat(message.converted(), context).await;
+        let tasks = self.service.nodes.heartbeat(message, context).await;
         let interval = self.service.nodes.heartbeat_interval_ms();
         respond_or_reject(tasks.map(|At { index, value }| At {
             index,
@@ -149,12 +144,7 @@ impl CoordinatorService for Handlers {
         request: Request<wire::UpdateChunkLocationsRequest>,
     ) -> RpcResult<wire::UpdateChunkLocationsResponse> {
         let (context, message) = accept(request)?;
-        respond_or_reject(
-            self.service
-                .copies
-                .update_chunk_locations(message.converted(), context)
-                .await,
-        )
+        respond_or_reject(self.service.copies.update_chunk_locations(message, context).await)
     }
 
     async fn find_chunk_locations(
@@ -513,7 +503,7 @@ impl CoordinatorService for Handlers {
         let report = ChangeReport {
             chunks,
             removed,
-            verifications: verifications.into_iter().map(Convert::convert).collect(),
+            verifications,
         };
         let response: Response<wire::ReportChunksResponse> =
             respond_or_reject(self.service.copies.report_changes(node_id, report, context).await)?;
@@ -531,10 +521,10 @@ impl CoordinatorService for Handlers {
         let verdict = self
             .service
             .access
-            .check_ticket(message.converted(), context)
+            .check_ticket(message, context)
             .await
             .map_err(status)?;
-        Ok(Response::new(wire::CheckTicketResponse::success(verdict)))
+        Ok(Response::new(wire::CheckTicketResponse::convert(verdict)))
     }
 
     async fn issue_tickets(
@@ -542,12 +532,7 @@ impl CoordinatorService for Handlers {
         request: Request<wire::IssueTicketsRequest>,
     ) -> RpcResult<wire::IssueTicketsResponse> {
         let (context, message) = accept(request)?;
-        respond(
-            self.service
-                .access
-                .issue_tickets(message.converted(), context)
-                .await,
-        )
+        respond(self.service.access.issue_tickets(message, context).await)
     }
 
     async fn register_files(
@@ -583,7 +568,6 @@ impl CoordinatorService for Handlers {
     ) -> RpcResult<wire::BeginUploadsResponse> {
         let (context, wire::BeginUploadsRequest { uploads, avoid_nodes }) = accept(request)?;
         check_uploads(&uploads, self.max_message_size).map_err(status)?;
-        let uploads = uploads.into_iter().map(Convert::convert).collect();
         respond_to_files(
             self.service
                 .files
@@ -597,7 +581,6 @@ impl CoordinatorService for Handlers {
         request: Request<wire::CommitUploadsRequest>,
     ) -> RpcResult<wire::CommitUploadsResponse> {
         let (context, wire::CommitUploadsRequest { uploads }) = accept(request)?;
-        let uploads = uploads.into_iter().map(Convert::convert).collect();
         respond_to_files(self.service.files.commit_uploads(uploads, context).await)
     }
 
@@ -640,12 +623,7 @@ impl CoordinatorService for Handlers {
         request: Request<wire::RestoreFileRequest>,
     ) -> RpcResult<wire::RestoreFileResponse> {
         let (context, message) = accept(request)?;
-        respond_or_reject(
-            self.service
-                .files
-                .restore_file(message.converted(), context)
-                .await,
-        )
+        respond_or_reject(self.service.files.restore_file(message, context).await)
     }
 
     async fn set_policy(
@@ -653,12 +631,7 @@ impl CoordinatorService for Handlers {
         request: Request<wire::SetPolicyRequest>,
     ) -> RpcResult<wire::ChangePolicyResponse> {
         let (context, message) = accept(request)?;
-        respond_or_reject(
-            self.service
-                .files
-                .change_policy(message.converted(), context)
-                .await,
-        )
+        respond_or_reject(self.service.files.change_policy(message, context).await)
     }
 
     async fn remove_policy(
@@ -669,7 +642,7 @@ impl CoordinatorService for Handlers {
         respond_or_reject(
             self.service
                 .files
-                .change_policy(PolicyChange::removal(prefix, dry_run), context)
+                .change_policy(policy_removal(prefix, dry_run), context)
                 .await,
         )
     }
@@ -684,12 +657,12 @@ impl CoordinatorService for Handlers {
 }
 
 /// Responds to a request in which each file has its own result.
-fn respond_to_files<T, M: ResponseMessage<FileResults<T>> + prost::Message>(
+fn respond_to_files<T, M: Convert<FileResults<T>> + prost::Message>(
     results: Result<FileResults<T>, ServiceError>,
 ) -> RpcResult<M> {
     let results = results.map_err(status)?;
     let index = results.index();
-    Ok(with_index(M::success(results), index))
+    Ok(with_index(M::convert(results), index))
 }
 
 /// Changes, until a status ends the stream.

@@ -18,12 +18,12 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::panics;
-use zephyrfs_service::{HeartbeatReport, Scope, Service};
+use zephyrfs_service::{Scope, Service};
 
 use super::middleware::{Deadline, MessageMemory, StreamMemory, decoding_error, wait_until};
 use super::status::{status, stream_with_index};
 use super::stream_age::{end_of_stream, too_old};
-use crate::convert::{Convert, acknowledgement};
+use crate::convert::acknowledgement;
 use crate::metrics::HeartbeatStreamCounter;
 
 /// Maximum number of windows of one stream that are processed at a time.
@@ -171,13 +171,8 @@ async fn acknowledge(
     if let Some(beat_counter) = beat_counter {
         beat_counter.count(beats.len());
     }
-    let reports = beats.into_iter().map(HeartbeatReport::convert).collect();
     let deadline = deadline.map(|deadline| deadline.0);
-    let taken = service
-        .nodes
-        .heartbeats(reports, deadline)
-        .await
-        .map_err(status)?;
+    let taken = service.nodes.heartbeats(beats, deadline).await.map_err(status)?;
     Ok(acknowledgement(sequence, taken))
 }
 

@@ -8,8 +8,9 @@ use tonic::{Response, Status};
 use zephyrfs_core::units::AppliedIndex;
 use zephyrfs_service::{At, ServiceError};
 
+use crate::convert::Convert;
 use crate::error::error_status;
-use crate::response_message::{RejectionMessage, ResponseMessage};
+use crate::response_message::RejectionMessage;
 
 /// Metadata key of the log index at which a write took effect or a read was answered.
 pub(super) const APPLIED_INDEX: &str = "applied-index";
@@ -24,15 +25,13 @@ const MIN_COMPRESSED: usize = 64 << 10;
 pub(super) type RpcResult<M> = Result<Response<M>, Status>;
 
 /// Converts a result of the service to a response or a status.
-pub(super) fn respond<T, M: ResponseMessage<T> + Message>(
-    result: Result<At<T>, ServiceError>,
-) -> RpcResult<M> {
+pub(super) fn respond<T, M: Convert<T> + Message>(result: Result<At<T>, ServiceError>) -> RpcResult<M> {
     let At { index, value } = result.map_err(status)?;
-    Ok(with_index(M::success(value), Some(index)))
+    Ok(with_index(M::convert(value), Some(index)))
 }
 
 /// Like [`respond`], but a domain error becomes a normal response.
-pub(super) fn respond_or_reject<T, M: ResponseMessage<T> + RejectionMessage + Message>(
+pub(super) fn respond_or_reject<T, M: Convert<T> + RejectionMessage + Message>(
     result: Result<At<T>, ServiceError>,
 ) -> RpcResult<M> {
     match result {

@@ -9,7 +9,7 @@ use tokio_util::task::TaskTracker;
 use zephyrfs_api::connections::incoming;
 use zephyrfs_api::grpc;
 use zephyrfs_api::health::{self, HealthChecks, Lifecycle, Phase, Watchdog};
-use zephyrfs_api::metrics::{GrpcRequestsLayer, Metrics, Stalls};
+use zephyrfs_api::metrics::{CertificateMetrics, DiskMetrics, GrpcRequestsLayer, Metrics, Stalls};
 use zephyrfs_api::rest::Rest;
 use zephyrfs_api::spans::SpanExport;
 use zephyrfs_core::Engine;
@@ -80,7 +80,11 @@ pub(super) async fn run(config: &Config, mut signals: StopSignals) -> Result<(),
     tasks.spawn(async move { http::serve(listeners.health, health_app, options, health_stop).await });
 
     if tls.is_used() {
-        let (watched, shown, stop) = (tls.clone(), metrics.add()?, tasks.stop.clone());
+        let (watched, shown, stop) = (
+            tls.clone(),
+            metrics.add::<CertificateMetrics>()?,
+            tasks.stop.clone(),
+        );
         tasks.spawn(panics::supervise("certificates", move || {
             watched.clone().watch(shown.clone(), stop.clone())
         }));
@@ -115,7 +119,11 @@ pub(super) async fn run(config: &Config, mut signals: StopSignals) -> Result<(),
     let engine = opened.engine();
     if let OpenedEngine::Raft(_) = &opened {
         let files = Files::new(config.database_path()).map_err(StartError::from)?;
-        let (path, shown, stop) = (config.data_path.clone(), metrics.add()?, tasks.stop.clone());
+        let (path, shown, stop) = (
+            config.data_path.clone(),
+            metrics.add::<DiskMetrics>()?,
+            tasks.stop.clone(),
+        );
         let engine = Arc::clone(&engine);
         tasks.spawn(panics::supervise("disk space", move || {
             disk_space::watch(

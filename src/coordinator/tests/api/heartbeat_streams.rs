@@ -6,7 +6,7 @@ use futures::FutureExt as _;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Status, Streaming};
-use zephyrfs_coordinator::service::{HeartbeatReport, Repair, ReportedStats};
+use zephyrfs_coordinator::service::Repair;
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::coordinator::coordinator_service_client::CoordinatorServiceClient;
 use zephyrfs_proto::coordinator::heartbeat_result::Outcome;
@@ -390,11 +390,11 @@ async fn heartbeats_of_active_nodes_count_while_others_wait_for_leader() {
     let replica = Replica::scripted().await;
     replica.fill().await;
     replica.configure(Script::lose_quorum);
-    let report = |id: &str| HeartbeatReport {
+    let report = |id: &str| wire::NodeHeartbeatRequest {
         node_id: id.to_owned(),
-        stats: Some(ReportedStats {
+        stats: Some(wire::NodeStats {
             uptime_seconds: 77,
-            ..ReportedStats::default()
+            ..wire::NodeStats::default()
         }),
     };
     let window = vec![report("unknown"), report("n")];

@@ -10,7 +10,7 @@ use zephyrfs_tls::TicketKey;
 
 use crate::base::Base;
 
-pub use tickets::{Permit, TicketCheck, TicketPlace, TicketRequest, Tickets, Verdict};
+pub use tickets::{Permit, Tickets, Verdict};
 pub use tokens::{CreatedToken, NewToken, TokenDetails, TokenText, id_in_token, is_own_token};
 
 /// Tokens, tickets, and the checks of callers with limited access.

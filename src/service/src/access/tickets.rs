@@ -10,6 +10,7 @@ use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::{ChunkId, FileId, NodeId, Stage};
 use zephyrfs_core::row::{Fingerprint, TokenKind};
 use zephyrfs_core::{ReadSet, View};
+use zephyrfs_proto::coordinator as wire;
 use zephyrfs_tls::{ChunkOperation, ChunkTicket, TICKETS_CAPABILITY, TicketKey, serial_number};
 
 use super::Access;
@@ -64,49 +65,6 @@ pub struct Permit {
     pub receipt: String,
 }
 
-/// Tickets to issue.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct TicketRequest {
-    /// `read`, `write` or `delete`.
-    pub operation: String,
-    /// File with the chunks; may be empty.
-    pub file_id: String,
-    /// Upload of that file; may be empty.
-    pub upload_id: String,
-    /// One for each ticket.
-    pub chunks: Vec<TicketPlace>,
-}
-
-/// A chunk on a node.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct TicketPlace {
-    /// Chunk id.
-    pub chunk_id: String,
-    /// Node id.
-    pub node_id: String,
-    /// If empty, the file and the upload of the request apply.
-    pub file_id: String,
-    /// Upload of that file; may be empty.
-    pub upload_id: String,
-}
-
-/// A request that a storage node has received. Older nodes send only the ticket.
-#[derive(Clone, Default, PartialEq, Eq)]
-pub struct TicketCheck {
-    /// Ticket of the client.
-    pub ticket: String,
-    /// Name, roles and serial number of its certificate, if it has shown no ticket.
-    pub certificate: Option<(String, Vec<String>, String)>,
-    /// Id of the node.
-    pub node_id: String,
-    /// Id of the chunk.
-    pub chunk_id: String,
-    /// As in [`TicketRequest`].
-    pub operation: String,
-    /// The node has received the content from the client, which has asked for a receipt.
-    pub wants_receipt: bool,
-}
-
 impl Access {
     /// Returns true if storage nodes accept certificates and the tickets that clients create themselves.
     pub fn allows_legacy_access(&self) -> bool {
@@ -119,7 +77,7 @@ impl Access {
     /// [`ServiceError`]; `Forbidden` if the caller may not do this with one of the chunks.
     pub async fn issue_tickets(
         &self,
-        request: TicketRequest,
+        request: wire::IssueTicketsRequest,
         context: RequestContext,
     ) -> Result<At<Tickets>, ServiceError> {
         let operation = chunk_operation(&request.operation)?;
@@ -342,7 +300,7 @@ impl Access {
     /// [`ServiceError`].
     pub async fn check_ticket(
         &self,
-        check: TicketCheck,
+        check: wire::CheckTicketRequest,
         context: RequestContext,
     ) -> Result<Verdict, ServiceError> {
         context.scope.check(&check.node_id)?;
@@ -361,7 +319,7 @@ impl Access {
         }
         let identity = match &check.certificate {
             None => self.holder_of_ticket(&check.ticket).await?,
-            Some((name, roles, serial)) => match serial_number(serial) {
+            Some(wire::ClientCertificate { name, roles, serial }) => match serial_number(serial) {
                 Some(serial) if !self.is_revoked(&serial).await? => {
                     Some(Identity::of_certificate(name, roles, &serial, None))
                 }
@@ -377,7 +335,7 @@ impl Access {
     async fn check_chunk_ticket(
         &self,
         ticket: &ChunkTicket<'_>,
-        check: &TicketCheck,
+        check: &wire::CheckTicketRequest,
         freshness: Freshness,
         context: &RequestContext,
     ) -> Result<Verdict, ServiceError> {
@@ -430,7 +388,7 @@ impl Access {
     async fn check_legacy(
         &self,
         identity: Identity,
-        check: TicketCheck,
+        check: wire::CheckTicketRequest,
         context: &RequestContext,
     ) -> Result<Verdict, ServiceError> {
         // Older nodes name neither the operation nor the chunk.

@@ -153,7 +153,7 @@ impl Backups {
     /// Writes a backup that the schedule does not delete. Waits for one that is being written.
     pub(super) async fn write_before_upgrade(&self) -> Result<(), ServiceError> {
         let writing = async {
-            // Nobody has asked for this backup, so it must not fill the disk of the replica.
+            // No operator has asked for this backup, so it must not fill the disk of the replica.
             let (engine, location) = (Arc::clone(&self.base.engine), self.settings.location.clone());
             in_thread(async move || {
                 let stored = engine.storage().await?.bytes_on_disk;

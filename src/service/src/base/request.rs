@@ -1,4 +1,4 @@
-//! Requests as received, with unchecked values. Each component checks them.
+//! The context of a request, and the parts that requests to several components share.
 
 use std::time::Instant;
 

@@ -1,4 +1,4 @@
-//! Forgets expired responses and nodes that are gone.
+//! Jobs that finish releases of chunks, and forget expired responses and nodes that are gone.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

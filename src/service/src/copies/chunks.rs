@@ -10,8 +10,9 @@ use zephyrfs_core::repair::NodeLiveness;
 use zephyrfs_core::row::{ChunkRow, CopyState, NodeStatus};
 use zephyrfs_core::units::AppliedIndex;
 use zephyrfs_core::{Command, ReadSet, Rejection, Response, View};
+use zephyrfs_proto::coordinator as wire;
 
-use super::request::{LocationUpdate, LocationsQuery};
+use super::request::LocationsQuery;
 use super::validate::ValidLocationUpdate;
 use super::{Copies, validate};
 use crate::base::{Fingerprinter, RequestContext, ServiceError, local_at, unexpected_response};
@@ -51,14 +52,14 @@ pub struct ChunkExplanation {
     /// Desired number of replicas.
     pub wanted: u32,
     /// Existing replicas.
-    pub replicas: Vec<ExplainedReplica>,
+    pub replicas: Vec<ExplainedCopy>,
     /// All nodes, with the reason if one cannot take a further replica.
     pub candidates: Vec<ExplainedCandidate>,
 }
 
 /// A replica and the status of its node.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ExplainedReplica {
+pub struct ExplainedCopy {
     /// Node id.
     pub node: NodeId,
     /// State of the replica: assigned, stored or deleting.
@@ -83,7 +84,7 @@ impl Copies {
     /// [`ServiceError`]; `UnknownOperation`, or `Rejected` if the chunk or a node does not exist.
     pub async fn update_chunk_locations(
         &self,
-        update: LocationUpdate,
+        update: wire::UpdateChunkLocationsRequest,
         context: RequestContext,
     ) -> Result<At<()>, ServiceError> {
         let ValidLocationUpdate {
@@ -238,7 +239,7 @@ impl Copies {
         let replicas = chunk
             .replicas
             .iter()
-            .map(|replica| ExplainedReplica {
+            .map(|replica| ExplainedCopy {
                 node: replica.node.clone(),
                 state: replica.state,
                 node_status: view.nodes.get(&replica.node).map(|node| node.status()),

@@ -15,12 +15,12 @@ use crate::placement::Placer;
 use inventory::InventorySlots;
 
 pub use chunks::{
-    ChunkDetails, ChunkExplanation, ChunkLocation, ExplainedCandidate, ExplainedReplica, FoundChunks,
+    ChunkDetails, ChunkExplanation, ChunkLocation, ExplainedCandidate, ExplainedCopy, FoundChunks,
 };
 pub use deletions::{DeletionDecision, DeletionStatus};
 pub use inventory::{Inventory, InventoryResult};
-pub use reports::{ChangeReport, RejectedCopies, VerificationReport};
-pub use request::{LocationUpdate, LocationsQuery, TaskListQuery};
+pub use reports::{ChangeReport, RejectedCopies};
+pub use request::{LocationsQuery, TaskListQuery};
 pub use tasks::TaskDetails;
 
 pub(crate) use deletions::is_waiting;

@@ -8,6 +8,7 @@ use zephyrfs_core::engine::At;
 use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::row::CopyState;
 use zephyrfs_core::{Command, ReadSet, Rejection, Response};
+use zephyrfs_proto::coordinator as wire;
 
 use super::{Copies, validate};
 use crate::base::{ChunkDescription, RequestContext, ServiceError, local_at, unexpected_response};
@@ -24,19 +25,7 @@ pub struct ChangeReport {
     /// Ids of chunks that it no longer has. Ignored unless [`Copies::records_removals`].
     pub removed: Vec<String>,
     /// Results of its tasks to verify copies.
-    pub verifications: Vec<VerificationReport>,
-}
-
-/// A [`Verification`](zephyrfs_core::command::Verification), as received.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[allow(missing_docs)]
-pub struct VerificationReport {
-    pub task_id: String,
-    pub chunk_id: String,
-    pub deadline: i64,
-    pub good: Vec<String>,
-    pub bad: Vec<String>,
-    pub unreachable: Vec<String>,
+    pub verifications: Vec<wire::Verification>,
 }
 
 impl Copies {

@@ -2,19 +2,6 @@
 
 use crate::base::PageQuery;
 
-/// Change of a chunk's locations, as reported by nodes.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct LocationUpdate {
-    /// Chunk id.
-    pub chunk_id: String,
-    /// Ids of the nodes.
-    pub node_ids: Vec<String>,
-    /// `add` or `remove`.
-    pub operation: String,
-    /// Hash of the content that the nodes stored; may be empty.
-    pub hash: String,
-}
-
 /// Query for the locations of a chunk.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LocationsQuery {

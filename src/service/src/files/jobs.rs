@@ -1,4 +1,4 @@
-//! Jobs that read many rows. They pause in proportion to the time that they take.
+//! Jobs that expire files and apply policies.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

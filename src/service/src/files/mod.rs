@@ -25,9 +25,7 @@ pub use catalogue::{FileChunkDetails, FileDetails, FileSummary};
 pub use jobs::{PolicyChanges, Retention};
 pub use policies::{ChangedPolicy, PolicyDetails, PolicyEffect};
 pub use registration::RegisteredFile;
-pub use request::{
-    FileAttributes, FileListQuery, FileRegistration, FileRestoration, NewUpload, PolicyChange, UploadCommit,
-};
+pub use request::{FileListQuery, FileRegistration};
 pub use stages::StagedFile;
 pub use uploads::{BegunUpload, UploadLimits};
 

@@ -9,10 +9,11 @@ use zephyrfs_core::id::{ChunkId, FileId, Stage};
 use zephyrfs_core::row::{FileRow, Policies};
 use zephyrfs_core::units::{Millis, Timestamp};
 use zephyrfs_core::{Command, FileOutcome, ReadSet, Response};
+use zephyrfs_proto::coordinator as wire;
 
 use super::Files;
 use super::catalogue::FileSummary;
-use super::request::{FileListQuery, FileRestoration};
+use super::request::FileListQuery;
 use crate::base::{
     Fingerprinter, ListPage, RequestContext, Scope, ServiceError, decode_token_pair, encode_token_pair,
     local, translate, unexpected_response, validate,
@@ -139,7 +140,7 @@ impl Files {
     /// [`ServiceError`]; `Rejected` if the version does not exist, cannot be read now, or exceeds a quota.
     pub async fn restore_file(
         &self,
-        request: FileRestoration,
+        request: wire::RestoreFileRequest,
         context: RequestContext,
     ) -> Result<At<FileOutcome>, ServiceError> {
         let source = self.staged_id(request.file_id, Stage::Deleted, request.version)?;

@@ -11,10 +11,10 @@ use zephyrfs_core::repair::NodeLookup as _;
 use zephyrfs_core::row::{Attributes, FileKind};
 use zephyrfs_core::units::ByteSize;
 use zephyrfs_core::{Command, FileOutcome, ReadSet, Rejection, Response, UploadTargets};
+use zephyrfs_proto::coordinator as wire;
 
 use super::batch::FileResults;
 use super::registration::{Placing, fingerprint_of};
-use super::request::{NewUpload, UploadCommit};
 use super::validate::ValidFile;
 use super::{Files, validate};
 use crate::base::{Fingerprinter, RequestContext, ServiceError, unexpected_response};
@@ -98,7 +98,7 @@ impl Files {
     /// [`ServiceError`] if the request as a whole is invalid; `Unsupported` before data version 10.
     pub async fn begin_uploads(
         &self,
-        uploads: Vec<NewUpload>,
+        uploads: Vec<wire::NewUpload>,
         avoid_nodes: Vec<String>,
         context: RequestContext,
     ) -> Result<FileResults<BegunUpload>, ServiceError> {
@@ -111,7 +111,7 @@ impl Files {
 
     async fn begin_upload(
         &self,
-        upload: NewUpload,
+        upload: wire::NewUpload,
         avoid: &[NodeId],
         context: RequestContext,
     ) -> Result<At<BegunUpload>, ServiceError> {
@@ -182,11 +182,11 @@ impl Files {
     /// As [`Self::begin_uploads`].
     pub async fn commit_uploads(
         &self,
-        uploads: Vec<UploadCommit>,
+        uploads: Vec<wire::UploadCommit>,
         context: RequestContext,
     ) -> Result<FileResults<FileOutcome>, ServiceError> {
         self.require_stages()?;
-        let commit = |commit: UploadCommit, context: RequestContext| async move {
+        let commit = |commit: wire::UploadCommit, context: RequestContext| async move {
             let source = self.staged_id(commit.file_id, Stage::Upload, commit.upload_id)?;
             let copies = validate::copies(self.base.settings().max_nodes_per_chunk, commit.copies)?;
             let mut author = self

@@ -1,4 +1,4 @@
-//! Health of the stored data: of each file, of the whole cluster, and after nodes would stop.
+//! Health of each file and of the whole cluster, and the reasons for it.
 
 mod files;
 mod problems;
@@ -19,7 +19,7 @@ use crate::watch::Watches;
 pub use files::FileHealth;
 pub use problems::{Problem, ProblemKind, Severity};
 pub use summary::{DataSummary, RepairStatus};
-pub use why::{ChunkFacts, NodeFacts, TaskCount, Why, WhyReplica};
+pub use why::{ChunkFacts, NodeFacts, TaskCount, Why, WhyCopy};
 
 /// Problems, the health of files, and explanations. It changes nothing.
 pub struct Health {

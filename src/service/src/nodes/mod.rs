@@ -21,9 +21,7 @@ pub use expiry::Expiry;
 pub use heartbeats::HeartbeatOutcome;
 pub use network::{NetworkStats, NetworkStatus, NetworkSummary};
 pub use registry::{NodeDetails, RegisteredNode};
-pub use request::{
-    ActiveNodesQuery, HeartbeatReport, NodeListQuery, NodeRegistration, NodeRemoval, ReportedStats,
-};
+pub use request::{ActiveNodesQuery, NodeListQuery, NodeRegistration};
 
 /// Registrations, heartbeats and lists of nodes.
 pub struct Nodes {

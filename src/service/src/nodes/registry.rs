@@ -1,4 +1,4 @@
-//! Registration, removal, state changes and queries of storage nodes.
+//! Registration, removal and queries of storage nodes.
 
 use std::collections::BTreeSet;
 use std::iter;
@@ -13,10 +13,11 @@ use zephyrfs_core::id::NodeId;
 use zephyrfs_core::row::{HeartbeatRow, NodeRow, NodeStatus};
 use zephyrfs_core::units::Timestamp;
 use zephyrfs_core::{Command, Rejection, Response};
+use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::clock;
 use zephyrfs_runtime::json_field::json;
 
-use super::request::{ActiveNodesQuery, NodeListQuery, NodeRegistration, NodeRemoval};
+use super::request::{ActiveNodesQuery, NodeListQuery, NodeRegistration};
 use super::validate::ValidRegistration;
 use super::{Nodes, validate};
 use crate::base::{
@@ -220,10 +221,10 @@ impl Nodes {
     /// [`ServiceError`]; `Rejected` if the node is not known.
     pub async fn unregister_node(
         &self,
-        removal: NodeRemoval,
+        removal: wire::UnregisterNodeRequest,
         context: RequestContext,
     ) -> Result<At<()>, ServiceError> {
-        let NodeRemoval { node_id, reason } = removal;
+        let wire::UnregisterNodeRequest { node_id, reason } = removal;
         let node: NodeId = validate::id(&self.base.limits, "node_id", node_id)?;
         context.scope.check(node.as_str())?;
         let reason = validate::free_text("reason", reason, self.base.limits.max_name_length)?;

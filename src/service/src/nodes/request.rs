@@ -17,15 +17,6 @@ pub struct NodeRegistration {
     pub capabilities: BTreeMap<String, String>,
 }
 
-/// Removal of a node.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct NodeRemoval {
-    /// Node id.
-    pub node_id: String,
-    /// Reason as free text.
-    pub reason: String,
-}
-
 /// Query for active nodes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ActiveNodesQuery {
@@ -44,27 +35,4 @@ pub struct NodeListQuery {
     pub status: String,
     /// Requested page.
     pub page: PageQuery,
-}
-
-/// A heartbeat.
-#[derive(Debug, Clone, Default, PartialEq)]
-pub struct HeartbeatReport {
-    /// Node id.
-    pub node_id: String,
-    /// Statistics; without them the previous ones remain valid.
-    pub stats: Option<ReportedStats>,
-}
-
-/// Statistics reported by a node. The units are those of [`zephyrfs_core::row::NodeStats`].
-#[derive(Debug, Clone, Copy, Default, PartialEq)]
-#[allow(missing_docs)]
-pub struct ReportedStats {
-    pub storage_used: i64,
-    pub storage_available: i64,
-    pub chunks_stored: i64,
-    pub bandwidth_up: i64,
-    pub bandwidth_down: i64,
-    pub cpu_usage: f64,
-    pub memory_usage: f64,
-    pub uptime_seconds: i64,
 }

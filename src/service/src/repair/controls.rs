@@ -1,4 +1,4 @@
-//! The status of repair, and an operator's controls: pause, throttle, and the release of the brake.
+//! The findings of repair, and an operator's controls: pause, throttle, and the release of the brake.
 
 use std::collections::BTreeSet;
 use std::fmt;

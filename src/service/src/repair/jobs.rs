@@ -1,4 +1,4 @@
-//! Background job that repairs chunks.
+//! Jobs that repair chunks and check restarted nodes.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

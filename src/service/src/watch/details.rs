@@ -48,7 +48,7 @@ pub struct ChangeDetails {
     /// Number of chunks of a file.
     pub chunk_count: Option<usize>,
     /// Replicas of a chunk.
-    pub replicas: Option<Vec<ChangedReplica>>,
+    pub replicas: Option<Vec<ChangedCopy>>,
     /// Type of a task: `replicate` or `delete`.
     pub task_type: Option<&'static str>,
     /// Number of times that a node was given time for a task.
@@ -65,7 +65,7 @@ pub struct ChangeDetails {
 
 /// A replica of a chunk.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ChangedReplica {
+pub struct ChangedCopy {
     /// Node id.
     pub node: NodeId,
     /// `assigned`, `stored` or `deleting`.
@@ -223,8 +223,8 @@ fn of_chunk(id: ChunkId, change: ChunkChanged, about: ChangeDetails) -> ChangeDe
     }
 }
 
-fn changed_replicas(replicas: Box<[ChunkCopy]>) -> Vec<ChangedReplica> {
-    let changed_replicas = |ChunkCopy { node, state }| ChangedReplica {
+fn changed_replicas(replicas: Box<[ChunkCopy]>) -> Vec<ChangedCopy> {
+    let changed_replicas = |ChunkCopy { node, state }| ChangedCopy {
         node,
         state: state.as_str(),
     };

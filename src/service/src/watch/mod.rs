@@ -21,7 +21,7 @@ use crate::base::{Base, Scope, ServiceError, has_passed};
 use feed::{Feed, refused};
 use filter::Filter;
 
-pub use details::{ChangeDetails, ChangedReplica, WatchItem};
+pub use details::{ChangeDetails, ChangedCopy, WatchItem};
 pub use watchers::{CutOff, Watchers};
 
 pub(crate) use recent::RecentChanges;

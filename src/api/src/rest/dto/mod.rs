@@ -11,9 +11,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use zephyrfs_service::{
-    HeartbeatReport, InvalidField, ListPage, LocationUpdate, NewToken, NodeRemoval, NodeStateRequest,
-};
+use zephyrfs_proto::coordinator as wire;
+use zephyrfs_service::{InvalidField, ListPage, NewToken, NodeStateRequest};
 
 use crate::auth::Role;
 use crate::convert::{Convert, Converted as _};
@@ -52,13 +51,16 @@ impl RejectionMessage for Success {
 }
 
 /// Adds the chunk id from the path.
-pub(super) fn location_update(request: UpdateChunkLocationsRequest, chunk_id: String) -> LocationUpdate {
+pub(super) fn location_update(
+    request: UpdateChunkLocationsRequest,
+    chunk_id: String,
+) -> wire::UpdateChunkLocationsRequest {
     let UpdateChunkLocationsRequest {
         node_ids,
         operation,
         hash,
     } = request;
-    LocationUpdate {
+    wire::UpdateChunkLocationsRequest {
         chunk_id,
         node_ids,
         operation,
@@ -67,9 +69,9 @@ pub(super) fn location_update(request: UpdateChunkLocationsRequest, chunk_id: St
 }
 
 /// Adds the node id from the path.
-pub(super) fn node_removal(request: UnregisterNodeRequest, node_id: String) -> NodeRemoval {
+pub(super) fn node_removal(request: UnregisterNodeRequest, node_id: String) -> wire::UnregisterNodeRequest {
     let UnregisterNodeRequest { reason } = request;
-    NodeRemoval {
+    wire::UnregisterNodeRequest {
         node_id,
         reason: reason.unwrap_or_default(),
     }
@@ -87,9 +89,12 @@ pub(super) fn maintenance(request: MaintenanceRequest) -> Result<NodeStateReques
 }
 
 /// Adds the node id from the path.
-pub(super) fn heartbeat_report(request: &NodeHeartbeatRequest, node_id: String) -> HeartbeatReport {
+pub(super) fn heartbeat_report(
+    request: &NodeHeartbeatRequest,
+    node_id: String,
+) -> wire::NodeHeartbeatRequest {
     let NodeHeartbeatRequest { stats } = *request;
-    HeartbeatReport {
+    wire::NodeHeartbeatRequest {
         node_id,
         stats: stats.map(|Object(stats)| stats.converted()),
     }

@@ -6,7 +6,7 @@ use utoipa_axum::{router::OpenApiRouter, routes};
 use zephyrfs_service::{FileListQuery, Limits};
 
 use super::lists::FilePageParams;
-use crate::response_message::ResponseMessage;
+use crate::convert::Convert;
 use crate::rest::api_error::ApiError;
 use crate::rest::dto::{self, CheckStopResponse, ErrorBody, FileHealth, Id, List, OptionalId};
 use crate::rest::request::{FreshnessParams, FromQuery, Query, QueryPairs, ReadContext};
@@ -82,5 +82,5 @@ async fn ok_to_stop(
         .service
         .drains
         .check_stop(node_ids, zone.unwrap_or_default(), context);
-    respond(checked.await, ResponseMessage::success)
+    respond(checked.await, Convert::convert)
 }

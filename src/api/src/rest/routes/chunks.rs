@@ -8,7 +8,6 @@ use zephyrfs_proto::coordinator::{FindChunksRequest, FindChunksResponse};
 use zephyrfs_service::{Limits, LocationsQuery};
 
 use crate::convert::Convert;
-use crate::response_message::ResponseMessage;
 use crate::rest::api_error::ApiError;
 use crate::rest::dto::{
     self, ChunkDetails, ChunkExplanation, ErrorBody, FindChunkLocationsResponse, Id, Success, SuccessOrError,
@@ -92,7 +91,7 @@ pub(in crate::rest) async fn locations(
     respond_or_reject(StatusCode::OK, locations, |locations| {
         FindChunkLocationsResponse {
             message: "Chunk found".to_owned(),
-            ..ResponseMessage::success(locations)
+            ..Convert::convert(locations)
         }
     })
 }
@@ -114,7 +113,7 @@ async fn find(
             .copies
             .find_chunks(body.chunk_ids, body.skip_forbidden, context)
             .await,
-        FindChunksResponse::success,
+        FindChunksResponse::convert,
     )
 }
 

@@ -10,7 +10,6 @@ use zephyrfs_service::{
 
 use super::lists::{FilePageParams, SoughtId, if_found};
 use crate::convert::Convert;
-use crate::response_message::ResponseMessage;
 use crate::rest::api_error::ApiError;
 use crate::rest::dto::{
     self, ErrorBody, FileId, FileItem, FilePrefix, GetFileInfoResponse, List, RegisterFileBody,
@@ -57,7 +56,7 @@ fn respond_to_registration(
 ) -> ApiResult<RegisterFileResponse> {
     respond_or_reject(StatusCode::CREATED, registered, |file| RegisterFileResponse {
         message: "File registered".to_owned(),
-        ..ResponseMessage::success(file)
+        ..Convert::convert(file)
     })
 }
 
@@ -80,7 +79,7 @@ pub(in crate::rest) async fn register_many(
     condition: Condition,
     JsonBody(body): JsonBody<RegisterFilesRequest>,
 ) -> ApiResult<RegisterFilesResponse> {
-    let files = Vec::<FileRegistration>::convert(body)
+    let files = Vec::<FileRegistration>::convert(body.files)
         .into_iter()
         .map(|file| condition.add_to(file).map(Ok));
     let files = files.collect::<Result<_, _>>()?;
@@ -124,7 +123,7 @@ pub(in crate::rest) async fn one(
     let file = state.service.files.file(file, context).await;
     respond_or_reject(StatusCode::OK, file, |file| GetFileInfoResponse {
         message: "File found".to_owned(),
-        ..ResponseMessage::success(file)
+        ..Convert::convert(file)
     })
 }
 

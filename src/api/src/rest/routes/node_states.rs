@@ -7,7 +7,6 @@ use utoipa_axum::{router::OpenApiRouter, routes};
 use zephyrfs_service::{Limits, MAX_NAMED_CHUNKS, NodeStateRequest, RequestContext};
 
 use crate::convert::Convert;
-use crate::response_message::ResponseMessage;
 use crate::rest::api_error::ApiError;
 use crate::rest::dto::{
     self, DrainRecord, DrainRequest, ErrorBody, Id, MaintenanceRequest, NamedChunkCount, NodeStateResponse,
@@ -194,6 +193,6 @@ async fn set(
     let set = state.service.drains.set_node_state(node, request, context).await;
     respond_or_reject(StatusCode::OK, set, |set| NodeStateResponse {
         message: format!("{what}; the node's status is {set}"),
-        ..ResponseMessage::success(set)
+        ..Convert::convert(set)
     })
 }

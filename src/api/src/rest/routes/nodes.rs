@@ -8,7 +8,6 @@ use zephyrfs_service::{ActiveNodesQuery, Limits, NodeListQuery, PageQuery};
 
 use super::lists::PageParams;
 use crate::convert::Convert;
-use crate::response_message::ResponseMessage;
 use crate::rest::api_error::ApiError;
 use crate::rest::dto::{
     self, ErrorBody, GetActiveNodesResponse, Id, List, NodeHeartbeatRequest, NodeHeartbeatResponse, NodeIds,
@@ -58,7 +57,7 @@ pub(in crate::rest) async fn register(
         };
         RegisterNodeResponse {
             message: message.to_owned(),
-            ..ResponseMessage::success(node)
+            ..Convert::convert(node)
         }
     })
 }
@@ -147,7 +146,7 @@ pub(in crate::rest) async fn active(
 ) -> ApiResult<GetActiveNodesResponse> {
     let nodes = state.service.nodes.active_nodes(query, context).await;
     let nodes = nodes.map_err(|error| ApiError::with_renamed_field(error, "exclude_nodes", "exclude"));
-    respond(nodes, GetActiveNodesResponse::success)
+    respond(nodes, GetActiveNodesResponse::convert)
 }
 
 /// Get a node

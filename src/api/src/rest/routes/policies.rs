@@ -3,11 +3,12 @@
 use axum::extract::State;
 use axum::http::StatusCode;
 use utoipa_axum::{router::OpenApiRouter, routes};
+use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::coordinator::{ChangePolicyResponse, ListPoliciesResponse, SetPolicyRequest};
-use zephyrfs_service::{Limits, PolicyChange};
+use zephyrfs_service::Limits;
 
-use crate::convert::Converted as _;
-use crate::response_message::ResponseMessage as _;
+use crate::convert::Convert as _;
+use crate::convert::policy_removal;
 use crate::rest::api_error::ApiError;
 use crate::rest::dto::FilePrefix;
 use crate::rest::request::{
@@ -31,7 +32,7 @@ async fn list(
 ) -> ApiResult<ListPoliciesResponse> {
     respond(
         state.service.files.list_policies(context).await,
-        ListPoliciesResponse::success,
+        ListPoliciesResponse::convert,
     )
 }
 
@@ -52,12 +53,12 @@ async fn set(
     WriteContext(context): WriteContext,
     JsonBody(body): JsonBody<SetPolicyRequest>,
 ) -> ApiResult<ChangePolicyResponse> {
-    let changed = state.service.files.change_policy(body.converted(), context).await;
-    respond_or_reject(StatusCode::OK, changed, ChangePolicyResponse::success)
+    let changed = state.service.files.change_policy(body, context).await;
+    respond_or_reject(StatusCode::OK, changed, ChangePolicyResponse::convert)
 }
 
 /// The removal of a policy.
-struct Removal(PolicyChange);
+struct Removal(wire::SetPolicyRequest);
 
 impl FromQuery for Removal {
     fn from_query(pairs: &QueryPairs<'_>, _: &Limits) -> Result<Self, ApiError> {
@@ -66,7 +67,7 @@ impl FromQuery for Removal {
         let prefix = pairs
             .one("prefix")?
             .ok_or_else(|| ApiError::invalid("prefix: is required"))?;
-        Ok(Self(PolicyChange::removal(prefix, pairs.flag("dry_run")?)))
+        Ok(Self(policy_removal(prefix, pairs.flag("dry_run")?)))
     }
 }
 
@@ -90,5 +91,5 @@ async fn remove(
     WriteContext(context): WriteContext,
 ) -> ApiResult<ChangePolicyResponse> {
     let changed = state.service.files.change_policy(removal, context).await;
-    respond_or_reject(StatusCode::OK, changed, ChangePolicyResponse::success)
+    respond_or_reject(StatusCode::OK, changed, ChangePolicyResponse::convert)
 }

@@ -7,8 +7,7 @@ use zephyrfs_proto::coordinator::{IssueTicketsRequest, IssueTicketsResponse};
 use zephyrfs_service::PageQuery;
 
 use super::lists::PageParams;
-use crate::convert::{Convert, Converted as _};
-use crate::response_message::ResponseMessage as _;
+use crate::convert::Convert;
 use crate::rest::dto::{
     self, CreateTokenRequest, CreatedToken, ErrorBody, Id, List, RevokeCertificateRequest, Success,
     TokenRecord,
@@ -128,11 +127,7 @@ async fn issue_tickets(
     JsonBody(body): JsonBody<IssueTicketsRequest>,
 ) -> ApiResult<IssueTicketsResponse> {
     respond(
-        state
-            .service
-            .access
-            .issue_tickets(body.converted(), context)
-            .await,
-        IssueTicketsResponse::success,
+        state.service.access.issue_tickets(body, context).await,
+        IssueTicketsResponse::convert,
     )
 }

@@ -11,8 +11,7 @@ use zephyrfs_proto::coordinator::{
 use zephyrfs_service::{FileListQuery, FileResults};
 
 use super::lists::{SoughtId, StagedPageParams};
-use crate::convert::{Convert, Converted as _};
-use crate::response_message::ResponseMessage;
+use crate::convert::Convert;
 use crate::rest::dto::{self, ErrorBody, FileId, FilePrefix, List, Success};
 use crate::rest::request::{
     BatchIdempotencyParams, FreshnessParams, IdempotencyParams, JsonBody, Query, ReadContext, WriteContext,
@@ -33,8 +32,8 @@ pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
         .routes(routes!(restore))
 }
 
-fn respond_to_files<T, B: ResponseMessage<FileResults<T>>>(results: FileResults<T>) -> JsonResponse<B> {
-    JsonResponse::ok(results.index(), B::success(results))
+fn respond_to_files<T, B: Convert<FileResults<T>>>(results: FileResults<T>) -> JsonResponse<B> {
+    JsonResponse::ok(results.index(), B::convert(results))
 }
 
 /// Get the limits of uploads
@@ -59,7 +58,7 @@ async fn limits(
             .await,
         |mut limits| {
             limits.max_chunks = limits.max_chunks.min(state.max_body_size / CHUNK_BYTES);
-            UploadLimits::success(limits)
+            UploadLimits::convert(limits)
         },
     )
 }
@@ -80,7 +79,7 @@ async fn begin(
     WriteContext(context): WriteContext,
     JsonBody(body): JsonBody<BeginUploadsRequest>,
 ) -> ApiResult<BeginUploadsResponse> {
-    let uploads = body.uploads.into_iter().map(Convert::convert).collect();
+    let uploads = body.uploads;
     Ok(respond_to_files(
         state
             .service
@@ -106,7 +105,7 @@ async fn commit(
     WriteContext(context): WriteContext,
     JsonBody(body): JsonBody<CommitUploadsRequest>,
 ) -> ApiResult<CommitUploadsResponse> {
-    let uploads = body.uploads.into_iter().map(Convert::convert).collect();
+    let uploads = body.uploads;
     Ok(respond_to_files(
         state.service.files.commit_uploads(uploads, context).await?,
     ))
@@ -195,6 +194,6 @@ async fn restore(
     WriteContext(context): WriteContext,
     JsonBody(body): JsonBody<RestoreFileRequest>,
 ) -> ApiResult<RestoreFileResponse> {
-    let restored = state.service.files.restore_file(body.converted(), context).await;
-    respond_or_reject(StatusCode::OK, restored, RestoreFileResponse::success)
+    let restored = state.service.files.restore_file(body, context).await;
+    respond_or_reject(StatusCode::OK, restored, RestoreFileResponse::convert)
 }

@@ -117,3 +117,9 @@ fn replica_advertises_name_unless_it_has_no_peers() {
         "x:1"
     );
 }
+
+#[test]
+fn service_has_the_defaults_of_the_table() {
+    let config = setup().config();
+    assert_eq!((config.coordinator, config.limits), Default::default());
+}

@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 
 use zephyrfs_coordinator::service::{
-    FileListQuery, LocationsQuery, NewUpload, NodeRegistration, NodeRemoval, PageQuery, ServiceError,
+    FileListQuery, LocationsQuery, NodeRegistration, PageQuery, ServiceError,
 };
 use zephyrfs_core::Rejection;
 use zephyrfs_core::row::{CHUNKS_HTTP, CopyState};
+use zephyrfs_proto::coordinator as wire;
 
 use crate::harness::Replica;
 use crate::harness::requests::{beat, file, keyed, node, plain, update};
@@ -58,7 +59,7 @@ async fn inactive_and_removed_nodes_receive_no_chunks() {
         .await
         .unwrap();
     replica.expire("a").await;
-    let removal = NodeRemoval {
+    let removal = wire::UnregisterNodeRequest {
         node_id: "b".to_owned(),
         reason: String::new(),
     };
@@ -350,14 +351,19 @@ async fn upload_gets_another_node_for_one_that_has_just_failed() {
         .await
         .unwrap();
     replica.expire("d").await;
-    let upload = NewUpload {
+    let upload = wire::NewUpload {
         file_id: "f".to_owned(),
         file_name: "f".to_owned(),
         file_size: 20,
         file_hash: "hash".to_owned(),
-        chunks: (0..20).map(|number| (format!("{number:064}"), 1)).collect(),
+        chunks: (0..20)
+            .map(|number| wire::UploadChunk {
+                hash: format!("{number:064}"),
+                size: 1,
+            })
+            .collect(),
         copies: 3,
-        ..NewUpload::default()
+        ..wire::NewUpload::default()
     };
     let begun = replica
         .service

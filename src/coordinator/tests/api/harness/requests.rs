@@ -4,10 +4,7 @@ use std::collections::HashMap;
 
 use serde_json::Value;
 use tonic::{Code, Request, Response, Status};
-use zephyrfs_coordinator::service::{
-    ChunkDescription, FileRegistration, HeartbeatReport, LocationUpdate, NodeRegistration, ReportedStats,
-    RequestContext,
-};
+use zephyrfs_coordinator::service::{ChunkDescription, FileRegistration, NodeRegistration, RequestContext};
 use zephyrfs_proto::coordinator as wire;
 
 use crate::harness::calls::file_body;
@@ -23,14 +20,14 @@ pub(crate) fn node(id: &str) -> NodeRegistration {
 }
 
 /// Returns a heartbeat with the given uptime.
-pub(crate) fn beat(id: &str, uptime_seconds: i64) -> HeartbeatReport {
-    HeartbeatReport {
+pub(crate) fn beat(id: &str, uptime_seconds: i64) -> wire::NodeHeartbeatRequest {
+    wire::NodeHeartbeatRequest {
         node_id: id.to_owned(),
-        stats: Some(ReportedStats {
+        stats: Some(wire::NodeStats {
             storage_used: 1_000,
             storage_available: 999_999_000,
             uptime_seconds,
-            ..ReportedStats::default()
+            ..wire::NodeStats::default()
         }),
     }
 }
@@ -73,8 +70,8 @@ pub(crate) fn owned(texts: &[&str]) -> Vec<String> {
     texts.iter().map(|&text| text.to_owned()).collect()
 }
 
-pub(crate) fn update(chunk: &str, nodes: &[&str], operation: &str) -> LocationUpdate {
-    LocationUpdate {
+pub(crate) fn update(chunk: &str, nodes: &[&str], operation: &str) -> wire::UpdateChunkLocationsRequest {
+    wire::UpdateChunkLocationsRequest {
         chunk_id: chunk.to_owned(),
         node_ids: owned(nodes),
         operation: operation.to_owned(),

@@ -3,14 +3,15 @@
 use std::time::{Duration, Instant};
 
 use zephyrfs_coordinator::service::{
-    ActiveNodesQuery, HeartbeatReport, NodeListQuery, NodeRegistration, NodeRemoval, NodeStateRequest,
-    PageQuery, RequestContext, ServiceError,
+    ActiveNodesQuery, NodeListQuery, NodeRegistration, NodeStateRequest, PageQuery, RequestContext,
+    ServiceError,
 };
 use zephyrfs_core::Rejection;
 use zephyrfs_core::engine::{Consistency, Freshness};
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::row::{DiskEvidence, NodeStatus};
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
+use zephyrfs_proto::coordinator as wire;
 
 use crate::harness::requests::{beat, file, keyed, node, plain};
 use crate::harness::{Replica, START, TIMEOUT};
@@ -337,7 +338,7 @@ async fn heartbeat_without_statistics_keeps_previous_ones() {
         .heartbeat(beat("n", 9), plain())
         .await
         .unwrap();
-    let bare = HeartbeatReport {
+    let bare = wire::NodeHeartbeatRequest {
         node_id: "n".to_owned(),
         stats: None,
     };
@@ -362,7 +363,7 @@ async fn requests_for_unknown_and_removed_nodes_are_rejected() {
     assert!(matches!(rejection(looked_up), Rejection::NodeNotFound { .. }));
 
     replica.register_nodes(&["n"]).await;
-    let removal = NodeRemoval {
+    let removal = wire::UnregisterNodeRequest {
         node_id: "n".to_owned(),
         reason: "retired".to_owned(),
     };

@@ -13,9 +13,9 @@ use std::time::Duration;
 use serde_json::Value;
 use zephyrfs_coordinator::jobs::{Job as _, Retention};
 use zephyrfs_coordinator::service::{
-    ChunkLocation, FileRegistration, HeartbeatReport, LocationsQuery, NodeRemoval, PageQuery, Repair,
-    Settings, TaskDetails, TaskListQuery,
+    ChunkLocation, FileRegistration, LocationsQuery, PageQuery, Repair, Settings, TaskDetails, TaskListQuery,
 };
+use zephyrfs_proto::coordinator as wire;
 
 use crate::harness::Replica;
 use crate::harness::clock::with_slow_clock;
@@ -72,7 +72,7 @@ impl Leader {
 
     /// Sends a heartbeat and returns the tasks in the response.
     async fn beat(&self, node: &str) -> Vec<Value> {
-        let report = HeartbeatReport {
+        let report = wire::NodeHeartbeatRequest {
             node_id: node.to_owned(),
             stats: None,
         };
@@ -129,7 +129,7 @@ impl Leader {
     }
 
     async fn unregister(&self, node: &str) {
-        let removal = NodeRemoval {
+        let removal = wire::UnregisterNodeRequest {
             node_id: node.to_owned(),
             reason: "retired".to_owned(),
         };

@@ -4,9 +4,8 @@ mod tasks;
 
 use zephyrfs_core::command::{HeldChunk, LocationChange, PAGE, Verification};
 use zephyrfs_core::id::{ChunkId, ContentHash, NodeId};
+use zephyrfs_proto::coordinator as wire;
 
-use super::reports::VerificationReport;
-use super::request::LocationUpdate;
 use crate::base::validate::{byte_size, invalid, node_ids, plain_text, quoted};
 use crate::base::{ChunkDescription, Limits, ServiceError};
 
@@ -26,9 +25,9 @@ pub(crate) struct ValidLocationUpdate {
 /// Validates a location update.
 pub(crate) fn location_update(
     limits: &Limits,
-    update: LocationUpdate,
+    update: wire::UpdateChunkLocationsRequest,
 ) -> Result<ValidLocationUpdate, ServiceError> {
-    let LocationUpdate {
+    let wire::UpdateChunkLocationsRequest {
         chunk_id,
         node_ids: ids,
         operation,
@@ -92,10 +91,10 @@ pub(crate) fn removed_chunks(limits: &Limits, ids: Vec<String>) -> Result<Vec<Ch
 /// Validates the results of tasks to verify copies.
 pub(crate) fn verifications(
     limits: &Limits,
-    reports: Vec<VerificationReport>,
+    reports: Vec<wire::Verification>,
 ) -> Result<Vec<Verification>, ServiceError> {
     at_most("verifications", "results", reports.len(), PAGE)?;
-    let check = |report: VerificationReport| {
+    let check = |report: wire::Verification| {
         Ok(Verification {
             chunk: id(limits, "verifications.chunk_id", report.chunk_id)?,
             task: report
@@ -114,13 +113,13 @@ pub(crate) fn verifications(
 #[cfg(test)]
 mod tests {
     use zephyrfs_core::command::LocationChange;
+    use zephyrfs_proto::coordinator as wire;
 
     use super::location_update;
     use crate::base::{Limits, ServiceError};
-    use crate::copies::request::LocationUpdate;
 
-    fn update(operation: &str) -> LocationUpdate {
-        LocationUpdate {
+    fn update(operation: &str) -> wire::UpdateChunkLocationsRequest {
+        wire::UpdateChunkLocationsRequest {
             chunk_id: "chunk-1".to_owned(),
             node_ids: vec!["node-1".to_owned()],
             operation: operation.to_owned(),
@@ -148,13 +147,13 @@ mod tests {
 
     #[test]
     fn location_update_without_nodes_or_chunk_is_rejected() {
-        let no_nodes = LocationUpdate {
+        let no_nodes = wire::UpdateChunkLocationsRequest {
             node_ids: Vec::new(),
             ..update("add")
         };
         let error = location_update(&Limits::default(), no_nodes).expect_err("no nodes");
         assert_eq!(error.to_string(), "node_ids: must name at least one node");
-        let no_chunk = LocationUpdate {
+        let no_chunk = wire::UpdateChunkLocationsRequest {
             chunk_id: String::new(),
             ..update("add")
         };

@@ -10,9 +10,9 @@ use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::Stage;
 use zephyrfs_core::row::{Policies, PolicySettings};
 use zephyrfs_core::units::ByteSize;
+use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::clock;
 
-use super::request::PolicyChange;
 use super::stages::batches;
 use super::{Files, validate};
 use crate::base::{Fingerprinter, RequestContext, ServiceError, has_passed, local, local_at, time_left};
@@ -82,7 +82,7 @@ impl Files {
     /// [`ServiceError`]; `Rejected` if there is none to remove, `Unsupported` before data version 10.
     pub async fn change_policy(
         &self,
-        request: PolicyChange,
+        request: wire::SetPolicyRequest,
         context: RequestContext,
     ) -> Result<At<ChangedPolicy>, ServiceError> {
         let (deadline, is_dry_run) = (context.deadline, request.dry_run);

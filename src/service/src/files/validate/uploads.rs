@@ -5,12 +5,13 @@ use std::time::Duration;
 use zephyrfs_core::command::ChangePolicy;
 use zephyrfs_core::row::{Attributes, CHUNKS_HTTP, FileKind};
 use zephyrfs_core::units::{ByteSize, Millis};
+use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::duration;
 
 use super::{ValidFile, file};
 use crate::base::validate::{byte_size, free_text, id, invalid, plain_text};
 use crate::base::{ChunkDescription, Limits, ServiceError};
-use crate::files::request::{FileAttributes, FileRegistration, NewUpload, PolicyChange};
+use crate::files::request::FileRegistration;
 
 /// Room for a path of 4,096 bytes that are all escaped.
 const MAX_LINK_TARGET: usize = 20 << 10;
@@ -40,16 +41,24 @@ pub(crate) fn is_hash(text: &str) -> bool {
 /// Validates an upload.
 pub(crate) fn upload(
     limits: &Limits,
-    upload: NewUpload,
+    upload: wire::NewUpload,
 ) -> Result<(ValidFile, Option<Attributes>), ServiceError> {
     let id = id(&limits.for_files(), "file_id", upload.file_id)?;
-    if let Some(position) = upload.chunks.iter().position(|(hash, _)| !is_hash(hash)) {
+    if let Some(position) = upload
+        .chunks
+        .iter()
+        .position(|wire::UploadChunk { hash, .. }| !is_hash(hash))
+    {
         return invalid(
             format_args!("chunks[{position}].hash"),
             "must be a BLAKE3 hash of 64 lowercase hex digits",
         );
     }
-    let total: i128 = upload.chunks.iter().map(|(_, size)| i128::from(*size)).sum();
+    let total: i128 = upload
+        .chunks
+        .iter()
+        .map(|wire::UploadChunk { size, .. }| i128::from(*size))
+        .sum();
     if total != i128::from(upload.file_size) {
         return invalid(
             "file_size",
@@ -64,7 +73,7 @@ pub(crate) fn upload(
         .chunks
         .into_iter()
         .zip(0..)
-        .map(|((hash, size), index)| ChunkDescription {
+        .map(|(wire::UploadChunk { hash, size }, index)| ChunkDescription {
             chunk_id: hash.clone(),
             hash,
             size,
@@ -94,8 +103,8 @@ pub(crate) fn upload(
     ))
 }
 
-fn attributes(attributes: FileAttributes, has_content: bool) -> Result<Attributes, ServiceError> {
-    let FileAttributes {
+fn attributes(attributes: wire::FileAttributes, has_content: bool) -> Result<Attributes, ServiceError> {
+    let wire::FileAttributes {
         kind,
         mode,
         modified_at,
@@ -133,9 +142,9 @@ fn attributes(attributes: FileAttributes, has_content: bool) -> Result<Attribute
 pub(crate) fn policy_change(
     limits: &Limits,
     max_copies: u32,
-    change: PolicyChange,
+    change: wire::SetPolicyRequest,
 ) -> Result<ChangePolicy, ServiceError> {
-    let PolicyChange {
+    let wire::SetPolicyRequest {
         prefix,
         copies: requested,
         keep_deleted,

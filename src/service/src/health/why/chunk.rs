@@ -130,7 +130,7 @@ impl Health {
             replicas: row
                 .replicas
                 .iter()
-                .map(|replica| WhyReplica {
+                .map(|replica| WhyCopy {
                     node: replica.node.clone(),
                     state: replica.state,
                     node_status: node_map.node(&replica.node).map(|node| node.status()),
@@ -233,7 +233,7 @@ pub struct ChunkFacts {
     /// Time until which an unknown chunk is kept.
     pub quarantine_until: Option<Timestamp>,
     /// Replicas with their assessment.
-    pub replicas: Vec<WhyReplica>,
+    pub replicas: Vec<WhyCopy>,
     /// Desired number of copies.
     pub wanted: usize,
     /// Copies on nodes that are in service and send heartbeats.
@@ -250,7 +250,7 @@ pub struct ChunkFacts {
 
 /// A replica with its assessment.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct WhyReplica {
+pub struct WhyCopy {
     /// Node id.
     pub node: NodeId,
     /// State of the replica.

@@ -19,7 +19,7 @@ use crate::base::{InvalidField, RequestContext, ServiceError};
 use crate::copies::TaskDetails;
 use crate::watch::ChangeDetails;
 
-pub use chunk::{ChunkFacts, WhyReplica};
+pub use chunk::{ChunkFacts, WhyCopy};
 pub use node::{NodeFacts, TaskCount};
 
 /// Maximum number of tasks in an explanation.

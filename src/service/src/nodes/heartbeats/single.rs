@@ -12,11 +12,11 @@ use zephyrfs_core::id::NodeId;
 use zephyrfs_core::row::{HeartbeatRow, NodeRow, NodeStats, ObservedState};
 use zephyrfs_core::units::AppliedIndex;
 use zephyrfs_core::{Command, ReadSet, Rejection, View};
+use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::clock;
 
 use super::pending::ReceivedBeat;
 use crate::base::{RequestContext, ServiceError, wait_until};
-use crate::nodes::request::HeartbeatReport;
 use crate::nodes::{Nodes, validate};
 
 impl Nodes {
@@ -31,11 +31,11 @@ impl Nodes {
     /// [`ServiceError`]; `Rejected` if the node does not exist or was unregistered.
     pub async fn heartbeat(
         &self,
-        report: HeartbeatReport,
+        report: wire::NodeHeartbeatRequest,
         context: RequestContext,
     ) -> Result<At<Vec<String>>, ServiceError> {
         let received = clock::now();
-        let HeartbeatReport { node_id, stats } = report;
+        let wire::NodeHeartbeatRequest { node_id, stats } = report;
         let id: NodeId = validate::id(&self.base.limits, "node_id", node_id)?;
         context.scope.check(id.as_str())?;
         let stats = stats.as_ref().map(validate::stats).transpose()?;

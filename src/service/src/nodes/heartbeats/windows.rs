@@ -1,6 +1,6 @@
 //! Heartbeats of many nodes, processed in batches called windows.
 //!
-//! Does the same as `liveness`, but with one read per window instead of one per heartbeat: for the nodes known to this
+//! Does the same as `single`, but with one read per window instead of one per heartbeat: for the nodes known to this
 //! replica, for those that only the leader knows, and for the tasks. An error of one heartbeat does not affect the
 //! others.
 
@@ -12,12 +12,12 @@ use zephyrfs_core::id::NodeId;
 use zephyrfs_core::row::{NodeStats, ObservedState};
 use zephyrfs_core::units::AppliedIndex;
 use zephyrfs_core::{ReadSet, View};
+use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::clock;
 
 use super::pending::ReceivedBeat;
 use super::single::registered;
 use crate::base::{InvalidField, ServiceError, wait_until};
-use crate::nodes::request::HeartbeatReport;
 use crate::nodes::{Nodes, validate};
 
 /// Maximum number of heartbeats in a window.
@@ -66,7 +66,7 @@ impl Nodes {
     /// [`ServiceError`]; `Invalid` if there are too many heartbeats. Errors of single heartbeats are in their outcomes.
     pub async fn heartbeats(
         &self,
-        reports: Vec<HeartbeatReport>,
+        reports: Vec<wire::NodeHeartbeatRequest>,
         deadline: Option<Instant>,
     ) -> Result<At<Vec<HeartbeatOutcome>>, ServiceError> {
         let received = clock::now();
@@ -102,9 +102,13 @@ impl Nodes {
         Ok(At { index, value })
     }
 
-    fn valid_beats(&self, reports: Vec<HeartbeatReport>, sorted: &mut SortedBeats) -> Vec<ValidBeat> {
+    fn valid_beats(
+        &self,
+        reports: Vec<wire::NodeHeartbeatRequest>,
+        sorted: &mut SortedBeats,
+    ) -> Vec<ValidBeat> {
         let mut beats = Vec::with_capacity(reports.len());
-        for (position, HeartbeatReport { node_id, stats }) in reports.into_iter().enumerate() {
+        for (position, wire::NodeHeartbeatRequest { node_id, stats }) in reports.into_iter().enumerate() {
             let node: NodeId = match validate::id(&self.base.limits, "node_id", node_id) {
                 Ok(node) => node,
                 Err(error) => {

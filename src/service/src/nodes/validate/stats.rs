@@ -2,14 +2,14 @@
 
 use zephyrfs_core::row::NodeStats;
 use zephyrfs_core::units::ByteSize;
+use zephyrfs_proto::coordinator as wire;
 
 use crate::base::ServiceError;
 use crate::base::validate::{byte_size, not_negative, percent};
-use crate::nodes::request::ReportedStats;
 
 /// Validates the statistics of a node.
-pub(crate) fn stats(reported: &ReportedStats) -> Result<NodeStats, ServiceError> {
-    let ReportedStats {
+pub(crate) fn stats(reported: &wire::NodeStats) -> Result<NodeStats, ServiceError> {
+    let wire::NodeStats {
         storage_used,
         storage_available,
         chunks_stored,
@@ -36,12 +36,13 @@ pub(crate) fn stats(reported: &ReportedStats) -> Result<NodeStats, ServiceError>
 
 #[cfg(test)]
 mod tests {
+    use zephyrfs_proto::coordinator as wire;
+
     use super::stats;
-    use crate::nodes::request::ReportedStats;
 
     #[test]
     fn error_names_the_invalid_statistic() {
-        type Spoil = fn(&mut ReportedStats);
+        type Spoil = fn(&mut wire::NodeStats);
         let cases: [(Spoil, &str); 8] = [
             (|stats| stats.storage_used = -1, "stats.storage_used"),
             (|stats| stats.storage_available = -1, "stats.storage_available"),
@@ -52,9 +53,9 @@ mod tests {
             (|stats| stats.memory_usage = f64::NAN, "stats.memory_usage"),
             (|stats| stats.uptime_seconds = -1, "stats.uptime_seconds"),
         ];
-        assert!(stats(&ReportedStats::default()).is_ok());
+        assert!(stats(&wire::NodeStats::default()).is_ok());
         for (spoil, field) in cases {
-            let mut reported = ReportedStats::default();
+            let mut reported = wire::NodeStats::default();
             spoil(&mut reported);
             let error = stats(&reported).expect_err(field).to_string();
             assert!(error.starts_with(&format!("{field}: must ")), "{error}");
