@@ -1,4 +1,6 @@
 //! The embedded engine: openraft orders commands; redb stores the log and the rows.
+//!
+//! Internal: any release may change this crate.
 
 mod disk;
 mod durable;

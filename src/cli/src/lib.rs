@@ -2,6 +2,8 @@
 //!
 //! Each command group has its own file. Commands reach any replica through [`session`], print through [`output`], and
 //! return an error of [`exit`], which determines the exit code.
+//!
+//! Internal: any release may change this crate.
 
 pub mod arguments;
 pub mod backup;

@@ -6,6 +6,8 @@
 //!
 //! An engine (Raft with redb, PostgreSQL, or the in-memory [`model`]) loads the rows that [`Command::reads`] names,
 //! calls [`decide`], and writes the resulting mutations. Engines handle kinds of rows, but never individual commands.
+//!
+//! Internal: any release may change this crate.
 
 pub mod command;
 pub mod encoding;

@@ -24,6 +24,8 @@
 //! assert_eq!(entry, Some(Record::with_key(1, b"first entry")));
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
+//!
+//! Internal: any release may change this crate.
 
 mod active;
 mod batch;

@@ -1,4 +1,6 @@
 //! PostgreSQL engine of the coordinator: stateless instances that share one database. See `DESIGN.md`.
+//!
+//! Internal: any release may change this crate.
 
 mod alterations;
 mod columns;

@@ -1,4 +1,6 @@
 //! Small parts that the programs and libraries of ZephyrFS share. Nothing here knows a protocol or a row.
+//!
+//! Internal: any release may change this crate, except for what `zephyrfs-client` exposes.
 
 pub mod clock;
 pub mod duration;

@@ -2,6 +2,8 @@
 //!
 //! `disk` stores chunks durably and checks them, `node` knows what a storage node has to do, and `api` serves clients and other
 //! nodes.
+//!
+//! Internal: any release may change this crate.
 
 mod api;
 mod args;

@@ -2,6 +2,8 @@
 //!
 //! A [`story`] plays random events in a world, and compares the product with the true disks. The [`simulation`] is such a
 //! world; the nemesis has another one with real processes.
+//!
+//! Internal: any release may change this crate.
 
 #![allow(
     clippy::unwrap_used,

@@ -4,6 +4,8 @@
 //! encrypted and plain connections ([`Acceptor`]), so that a running cluster can change from one to the other.
 //!
 //! The subject of a client certificate says who the client is ([`Subject`]). Its organization is the role.
+//!
+//! Internal: any release may change this crate, except for what `zephyrfs-client` exposes.
 
 mod accept;
 mod certificates;

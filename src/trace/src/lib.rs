@@ -2,6 +2,8 @@
 //!
 //! The task that handles a request has its [`Trace`]. So the engines can report stages, and the log can show the id, without a
 //! parameter in every function. Without a trace, nothing is measured.
+//!
+//! Internal: any release may change this crate.
 
 mod request_id;
 mod stage;

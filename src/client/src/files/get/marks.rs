@@ -1,4 +1,4 @@
-//! Remembers what `get` has written, so that the next one can update it unless somebody has changed it.
+//! Remembers what `get` has written, so that the next one can update it unless it has been changed.
 //!
 //! A mark is a digest of the id and the content. It is an extended attribute of the file. For links, and on file systems
 //! without such attributes, it is a file in the user's state directory. Without a mark, a file is protected.
