@@ -22,7 +22,7 @@ pub(super) struct Loader<'a> {
 
 /// Rows to load together with each chunk.
 struct RelatedRows<'a> {
-    replica_nodes: bool,
+    copy_nodes: bool,
     sharers: bool,
     sharing_files: Vec<&'a FileId>,
 }
@@ -36,7 +36,7 @@ impl Loader<'_> {
             file_chunks,
             chunks,
             sharers,
-            replica_nodes,
+            copy_nodes,
             releases,
             tasks: task_keys,
             node_tasks,
@@ -65,7 +65,7 @@ impl Loader<'_> {
             release_rows.push((*id, *page, row));
         }
         let mut related = RelatedRows {
-            replica_nodes: *replica_nodes,
+            copy_nodes: *copy_nodes,
             sharers: sharers.is_some(),
             sharing_files: sharers.iter().flatten().collect(),
         };
@@ -152,7 +152,7 @@ impl Loader<'_> {
         let Some(row) = self.chunks.load(id)? else {
             return Ok(());
         };
-        if related.replica_nodes {
+        if related.copy_nodes {
             for replica in &row.replicas {
                 self.load_node(&replica.node, view);
             }

@@ -136,7 +136,7 @@ fn index_follows_changes_of_nodes_that_share_rows() {
         }
         for node in NODES.into_iter().filter(|_| step % 500 == 0).map(node) {
             let mut expected = state.pages().chunks_after(None, usize::MAX).unwrap().items;
-            expected.retain(|(_, row)| row.replica_on(&node).is_some());
+            expected.retain(|(_, row)| row.copy_on(&node).is_some());
             for limit in [1, 50] {
                 assert_eq!(chunks_on(&state, &node, limit).0, expected, "{node} at {step}");
             }

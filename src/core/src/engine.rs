@@ -431,7 +431,7 @@ pub trait Engine: Send + Sync + 'static {
         limit: usize,
     ) -> Result<ChunkScan, EngineError> {
         let mut scan = self.scan_chunks(cursor, limit).await?;
-        scan.items.retain(|(_, row)| row.replica_on(node).is_some());
+        scan.items.retain(|(_, row)| row.copy_on(node).is_some());
         Ok(scan)
     }
 

@@ -62,12 +62,12 @@ pub enum Rejection {
         /// First chunk without an active node.
         chunk: ChunkId,
     },
-    /// The chunk has the maximum number of replicas.
+    /// The chunk has the maximum number of copies.
     #[error("chunk {chunk} already has {limit} copies, the limit of coordinator.max_nodes_per_chunk")]
     TooManyReplicas {
         /// Id of the chunk.
         chunk: ChunkId,
-        /// Maximum number of replicas.
+        /// Maximum number of copies.
         limit: u32,
     },
     /// The idempotency key was used for another request.

@@ -40,7 +40,7 @@ pub enum Response {
     FileRegistered {
         /// Nodes for each chunk, by ascending chunk index.
         placements: Vec<Placement>,
-        /// Target number of replicas per chunk.
+        /// Target number of copies per chunk.
         wanted: u32,
         /// The file had other content before.
         #[serde(default, rename = "is_replaced@11")]

@@ -210,7 +210,7 @@ impl World {
         self.model.view(&reads).tasks.into_values().next()
     }
 
-    /// Returns the nodes of the chunk's replicas.
+    /// Returns the nodes of the chunk's copies.
     pub(crate) fn replicas(&self, chunk: &str) -> Vec<String> {
         let chunk = self.chunk(chunk).unwrap();
         chunk
@@ -250,7 +250,7 @@ impl NewFile {
             chunks: chunks.into_iter().enumerate().map(chunk).collect(),
             nodes: Vec::new(),
             wanted: 3,
-            max_replicas: 5,
+            max_copies: 5,
             task_time: TASK_TIME,
             overwrites: true,
             replaces: None,
@@ -347,7 +347,7 @@ pub(crate) fn locations<const N: usize>(chunk: &str, change: LocationChange, nod
         chunk: chunk.into(),
         nodes: nodes.map(NodeId::from).to_vec(),
         change,
-        max_replicas: 3,
+        max_copies: 3,
         hash: None,
     })
 }

@@ -31,7 +31,7 @@ pub struct ReadSet {
     /// sharers.
     pub sharers: Option<Vec<FileId>>,
     /// Load the nodes of all replicas of the loaded chunks, with their last heartbeats.
-    pub replica_nodes: bool,
+    pub copy_nodes: bool,
     /// Unfinished releases with the given number of their next chunks ([`ReleaseRow::next_page`]). The row of the file
     /// that referenced the chunks is included, if that file exists.
     pub releases: Vec<(RequestId, usize)>,

@@ -86,7 +86,7 @@ fn new_commands() -> [(Version, Proposal); 3] {
         missing: Vec::new(),
         removed: Vec::new(),
         quarantine: Millis::new(1),
-        max_replicas: 3,
+        max_copies: 3,
         order: None,
         is_verified: true,
     });

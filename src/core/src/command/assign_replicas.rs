@@ -16,12 +16,12 @@ use crate::view::{ReadSet, View};
 /// Creates tasks to copy under-replicated chunks.
 ///
 /// The proposer chooses the nodes and the time. The decision checks each copy separately, and skips it if the chunk has
-/// enough copies, there is no source, or the target accepts no replicas.
+/// enough copies, there is no source, or the target accepts no copies.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AssignReplicas {
     /// Copies to make.
     pub copies: Vec<CopyPlan>,
-    /// Target number of replicas per chunk.
+    /// Target number of copies per chunk.
     pub wanted: u32,
     /// Time that the nodes have.
     pub time: Millis,
@@ -56,7 +56,7 @@ impl AssignReplicas {
                     [copy.chunk.clone(), copy.chunk.counterpart()].map(|chunk| (copy.target.clone(), chunk))
                 })
                 .collect(),
-            replica_nodes: true,
+            copy_nodes: true,
             ..ReadSet::default()
         }
     }
@@ -77,12 +77,12 @@ impl AssignReplicas {
                 continue;
             };
             let has_task = view.tasks.contains_key(&(target.clone(), chunk.clone()));
-            let accepts_replicas = view.nodes.get(target).is_some_and(|node| node.accepts_replicas());
+            let accepts_copies = view.nodes.get(target).is_some_and(|node| node.accepts_copies());
             let counterpart = chunk.counterpart();
             let would_overwrite = context.requires_proof()
                 && (overwrites_other_content(chunk, target, view)
                     || assigned.contains(&(target, &counterpart)));
-            if has_task || !accepts_replicas || would_overwrite || assigned.contains(&(target, chunk)) {
+            if has_task || !accepts_copies || would_overwrite || assigned.contains(&(target, chunk)) {
                 continue;
             }
             let row = changed.get(chunk).unwrap_or(known);
@@ -153,11 +153,11 @@ fn overwrites_other_content(chunk: &ChunkId, target: &NodeId, view: &View) -> bo
         return false;
     };
     let is_fetching = view.tasks.contains_key(&(target.clone(), chunk.counterpart()));
-    if is_fetching || chunk.is_previous() && other.replica_on(target).is_some() {
+    if is_fetching || chunk.is_previous() && other.copy_on(target).is_some() {
         return true;
     }
     let is_elsewhere = |replica: &ChunkCopy| replica.state == CopyState::Stored && replica.node != *target;
-    match other.replica_on(target).map(|replica| replica.state) {
+    match other.copy_on(target).map(|replica| replica.state) {
         None => false,
         // The deletion would hit the new copy.
         Some(CopyState::Deleting) => true,
@@ -175,10 +175,10 @@ fn has_source(row: &ChunkRow, target: &NodeId, states: &[CopyState], view: &View
 /// Returns true if every other copy of the `other` content is in doubt, or about to be overwritten too.
 fn overwrites_last_copy(row: &ChunkRow, target: &NodeId, other: Option<&ChunkRow>, view: &View) -> bool {
     other.is_some_and(|other| {
-        other.replica_on(target).is_some()
+        other.copy_on(target).is_some()
             && other.nodes_in(CopyState::Stored).all(|node| {
                 node == target
-                    || row.replica_on(node).is_some()
+                    || row.copy_on(node).is_some()
                     || view
                         .nodes
                         .get(node)

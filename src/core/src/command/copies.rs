@@ -101,8 +101,8 @@ pub(super) fn count_towards_target(
             .get(&replica.node)
             .filter(|node| !only_http || node.exchanges_over_http());
         let is_counted = node.is_some_and(|node| match replica.state {
-            CopyState::Stored => node.keeps_replicas(),
-            CopyState::Assigned | CopyState::Fetching => node.accepts_replicas() && !node.is_unreachable(),
+            CopyState::Stored => node.keeps_copies(),
+            CopyState::Assigned | CopyState::Fetching => node.accepts_copies() && !node.is_unreachable(),
             CopyState::Deleting | CopyState::Missing => false,
         });
         is_counted && except != Some(&replica.node)
@@ -151,7 +151,7 @@ pub(super) fn is_stored(file: &FileRow, view: &View, context: &Context) -> bool 
 pub(super) fn has_counterpart(chunk: &ChunkId, node: &NodeId, view: &View) -> bool {
     view.chunks
         .get(&chunk.counterpart())
-        .is_some_and(|row| row.replica_on(node).is_some())
+        .is_some_and(|row| row.copy_on(node).is_some())
 }
 
 /// Creates tasks to delete the copies on all nodes that match `filter`. Copies that are already being deleted stay as

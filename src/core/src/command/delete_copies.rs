@@ -38,7 +38,7 @@ impl DeleteCopies {
                 .iter()
                 .flat_map(|(chunk, _)| [chunk.clone(), chunk.counterpart()])
                 .collect(),
-            replica_nodes: true,
+            copy_nodes: true,
             cluster: true,
             ..ReadSet::default()
         }

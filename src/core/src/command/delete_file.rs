@@ -28,7 +28,7 @@ impl DeleteFile {
             files: vec![self.file.clone()],
             file_chunks: vec![(self.file.clone(), usize::MAX)],
             policies: true,
-            replica_nodes: true,
+            copy_nodes: true,
             sharers: Some(vec![self.file.clone()]),
             ..ReadSet::default()
         }

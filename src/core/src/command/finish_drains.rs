@@ -149,9 +149,9 @@ mod tests {
             world.node("n3").is_drained(),
             "an operator may still switch it off"
         );
-        assert!(!world.node("n3").accepts_replicas());
+        assert!(!world.node("n3").accepts_copies());
         world.apply(set_state("n3", NodeStateChange::Activate)).unwrap();
-        assert!(world.node("n3").accepts_replicas());
+        assert!(world.node("n3").accepts_copies());
     }
 
     #[test]
@@ -174,7 +174,7 @@ mod tests {
         finish(&mut world);
         world.apply(NewFile::new("g", ["a"]).on(["n2"])).unwrap();
         let chunk = world.chunk("a").unwrap();
-        let state = |node: &str| chunk.replica_on(&node.into()).unwrap().state;
+        let state = |node: &str| chunk.copy_on(&node.into()).unwrap().state;
         assert_eq!(
             (state("n1"), state("n2")),
             (CopyState::Deleting, CopyState::Assigned)

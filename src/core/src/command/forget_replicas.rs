@@ -25,7 +25,7 @@ use crate::view::{ReadSet, View};
 pub struct ForgetReplicas {
     /// Copies to remove, by chunk and node.
     pub replicas: Vec<(ChunkId, NodeId)>,
-    /// Target number of replicas per chunk.
+    /// Target number of copies per chunk.
     pub wanted: u32,
     /// The command does nothing at or after this time.
     pub not_after: Timestamp,
@@ -44,7 +44,7 @@ impl ForgetReplicas {
                 .iter()
                 .map(|(chunk, node)| (node.clone(), chunk.clone()))
                 .collect(),
-            replica_nodes: true,
+            copy_nodes: true,
             ..ReadSet::default()
         }
     }
@@ -58,7 +58,7 @@ impl ForgetReplicas {
                 continue;
             };
             let has_task = || view.tasks.contains_key(&(node.clone(), chunk.clone()));
-            let is_forgettable = match known.replica_on(node).map(|replica| replica.state) {
+            let is_forgettable = match known.copy_on(node).map(|replica| replica.state) {
                 Some(CopyState::Stored) => {
                     is_unregistered(node, view)
                         || is_lost_to_drain(node, view) && !can_be_verified(known, view, context)
@@ -101,7 +101,7 @@ fn earlier_content<'v>(chunk: &ChunkId, node: &NodeId, view: &'v View) -> Option
         .chunks
         .get(&chunk.counterpart())
         .filter(|_| !chunk.is_previous())?;
-    (is_unlisted && is_expected && !previous.is_referenced() && previous.replica_on(node).is_none())
+    (is_unlisted && is_expected && !previous.is_referenced() && previous.copy_on(node).is_none())
         .then_some(previous)
 }
 

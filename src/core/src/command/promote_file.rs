@@ -48,7 +48,7 @@ impl PromoteFile {
         ReadSet {
             file_chunks: files.iter().map(|file| (file.clone(), usize::MAX)).collect(),
             sharers: Some(files.into()),
-            replica_nodes: true,
+            copy_nodes: true,
             policies: true,
             ..ReadSet::default()
         }

@@ -32,8 +32,8 @@ pub struct RecordInventory {
     pub missing: Vec<ChunkId>,
     /// Time before an unknown chunk counts as unreferenced.
     pub quarantine: Millis,
-    /// Maximum number of replicas per chunk.
-    pub max_replicas: u32,
+    /// Maximum number of copies per chunk.
+    pub max_copies: u32,
     /// Chunks that the node has deleted, or found damaged.
     #[serde(default, rename = "removed@7")]
     pub removed: Vec<ChunkId>,
@@ -94,7 +94,7 @@ impl RecordInventory {
                 .chain(self.missing.iter().cloned())
                 .chain(self.removed.iter().flat_map(|id| [id.clone(), id.previous()]))
                 .collect(),
-            replica_nodes: true,
+            copy_nodes: true,
             cluster: !self.missing.is_empty(),
             ..ReadSet::default()
         }
@@ -150,7 +150,7 @@ impl RecordInventory {
             let known = view
                 .chunks
                 .get(&id)
-                .filter(|row| row.replica_on(&self.node).is_some());
+                .filter(|row| row.copy_on(&self.node).is_some());
             if let Some(mut row) = known.filter(|_| seen.insert(id.clone())).cloned() {
                 row.replicas.retain(|replica| replica.node != self.node);
                 mutations.extend([
@@ -296,11 +296,11 @@ impl RecordInventory {
         let is_replaceable = || !context.requires_proof() || count_proven(row, view, context) > 0;
         // Only a verification shows that the other copies are good, so the drain continues.
         let is_verifiable = context.tracks_copies() && node.verifies();
-        if was_drained && !is_verifiable && (row.replica_on(&self.node).is_some() || is_replaceable()) {
+        if was_drained && !is_verifiable && (row.copy_on(&self.node).is_some() || is_replaceable()) {
             return None;
         }
         let mut changed = row.clone();
-        match row.replica_on(&self.node).map(|replica| replica.state) {
+        match row.copy_on(&self.node).map(|replica| replica.state) {
             Some(CopyState::Stored | CopyState::Deleting) => return None,
             Some(CopyState::Assigned | CopyState::Fetching | CopyState::Missing) => {
                 changed.set_state(&self.node, CopyState::Stored);
@@ -308,7 +308,7 @@ impl RecordInventory {
             }
             None => {
                 let on_removed = |node| mutations.push(Mutation::DeleteTask(node, id.clone()));
-                if !make_room(&mut changed, self.max_replicas, view, on_removed) {
+                if !make_room(&mut changed, self.max_copies, view, on_removed) {
                     return None;
                 }
                 changed.replicas.push(ChunkCopy {
@@ -337,7 +337,7 @@ impl RecordInventory {
         counts: &mut InventoryCounts,
     ) {
         let is_stored = row
-            .replica_on(&self.node)
+            .copy_on(&self.node)
             .is_some_and(|replica| replica.state == CopyState::Stored);
         // All disks are there, so the copy will not return.
         let is_gone = !row.is_referenced()
@@ -408,7 +408,7 @@ mod tests {
             held,
             missing: missing.iter().map(|&chunk| chunk.into()).collect(),
             quarantine: DAY,
-            max_replicas: 3,
+            max_copies: 3,
             is_verified: false,
             order: None,
             removed: Vec::new(),
@@ -425,7 +425,7 @@ mod tests {
 
     fn state(world: &World, chunk: &str, node: &str) -> Option<CopyState> {
         let row = world.chunk(chunk).unwrap();
-        row.replica_on(&node.into()).map(|replica| replica.state)
+        row.copy_on(&node.into()).map(|replica| replica.state)
     }
 
     #[test]

@@ -23,7 +23,7 @@ pub struct RecordVerifications {
     pub node: NodeId,
     /// Results. Those without a task, and late ones, are skipped.
     pub results: Vec<Verification>,
-    /// Target number of replicas per chunk.
+    /// Target number of copies per chunk.
     pub wanted: u32,
     /// Time for which a result justifies a deletion.
     pub time: Millis,
@@ -64,7 +64,7 @@ impl RecordVerifications {
         ReadSet {
             chunks: ids().collect(),
             tasks: ids().map(|id| (self.node.clone(), id)).collect(),
-            replica_nodes: true,
+            copy_nodes: true,
             ..ReadSet::default()
         }
     }

@@ -34,7 +34,7 @@ impl ReleaseChunks {
         ReadSet {
             releases: vec![(self.release, PAGE)],
             file_chunks: self.file.iter().map(|file| (file.clone(), PAGE)).collect(),
-            replica_nodes: self.file.is_some(),
+            copy_nodes: self.file.is_some(),
             sharers: Some(Vec::new()),
             ..ReadSet::default()
         }

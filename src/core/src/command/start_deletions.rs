@@ -20,7 +20,7 @@ use crate::view::{ReadSet, View};
 pub struct StartDeletions {
     /// Tasks to delete a copy. Tasks that have ended or were replaced are skipped.
     pub tasks: Vec<TaskRef>,
-    /// Target number of replicas per chunk.
+    /// Target number of copies per chunk.
     pub wanted: u32,
 }
 
@@ -29,7 +29,7 @@ impl StartDeletions {
         ReadSet {
             tasks: self.tasks.iter().map(TaskRef::key).collect(),
             chunks: self.tasks.iter().map(|task| task.chunk.clone()).collect(),
-            replica_nodes: true,
+            copy_nodes: true,
             ..ReadSet::default()
         }
     }
@@ -152,7 +152,7 @@ mod tests {
         assert!(!world.task("n1", "a").unwrap().is_planned);
         assert_eq!(start(&mut world), (0, 0), "the node may have been told");
         let row = world.chunk("a").unwrap();
-        assert_eq!(row.replica_on(&"n1".into()).unwrap().state, Deleting);
+        assert_eq!(row.copy_on(&"n1".into()).unwrap().state, Deleting);
     }
 
     #[test]
@@ -162,7 +162,7 @@ mod tests {
         assert_eq!(start(&mut world), (0, 1));
         assert_eq!(world.task("n1", "a"), None);
         let row = world.chunk("a").unwrap();
-        assert_eq!(row.replica_on(&"n1".into()).unwrap().state, Stored);
+        assert_eq!(row.copy_on(&"n1".into()).unwrap().state, Stored);
     }
 
     #[test]

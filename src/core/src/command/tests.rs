@@ -118,7 +118,7 @@ fn report(world: &mut World, sequence: u64, last_removal: u64) -> Result<Respons
         removed: Vec::from_iter(is_removal.then(|| "a".into())),
         missing: Vec::new(),
         quarantine: TASK_TIME,
-        max_replicas: 10,
+        max_copies: 10,
         is_verified: false,
         order: Some(ReportOrder {
             incarnation: "1".to_owned(),
@@ -180,7 +180,7 @@ fn copy_that_another_cluster_may_need_is_kept_and_replaces_no_other() {
             removed: Vec::new(),
             missing: Vec::new(),
             quarantine: TASK_TIME,
-            max_replicas: 10,
+            max_copies: 10,
             is_verified: false,
             order: None,
         };
@@ -330,7 +330,7 @@ fn chunk_is_not_lost_before_a_returned_disk_is_listed() {
         removed: Vec::new(),
         missing: vec!["a".into()],
         quarantine: TASK_TIME,
-        max_replicas: 10,
+        max_copies: 10,
         is_verified: false,
         order: None,
     });
@@ -448,7 +448,7 @@ fn assigned_copy_from_an_earlier_version_may_be_a_lost_one() {
             removed: Vec::new(),
             missing: vec!["older".into(), "newer".into()],
             quarantine: TASK_TIME,
-            max_replicas: 10,
+            max_copies: 10,
             is_verified: false,
             order: None,
         }))

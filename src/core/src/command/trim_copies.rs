@@ -27,7 +27,7 @@ use crate::view::{ReadSet, View};
 pub struct TrimCopies {
     /// Copies to delete.
     pub copies: Vec<TrimPlan>,
-    /// Target number of replicas per chunk.
+    /// Target number of copies per chunk.
     pub wanted: u32,
     /// The command does nothing at or after this time.
     pub not_after: Timestamp,
@@ -54,7 +54,7 @@ impl TrimCopies {
                 .iter()
                 .flat_map(|copy| [copy.chunk.clone(), copy.chunk.counterpart()])
                 .collect(),
-            replica_nodes: true,
+            copy_nodes: true,
             ..ReadSet::default()
         }
     }
@@ -114,7 +114,7 @@ impl TrimCopies {
 
     /// Returns true if the node has a copy and can get the task, and enough other copies are available.
     fn can_spare(&self, row: &ChunkRow, node: &NodeId, view: &View, context: &Context) -> bool {
-        let Some(state) = row.replica_on(node).map(|replica| replica.state) else {
+        let Some(state) = row.copy_on(node).map(|replica| replica.state) else {
             return false;
         };
         let proven = count_proven(row, view, context);
@@ -221,7 +221,7 @@ mod tests {
         let mut world = world();
         world.apply(set_state("n4", DRAIN)).unwrap();
         assert_eq!(trim(&mut world, ["n4"], 3), 1, "the three others are enough");
-        let state = |node: &str| world.chunk("a").unwrap().replica_on(&node.into()).unwrap().state;
+        let state = |node: &str| world.chunk("a").unwrap().copy_on(&node.into()).unwrap().state;
         assert_eq!(
             (state("n4"), state("n1")),
             (CopyState::Deleting, CopyState::Stored)
@@ -250,7 +250,7 @@ mod tests {
             chunk: "a".into(),
             nodes: vec!["n3".into()],
             change: Add,
-            max_replicas: 4,
+            max_copies: 4,
             hash: None,
         });
         world.apply(more).unwrap();

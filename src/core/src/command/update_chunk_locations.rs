@@ -25,8 +25,8 @@ pub struct UpdateChunkLocations {
     pub nodes: Vec<NodeId>,
     /// Content of the report.
     pub change: LocationChange,
-    /// Maximum number of replicas per chunk.
-    pub max_replicas: u32,
+    /// Maximum number of copies per chunk.
+    pub max_copies: u32,
     /// Hash of the content that the nodes stored, if they named it.
     #[serde(default, rename = "hash@2")]
     pub hash: Option<ContentHash>,
@@ -57,7 +57,7 @@ impl UpdateChunkLocations {
         ReadSet {
             nodes: self.nodes.clone(),
             chunks: vec![self.chunk.clone(), self.chunk.previous()],
-            replica_nodes: true,
+            copy_nodes: true,
             ..ReadSet::default()
         }
     }
@@ -79,7 +79,7 @@ impl UpdateChunkLocations {
             let ended = old
                 .replicas
                 .iter()
-                .filter(|replica| may_have_task(replica) && new.replica_on(&replica.node) != Some(replica));
+                .filter(|replica| may_have_task(replica) && new.copy_on(&replica.node) != Some(replica));
             mutations.extend(ended.map(|replica| Mutation::DeleteTask(replica.node.clone(), id.clone())));
             if new != *old {
                 mutations.push(put_or_delete(id, new));
@@ -189,7 +189,7 @@ impl UpdateChunkLocations {
             let node = view.nodes.get(node);
             node.is_none_or(|node| node.disk.since >= current.created_at)
         };
-        match (current.replica_on(node), previous.replica_on(node)) {
+        match (current.copy_on(node), previous.copy_on(node)) {
             (Some(_), None) => ReportedContent::Current,
             (Some(_), Some(old)) if old.state == CopyState::Stored && !has_started(node) => {
                 ReportedContent::Current
@@ -220,10 +220,10 @@ impl UpdateChunkLocations {
                 replica.state = CopyState::Stored;
                 continue;
             }
-            if !make_room(&mut changed, self.max_replicas, view, drop) {
+            if !make_room(&mut changed, self.max_copies, view, drop) {
                 return Err(Rejection::TooManyReplicas {
                     chunk: self.chunk.clone(),
-                    limit: self.max_replicas,
+                    limit: self.max_copies,
                 });
             }
             changed.replicas.push(ChunkCopy {
@@ -237,7 +237,7 @@ impl UpdateChunkLocations {
 
 /// Assigns a copy to a node that may have it. Repair tells the node to fetch it.
 fn expect_copy(chunk: &mut ChunkRow, node: &NodeId) {
-    if chunk.replica_on(node).is_none() {
+    if chunk.copy_on(node).is_none() {
         chunk.replicas.push(ChunkCopy {
             node: node.clone(),
             state: CopyState::Assigned,

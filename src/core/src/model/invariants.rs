@@ -178,7 +178,7 @@ impl<'a> RowLookup<'a> {
     /// A task fetches an expected copy or deletes one in the state `Deleting`. A verification needs no copy.
     fn tasks_match_replicas(&self) -> Result<(), String> {
         for ((node, chunk), task) in &self.tasks {
-            let replica = self.chunks.get(chunk).and_then(|row| row.replica_on(node));
+            let replica = self.chunks.get(chunk).and_then(|row| row.copy_on(node));
             let state = replica.map(|replica| replica.state);
             let fits = match task.kind {
                 TaskKind::Replicate => state.is_some_and(CopyState::is_expected),

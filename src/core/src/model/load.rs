@@ -41,7 +41,7 @@ impl Model {
         for node in &reads.nodes {
             self.load_node(node, &mut view);
         }
-        if reads.replica_nodes {
+        if reads.copy_nodes {
             let replicas = view.chunks.values().flat_map(|chunk| &chunk.replicas);
             for node in replicas.map(|replica| replica.node.clone()).collect::<Vec<_>>() {
                 self.load_node(&node, &mut view);

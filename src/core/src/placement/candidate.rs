@@ -55,7 +55,7 @@ pub enum Exclusion {
     },
     /// The node offers no space, and reports a faulty disk.
     DiskFault,
-    /// The node already has a replica of the chunk that is not missing.
+    /// The node already has a copy of the chunk that is not missing.
     AlreadyHolds,
     /// The node shares a failure domain with a copy, and a node that does not is available.
     SharesDomain {
@@ -317,7 +317,7 @@ mod tests {
                     ..node(1_000)
                 };
                 let candidate = Candidate::new("n".into(), &node, None, ByteSize::ZERO, Timestamp::EPOCH);
-                assert_eq!(candidate.unfit.is_none(), node.accepts_replicas(), "{node:?}");
+                assert_eq!(candidate.unfit.is_none(), node.accepts_copies(), "{node:?}");
                 assert_eq!(
                     candidate.exclusion(ByteSize::new(1), Purpose::New),
                     candidate.unfit

@@ -6,7 +6,7 @@
 //! The planner applies these steps:
 //!
 //! 1. Filters exclude nodes, each with a reason ([`Exclusion`]).
-//! 2. The replicas of a chunk are spread over failure domains.
+//! 2. The copies of a chunk are spread over failure domains.
 //! 3. Nodes that are nearly full come last.
 //! 4. A random choice, weighted by free space and load, decides among the rest. Always taking the best node would send
 //!    every chunk to the same few nodes.

@@ -11,7 +11,7 @@ use crate::units::ByteSize;
 /// Placement settings of the operator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PlacementPolicy {
-    /// Spread the replicas of a chunk over failure domains. If false, they only need different nodes.
+    /// Spread the copies of a chunk over failure domains. If false, they only need different nodes.
     pub geographic_spread: bool,
 }
 

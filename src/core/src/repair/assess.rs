@@ -28,10 +28,10 @@ pub struct ChunkHealth {
     pub missing: usize,
     /// Nodes with an assigned copy that no client delivered in time. They need a task to fetch it.
     pub undelivered: Vec<NodeId>,
-    /// Nodes whose replicas can be forgotten because enough other copies are healthy. The node was unregistered, or
+    /// Nodes whose copies can be forgotten because enough other copies are healthy. The node was unregistered, or
     /// became silent while draining, or the client never delivered the copy.
     pub forgettable: Vec<NodeId>,
-    /// Nodes whose replicas count toward the replication factor. New copies are spread away from them.
+    /// Nodes whose copies count toward the replication factor. New copies are spread away from them.
     pub counted: Vec<NodeId>,
     /// Nodes with a healthy copy: it is stored, and the node is active and neither draining nor removed.
     pub available: Vec<NodeId>,
@@ -50,20 +50,20 @@ pub struct ChunkHealth {
     pub waits_until: Option<Timestamp>,
 }
 
-/// Replicas on reachable nodes.
+/// Copies on reachable nodes.
 #[derive(Default)]
 struct Reachable {
     stored: usize,
     /// Copies that are worth a try if none is stored.
     possible: usize,
     on_draining: usize,
-    /// Stored replicas that justify the deletion of others.
+    /// Stored copies that justify the deletion of others.
     proven: usize,
 }
 
 /// Determines the health of a chunk. An unreferenced chunk lacks nothing.
 ///
-/// A replica on an unknown node counts: the node registered after the caller read the list of nodes.
+/// A copy on an unknown node counts: the node registered after the caller read the list of nodes.
 pub fn assess(
     chunk: &ChunkRow,
     nodes: &impl NodeLookup,
@@ -105,7 +105,7 @@ pub fn assess(
         }
         if let Some(node) = node.filter(|_| replica.state == CopyState::Missing) {
             // The disk may only be mounted late.
-            let lost_since = node.disk.awaited_since().filter(|_| node.keeps_replicas());
+            let lost_since = node.disk.awaited_since().filter(|_| node.keeps_copies());
             let noticed_at = node.disk.since.max(node.disk.listed_at);
             lost.push(node.disk.lost_since().unwrap_or(noticed_at).max(chunk.created_at));
             if let Some(until) = lost_since
@@ -150,7 +150,7 @@ pub fn assess(
             health.forgettable.push(replica.node.clone());
         }
         let is_undelivered = replica.state.is_expected() && is_old && reachable.stored > 0;
-        if is_undelivered && node.accepts_replicas() && !node.is_unreachable() {
+        if is_undelivered && node.accepts_copies() && !node.is_unreachable() {
             health.undelivered.push(replica.node.clone());
         }
     }
@@ -219,13 +219,13 @@ fn lacking_since(
     Some(lost.get(lacking - 1).copied().unwrap_or(chunk.created_at))
 }
 
-/// Returns true if a replica counts toward the replication factor: it is stored, or assigned and can still arrive, or
+/// Returns true if a copy counts toward the replication factor: it is stored, or assigned and can still arrive, or
 /// on a silent node within the repair delay.
 fn is_counted(state: CopyState, node: &NodeRow, now: Timestamp, delay: Millis) -> bool {
     if state.is_expected() {
-        return node.accepts_replicas() && !node.is_unreachable();
+        return node.accepts_copies() && !node.is_unreachable();
     }
-    node.keeps_replicas() || waits_until(node, delay).is_some_and(|until| now < until)
+    node.keeps_copies() || waits_until(node, delay).is_some_and(|until| now < until)
 }
 
 impl Reachable {

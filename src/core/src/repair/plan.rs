@@ -51,7 +51,7 @@ pub struct RepairPlan {
     pub verifications: Vec<VerificationPlan>,
     /// Copies that nodes have lost together with their disks.
     pub lost: Vec<(NodeId, ChunkId)>,
-    /// Replicas to forget: lost for good or never delivered, and replaced by others.
+    /// Copies to forget: lost for good or never delivered, and replaced by others.
     pub forgettable: Vec<(ChunkId, NodeId)>,
     /// One finding for each chunk of the page, in the same order.
     pub findings: Vec<Finding>,
@@ -91,12 +91,12 @@ impl Finding {
     };
 }
 
-/// Returns true if a new chunk with these replicas is certainly [`ChunkSummary::UNCONFIRMED`] and needs no [`plan`].
+/// Returns true if a new chunk with these copies is certainly [`ChunkSummary::UNCONFIRMED`] and needs no [`plan`].
 pub fn awaits_upload(replicas: &[ChunkCopy], nodes: &impl NodeLookup, wanted: usize) -> bool {
     replicas.len() == wanted && are_on_working_nodes(replicas, CopyState::Assigned, nodes)
 }
 
-/// Returns true if a chunk with these replicas is certainly healthy and needs no [`plan`].
+/// Returns true if a chunk with these copies is certainly healthy and needs no [`plan`].
 pub fn is_settled(
     replicas: &[ChunkCopy],
     nodes: &impl NodeLookup,
@@ -112,7 +112,7 @@ pub fn is_settled(
 fn are_on_working_nodes(replicas: &[ChunkCopy], state: CopyState, nodes: &impl NodeLookup) -> bool {
     let works = |node: &NodeRow| {
         let is_restored = state == CopyState::Stored && node.disk.has_restored_copy(Timestamp::EPOCH);
-        node.accepts_replicas() && !node.is_unreachable() && node.disk.lost_since().is_none() && !is_restored
+        node.accepts_copies() && !node.is_unreachable() && node.disk.lost_since().is_none() && !is_restored
     };
     replicas
         .iter()

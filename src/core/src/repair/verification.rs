@@ -47,7 +47,7 @@ pub fn choose_verifier<'a>(
     let is_usual = !(seed >> 32).is_multiple_of(8);
     preferred
         .filter(is_able)
-        .or_else(|| others().find(|id| chunk.replica_on(id).is_none()))
+        .or_else(|| others().find(|id| chunk.copy_on(id).is_none()))
         .filter(|_| is_usual)
         .or_else(|| others().next())
 }

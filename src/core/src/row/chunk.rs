@@ -133,14 +133,14 @@ impl ChunkRow {
         !self.is_referenced() && self.unreferenced_since.is_some_and(|since| since < time)
     }
 
-    /// Returns the replica on a node, if there is one.
-    pub fn replica_on(&self, node: &NodeId) -> Option<&ChunkCopy> {
+    /// Returns the copy on a node, if there is one.
+    pub fn copy_on(&self, node: &NodeId) -> Option<&ChunkCopy> {
         self.replicas.iter().find(|replica| replica.node == *node)
     }
 
     /// Returns the state of the copy on a node, if there is one.
     pub fn state_on(&self, node: &NodeId) -> Option<CopyState> {
-        self.replica_on(node).map(|replica| replica.state)
+        self.copy_on(node).map(|replica| replica.state)
     }
 
     /// Changes or adds the copy on a node.

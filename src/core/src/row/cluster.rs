@@ -60,7 +60,7 @@ pub struct RepairControl {
 /// Settings that decide how many copies exist and when copies are deleted.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DataSettings {
-    /// Desired number of replicas of each chunk.
+    /// Desired number of copies of each chunk.
     pub replication_factor: u32,
     /// Time for which an unreferenced chunk is kept.
     pub gc_grace: Millis,

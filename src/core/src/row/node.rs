@@ -111,14 +111,14 @@ impl NodeRow {
         )
     }
 
-    /// Returns true if new replicas may be placed on the node.
-    pub const fn accepts_replicas(&self) -> bool {
+    /// Returns true if new copies may be placed on the node.
+    pub const fn accepts_copies(&self) -> bool {
         matches!(self.status(), NodeStatus::Active)
     }
 
     /// Returns true if stored copies on the node count towards the target: it is in service and sends heartbeats, or it
     /// is in maintenance and expected back.
-    pub const fn keeps_replicas(&self) -> bool {
+    pub const fn keeps_copies(&self) -> bool {
         matches!(
             (&self.desired, self.observed),
             (DesiredState::InService, ObservedState::Active) | (DesiredState::Maintenance { .. }, _)
@@ -161,7 +161,7 @@ impl NodeRow {
     /// Returns true if stored copies on the node are available now: they count towards the target, and clients can read
     /// them.
     pub const fn has_available_copies(&self) -> bool {
-        self.keeps_replicas() && self.serves_reads()
+        self.keeps_copies() && self.serves_reads()
     }
 
     /// Returns true if a copy of a chunk that the node confirmed justifies the deletion of another one: the node is in
@@ -325,7 +325,7 @@ mod tests {
             let node = node(desired, observed);
             assert_eq!(node.status(), status, "{node:?}");
             assert_eq!(node.serves_reads(), reads, "{node:?}");
-            assert_eq!(node.accepts_replicas(), status == NodeStatus::Active, "{node:?}");
+            assert_eq!(node.accepts_copies(), status == NodeStatus::Active, "{node:?}");
         }
     }
 }

@@ -38,7 +38,7 @@ pub(crate) async fn chunks_on(
         Cursor::FromHash(from) => indexed_page(connection, node, from, limit).await?,
         Cursor::AfterId(after) => {
             let Page { mut items, next } = chunks_after(connection, &after, limit, "").await?;
-            items.retain(|(_, row)| row.replica_on(node).is_some());
+            items.retain(|(_, row)| row.copy_on(node).is_some());
             (items, next.map(|id| Cursor::AfterId(id.as_str().to_owned())))
         }
     };

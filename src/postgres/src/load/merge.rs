@@ -28,7 +28,7 @@ impl Loaded {
         for node in &reads.nodes {
             copy(&all.nodes, node, &mut part.nodes);
         }
-        if reads.replica_nodes {
+        if reads.copy_nodes {
             for replica in part.chunks.values().flat_map(|chunk| &chunk.replicas) {
                 copy(&all.nodes, &replica.node, &mut part.nodes);
             }
@@ -75,7 +75,7 @@ pub(crate) fn merge_read_sets(reads: &[ReadSet]) -> ReadSet {
         all.chunks.extend_from_slice(&one.chunks);
         all.requests.extend_from_slice(&one.requests);
         all.tokens.extend_from_slice(&one.tokens);
-        all.replica_nodes |= one.replica_nodes;
+        all.copy_nodes |= one.copy_nodes;
         all.cluster |= one.cluster;
         all.policies |= one.policies;
         if let Some(files) = &one.sharers {

@@ -83,8 +83,8 @@ pub(crate) async fn load(
     if let Some(files) = &reads.sharers {
         load.sharers(files).await?;
     }
-    if reads.replica_nodes {
-        load.replica_nodes().await?;
+    if reads.copy_nodes {
+        load.copy_nodes().await?;
     }
     load.usage(&reads.usage).await?;
     load.loaded.view.requests = load
@@ -341,7 +341,7 @@ impl Load<'_> {
         Ok(())
     }
 
-    async fn replica_nodes(&mut self) -> Result<(), StoreError> {
+    async fn copy_nodes(&mut self) -> Result<(), StoreError> {
         let replicas = self.loaded.view.chunks.values().flat_map(|chunk| &chunk.replicas);
         let nodes = replicas.map(|replica| replica.node.clone()).collect();
         self.nodes(nodes, false).await

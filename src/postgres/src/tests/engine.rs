@@ -14,7 +14,7 @@ use super::support::{
 fn one_file(id: &str) -> ReadSet {
     ReadSet {
         file_chunks: vec![(FileId::from(id), 100)],
-        replica_nodes: true,
+        copy_nodes: true,
         ..ReadSet::default()
     }
 }

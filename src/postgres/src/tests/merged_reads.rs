@@ -73,13 +73,13 @@ impl KnownIds {
             subsequence(self.keys.clone(), some(2, self.keys.len())),
         )
             .prop_map(
-                |(nodes, files, file_chunks, chunks, sharers, replica_nodes, requests)| ReadSet {
+                |(nodes, files, file_chunks, chunks, sharers, copy_nodes, requests)| ReadSet {
                     nodes,
                     files,
                     file_chunks,
                     chunks,
                     sharers,
-                    replica_nodes,
+                    copy_nodes,
                     requests,
                     ..ReadSet::default()
                 },

@@ -248,7 +248,7 @@ pub(super) fn file(id: &str, chunks: u32) -> Proposal {
         chunks: (0..chunks).map(plan).collect(),
         nodes: ["n1", "n2", "n3"].into_iter().map(NodeId::from).collect(),
         wanted: 3,
-        max_replicas: 10,
+        max_copies: 10,
         task_time: Millis::new(30_000),
         overwrites: false,
         replaces: None,

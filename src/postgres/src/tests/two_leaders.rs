@@ -46,7 +46,7 @@ async fn update_locations(engine: &PostgresEngine, chunk: &ChunkId, nodes: &[&st
         chunk: chunk.clone(),
         nodes: nodes.iter().map(|node| NodeId::from(*node)).collect(),
         change,
-        max_replicas: 10,
+        max_copies: 10,
         hash: None,
     });
     engine.execute(proposal(command), MAX_WAIT).await.unwrap();

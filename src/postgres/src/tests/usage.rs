@@ -25,7 +25,7 @@ async fn change(engine: &PostgresEngine, chunk: &str, change: LocationChange) {
         chunk: ChunkId::from(chunk),
         change,
         nodes: vec![NodeId::from("n1")],
-        max_replicas: 10,
+        max_copies: 10,
         hash: None,
     });
     engine.execute(proposal(command), MAX_WAIT).await.unwrap();

@@ -132,7 +132,7 @@ impl<'a> Round<'a> {
         }
         let reads = ReadSet {
             file_chunks: vec![(file.clone(), usize::MAX)],
-            replica_nodes: true,
+            copy_nodes: true,
             ..ReadSet::default()
         };
         let view = self.load(reads).await?;

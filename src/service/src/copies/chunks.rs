@@ -40,7 +40,7 @@ pub struct FoundChunks {
 pub struct ChunkDetails {
     /// Chunk id.
     pub id: ChunkId,
-    /// Stored row: content, home file and replicas.
+    /// Stored row: content, home file and copies.
     pub chunk: ChunkRow,
 }
 
@@ -49,31 +49,31 @@ pub struct ChunkDetails {
 pub struct ChunkExplanation {
     /// Chunk id.
     pub chunk: ChunkId,
-    /// Desired number of replicas.
+    /// Desired number of copies.
     pub wanted: u32,
-    /// Existing replicas.
+    /// Existing copies.
     pub replicas: Vec<ExplainedCopy>,
-    /// All nodes, with the reason if one cannot take a further replica.
+    /// All nodes, with the reason if one cannot take a further copy.
     pub candidates: Vec<ExplainedCandidate>,
 }
 
-/// A replica and the status of its node.
+/// A copy and the status of its node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ExplainedCopy {
     /// Node id.
     pub node: NodeId,
-    /// State of the replica: assigned, stored or deleting.
+    /// State of the copy: assigned, stored or deleting.
     pub state: CopyState,
     /// Status of the node; `None` if it does not exist.
     pub node_status: Option<NodeStatus>,
 }
 
-/// A candidate node for a further replica.
+/// A candidate node for a further copy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ExplainedCandidate {
     /// Node id.
     pub node: NodeId,
-    /// Reason why the node cannot take a replica; `None` if it can.
+    /// Reason why the node cannot take a copy; `None` if it can.
     pub exclusion: Option<String>,
 }
 
@@ -114,7 +114,7 @@ impl Copies {
             chunk,
             nodes,
             change,
-            max_replicas: self.base.settings().max_nodes_per_chunk,
+            max_copies: self.base.settings().max_nodes_per_chunk,
             hash,
         });
         let At { index, value } = self.base.propose(command, idempotency, context.deadline).await?;
@@ -219,7 +219,7 @@ impl Copies {
         Ok(At { index, value })
     }
 
-    /// Explains the placement of a chunk, and which nodes could take a further replica.
+    /// Explains the placement of a chunk, and which nodes could take a further copy.
     ///
     /// # Errors
     /// [`ServiceError`]; `Rejected` if the chunk does not exist.
@@ -316,7 +316,7 @@ impl Copies {
     async fn read_chunks(&self, ids: &[ChunkId], context: &RequestContext) -> Result<At<View>, ServiceError> {
         let reads = ReadSet {
             chunks: ids.to_vec(),
-            replica_nodes: true,
+            copy_nodes: true,
             ..ReadSet::default()
         };
         self.base

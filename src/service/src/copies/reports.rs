@@ -73,7 +73,7 @@ impl Copies {
         context.scope.check(node.as_str())?;
         let held = validate::stored_chunks(&self.base.limits, chunks)?;
         let ids: BTreeSet<ChunkId> = held.iter().map(|held| held.chunk.clone()).collect();
-        let policy = self.base.settings();
+        let settings = self.base.settings();
         let removed = validate::removed_chunks(&self.base.limits, removed)?;
         let results = validate::verifications(&self.base.limits, verifications)?;
         let command = Command::RecordInventory(RecordInventory {
@@ -87,8 +87,8 @@ impl Copies {
             },
             is_verified: self.base.has_version(Version::SIZES),
             order: self.base.order_of(context.process.as_deref())?,
-            quarantine: policy.quarantine.into(),
-            max_replicas: policy.max_nodes_per_chunk,
+            quarantine: settings.quarantine.into(),
+            max_copies: settings.max_nodes_per_chunk,
         });
         let (mut index, recorded) = match self.base.propose(command, None, context.deadline).await {
             Ok(At {
@@ -110,8 +110,8 @@ impl Copies {
             let command = Command::RecordVerifications(RecordVerifications {
                 node: node.clone(),
                 results,
-                wanted: policy.replication_factor,
-                time: policy.task_time(),
+                wanted: settings.replication_factor,
+                time: settings.task_time(),
             });
             index = self.base.propose(command, None, context.deadline).await?.index;
         }
@@ -135,7 +135,7 @@ impl Copies {
         let rules = self.base.rules_context();
         let counts = |held: &&HeldChunk| {
             rows.get(&held.chunk).is_some_and(|row| {
-                let replica = row.replica_on(&node);
+                let replica = row.copy_on(&node);
                 rules.has_content(row, &held.hash, held.size)
                     && replica.is_some_and(|replica| replica.state == CopyState::Stored)
             })

@@ -69,7 +69,7 @@ pub(crate) struct Placed {
 pub struct RegisteredFile {
     /// One for each chunk index, in order.
     pub placements: Vec<Placement>,
-    /// Desired number of replicas of each chunk.
+    /// Desired number of copies of each chunk.
     pub wanted: u32,
 }
 
@@ -282,7 +282,7 @@ impl Files {
             chunks,
             nodes: plan.nodes,
             wanted,
-            max_replicas: self.base.settings().max_nodes_per_chunk,
+            max_copies: self.base.settings().max_nodes_per_chunk,
             task_time: self.base.settings().task_time(),
             overwrites: known.overwrites,
             replaces: file.replaces.clone(),

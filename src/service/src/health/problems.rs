@@ -206,8 +206,8 @@ impl Health {
             found.push(Problem::new(ProblemKind::NoUpgradeBackup, 1, ""));
         }
         let mut nodes = BTreeMap::<_, Vec<_>>::new();
-        let policy = self.base.settings();
-        let two_beats = Millis::from((policy.heartbeat_interval + policy.heartbeat_flush) * 2);
+        let settings = self.base.settings();
+        let two_beats = Millis::from((settings.heartbeat_interval + settings.heartbeat_flush) * 2);
         for node in node_map.nodes() {
             // Heartbeats are writes too.
             let is_quiet = status.database_problem.is_none() && node.is_late(node_map.now, two_beats);

@@ -77,7 +77,7 @@ impl NodeMap {
 
     /// Returns true if a node accepts chunks unless it is full.
     pub(crate) fn is_active(&self, id: &NodeId) -> bool {
-        self.find(id).is_some_and(|(row, _)| row.accepts_replicas())
+        self.find(id).is_some_and(|(row, _)| row.accepts_copies())
     }
 
     /// Returns true if a node said in its last heartbeat that it has no space for a chunk.
@@ -241,7 +241,7 @@ impl NodeMap {
             .cycle()
             .skip(start)
             .take(count)
-            .filter(|(id, (row, _))| id != node && row.accepts_replicas() && !row.first_address().is_empty())
+            .filter(|(id, (row, _))| id != node && row.accepts_copies() && !row.first_address().is_empty())
             .map(|(_, (row, _))| row.first_address().to_owned())
             .take(MAX_PEERS)
             .collect()

@@ -152,7 +152,7 @@ impl Repairer {
         }
         let reads = ReadSet {
             chunks: previous().flat_map(|id| [id.clone(), id.counterpart()]).collect(),
-            replica_nodes: true,
+            copy_nodes: true,
             ..ReadSet::default()
         };
         let view = self

@@ -218,7 +218,7 @@ impl Repairer {
                     held: Vec::new(),
                     missing: missing.to_vec(),
                     quarantine: self.base.settings().quarantine.into(),
-                    max_replicas: self.base.settings().max_nodes_per_chunk,
+                    max_copies: self.base.settings().max_nodes_per_chunk,
                     is_verified: false,
                     order: None,
                     removed: Vec::new(),

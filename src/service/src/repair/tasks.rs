@@ -133,7 +133,7 @@ impl Repairer {
         node_map: &NodeMap,
         open: &OpenTasks,
     ) -> Result<BTreeSet<NodeId>, ServiceError> {
-        let takes = |node: &NodeId| node_map.node(node).is_some_and(NodeRow::accepts_replicas);
+        let takes = |node: &NodeId| node_map.node(node).is_some_and(NodeRow::accepts_copies);
         let suspect: Vec<&TaskKey> = open
             .due
             .iter()
@@ -223,7 +223,7 @@ pub(super) fn task_action(task: &TaskRow, node: Option<&NodeRow>, now: Timestamp
     match task.kind {
         // The copy can return with its node at any time, so the deletion stays pending.
         TaskKind::Delete => TaskAction::Renew,
-        TaskKind::Replicate if task.attempt < MAX_ATTEMPTS && node.accepts_replicas() => TaskAction::Renew,
+        TaskKind::Replicate if task.attempt < MAX_ATTEMPTS && node.accepts_copies() => TaskAction::Renew,
         TaskKind::Verify if task.attempt < MAX_ATTEMPTS && node.serves_reads() && task.source.is_some() => {
             TaskAction::Renew
         }

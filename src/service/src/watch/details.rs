@@ -192,7 +192,7 @@ fn of_chunk(id: ChunkId, change: ChunkChanged, about: ChangeDetails) -> ChangeDe
             change: "created",
             file: file.as_ref().map(FileId::public),
             size: Some(size),
-            replicas: Some(changed_replicas(replicas)),
+            replicas: Some(changed_copies(replicas)),
             ..about
         },
         ChunkChanged::Replaced { size } => ChangeDetails {
@@ -213,7 +213,7 @@ fn of_chunk(id: ChunkId, change: ChunkChanged, about: ChangeDetails) -> ChangeDe
         },
         ChunkChanged::Replicas { replicas } => ChangeDetails {
             change: "replicas_changed",
-            replicas: Some(changed_replicas(replicas)),
+            replicas: Some(changed_copies(replicas)),
             ..about
         },
         ChunkChanged::Deleted => ChangeDetails {
@@ -223,12 +223,12 @@ fn of_chunk(id: ChunkId, change: ChunkChanged, about: ChangeDetails) -> ChangeDe
     }
 }
 
-fn changed_replicas(replicas: Box<[ChunkCopy]>) -> Vec<ChangedCopy> {
-    let changed_replicas = |ChunkCopy { node, state }| ChangedCopy {
+fn changed_copies(replicas: Box<[ChunkCopy]>) -> Vec<ChangedCopy> {
+    let changed_copies = |ChunkCopy { node, state }| ChangedCopy {
         node,
         state: state.as_str(),
     };
-    replicas.into_iter().map(changed_replicas).collect()
+    replicas.into_iter().map(changed_copies).collect()
 }
 
 fn of_task(change: &TaskChanged, about: ChangeDetails) -> ChangeDetails {

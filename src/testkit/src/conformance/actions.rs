@@ -496,7 +496,7 @@ struct FileFields {
     version: u8,
     nodes: Vec<NodeId>,
     wanted: u32,
-    max_replicas: u32,
+    max_copies: u32,
     overwrites: bool,
     /// Numbers of chunks that the file contains again at its end.
     repeats: Vec<u32>,
@@ -522,7 +522,7 @@ fn file_fields(file: impl Strategy<Value = FileId>) -> impl Strategy<Value = Fil
             version,
             nodes,
             wanted,
-            max_replicas: wanted + more,
+            max_copies: wanted + more,
         },
     )
 }
@@ -550,7 +550,7 @@ impl FileFields {
             chunks,
             nodes: self.nodes,
             wanted: self.wanted,
-            max_replicas: self.max_replicas,
+            max_copies: self.max_copies,
             task_time: Millis::new(30_000),
             overwrites: self.overwrites,
             replaces: None,
@@ -592,12 +592,12 @@ fn update_locations() -> impl Strategy<Value = Action> {
     let hash = option::weighted(0.2, prop_oneof![3 => Just("00"), 1 => Just("01")])
         .prop_map(|hash| hash.map(Into::into));
     (some_chunk(), vec(node(), 0..4), change(), 2..5_u32, hash).prop_map(
-        |(number, nodes, change, max_replicas, hash)| {
+        |(number, nodes, change, max_copies, hash)| {
             Action::Command(Command::UpdateChunkLocations(UpdateChunkLocations {
                 chunk: chunk(number),
                 nodes,
                 change,
-                max_replicas,
+                max_copies,
                 hash,
             }))
         },
@@ -648,20 +648,18 @@ fn record_inventory() -> impl Strategy<Value = Action> {
         removed,
         option::weighted(0.3, order),
     )
-        .prop_map(
-            |(node, held, missing, quarantine, max_replicas, removed, order)| {
-                Action::Command(Command::RecordInventory(RecordInventory {
-                    node,
-                    held,
-                    missing,
-                    quarantine,
-                    max_replicas,
-                    order,
-                    removed,
-                    is_verified: false,
-                }))
-            },
-        )
+        .prop_map(|(node, held, missing, quarantine, max_copies, removed, order)| {
+            Action::Command(Command::RecordInventory(RecordInventory {
+                node,
+                held,
+                missing,
+                quarantine,
+                max_copies,
+                order,
+                removed,
+                is_verified: false,
+            }))
+        })
 }
 
 fn assign_replicas() -> impl Strategy<Value = Action> {

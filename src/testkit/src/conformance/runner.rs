@@ -209,7 +209,7 @@ impl<S: StoreUnderTest> Comparison<'_, S> {
         };
         chunks.sort_by(|(one, _), (other, _)| one.cmp(other));
         let actual: Vec<Row> = chunks.into_iter().map(|(id, row)| Row::Chunk(id, row)).collect();
-        let is_on_node = |row: &&Row| matches!(row, Row::Chunk(_, chunk) if chunk.replica_on(node).is_some());
+        let is_on_node = |row: &&Row| matches!(row, Row::Chunk(_, chunk) if chunk.copy_on(node).is_some());
         let expected: Vec<Row> = self.rows.iter().filter(is_on_node).cloned().collect();
         if actual != expected {
             return Err(format!(

@@ -103,12 +103,12 @@ pub(super) fn read_sets() -> Vec<ReadSet> {
         ReadSet {
             chunks: chunks().collect(),
             sharers: Some(files().collect()),
-            replica_nodes: true,
+            copy_nodes: true,
             ..ReadSet::default()
         },
         ReadSet {
             node_tasks: NODES.into_iter().map(NodeId::from).zip(0..).collect(),
-            replica_nodes: true,
+            copy_nodes: true,
             ..ReadSet::default()
         },
     ]

@@ -129,7 +129,7 @@ fn command(action: Action, now: Timestamp, model: &Model) -> Command {
                 chunk,
                 nodes: vec![node],
                 change,
-                max_replicas: 4,
+                max_copies: 4,
                 hash: None,
             })
         }
@@ -225,7 +225,7 @@ fn confirm_all(node: NodeId, size: Option<ByteSize>, model: &Model) -> Command {
         held: held.collect(),
         missing: Vec::new(),
         quarantine: Millis::new(0),
-        max_replicas: 4,
+        max_copies: 4,
         removed: Vec::new(),
         is_verified: true,
         order: None,
@@ -259,7 +259,7 @@ const fn add_copies(chunk: ChunkId, nodes: Vec<NodeId>) -> Command {
         chunk,
         nodes,
         change: LocationChange::Add,
-        max_replicas: 4,
+        max_copies: 4,
         hash: None,
     })
 }

@@ -53,6 +53,18 @@ struct Round<'r> {
 /// The content of a chunk, once a node needs it. `None` for a large one, which each node gets from the disk.
 type Content<'w> = OnceCell<(Share<'w>, Option<Bytes>)>;
 
+/// What follows a round that has left chunks with too few copies.
+enum Retry {
+    /// Some chunks are complete, so the others get the usual patience again.
+    AfterProgress,
+    /// Another node has failed, and is avoided too.
+    OtherNodes,
+    /// Nodes that have failed are tried again, unless they hung.
+    LastResort,
+    /// Even that failed, for a reason that may pass.
+    Later,
+}
+
 impl Uploads {
     /// Stores the chunks of a file. Equal ones are sent once.
     pub(super) async fn send_file(&self, file: &HashedFile, mut plan: Plan) -> Result<(), TransferError> {
@@ -92,18 +104,28 @@ impl Uploads {
             };
             let Some(copies) = copies else { break };
             let has_new_failure = (before.1 + 1..MAX_FAILURES).contains(&refused.lock().len());
-            if lacking.len() < before.0 {
-                (is_last_resort, advanced_at) = (false, Instant::now());
-            } else if !has_new_failure {
-                let may_wait = round.may_improve.into_inner() && advanced_at.elapsed() < WAITING_TIME;
-                if is_last_resort && !may_wait {
-                    return Err(self.too_few(copies, plan.copies, refused.into_inner()));
+            let retry = if lacking.len() < before.0 {
+                Retry::AfterProgress
+            } else if has_new_failure {
+                Retry::OtherNodes
+            } else if !is_last_resort {
+                Retry::LastResort
+            } else if round.may_improve.into_inner() && advanced_at.elapsed() < WAITING_TIME {
+                Retry::Later
+            } else {
+                return Err(self.too_few(copies, plan.copies, refused.into_inner()));
+            };
+            match retry {
+                Retry::AfterProgress => (is_last_resort, advanced_at) = (false, Instant::now()),
+                Retry::OtherNodes => {}
+                Retry::LastResort => {
+                    is_last_resort = true;
+                    refused.lock().clear();
                 }
-                if is_last_resort {
+                Retry::Later => {
                     sleep(RETRY_DELAY).await;
+                    refused.lock().clear();
                 }
-                is_last_resort = true;
-                refused.lock().clear();
             }
             let suspects = self.transfer.suspects.all().into_iter();
             let suspects = suspects.filter(|(_, failure)| failure.has_hung || !is_last_resort);

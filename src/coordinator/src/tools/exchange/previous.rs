@@ -255,7 +255,7 @@ impl Converter {
             return;
         };
         for node in nodes {
-            if self.nodes.contains_key(&node) && row.replica_on(&node).is_none() {
+            if self.nodes.contains_key(&node) && row.copy_on(&node).is_none() {
                 row.replicas.push(ChunkCopy {
                     node,
                     state: CopyState::Assigned,

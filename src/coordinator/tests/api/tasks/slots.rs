@@ -188,7 +188,7 @@ async fn two_of_three(leader: &Leader, id: &str, count: usize) {
             held,
             missing: Vec::new(),
             quarantine: Millis::from_seconds(60),
-            max_replicas: 10,
+            max_copies: 10,
             is_verified: false,
             order: None,
             removed: Vec::new(),

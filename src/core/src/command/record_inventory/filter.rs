@@ -66,7 +66,7 @@ mod tests {
                 .into_iter()
                 .flat_map(|chunk| [(chunk, chunk), (chunk, "other")])
             {
-                for max_replicas in [1, 2, 3] {
+                for max_copies in [1, 2, 3] {
                     let held = HeldChunk {
                         chunk: chunk.into(),
                         hash: ContentHash::from(hash),
@@ -77,7 +77,7 @@ mod tests {
                         held: vec![held],
                         missing: Vec::new(),
                         quarantine: Millis::new(1),
-                        max_replicas,
+                        max_copies,
                         is_verified: false,
                         order: None,
                         removed: Vec::new(),
@@ -85,11 +85,7 @@ mod tests {
                     let view = world.model().view(&command.reads());
                     let changes = command.decide(&view, &context).unwrap().mutations;
                     let is_news = !command.news(&view, &context).is_empty();
-                    assert_eq!(
-                        is_news,
-                        !changes.is_empty(),
-                        "{node} {chunk} {hash} {max_replicas}"
-                    );
+                    assert_eq!(is_news, !changes.is_empty(), "{node} {chunk} {hash} {max_copies}");
                     outcomes[usize::from(is_news)] += 1;
                 }
             }

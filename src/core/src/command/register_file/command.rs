@@ -28,10 +28,10 @@ pub struct RegisterFile {
     pub chunks: Vec<ChunkPlan>,
     /// Nodes that the chunks refer to by position. Each node is listed only once, even if it stores many of the chunks.
     pub nodes: Vec<NodeId>,
-    /// Target number of replicas per chunk.
+    /// Target number of copies per chunk.
     pub wanted: u32,
-    /// Maximum number of replicas per chunk.
-    pub max_replicas: u32,
+    /// Maximum number of copies per chunk.
+    pub max_copies: u32,
     /// Time that nodes have to delete copies of replaced content.
     pub task_time: Millis,
     /// The file gives a known chunk other content, as far as the proposer knows. Then the previous content of the chunks is

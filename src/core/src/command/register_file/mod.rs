@@ -23,7 +23,7 @@ use crate::response::Response;
 use crate::row::{AppliedPolicies, ChunkRow, CopyState, FileChunk, FileRow, NodeRow, Provenance, TaskReason};
 use crate::view::{ReadSet, View};
 
-/// A chunk with more replicas than this cannot change its content: copies of the old content stay in its row until they
+/// A chunk with more copies than this cannot change its content: copies of the old content stay in its row until they
 /// are deleted.
 const MAX_REPLICAS_PER_CHUNK: usize = 64;
 
@@ -36,7 +36,7 @@ impl RegisterFile {
             policies: true,
             chunks: self.chunk_ids(),
             sharers: Some(vec![self.file.clone()]),
-            replica_nodes: true,
+            copy_nodes: true,
             ..ReadSet::default()
         }
     }

@@ -74,7 +74,7 @@ impl RegisterFile {
                 cancel_copying(&previous_id, earlier, mutations);
             } else {
                 // Only one earlier content is kept.
-                let has_newer = |node: &NodeId| row.replica_on(node).is_some();
+                let has_newer = |node: &NodeId| row.copy_on(node).is_some();
                 delete_earlier_copies(
                     &previous_id,
                     earlier,
@@ -148,7 +148,7 @@ fn without_copies_of(
 ) -> ChunkRow {
     let mut rest = row.clone();
     rest.replicas.retain(|replica| {
-        let is_kept = replica.state == CopyState::Deleting || earlier.replica_on(&replica.node).is_none();
+        let is_kept = replica.state == CopyState::Deleting || earlier.copy_on(&replica.node).is_none();
         if !is_kept && replica.state.is_expected() {
             mutations.push(Mutation::DeleteTask(replica.node.clone(), id.clone()));
         }
@@ -180,7 +180,7 @@ fn delete_earlier_copies(
 ) {
     let mut nodes = BTreeSet::new();
     for replica in live(earlier) {
-        if newer.replica_on(&replica.node).is_none() && !has_newer(&replica.node) {
+        if newer.copy_on(&replica.node).is_none() && !has_newer(&replica.node) {
             newer.replicas.push(replica.clone());
             nodes.insert(&replica.node);
         } else if replica.state.is_expected() {
@@ -238,7 +238,7 @@ pub(super) fn delete_old_copies(
 ) {
     let mut outdated = Vec::new();
     for replica in &old.replicas {
-        match (replica.state, row.replica_on(&replica.node)) {
+        match (replica.state, row.copy_on(&replica.node)) {
             (CopyState::Deleting, _) => {}
             (_, None) => outdated.push(ChunkCopy::clone(replica)),
             (CopyState::Assigned | CopyState::Fetching, Some(_)) => {

@@ -1,4 +1,4 @@
-//! Assigns the replicas of a new file's chunk to the chosen nodes that are still valid.
+//! Assigns the copies of a new file's chunk to the chosen nodes that are still valid.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ use crate::response::Placement;
 use crate::row::{ChunkCopy, ChunkRow, CopyState, NodeRow};
 use crate::view::View;
 
-/// Assigns the chunk to chosen nodes until its target number of replicas is on available nodes.
+/// Assigns the chunk to chosen nodes until its target number of copies is on available nodes.
 ///
 /// # Errors
 /// A [`Rejection`] if the chunk would have no available node, so that a client could not upload it anywhere.
@@ -52,19 +52,19 @@ pub(super) fn assign_up_to(
         if available >= wanted || (available > 0 && last_resort == Some(*id)) {
             break;
         }
-        let accepts_replicas = view.nodes.get(id).is_some_and(|node| node.accepts_replicas());
-        let replica = row.replica_on(id);
+        let accepts_copies = view.nodes.get(id).is_some_and(|node| node.accepts_copies());
+        let replica = row.copy_on(id);
         let is_deleting = |row: &ChunkRow| {
-            let replica = row.replica_on(id);
+            let replica = row.copy_on(id);
             replica.is_some_and(|replica| replica.state == CopyState::Deleting)
         };
         let must_delete = is_deleting(row) || old.is_some_and(is_deleting);
         deleting |= must_delete;
-        if !accepts_replicas || must_delete || replica.is_some_and(|replica| replica.state.counts()) {
+        if !accepts_copies || must_delete || replica.is_some_and(|replica| replica.state.counts()) {
             continue;
         }
         let on_removed = |node| mutations.push(Mutation::DeleteTask(node, plan.id.clone()));
-        at_limit = !make_room(row, command.max_replicas, view, on_removed);
+        at_limit = !make_room(row, command.max_copies, view, on_removed);
         // Unavailable copies must not keep the owner from restoring the chunk.
         let is_lost = context.requires_proof() && available == 0;
         if at_limit && !is_lost {
@@ -84,7 +84,7 @@ pub(super) fn assign_up_to(
     } else if at_limit {
         Rejection::TooManyReplicas {
             chunk: plan.id.clone(),
-            limit: command.max_replicas,
+            limit: command.max_copies,
         }
     } else if deleting {
         Rejection::ChunkBeingDeleted {
@@ -108,7 +108,7 @@ pub(super) fn add_absent_owner(
     let Some((id, owner)) = command.owner.as_ref().and_then(|id| view.nodes.get_key_value(id)) else {
         return;
     };
-    if !context.protects_unconfirmed_copies() || owner.accepts_replicas() || owner.exchanges_over_http() {
+    if !context.protects_unconfirmed_copies() || owner.accepts_copies() || owner.exchanges_over_http() {
         return;
     }
     let add = |row: &mut ChunkRow| {
@@ -160,7 +160,7 @@ fn by_old_copies<'c>(
     let Some(old) = old else {
         return (chosen.collect(), None);
     };
-    let state = |node: &NodeId| old.replica_on(node).map(|replica| replica.state);
+    let state = |node: &NodeId| old.copy_on(node).map(|replica| replica.state);
     let (mut targets, mut used): (Vec<_>, Vec<_>) = chosen.partition(|node| state(node).is_none());
     // A copy on a node that has restarted may be gone with its disk.
     let is_certain = |node: &NodeId| {

@@ -93,11 +93,7 @@ fn known_chunk_on_silent_nodes_needs_an_active_node() {
 #[test]
 fn at_the_limit_a_new_replica_replaces_one_on_an_unregistered_node() {
     let mut world = World::with_nodes(["n1", "n2", "n3"]);
-    let two = |id, nodes| {
-        NewFile::new(id, ["a"])
-            .on(nodes)
-            .with(|file| file.max_replicas = 2)
-    };
+    let two = |id, nodes| NewFile::new(id, ["a"]).on(nodes).with(|file| file.max_copies = 2);
     world.apply(two("f", ["n1", "n2"])).unwrap();
     world.apply(unregister("n1")).unwrap();
     world.apply(two("g", ["n3", "n3"])).unwrap();
@@ -348,7 +344,7 @@ fn node_that_confirmed_the_old_content_confirms_the_new_one_next() {
     let mut world = with_stored_file(["n1", "n2", "n3"]);
     world.apply(new_content(["n1", "n2", "n3"])).unwrap();
     world.apply(locations("a", LocationChange::Add, ["n1"])).unwrap();
-    let state = |world: &World| world.chunk("a").unwrap().replica_on(&"n1".into()).unwrap().state;
+    let state = |world: &World| world.chunk("a").unwrap().copy_on(&"n1".into()).unwrap().state;
     assert_eq!(state(&world), CopyState::Stored);
     assert_eq!(
         previous_copies(&world).len(),
@@ -381,7 +377,7 @@ fn owner_of_a_lost_file_gets_nodes_to_upload_it_again() {
     world.apply(mark_inactive(["n1", "n2", "n3"])).unwrap();
     let again = NewFile::new("f", ["a"])
         .on(["n4"])
-        .with(|file| file.max_replicas = 3);
+        .with(|file| file.max_copies = 3);
     assert_eq!(placed(world.apply(again).unwrap()), [["n4"]]);
 }
 

@@ -177,7 +177,7 @@ impl BeginUpload {
 
 /// Returns true if a running node is draining or in maintenance, so that it may be stopped at any time.
 fn is_out_of_service(node: &NodeRow, context: &Context) -> bool {
-    context.uploads_avoid_drains() && node.serves_reads() && !node.accepts_replicas()
+    context.uploads_avoid_drains() && node.serves_reads() && !node.accepts_copies()
 }
 
 /// Returns true if only a node has said that the id of a chunk is not its hash.

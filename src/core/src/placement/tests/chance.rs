@@ -7,7 +7,7 @@ use crate::id::NodeId;
 use crate::placement::{Candidate, PlacementPlan, Topology};
 use crate::units::ByteSize;
 
-/// Number of replicas on each node.
+/// Number of copies on each node.
 fn counts(plan: &PlacementPlan) -> BTreeMap<&NodeId, f64> {
     let mut counts = BTreeMap::new();
     for &target in plan.targets.iter().flatten() {

@@ -51,7 +51,7 @@ fn candidates() -> impl Strategy<Value = Vec<Candidate>> {
     })
 }
 
-/// Ranks a candidate for the next replica of a chunk; lower is better. `None` if the candidate is excluded.
+/// Ranks a candidate for the next copy of a chunk; lower is better. `None` if the candidate is excluded.
 fn naive_rank(
     candidate: &Candidate,
     chosen: &[&Candidate],

@@ -168,7 +168,7 @@ fn copy_request(chunk: &ChunkToCopy<'_>, nodes: &impl NodeLookup) -> CopyRequest
     CopyRequest {
         size: chunk.row.size,
         kept: chunk.kept.clone(),
-        // A node with a replica that does not count, or with one that is being deleted, cannot take another.
+        // A node with a copy that does not count, or with one that is being deleted, cannot take another.
         excluded: chunk
             .row
             .replicas

@@ -390,7 +390,7 @@ impl Inventory {
     }
 
     fn command(&self, held: Vec<HeldChunk>, missing: Vec<ChunkId>) -> RecordInventory {
-        let policy = &self.base.settings();
+        let settings = &self.base.settings();
         RecordInventory {
             node: self.slot.node.clone(),
             held,
@@ -398,8 +398,8 @@ impl Inventory {
             removed: Vec::new(),
             is_verified: false,
             order: self.order.clone(),
-            quarantine: policy.quarantine.into(),
-            max_replicas: policy.max_nodes_per_chunk,
+            quarantine: settings.quarantine.into(),
+            max_copies: settings.max_nodes_per_chunk,
         }
     }
 

@@ -85,7 +85,7 @@ impl Copies {
     ) -> Result<Option<Delivery>, ServiceError> {
         let all = ReadSet {
             node_tasks: nodes.iter().map(|node| (node.clone(), MAX_TASKS_READ)).collect(),
-            replica_nodes: true,
+            copy_nodes: true,
             cluster: true,
             ..ReadSet::default()
         };

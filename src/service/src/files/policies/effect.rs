@@ -31,7 +31,7 @@ pub struct PolicyEffect {
 
 /// A chunk whose files change.
 struct ChangedChunk {
-    /// The row after the changes so far, without its replicas.
+    /// The row after the changes so far, without its copies.
     row: ChunkRow,
     stored: usize,
     wanted_before: usize,

@@ -232,7 +232,7 @@ pub struct ChunkFacts {
     pub unreferenced_since: Option<Timestamp>,
     /// Time until which an unknown chunk is kept.
     pub quarantine_until: Option<Timestamp>,
-    /// Replicas with their assessment.
+    /// Copies with their assessment.
     pub replicas: Vec<WhyCopy>,
     /// Desired number of copies.
     pub wanted: usize,
@@ -248,12 +248,12 @@ pub struct ChunkFacts {
     pub waits_until: Option<Timestamp>,
 }
 
-/// A replica with its assessment.
+/// A copy with its assessment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WhyCopy {
     /// Node id.
     pub node: NodeId,
-    /// State of the replica.
+    /// State of the copy.
     pub state: CopyState,
     /// Status of the node; `None` if it does not exist.
     pub node_status: Option<NodeStatus>,
