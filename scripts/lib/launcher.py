@@ -37,7 +37,9 @@ class Launcher:
         path = self.root / f"{program}.log"
         return path.read_text() if path.exists() else ""
 
-    def start(self, program: str, *arguments: str, ready: str = "", wrapper: Sequence[str] = ()) -> subprocess.Popen[bytes]:
+    def start(
+        self, program: str, *arguments: str, ready: str = "", wrapper: Sequence[str] = ()
+    ) -> subprocess.Popen[bytes]:
         """Waits until the program has logged `ready`, if that is given."""
         command, logged = [*wrapper, str(self.binaries / program), *arguments], len(self.log(program))
         with (self.root / f"{program}.log").open("ab") as log:
@@ -52,7 +54,9 @@ class Launcher:
                 raise SystemExit(f"{program} did not start: {self.log(program)[-2000:]}")
         return process
 
-    def serve(self, *settings: str, ready: str = "Coordinator ready", wrapper: Sequence[str] = ()) -> subprocess.Popen[bytes]:
+    def serve(
+        self, *settings: str, ready: str = "Coordinator ready", wrapper: Sequence[str] = ()
+    ) -> subprocess.Popen[bytes]:
         options = (f"--set={setting}" for setting in [*settings, *LOOPBACK])
         return self.start("coordinator", *options, ready=ready, wrapper=wrapper)
 

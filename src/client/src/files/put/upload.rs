@@ -55,7 +55,7 @@ type Content<'w> = OnceCell<(Share<'w>, Option<Bytes>)>;
 
 /// What follows a round that has left chunks with too few copies.
 enum Retry {
-    /// Some chunks are complete, so the others get the usual patience again.
+    /// Some chunks are complete, so the others get the usual timeout again.
     AfterProgress,
     /// Another node has failed, and is avoided too.
     OtherNodes,
