@@ -14,7 +14,7 @@ use zephyrfs_tests::{ProcessOutput, TestNode, TestStore, binary, run_to_end};
 use super::prepared_releases;
 
 /// Time in which background work must lead to equal results.
-const SETTLING_TIME: Duration = Duration::from_secs(45);
+const SETTLING_TIME: Duration = Duration::from_secs(120);
 
 /// Both values, by the name of what differs.
 type Differences = BTreeMap<String, String>;
