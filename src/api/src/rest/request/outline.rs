@@ -84,7 +84,9 @@ pub(super) fn walk(
                         })?;
                     }
                     // Nodes choose the names of their capabilities.
-                    [Open::Object { .. }, _] if list != "capabilities" => check(Field { list, name, value })?,
+                    [Open::Object { .. }] | [Open::Object { .. }, _] if list != "capabilities" => {
+                        check(Field { list, name, value })?;
+                    }
                     _ => {}
                 }
             }
