@@ -58,7 +58,7 @@ pub struct NodeProcess {
     pub is_stopping: bool,
     /// Highest applied index that the node has seen.
     pub seen_index: u64,
-    /// Highest [`Base::state_time`] that it has seen.
+    /// Highest `Base::state_time` that it has seen.
     pub seen_time: u64,
 }
 
