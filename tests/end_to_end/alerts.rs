@@ -243,7 +243,7 @@ async fn store_with_broken_disk(prometheus: &mut Prometheus) -> (TestNode, TestS
 /// The leader changes several times, stalls, and then loses one follower after the other.
 async fn lose_replicas(prometheus: &mut Prometheus) {
     let mut cluster = TestCluster::prepare(ClusterOptions::new(3)).await;
-    let disk = SmallDisk::mount(cluster.replica("c").data(), 64);
+    cluster.small_disk();
     for name in cluster.names() {
         cluster.replica_mut(&name).start();
     }
@@ -290,7 +290,6 @@ async fn lose_replicas(prometheus: &mut Prometheus) {
     cluster.replica_mut("c").start();
     cluster.until_healthy().await;
     cluster.end().await;
-    drop(disk);
 }
 
 /// One replica lacks rows, and the one that could decide is down.

@@ -1,13 +1,13 @@
 //! A replica whose disk fills up while the others have space.
 
 use serde_json::json;
-use zephyrfs_tests::{ClusterOptions, SmallDisk, TestCluster, until};
+use zephyrfs_tests::{ClusterOptions, TestCluster, until};
 
 /// Starts a cluster with storage nodes whose replica `c` has a small disk.
-async fn cluster_led_by(leader: &str) -> (TestCluster, SmallDisk) {
+async fn cluster_led_by(leader: &str) -> TestCluster {
     let options = ClusterOptions::new(3).with_long_election_timeout();
     let mut cluster = TestCluster::prepare(options).await;
-    let disk = SmallDisk::mount(cluster.replica("c").data(), 64);
+    cluster.small_disk();
     for name in cluster.names() {
         cluster.replica_mut(&name).start();
     }
@@ -20,16 +20,16 @@ async fn cluster_led_by(leader: &str) -> (TestCluster, SmallDisk) {
         .post(path, &json!({"to": leader}))
         .await;
     assert_eq!(moved.status, 200, "{moved:?}");
-    (cluster, disk)
+    cluster
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "scripts/test root"]
 async fn follower_with_a_full_disk_waits_for_space() {
-    let (cluster, disk) = cluster_led_by("a").await;
-    let rest = cluster.replica("a").rest();
+    let mut cluster = cluster_led_by("a").await;
+    let rest = cluster.replica("a").rest().clone();
     cluster.until_same_rows().await;
-    let other = disk.fill(2);
+    let other = cluster.small_disk().fill(2);
 
     for number in 0..20 {
         let file = json!({"file_id": format!("f{number}"), "file_name": "f", "file_size": 1, "file_hash": "h",
@@ -70,9 +70,9 @@ async fn follower_with_a_full_disk_waits_for_space() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "scripts/test root"]
 async fn leader_with_a_full_disk_hands_over() {
-    let (mut cluster, disk) = cluster_led_by("c").await;
-    let rest = cluster.replica("a").rest();
-    disk.fill(2);
+    let mut cluster = cluster_led_by("c").await;
+    let rest = cluster.replica("a").rest().clone();
+    cluster.small_disk().fill(2);
     until("files can be registered with another leader", async || {
         let file = json!({"file_id": "f", "file_name": "f", "file_size": 0, "file_hash": "h", "chunks": []});
         let registered = rest.post("/api/v1/files/register", &file).await;
@@ -86,8 +86,8 @@ async fn leader_with_a_full_disk_hands_over() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "scripts/test root"]
 async fn follower_without_inodes_is_not_healthy() {
-    let (cluster, disk) = cluster_led_by("a").await;
-    disk.use_all_inodes();
+    let mut cluster = cluster_led_by("a").await;
+    cluster.small_disk().use_all_inodes();
     until("it no longer counts", async || {
         let status = cluster.replica("a").status().await.ok()?;
         (!status.member("c")?.healthy).then_some(())

@@ -25,6 +25,7 @@ pub use status::{ClusterStatus, MemberStatus};
 use crate::network::{FaultyLinks, Network};
 use crate::process::LaunchOptions;
 use crate::rest::Rest;
+use crate::small_disk::SmallDisk;
 use crate::wait::until_ok;
 
 static RUNNING_CLUSTERS: Semaphore = Semaphore::const_new(2);
@@ -32,6 +33,8 @@ static RUNNING_CLUSTERS: Semaphore = Semaphore::const_new(2);
 /// A cluster of replicas named `a`, `b`, `c` and so on.
 pub struct TestCluster {
     replicas: Vec<TestReplica>,
+    /// It is unmounted before another cluster gets the directory.
+    small_disk: Option<SmallDisk>,
     network: Network,
     options: ClusterOptions,
     has_ended: bool,
@@ -66,6 +69,7 @@ impl TestCluster {
         };
         let mut cluster = Self {
             replicas: Vec::new(),
+            small_disk: None,
             network,
             options,
             has_ended: false,
@@ -115,6 +119,12 @@ impl TestCluster {
             environment: environment.chain([self.network.environment_marker()]).collect(),
             arguments: self.options.settings.iter().flat_map(set).collect(),
         }
+    }
+
+    /// Returns a disk of 64 MiB with the data of the last replica. The first call mounts it, and must precede the start.
+    pub fn small_disk(&mut self) -> &SmallDisk {
+        let data = self.replicas[self.replicas.len() - 1].data();
+        self.small_disk.get_or_insert_with(|| SmallDisk::mount(data, 64))
     }
 
     /// Returns all replicas.
@@ -380,6 +390,7 @@ impl Drop for TestCluster {
         reason = "the path of the logs helps to diagnose a failed test"
     )]
     fn drop(&mut self) {
+        self.small_disk = None;
         if !self.has_ended {
             match self.keep_files() {
                 Ok(path) => eprintln!("logs and data of all replicas: {}", path.display()),

@@ -46,7 +46,8 @@ impl Slot {
             kill_processes(number);
             remove_leftovers(number);
             slot.remove_files();
-            if slot.ports().all(is_free) {
+            // A file system that is still mounted there stops the removal, and replicas would start with another test's data.
+            if !slot.directory.exists() && slot.ports().all(is_free) {
                 return slot;
             }
         }
@@ -86,7 +87,7 @@ impl Slot {
     }
 
     fn remove_files(&self) {
-        // The directory may not exist. If removing it fails, creating it again reports the error.
+        // The directory may not exist. If removing it fails, the slot is not used.
         let _ = fs::remove_dir_all(&self.directory);
     }
 }
