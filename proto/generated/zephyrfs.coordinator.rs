@@ -1332,6 +1332,49 @@ pub struct DataSummary {
     #[serde(default)]
     #[schema(required)]
     pub last_backup_at: ::core::option::Option<i64>,
+    /// Can every file be read?
+    #[prost(message, optional, tag = "8")]
+    #[serde(default)]
+    #[schema(required)]
+    pub can_read: ::core::option::Option<HealthAnswer>,
+    /// Can new files be stored, and how much?
+    #[prost(message, optional, tag = "9")]
+    #[serde(default)]
+    #[schema(required)]
+    pub can_store: ::core::option::Option<HealthAnswer>,
+    /// What may fail without making a file unreadable?
+    #[prost(message, optional, tag = "10")]
+    #[serde(default)]
+    #[schema(required)]
+    pub may_fail: ::core::option::Option<HealthAnswer>,
+    /// Lower bounds for the numbers that may fail: of `node`, and of each of `host`, `rack`, `zone` and `region` that divides the
+    /// network. Empty if they are unknown, or if no file has content.
+    #[prost(map = "string, uint32", tag = "11")]
+    #[serde(default)]
+    #[schema(required)]
+    pub tolerated_failures: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        u32,
+    >,
+    /// Size of the new files that fit with all copies and the best spread, by the numbers of copies of the cluster and its policies.
+    #[prost(map = "string, int64", tag = "12")]
+    #[serde(default)]
+    #[schema(required)]
+    pub room_bytes: ::std::collections::HashMap<::prost::alloc::string::String, i64>,
+}
+/// Answer to one of the questions of `coordinator status`.
+#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HealthAnswer {
+    /// `good` if it is as good as policies and failure domains allow; otherwise `limited`, `unknown` or `bad`.
+    #[prost(string, tag = "1")]
+    #[serde(default)]
+    #[schema(required)]
+    pub grade: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    #[serde(default)]
+    #[schema(required)]
+    pub text: ::prost::alloc::string::String,
 }
 /// Outage that stopped repair.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1634,6 +1677,9 @@ pub struct Verification {
     /// Nodes that gave no answer about the chunk.
     #[prost(string, repeated, tag = "6")]
     pub unreachable: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Optional reasons for those, in the same order: `connection`, `certificate`, `timeout` or `refused`.
+    #[prost(string, repeated, tag = "7")]
+    pub causes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReportChunksResponse {
@@ -1823,6 +1869,12 @@ pub struct FileHealth {
     #[serde(default)]
     #[schema(required)]
     pub affected_chunks: u32,
+    /// `region`, `zone`, `rack` or `host` if a chunk has all its copies, but in fewer such domains than the network offers.
+    /// Otherwise empty.
+    #[prost(string, tag = "5")]
+    #[serde(default)]
+    #[schema(required)]
+    pub shared_domain: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CheckFilesResponse {

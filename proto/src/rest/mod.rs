@@ -28,6 +28,6 @@ pub use values::{Object, WholeNumber};
 
 pub use crate::coordinator::{
     CheckStopResponse, ChunkDetails, DataSummary, FileHealth, FindChunkLocationsResponse,
-    GetActiveNodesResponse, GetFileInfoResponse, NodeStateResponse, Problem, RegisterFileResponse,
-    RegisterNodeResponse,
+    GetActiveNodesResponse, GetFileInfoResponse, HealthAnswer, NodeStateResponse, Problem,
+    RegisterFileResponse, RegisterNodeResponse,
 };

@@ -58,6 +58,7 @@ impl<R: AsyncRuntime> RaftEngine<R> {
             settings: String::new(),
             not_ready,
             database_problem: None,
+            is_nearly_full: !self.disk.space().has_room(),
             failed,
         }
     }

@@ -21,7 +21,7 @@ pub(crate) struct FsckCommand {
     pub(crate) client: ClientArgs,
     /// Check only files whose ids start with this text
     prefix: Option<String>,
-    /// Count healthy files, but do not list them
+    /// Count healthy files, but list only those that are poorly spread
     #[arg(long)]
     unhealthy: bool,
 }
@@ -48,7 +48,7 @@ impl FsckCommand {
             let page: List<FileHealth> = session.send(&request).await?.read()?;
             for file in page.items {
                 *report.counts.entry(file.health.clone()).or_default() += 1;
-                if !self.unhealthy || file.health != "healthy" {
+                if !self.unhealthy || file.health != "healthy" || !file.shared_domain.is_empty() {
                     report.items.push(file);
                 }
             }
@@ -94,7 +94,10 @@ fn render(Report { items, counts }: &Report) -> String {
     let rows = items.iter().map(|file| {
         vec![
             display::text(&file.file_id),
-            display::text(&file.health),
+            display::text(&match file.shared_domain.as_str() {
+                "" => file.health.clone(),
+                level => format!("{}, but copies share a {level}", file.health),
+            }),
             format!("{} of {}", file.affected_chunks, file.chunks),
         ]
     });
@@ -107,5 +110,8 @@ fn render(Report { items, counts }: &Report) -> String {
     for (health, files) in counts {
         text.push_str(&format!(", {files} {}", display::text(health)));
     }
-    text + "\n"
+    match items.iter().filter(|file| !file.shared_domain.is_empty()).count() {
+        0 => text + "\n",
+        files => format!("{text}; {files} poorly spread\n"),
+    }
 }

@@ -5,7 +5,7 @@ use serde::Serialize;
 use serde_json::Value;
 use zephyrfs_client::Request;
 use zephyrfs_proto::coordinator::NetworkStats;
-use zephyrfs_proto::rest::{Problem, RepairRecord};
+use zephyrfs_proto::rest::{DataSummary, HealthAnswer, Problem, RepairRecord};
 
 use crate::arguments::ClientArgs;
 use crate::cluster;
@@ -28,6 +28,8 @@ struct StatusReport {
     network: Option<Value>,
     /// `None` if they are not known.
     problems: Option<Vec<Problem>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    summary: Option<DataSummary>,
 }
 
 /// Prints the summary. The cluster status is available even without a quorum. If only the network statistics fail, this
@@ -44,13 +46,17 @@ pub(crate) async fn run(session: &mut Session<'_>) -> Result<(), CliError> {
         .ok()
         .map(|response| response.read::<NetworkStats>())
         .transpose()?;
-    let problems = if network.is_ok() {
-        problems(session).await
+    let repair = if network.is_ok() {
+        repair_status(session).await
     } else {
         None
     };
+    let (problems, summary) = repair
+        .map(|repair| (repair.problems, repair.summary))
+        .unwrap_or_default();
     let status = StatusReport {
         problems,
+        summary,
         cluster: cluster.body,
         network: network.as_ref().ok().map(|response| response.body.clone()),
     };
@@ -60,21 +66,45 @@ pub(crate) async fn run(session: &mut Session<'_>) -> Result<(), CliError> {
             text.push('\n');
             text.push_str(&render(stats));
         }
-        text + "\n" + &render_problems(status.problems.as_deref())
+        let answers = status.summary.as_ref().map(answers).unwrap_or_default();
+        if !answers.is_empty() {
+            text.push('\n');
+            text.push_str(&table::fields(
+                answers
+                    .iter()
+                    .map(|(question, answer)| (*question, display::text(&answer.text))),
+            ));
+        }
+        match status.problems.as_deref() {
+            Some([]) if answers.iter().any(|(_, answer)| answer.grade != "good") => text,
+            problems => text + "\n" + &render_problems(problems),
+        }
     })?;
     network.map(|_| ())
 }
 
 /// Reads the problems. Neither they nor a failure to read them changes the exit code, on which scripts rely.
-async fn problems(session: &mut Session<'_>) -> Option<Vec<Problem>> {
+async fn repair_status(session: &mut Session<'_>) -> Option<RepairRecord> {
     let response = session.send(&Request::get(["repair"])).await;
     match response.and_then(|response| Ok(response.read::<RepairRecord>()?)) {
-        Ok(repair) => repair.problems,
+        Ok(repair) => Some(repair),
         Err(error) => {
             session.output.note(&format!("cannot read the problems: {error}"));
             None
         }
     }
+}
+
+/// Returns no answers from a server of an earlier release.
+fn answers(summary: &DataSummary) -> Vec<(&'static str, &HealthAnswer)> {
+    let all = [
+        ("Can read", &summary.can_read),
+        ("Can store", &summary.can_store),
+        ("May fail", &summary.may_fail),
+    ];
+    all.into_iter()
+        .filter_map(|(question, answer)| Some((question, answer.as_ref()?)))
+        .collect()
 }
 
 pub(crate) fn render_problems(problems: Option<&[Problem]>) -> String {

@@ -72,6 +72,11 @@ impl Context {
         self.version >= Version::SIZES
     }
 
+    /// Returns true if one witness makes neither a node unreachable nor a chunk unreadable.
+    pub fn weighs_witnesses(&self) -> bool {
+        self.version >= Version::WITNESSES
+    }
+
     /// Returns true if a file with this hash meets the condition of a request. An empty `expected` means that the file must
     /// not exist. Before version 6, it also matched a file without a hash.
     pub(crate) fn is_expected_hash(&self, hash: &ContentHash, expected: &ContentHash) -> bool {

@@ -147,6 +147,8 @@ pub struct EngineStatus {
     pub settings: String,
     /// Reason why an external database takes no writes, although it may serve reads.
     pub database_problem: Option<String>,
+    /// The disk of this replica is so full that it registers no files as the leader.
+    pub is_nearly_full: bool,
     /// Reason not to send requests to this replica now; `None` if it is ready.
     pub not_ready: Option<String>,
     /// Reason why this process cannot continue without intervention; `None` if it can.

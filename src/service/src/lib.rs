@@ -44,8 +44,8 @@ pub use files::{
     UploadLimits,
 };
 pub use health::{
-    ChunkFacts, DataSummary, FileHealth, Health, NodeFacts, Problem, ProblemKind, RepairStatus, Severity,
-    TaskCount, Why, WhyCopy,
+    Answer, Answers, ChunkFacts, DataSummary, FileHealth, Grade, Health, NodeFacts, Problem, ProblemKind,
+    RepairStatus, Severity, TaskCount, Why, WhyCopy,
 };
 pub use nodes::{
     ActiveNodesQuery, HeartbeatOutcome, NetworkStats, NetworkStatus, NetworkSummary, NodeDetails,

@@ -36,6 +36,13 @@ async fn summary_shows_degraded_files_the_repair_delay_and_the_last_backup() {
         "{summary}"
     );
 
+    until("status answers its three questions", async || {
+        let shown = network.run(&["status", "-o", "table"]).await.stdout;
+        let lines = ["Can read   yes\n", "iB with 3 copies\n", "May fail   any 2 nodes"];
+        lines.iter().all(|line| shown.contains(line)).then_some(())
+    })
+    .await;
+
     network.stores[0].kill().await;
     network.until_problem("files_degraded", 3).await;
     let summary = summary_with(&network, "repair_starts_in_seconds").await;

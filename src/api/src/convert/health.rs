@@ -1,7 +1,7 @@
 //! Converts the health of files and of the cluster.
 
 use zephyrfs_proto::coordinator as wire;
-use zephyrfs_service::{FileHealth, ListPage, Problem, StopCheck};
+use zephyrfs_service::{Answer, FileHealth, ListPage, Problem, StopCheck};
 
 use crate::convert::Convert;
 
@@ -10,6 +10,7 @@ fields!(file: FileHealth => {
     file_id: file.id,
     health: file.condition.as_str(),
     affected_chunks: file.affected,
+    shared_domain: file.shared_domain.unwrap_or_default(),
 } for wire::FileHealth);
 
 fields!(page: ListPage<FileHealth> => { items, next_page_token } for wire::CheckFilesResponse);
@@ -21,6 +22,8 @@ fields!(check: StopCheck => {
     complete: check.is_complete,
     reasons, files,
 } for wire::CheckStopResponse);
+
+fields!(answer: Answer => { text, grade: answer.grade.as_str() } for wire::HealthAnswer);
 
 fields!(problem: Problem => {
     count, summary,

@@ -20,9 +20,23 @@ use crate::convert::Convert;
 impl Convert<DataSummary> for wire::DataSummary {
     fn convert(summary: DataSummary) -> Self {
         let seconds = |span: Millis| span.get().div_ceil(1_000);
+        let answers = summary.answers;
         let by_health = summary.files_by_health.iter();
         Self {
             files: summary.files,
+            can_read: Some(Convert::convert(answers.read)),
+            can_store: Some(Convert::convert(answers.store)),
+            may_fail: Some(Convert::convert(answers.may_fail)),
+            tolerated_failures: answers
+                .tolerance
+                .iter()
+                .map(|(level, count)| ((*level).to_owned(), (*count).into()))
+                .collect(),
+            room_bytes: answers
+                .room
+                .iter()
+                .map(|(copies, bytes)| (copies.to_string(), bytes.to_wire()))
+                .collect(),
             files_by_health: by_health
                 .map(|(health, files)| (health.as_str().to_owned(), *files))
                 .collect(),

@@ -39,7 +39,7 @@ pub(super) fn read(service: &Service, scrape: &mut Scrape) -> Result<()> {
     let Some(report) = service.repair.repair_report() else {
         return Ok(());
     };
-    if let Some(problems) = service.health.known_problems() {
+    if let Some((problems, answers)) = service.health.known_problems() {
         let value = |kind: &ProblemKind| {
             let found = problems.iter().find(|problem| problem.kind == *kind);
             let count = found.map_or(0, |problem| problem.count);
@@ -51,6 +51,24 @@ pub(super) fn read(service: &Service, scrape: &mut Scrape) -> Result<()> {
          only.",
             ["kind", "severity"],
             ProblemKind::ALL.iter().map(value),
+        )?;
+        scrape.gauges(
+            "coordinator_tolerated_failures",
+            "Number of nodes or failure domains that may fail without making a file unreadable. Leader only.",
+            ["level"],
+            answers
+                .tolerance
+                .iter()
+                .map(|(level, count)| ([*level], f64::from(*count))),
+        )?;
+        scrape.gauges(
+            "coordinator_room_bytes",
+            "Size of the new files that fit with all copies and the best spread. Leader only.",
+            ["copies"],
+            answers
+                .room
+                .iter()
+                .map(|(copies, bytes)| ([copies.to_string()], bytes.get() as f64)),
         )?;
     }
     repair(&report, service.repair.chunks(), scrape)

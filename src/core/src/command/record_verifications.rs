@@ -8,8 +8,9 @@ use super::copies::{NewTask, has_counterpart};
 use crate::context::Context;
 use crate::effects::{Effects, Mutation};
 use crate::id::{ChunkId, NodeId, RequestId, TaskId};
+use crate::repair::addresses_to_test;
 use crate::response::Response;
-use crate::row::{ChunkRow, CopyState, NodeRow, TaskKind, TaskRow};
+use crate::row::{Cause, ChunkRow, CopyState, NodeRow, Reach, TaskKind, TaskRow};
 use crate::units::Millis;
 use crate::view::{ReadSet, View};
 
@@ -44,13 +45,31 @@ pub struct Verification {
     pub bad: Vec<NodeId>,
     /// Nodes that gave no answer about the chunk.
     pub unreachable: Vec<NodeId>,
+    /// Reasons for those, as far as the node has named them.
+    #[serde(default, rename = "causes@15")]
+    pub causes: Vec<(NodeId, Cause)>,
+}
+
+impl Verification {
+    fn failure_of(&self, id: &NodeId) -> Option<Cause> {
+        let named = || {
+            self.causes
+                .iter()
+                .find(|(node, _)| node == id)
+                .map_or(Cause::Unknown, |(_, cause)| *cause)
+        };
+        self.bad
+            .contains(id)
+            .then_some(Cause::Content)
+            .or_else(|| self.unreachable.contains(id).then(named))
+    }
 }
 
 /// What the results show about a node with copies.
 #[derive(Default)]
 struct Findings {
     has_passed: bool,
-    has_failed: bool,
+    failure: Option<Cause>,
     has_lost_copy: bool,
 }
 
@@ -90,7 +109,7 @@ impl RecordVerifications {
                 .referenced_chunk(id)
                 .filter(|row| row.created_at <= task.created_at)
             {
-                let mut row = without_bad_copies(known, result, task, view, &mut findings);
+                let mut row = without_bad_copies(known, result, task, (view, context), &mut findings);
                 match task
                     .source
                     .as_ref()
@@ -129,10 +148,37 @@ impl RecordVerifications {
             }
             mutations.extend(end);
         }
+        if context.weighs_witnesses() {
+            self.note_failed_fetches(&results, view, &mut findings);
+        }
         self.record_findings(&findings, view, context, &mut mutations);
         Effects {
             mutations,
             response: Response::DeletionsStarted { started, cancelled },
+        }
+    }
+
+    /// A node that has to fetch all chunks can audit none, so its failed fetches count as audits. Their tasks stay open.
+    fn note_failed_fetches(
+        &self,
+        results: &BTreeMap<TaskId, &Verification>,
+        view: &View,
+        findings: &mut BTreeMap<NodeId, Findings>,
+    ) {
+        let fetches = view
+            .tasks
+            .iter()
+            .filter(|((node, _), task)| *node == self.node && task.kind == TaskKind::Replicate);
+        for (row, result) in
+            fetches.filter_map(|((_, id), task)| view.chunks.get(id).zip(results.get(&task.id)))
+        {
+            for id in row
+                .nodes_in(CopyState::Stored)
+                .filter(|id| view.nodes.get(*id).is_some_and(|node| node.exchanges_over_http()))
+            {
+                let found = findings.entry(id.clone()).or_default();
+                found.failure = found.failure.max(result.failure_of(id));
+            }
         }
     }
 
@@ -187,9 +233,27 @@ impl RecordVerifications {
                 .beats
                 .get(id)
                 .is_some_and(|beat| beat.at > disk.reach.failed_at);
-            if *id != self.node && found.has_passed && !found.has_lost_copy {
+            if context.weighs_witnesses() {
+                let witness = Reach::digest(&self.node);
+                // Only once, because the fault may be that of the witness.
+                disk.needs_inventory |= found.failure == Some(Cause::Content)
+                    && *id != self.node
+                    && disk.reach.complaint_of(witness).is_none()
+                    && !node.is_unreachable();
+                disk.reach = match found.failure {
+                    _ if *id == self.node => disk.reach,
+                    _ if found.has_passed && !found.has_lost_copy => disk.reach.read_by(witness),
+                    Some(cause) => disk.reach.accused(
+                        witness,
+                        cause,
+                        view.beats.get(id).map(|beat| beat.at),
+                        context.now,
+                    ),
+                    None => disk.reach,
+                };
+            } else if *id != self.node && found.has_passed && !found.has_lost_copy {
                 disk.reach = disk.reach.cleared();
-            } else if *id != self.node && found.has_failed && is_up {
+            } else if *id != self.node && found.failure.is_some() && is_up {
                 disk.reach = disk.reach.failed(&self.node, has_read_others, context.now);
             }
             if disk != node.disk {
@@ -210,19 +274,32 @@ fn without_bad_copies(
     known: &ChunkRow,
     result: &Verification,
     task: &TaskRow,
-    view: &View,
+    (view, context): (&View, &Context),
     findings: &mut BTreeMap<NodeId, Findings>,
 ) -> ChunkRow {
     let mut row = known.clone();
+
+    for id in addresses_to_test(known, view).filter(|_| context.weighs_witnesses()) {
+        let found = findings.entry(id.clone()).or_default();
+        found.has_passed |= result.good.contains(id) || result.bad.contains(id);
+        found.failure = found
+            .failure
+            .max(result.failure_of(id).filter(|cause| *cause != Cause::Content));
+    }
+    // A witness with bad memory finds every copy bad.
+    let is_credible = !context.weighs_witnesses()
+        || known
+            .nodes_in(CopyState::Stored)
+            .any(|id| result.good.contains(id) && !result.bad.contains(id));
     for id in known.nodes_in(CopyState::Stored) {
         let Some(node) = view.nodes.get(id).filter(|node| node.exchanges_over_http()) else {
             continue;
         };
         let (found, is_bad) = (findings.entry(id.clone()).or_default(), result.bad.contains(id));
         found.has_passed |= result.good.contains(id);
-        found.has_failed |= is_bad || result.unreachable.contains(id);
+        found.failure = found.failure.max(result.failure_of(id));
         // The answer may come from another machine, and an inventory may be newer than it.
-        if is_bad && !node.is_unreachable() && node.disk.listed_at < task.created_at {
+        if is_bad && is_credible && !node.is_unreachable() && node.disk.listed_at < task.created_at {
             found.has_lost_copy = true;
             row.set_state(id, CopyState::Missing);
         }

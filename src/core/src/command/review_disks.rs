@@ -43,6 +43,12 @@ pub struct ReviewDisks {
     /// Drained nodes that are draining again, because they may have last copies.
     #[serde(default, rename = "needed@7")]
     pub needed: Vec<NodeId>,
+    /// Nodes from which no witness can read, each with true if that is contested.
+    #[serde(default, rename = "unreachable@15")]
+    pub unreachable: Vec<(NodeId, bool)>,
+    /// Inactive nodes whose copies have all been replaced, each with the time of that finding.
+    #[serde(default, rename = "replaced@15")]
+    pub replaced: Vec<(NodeId, Timestamp)>,
 }
 
 impl ReviewDisks {
@@ -66,6 +72,8 @@ impl ReviewDisks {
                 .chain(self.sharing.iter().map(|(node, _)| node))
                 .chain(&self.pardoned)
                 .chain(&self.needed)
+                .chain(self.unreachable.iter().map(|(node, _)| node))
+                .chain(self.replaced.iter().map(|(node, _)| node))
                 .cloned()
                 .collect(),
             usage: self.nodes.clone(),
@@ -122,6 +130,18 @@ impl ReviewDisks {
         for (id, shares) in &self.sharing {
             change(id, &|node| DiskState {
                 reach: node.disk.reach.sharing(*shares, context.now),
+                ..node.disk
+            });
+        }
+        for (id, is_contested) in &self.unreachable {
+            change(id, &|node| DiskState {
+                reach: node.disk.reach.condemned(*is_contested, context.now),
+                ..node.disk
+            });
+        }
+        for (id, at) in &self.replaced {
+            change(id, &|node| DiskState {
+                replaced_at: Some(*at),
                 ..node.disk
             });
         }

@@ -90,6 +90,7 @@ fn verify(world: &mut World, node: &str, good: &[&str], bad: &[&str]) -> Command
         good: ids(good),
         bad: ids(bad),
         unreachable: Vec::new(),
+        causes: Vec::new(),
     };
     Command::RecordVerifications(RecordVerifications {
         node: node.into(),

@@ -50,6 +50,9 @@ pub enum UpdateCluster {
     /// Sets [`ClusterRow::upgraded_without_backup`].
     #[serde(rename = "UpgradedWithoutBackup@15")]
     UpgradedWithoutBackup,
+    /// Sets [`ClusterRow::outage_ended_at`].
+    #[serde(rename = "OutageEnded@15")]
+    OutageEnded,
 }
 
 impl UpdateCluster {
@@ -93,6 +96,7 @@ impl UpdateCluster {
             }
 
             Self::UpgradedWithoutBackup => row.upgraded_without_backup = Some(context.now),
+            Self::OutageEnded => row.outage_ended_at = context.now,
             Self::PauseRepair(is_paused) => row.repair.is_paused = *is_paused,
             Self::ThrottleRepair(rate) => row.repair.rate = *rate,
             Self::ChangeSettings(settings) => row.settings = *settings,

@@ -20,6 +20,9 @@ impl Version {
     /// First version with the sizes that nodes have measured.
     pub const SIZES: Self = Self(15);
 
+    /// First version with the failures of each witness, and with the ends of outages.
+    pub const WITNESSES: Self = Self(15);
+
     /// The newest version that this program supports.
     pub const NEWEST: Self = Self(15);
     /// The next version, which only tests support.

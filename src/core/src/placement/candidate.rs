@@ -25,8 +25,10 @@ pub struct Candidate {
     pub free: ByteSize,
     /// CPU load, in permille.
     pub load: u16,
-    /// The node is held down because it was flapping: last resort for new chunks, excluded from repair.
+    /// The node is held down because it was flapping: last resort for new chunks and last copies, and gets no others.
     pub is_held: bool,
+    /// Other nodes cannot read from it, but clients may. It is treated like a node that is held down.
+    pub is_contested: bool,
     /// The node comes from another cluster and may return there: last resort for all copies, and not rebalanced.
     pub is_foreign: bool,
     /// The node exchanges chunks with others over HTTP.
@@ -62,7 +64,7 @@ pub enum Exclusion {
         /// `region`, `zone`, `rack` or `host`.
         level: &'static str,
     },
-    /// The node was flapping. Until the hold ends, repair places no copies on it.
+    /// The node was flapping. Until the hold ends, repair places only last copies on it.
     HeldDown,
     /// Heartbeats are overdue: the node may be lost.
     Late,
@@ -131,13 +133,17 @@ impl Candidate {
             id,
             unfit: unfit(node)
                 .or_else(|| node.disk.shared_at.map(|_| Exclusion::SharedId))
-                .or_else(|| node.is_unreachable().then_some(Exclusion::Unreachable)),
+                .or_else(|| {
+                    (node.is_unreachable() && !node.disk.reach.is_in_dispute())
+                        .then_some(Exclusion::Unreachable)
+                }),
             domain: DomainPath::of(&node.capabilities),
             capacity,
             used: stats.storage_used.plus(reserved),
             free: free.minus(reserved),
             load: load(&stats),
             is_held: node.contact.is_held(now),
+            is_contested: node.disk.reach.is_in_dispute(),
             is_foreign: node.disk.foreign_since.is_some(),
             exchanges_over_http: node.exchanges_over_http(),
             has_disk_fault: node.disk_fault().is_some(),
@@ -163,6 +169,7 @@ impl Candidate {
         self.unfit
             .or_else(|| match self.headroom().fit(0, size.get(), purpose) {
                 Fit::Good | Fit::LastResort => None,
+                Fit::No if self.is_contested && purpose == Purpose::Repair => Some(Exclusion::Unreachable),
                 Fit::No if self.is_held && purpose == Purpose::Repair => Some(Exclusion::HeldDown),
                 Fit::No if self.has_disk_fault && self.free == ByteSize::ZERO => Some(Exclusion::DiskFault),
                 Fit::No => Some(Exclusion::TooFull {
@@ -179,7 +186,7 @@ impl Candidate {
 
     pub(super) fn headroom(&self) -> Headroom {
         let headroom = Headroom::new(self.capacity, self.used, self.free);
-        if self.is_held {
+        if self.is_held || self.is_contested {
             headroom.held()
         } else if self.is_foreign {
             headroom.last_resort()

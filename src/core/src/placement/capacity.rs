@@ -1,9 +1,77 @@
 //! Space for new files.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
-use super::{Candidate, Purpose};
+use super::domain::LEVELS;
+use super::topology::Leaf;
+use super::{Candidate, PlacementPolicy, PlanNodes, Purpose, Topology};
+use crate::id::NodeId;
 use crate::units::ByteSize;
+
+/// Space runs low below this share of what the empty nodes would take, as a divisor.
+const LOW_SHARE: u64 = 10;
+
+/// What placement can do for new chunks that want a number of copies.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Room {
+    /// Number of nodes that a small chunk gets now.
+    pub targets: usize,
+    /// Number of nodes in service, with or without space.
+    pub nodes: usize,
+    /// Size of the data that fits with the best spread, and with all copies, or one on each node if there are fewer.
+    pub bytes: ByteSize,
+    /// Little of that space is left.
+    pub is_low: bool,
+}
+
+impl Topology {
+    /// Returns the number of nodes that a small chunk gets now, among those for which `is_eligible` returns true.
+    pub fn targets(
+        &self,
+        copies: usize,
+        policy: PlacementPolicy,
+        is_eligible: &dyn Fn(&NodeId) -> bool,
+    ) -> usize {
+        let nodes = PlanNodes {
+            holder: None,
+            is_eligible,
+        };
+        self.plan_among(nodes, &[ByteSize::new(1)], copies, policy, 0, &BTreeMap::new())
+            .nodes
+            .len()
+    }
+
+    /// Returns the room on the nodes for which `is_eligible` returns true.
+    pub fn room(
+        &self,
+        copies: usize,
+        policy: PlacementPolicy,
+        is_eligible: &dyn Fn(&NodeId) -> bool,
+    ) -> Room {
+        let mut leaves = self.members.clone();
+        leaves.retain(|leaf| is_eligible(&self.leaf(*leaf).id));
+        let widest = if policy.geographic_spread { 0 } else { LEVELS };
+        let capacity = |space: fn(&Leaf) -> u64| {
+            let sum = |domain: &[u32]| {
+                domain
+                    .iter()
+                    .map(|leaf| space(self.leaf(*leaf)))
+                    .fold(0, u64::saturating_add)
+            };
+            let by_level =
+                (widest..=LEVELS).map(|level| fit(self.by_domain(&leaves, level).map(sum).collect(), copies));
+            by_level.min().unwrap_or_default()
+        };
+        let bytes = capacity(|leaf| leaf.headroom.until_full(Purpose::New));
+        Room {
+            targets: self.targets(copies, policy, is_eligible),
+            nodes: leaves.len(),
+            bytes: ByteSize::new(bytes),
+            is_low: !leaves.is_empty() && bytes <= capacity(|leaf| leaf.space_if_empty) / LOW_SHARE,
+        }
+    }
+}
 
 /// Returns the size of the new data that fits if each chunk gets `copies` copies, or one on each node if there are fewer.
 pub fn usable_capacity(nodes: &[Candidate], copies: usize) -> ByteSize {
@@ -16,7 +84,7 @@ pub fn usable_capacity(nodes: &[Candidate], copies: usize) -> ByteSize {
     ))
 }
 
-/// A node takes one copy of a chunk, so the smaller nodes must hold the copies that the largest ones do not.
+/// A node or domain takes one copy of a chunk, so the smaller ones must hold the copies that the largest ones do not.
 fn fit(mut spaces: Vec<u64>, copies: usize) -> u64 {
     spaces.sort_unstable_by_key(|space| Reverse(*space));
     let copies = copies.min(spaces.len());

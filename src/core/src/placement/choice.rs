@@ -52,11 +52,8 @@ impl<'a> Chooser<'a> {
     }
 
     /// Chooses nodes for further copies.
-    pub(super) fn for_repair(self) -> Self {
-        Self {
-            purpose: Purpose::Repair,
-            ..self
-        }
+    pub(super) fn for_purpose(self, purpose: Purpose) -> Self {
+        Self { purpose, ..self }
     }
 
     /// Replaces the set of excluded leaves.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::choice::Chooser;
+use super::headroom::Purpose;
 use super::plan::PlacementPolicy;
 use super::topology::Topology;
 use crate::id::NodeId;
@@ -27,12 +28,13 @@ impl Topology {
     pub fn plan_copies(
         &self,
         requests: &[CopyRequest],
+        purpose: Purpose,
         policy: PlacementPolicy,
         seed: u64,
         reserved: &BTreeMap<NodeId, ByteSize>,
         is_eligible: &dyn Fn(&NodeId) -> bool,
     ) -> Vec<Vec<NodeId>> {
-        let mut chooser = Chooser::new(self, reserved, seed, is_eligible).for_repair();
+        let mut chooser = Chooser::new(self, reserved, seed, is_eligible).for_purpose(purpose);
         let mut groups = Vec::new();
         let mut plans = Vec::with_capacity(requests.len());
         for request in requests {

@@ -44,6 +44,11 @@ impl DomainPath {
         format!("{} {name}", LEVEL_NAMES[level])
     }
 
+    /// Returns true if the node names its domain of this level.
+    pub(super) fn names(&self, level: usize) -> bool {
+        self.levels[level].is_some()
+    }
+
     /// Returns the narrowest level above the host that the node names.
     pub(super) fn narrowest_shared(&self) -> Option<usize> {
         (0..Self::SHARED_LEVELS)
@@ -52,7 +57,7 @@ impl DomainPath {
     }
 
     /// Number of levels, counted from the widest, that two different nodes share.
-    pub(super) fn levels_shared_with(&self, other: &Self) -> usize {
+    pub(crate) fn levels_shared_with(&self, other: &Self) -> usize {
         let pairs = self.levels.iter().zip(other.levels.iter());
         let same = pairs.take_while(|(one, other)| one == other).count();
         if same == LEVELS && self.levels[LEVELS - 1].is_none() {

@@ -17,6 +17,8 @@ pub enum Purpose {
     New,
     /// A further copy of an under-replicated chunk. May fill nodes more, because the alternative is data loss.
     Repair,
+    /// A further copy of a chunk that has only one. A node that is held down is better than none.
+    LastCopy,
 }
 
 /// Space that a node can still take, in bytes, relative to the time at which this was computed.
@@ -30,7 +32,7 @@ pub(super) struct Headroom {
     full_after: u64,
     /// Bytes after which the node is full for repair.
     full_for_repair_after: u64,
-    /// The node is held down: a last resort at any fill level, and excluded from repair.
+    /// The node is held down: a last resort at any fill level, and excluded from the repair of all but last copies.
     is_held: bool,
 }
 
@@ -98,7 +100,7 @@ impl Headroom {
     pub(super) fn until_full(&self, purpose: Purpose) -> u64 {
         let full_after = match purpose {
             Purpose::New => self.full_after,
-            Purpose::Repair => self.full_for_repair_after,
+            Purpose::Repair | Purpose::LastCopy => self.full_for_repair_after,
         };
         full_after.min(self.free)
     }
@@ -108,6 +110,7 @@ impl Headroom {
         let (full_after, is_excluded) = match purpose {
             Purpose::New => (self.full_after, false),
             Purpose::Repair => (self.full_for_repair_after, self.is_held),
+            Purpose::LastCopy => (self.full_for_repair_after, false),
         };
         if is_excluded || taken >= full_after || self.free < taken.saturating_add(size) {
             Fit::No

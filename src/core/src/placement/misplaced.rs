@@ -1,6 +1,7 @@
 //! Finds copies that needlessly share a failure domain, and the worst placed copy of a chunk.
 
 use std::cmp::Ordering;
+use std::ops::Range;
 
 use super::domain::LEVELS;
 use super::spread::group_by_spread;
@@ -16,7 +17,7 @@ impl Topology {
         }
         let movable = nodes
             .iter()
-            .filter(|node| self.can_move_to_better_node(nodes, node));
+            .filter(|node| self.can_move_to_better_node(nodes, node, |leaves| self.accepts_chunks(leaves)));
         self.worst_of(movable, nodes, true)
     }
 
@@ -47,8 +48,13 @@ impl Topology {
         })
     }
 
-    /// Returns true if moving the copy on `node` to a node that accepts chunks would reduce the shared failure domains.
-    fn can_move_to_better_node(&self, nodes: &[NodeId], node: &NodeId) -> bool {
+    /// Returns true if moving the copy on `node` to some target would reduce the shared failure domains.
+    pub(super) fn can_move_to_better_node(
+        &self,
+        nodes: &[NodeId],
+        node: &NodeId,
+        has_target: impl Fn(&Range<u32>) -> bool,
+    ) -> bool {
         let Some(leaf) = self.leaf_of(node) else {
             return false;
         };
@@ -62,7 +68,7 @@ impl Topology {
             .map(|group| group.shared);
         let best = groups
             .iter()
-            .find(|group| self.accepts_chunks(&group.leaves))
+            .find(|group| has_target(&group.leaves))
             .map(|group| group.shared);
         best.zip(here).is_some_and(|(best, here)| best < here)
     }

@@ -23,13 +23,15 @@ mod plan;
 mod spread;
 #[cfg(test)]
 mod tests;
+mod tolerance;
 mod topology;
 
 pub use candidate::{Candidate, Exclusion};
-pub use capacity::usable_capacity;
+pub use capacity::{Room, usable_capacity};
 pub use copies::CopyRequest;
 pub use domain::DomainPath;
 pub use explain::explain;
 pub use headroom::Purpose;
 pub use plan::{PlacementPlan, PlacementPolicy, PlanNodes};
+pub use tolerance::Spread;
 pub use topology::Topology;

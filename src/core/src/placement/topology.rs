@@ -8,7 +8,9 @@ use std::ops::Range;
 use super::candidate::{Candidate, Exclusion};
 use super::domain::LEVELS;
 use super::headroom::{Fit, Headroom, Purpose};
+use super::tolerance::Spread;
 use crate::id::{NodeId, NodePositions};
+use crate::units::ByteSize;
 
 /// Full load, in permille. A fully loaded node is chosen half as often as an idle node with the same free space.
 const FULL_LOAD: u128 = 1_000;
@@ -25,6 +27,9 @@ pub struct Topology {
     by_id: NodePositions,
     /// Number of domains with a node that accepts chunks, by level.
     accepting_domains: [usize; LEVELS],
+    /// Leaves that could hold copies if they had space, ascending, and the number of their domains.
+    pub(super) members: Vec<u32>,
+    pub(super) widest: Spread,
 }
 
 /// A node of the topology. It may currently accept no chunks.
@@ -40,6 +45,10 @@ pub(super) struct Leaf {
     named_domain: Option<u32>,
     /// Used share of the capacity, in permille.
     pub(super) used_permille: u64,
+    /// Levels at which the node names its domain.
+    pub(super) is_named: [bool; LEVELS],
+    /// Space for new chunks if the node were empty.
+    pub(super) space_if_empty: u64,
 }
 
 impl Topology {
@@ -56,6 +65,11 @@ impl Topology {
         let bits = u128::BITS - weights.iter().sum::<u128>().leading_zeros();
         let scale = bits.saturating_sub(u64::BITS - 1);
         let domains = domains(&candidates);
+
+        let members = (0..)
+            .zip(&candidates)
+            .filter(|(_, node)| node.unfit.is_none() && !node.is_contested);
+        let members = members.map(|(leaf, _)| leaf).collect();
         let leaves: Vec<Leaf> = candidates
             .into_iter()
             .zip(weights)
@@ -72,6 +86,9 @@ impl Topology {
                     .narrowest_shared()
                     .map(|level| domains[level].start),
                 used_permille: candidate.used_permille(),
+                is_named: std::array::from_fn(|level| candidate.domain.names(level)),
+                space_if_empty: Headroom::new(candidate.capacity, ByteSize::ZERO, candidate.capacity)
+                    .until_full(Purpose::New),
                 id: candidate.id,
                 domains,
             })
@@ -86,7 +103,10 @@ impl Topology {
             preferred_weight_sums,
             by_id,
             accepting_domains: [0; LEVELS],
+            members,
+            widest: Spread::NONE,
         };
+        topology.widest = topology.spread_of_leaves(&topology.members);
         topology.accepting_domains = std::array::from_fn(|level| topology.count_accepting_domains(level));
         topology
     }

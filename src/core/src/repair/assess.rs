@@ -1,8 +1,10 @@
 //! Determines which copies a chunk lacks.
 
-use super::NodeLookup;
+use super::{NodeLookup, Reason, Standing};
 use crate::id::NodeId;
-use crate::row::{ChunkRow, CopyState, DesiredState, NodeRow, ObservedState, TaskReason};
+use crate::row::{
+    ChunkCopy, ChunkRow, CopyState, DesiredState, NodeRow, NodeStatus, ObservedState, TaskReason,
+};
 use crate::units::{Millis, Timestamp};
 
 /// Nodes that must fail to fetch a chunk that was never confirmed, before its upload counts as abandoned.
@@ -19,6 +21,8 @@ pub struct RepairPolicy {
     pub delay_few: Millis,
     /// The same if at most one copy is stored on a reachable node.
     pub delay_last: Millis,
+    /// End of the last mass failure. Delays begin no earlier, because the remaining nodes may still be booting.
+    pub outage_ended_at: Timestamp,
 }
 
 /// State of a chunk's copies, and what is needed to repair it.
@@ -38,7 +42,7 @@ pub struct ChunkHealth {
     /// Nodes whose copies justify the deletion of others: those of `available` that are in service, certainly have the copy, and have it for
     /// this cluster.
     pub proven: Vec<NodeId>,
-    /// Draining nodes that still serve a stored copy.
+    /// Running nodes that have a stored copy to give up for their drains.
     pub draining: Vec<NodeId>,
     /// Reason for the copies to make.
     pub reason: TaskReason,
@@ -48,17 +52,6 @@ pub struct ChunkHealth {
     pub lacking_since: Option<Timestamp>,
     /// Earliest end of a repair delay for a silent node; `None` if repair waits for no node.
     pub waits_until: Option<Timestamp>,
-}
-
-/// Copies on reachable nodes.
-#[derive(Default)]
-struct Reachable {
-    stored: usize,
-    /// Copies that are worth a try if none is stored.
-    possible: usize,
-    on_draining: usize,
-    /// Stored copies that justify the deletion of others.
-    proven: usize,
 }
 
 /// Determines the health of a chunk. An unreferenced chunk lacks nothing.
@@ -74,84 +67,57 @@ pub fn assess(
         wanted: chunk.wanted(policy.wanted),
         ..*policy
     };
-    let reachable = Reachable::of(chunk, nodes);
-    let delay = policy.delay_with(reachable.stored);
-    let mut health = ChunkHealth {
-        missing: 0,
-        undelivered: Vec::new(),
-        forgettable: Vec::new(),
-        counted: Vec::new(),
-        available: Vec::new(),
-        proven: Vec::new(),
-        draining: Vec::new(),
-        reason: policy.reason(&reachable, chunk),
-        has_source: reachable.stored + reachable.possible > 0,
-        lacking_since: None,
-        waits_until: None,
-    };
+    let (mut health, sources) = ChunkHealth::of_present_copies(chunk, nodes, policy);
     if !chunk.is_referenced() {
         return health;
     }
-    let mut lost = Vec::new();
+
+    let delay = policy.delay_with(sources);
+    let is_enough = health.proven.len() >= policy.wanted.max(1);
     let only_http = drains_verifiable_copy(chunk, nodes);
-    let is_old = now.since(chunk.created_at) >= delay;
-    for replica in &chunk.replicas {
-        if replica.state == CopyState::Deleting {
+    let can_replace = |id: &NodeId| !only_http || nodes.node(id).is_none_or(NodeRow::exchanges_over_http);
+    for list in [&mut health.available, &mut health.proven, &mut health.draining] {
+        list.retain(can_replace);
+    }
+    let (is_old, mut lost) = (now.since(chunk.created_at) >= delay, Vec::new());
+    for ChunkCopy { node: id, state } in &chunk.replicas {
+        if *state == CopyState::Deleting || !can_replace(id) {
             continue;
         }
-        let node = nodes.node(&replica.node);
-        if only_http && node.is_some_and(|node| !node.exchanges_over_http()) {
+        let Some(node) = nodes.node(id) else {
+            health.counted.push(id.clone());
             continue;
-        }
-        if let Some(node) = node.filter(|_| replica.state == CopyState::Missing) {
-            // The disk may only be mounted late.
-            let lost_since = node.disk.awaited_since().filter(|_| node.keeps_copies());
-            let noticed_at = node.disk.since.max(node.disk.listed_at);
-            lost.push(node.disk.lost_since().unwrap_or(noticed_at).max(chunk.created_at));
-            if let Some(until) = lost_since
-                .map(|since| since.plus(delay.min(policy.delay_few)))
-                .filter(|until| now < *until)
-            {
-                health.counted.push(replica.node.clone());
-                health.waits_until = Timestamp::earlier(health.waits_until, Some(until));
+        };
+        let copy = Standing::of(chunk, *state, Some(node));
+        let (lost_at, awaited_until) = match state {
+            _ if *state == CopyState::Missing || copy.reason == Reason::DiskLost && copy.is_kept => {
+                let noticed_at = node.disk.since.max(node.disk.listed_at);
+                let lost_at = node.disk.lost_since().unwrap_or(noticed_at).max(chunk.created_at);
+                // The disk may only be mounted late.
+                let since = node.disk.awaited_since().filter(|_| node.keeps_copies());
+                (
+                    Some(lost_at),
+                    since.map(|since| {
+                        since
+                            .max(policy.outage_ended_at)
+                            .plus(delay.min(policy.delay_few))
+                    }),
+                )
             }
-            // A later drain has to know what is on a disk that is away.
-            let is_remembered = node.disk_fault().is_some() && node.drain().is_none() && !node.is_removed();
-            if reachable.proven >= policy.wanted.max(1) && !is_remembered {
-                health.forgettable.push(replica.node.clone());
-            }
-            continue;
+            CopyState::Stored => (lost_at(node), waits_until(node, delay, policy.outage_ended_at)),
+            _ => (None, None),
+        };
+        lost.extend(lost_at);
+        let awaited_until = awaited_until.filter(|until| now < *until);
+        health.waits_until = Timestamp::earlier(health.waits_until, awaited_until);
+        if copy.is_kept || awaited_until.is_some() {
+            health.counted.push(id.clone());
         }
-        if node.is_none_or(|node| is_counted(replica.state, node, now, delay)) {
-            health.counted.push(replica.node.clone());
+        if is_enough && is_forgettable(chunk, *state, node, is_old) {
+            health.forgettable.push(id.clone());
         }
-        let Some(node) = node else { continue };
-        if replica.state == CopyState::Stored {
-            if node.has_available_copies() {
-                health.available.push(replica.node.clone());
-                if node.justifies_deletion(chunk.created_at) {
-                    health.proven.push(replica.node.clone());
-                }
-            } else if node.serves_reads() && node.drain().is_some() {
-                health.draining.push(replica.node.clone());
-            }
-            lost.extend(lost_at(node));
-            let until = waits_until(node, delay).filter(|until| now < *until);
-            health.waits_until = Timestamp::earlier(health.waits_until, until);
-        }
-        let is_enough = reachable.proven >= policy.wanted.max(1);
-        let is_lost = node.is_removed() || node.drain().is_some() && !node.serves_reads();
-        // Until the drain ends, the copy explains a chunk that the node reports.
-        let is_presumed =
-            node.drain().is_some() && !node.is_drained() && node.may_serve(chunk, replica.state);
-        // Without inventories, this has to happen while the content that the upload was to overwrite is still known.
-        let is_overdue = is_old || !node.serves_reads() && !node.exchanges_over_http();
-        if is_enough && (is_lost || replica.state.is_expected() && is_overdue && !is_presumed) {
-            health.forgettable.push(replica.node.clone());
-        }
-        let is_undelivered = replica.state.is_expected() && is_old && reachable.stored > 0;
-        if is_undelivered && node.accepts_copies() && !node.is_unreachable() {
-            health.undelivered.push(replica.node.clone());
+        if state.is_expected() && copy.is_kept && is_old && sources > 0 {
+            health.undelivered.push(id.clone());
         }
     }
     let is_abandoned =
@@ -183,8 +149,8 @@ fn away_since(node: &NodeRow) -> Option<Timestamp> {
 }
 
 /// End of the repair delay for a silent node; `None` if the node is active or repair does not wait for it.
-fn waits_until(node: &NodeRow, delay: Millis) -> Option<Timestamp> {
-    let since = away_since(node)?;
+fn waits_until(node: &NodeRow, delay: Millis, not_before: Timestamp) -> Option<Timestamp> {
+    let since = away_since(node)?.max(not_before);
     match node.desired {
         DesiredState::InService if node.is_written_off() => None,
         DesiredState::InService => Some(since.plus(delay)),
@@ -219,33 +185,57 @@ fn lacking_since(
     Some(lost.get(lacking - 1).copied().unwrap_or(chunk.created_at))
 }
 
-/// Returns true if a copy counts toward the replication factor: it is stored, or assigned and can still arrive, or
-/// on a silent node within the repair delay.
-fn is_counted(state: CopyState, node: &NodeRow, now: Timestamp, delay: Millis) -> bool {
-    if state.is_expected() {
-        return node.accepts_copies() && !node.is_unreachable();
+/// Returns true if the record of a copy is useless once enough others are proven. `is_old` says that its upload is overdue.
+fn is_forgettable(chunk: &ChunkRow, state: CopyState, node: &NodeRow, is_old: bool) -> bool {
+    if node.is_removed() || node.drain().is_some() && !node.serves_reads() {
+        return true;
     }
-    node.keeps_copies() || waits_until(node, delay).is_some_and(|until| now < until)
+    if state == CopyState::Missing {
+        // A later drain has to know what is on a disk that is away.
+        return node.disk_fault().is_none() || node.drain().is_some();
+    }
+    // Until the drain ends, the copy explains a chunk that the node reports.
+    let is_presumed = node.drain().is_some() && !node.is_drained() && node.may_serve(chunk, state);
+    // Without inventories, this has to happen while the content that the upload was to overwrite is still known.
+    let is_overdue = is_old || !node.serves_reads() && !node.exchanges_over_http();
+    state.is_expected() && is_overdue && !is_presumed
 }
 
-impl Reachable {
-    fn of(chunk: &ChunkRow, nodes: &impl NodeLookup) -> Self {
-        let mut reachable = Self::default();
-        for replica in &chunk.replicas {
-            let Some(node) = nodes.node(&replica.node).filter(|node| node.serves_reads()) else {
+impl ChunkHealth {
+    /// Returns the part that does not depend on the time, and the number of sources.
+    fn of_present_copies(chunk: &ChunkRow, nodes: &impl NodeLookup, policy: &RepairPolicy) -> (Self, usize) {
+        let mut sources = 0;
+        let (mut available, mut proven, mut draining, mut has_source) =
+            (Vec::new(), Vec::new(), Vec::new(), false);
+        for (id, copy) in Standing::of_copies(chunk, nodes) {
+            has_source |= copy.is_source || copy.is_last_resort;
+            sources += usize::from(copy.is_source);
+            let Some(node) = nodes.node(id).filter(|_| chunk.is_referenced()) else {
                 continue;
             };
-            match replica.state {
-                CopyState::Stored if node.is_unreachable() => reachable.possible += 1,
-                CopyState::Stored => {
-                    reachable.stored += 1;
-                    reachable.proven += usize::from(node.justifies_deletion(chunk.created_at));
-                    reachable.on_draining += usize::from(node.drain().is_some());
-                }
-                state => reachable.possible += usize::from(node.may_serve(chunk, state)),
+            if copy.is_available() {
+                available.push(id.clone());
+            } else if node.status() == NodeStatus::Draining && chunk.state_on(id) == Some(CopyState::Stored) {
+                draining.push(id.clone());
+            }
+            if copy.is_proven && !node.disk.may_be_foreign(chunk.created_at) {
+                proven.push(id.clone());
             }
         }
-        reachable
+        let health = Self {
+            missing: 0,
+            undelivered: Vec::new(),
+            forgettable: Vec::new(),
+            counted: Vec::new(),
+            reason: policy.reason(sources, available.len(), chunk),
+            available,
+            proven,
+            draining,
+            has_source,
+            lacking_since: None,
+            waits_until: None,
+        };
+        (health, sources)
     }
 }
 
@@ -260,15 +250,14 @@ impl RepairPolicy {
         }
     }
 
-    fn reason(&self, reachable: &Reachable, chunk: &ChunkRow) -> TaskReason {
-        let stored = reachable.stored;
+    fn reason(&self, stored: usize, available: usize, chunk: &ChunkRow) -> TaskReason {
         if stored == 0 && !chunk.was_stored() {
             TaskReason::Unconfirmed
         } else if stored == 0 || stored == 1 && self.wanted > 1 {
             TaskReason::LastCopy
         } else if stored * 2 <= self.wanted {
             TaskReason::FewCopies
-        } else if stored >= self.wanted && reachable.on_draining > 0 {
+        } else if stored >= self.wanted && available < stored {
             TaskReason::Draining
         } else {
             TaskReason::UnderTarget

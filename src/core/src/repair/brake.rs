@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 
 use super::{NodeLiveness, OutageSweep, Successors};
 use crate::id::NodeId;
+use crate::row::NodeStatus;
 use crate::units::{Millis, Timestamp};
 
 /// Minimum number of nodes in a mass failure. A single silent node never triggers the brake.
@@ -41,7 +42,7 @@ pub struct Brake {
 
 /// Checks all nodes and returns the reason if repair must stop.
 ///
-/// Nodes that became silent within one window are checked together. Written-off nodes do not count, nor do ids whose machine
+/// Nodes that became silent within one window are checked together. Written-off and replaced nodes do not count, nor do ids whose machine
 /// has registered under a new one. The brake releases by itself when enough of the nodes return.
 pub fn brake<'a>(
     nodes: impl IntoIterator<Item = NodeLiveness<'a>>,
@@ -168,7 +169,9 @@ fn silent_nodes(
     let last_inactive = silent.iter().map(|(since, _)| *since).max();
     if last_inactive.is_some_and(|last_inactive| now.since(last_inactive) <= policy.window) {
         let nodes = expected.iter().enumerate();
-        let late = nodes.filter(|(_, node)| node.is_late(now, policy.late_after));
+        let late = nodes.filter(|(_, node)| {
+            node.is_late(now, policy.late_after) && node.row.status() != NodeStatus::Maintenance
+        });
         silent.extend(late.map(|(index, _)| (now, index)));
     }
     silent.sort_unstable();
@@ -385,7 +388,11 @@ mod tests {
         fleet.change("0-0", |row| {
             row.desired = DesiredState::Maintenance { until: at(5_000) }
         });
-        assert!(fleet.brake(1_000).is_some(), "three of nine");
+        assert_eq!(fleet.brake(1_000), None, "three of ten");
+        fleet.silence(&["0-8"], 990);
+        assert!(fleet.brake(1_000).is_some(), "four of ten");
+        fleet.change("0-8", |row| row.disk.replaced_at = Some(at(999)));
+        assert_eq!(fleet.brake(1_000), None, "one was repaired");
         fleet.change("0-2", |row| {
             row.desired = DesiredState::Removed {
                 at: at(995),
@@ -396,7 +403,7 @@ mod tests {
                 }),
             };
         });
-        assert_eq!(fleet.brake(1_000), None, "two of eight");
+        assert_eq!(fleet.brake(1_000), None, "two of nine");
     }
 
     #[test]

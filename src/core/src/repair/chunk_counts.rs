@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::{Condition, TaskClass};
+use crate::placement::Spread;
 use crate::units::{ByteSize, Timestamp};
 
 /// Higher numbers of copies are counted as this one.
@@ -33,6 +34,14 @@ pub struct ChunkCounts {
     pub files: BTreeMap<Condition, u64>,
     /// Chunks on draining nodes that need further copies elsewhere, by their desired number of copies.
     pub draining_by_wanted: BTreeMap<u8, u64>,
+    /// For each level of a [`Spread`], the chunks of current files by the number of domains with a readable copy.
+    pub by_spread: [BTreeMap<u8, u64>; Spread::LEVELS],
+    /// False in the counts of a leader of an earlier release, which lack the spread.
+    pub has_spread: bool,
+    /// Chunks of current files that have all their copies, but in fewer failure domains than the network offers.
+    pub poorly_spread: u64,
+    /// Those of `without_source` that a read-only disk may still serve.
+    pub maybe_readable: u64,
 }
 
 /// Pending work of one class.
@@ -53,6 +62,10 @@ pub struct ChunkSummary {
     copies: u8,
     pub(super) condition: Condition,
     pub(super) awaits_node: bool,
+    /// Spread of the readable copies; `None` unless the chunk belongs to a current file.
+    pub(super) spread: Option<Spread>,
+    pub(super) is_poorly_spread: bool,
+    pub(super) may_be_readable: bool,
     /// Desired number of copies, if a drain waits for some of them.
     pub(super) drain_needs: Option<u8>,
     /// Class, size and start of the pending work.
@@ -67,6 +80,9 @@ impl ChunkSummary {
         copies: 0,
         condition: Condition::Unconfirmed,
         awaits_node: false,
+        spread: None,
+        is_poorly_spread: false,
+        may_be_readable: false,
         drain_needs: None,
         pending: None,
         bytes: ByteSize::ZERO,
@@ -100,6 +116,8 @@ impl ChunkCounts {
     pub(super) fn count(&mut self, summary: &ChunkSummary, chunks: i64) {
         for (count, applies) in [
             (&mut self.chunks, true),
+            (&mut self.poorly_spread, summary.is_poorly_spread),
+            (&mut self.maybe_readable, summary.may_be_readable),
             (&mut self.awaiting_nodes, summary.awaits_node),
             (&mut self.unconfirmed, summary.condition == Condition::Unconfirmed),
             (&mut self.without_source, summary.condition.is_unreadable()),
@@ -108,6 +126,7 @@ impl ChunkCounts {
         }
         adjust(&mut self.by_copies, summary.copies.into(), chunks);
         adjust(&mut self.by_condition, summary.condition, chunks);
+        self.count_spread(summary.spread, chunks);
         if let Some(wanted) = summary.drain_needs {
             adjust(&mut self.draining_by_wanted, wanted, chunks);
         }
@@ -125,6 +144,13 @@ impl ChunkCounts {
     /// Adds the counts of other chunks, but not their files, which may be the same.
     pub(super) fn add(&mut self, other: &Self) {
         self.chunks += other.chunks;
+        self.poorly_spread += other.poorly_spread;
+        self.maybe_readable += other.maybe_readable;
+        for (counts, others) in self.by_spread.iter_mut().zip(&other.by_spread) {
+            for (domains, chunks) in others {
+                *counts.entry(*domains).or_default() += chunks;
+            }
+        }
         self.awaiting_nodes += other.awaiting_nodes;
         self.without_source += other.without_source;
         self.unconfirmed += other.unconfirmed;
@@ -154,12 +180,22 @@ impl ChunkCounts {
         missing.fold(ByteSize::ZERO, |sum, (_, work)| sum.plus(work.bytes))
     }
 
-    /// Returns true if a chunk is under-replicated, including those for which repair waits for a node.
-    pub fn has_missing_copies(&self) -> bool {
-        self.awaiting_nodes > 0
-            || self
-                .waiting
-                .iter()
-                .any(|(class, waiting)| class.is_under_replicated() && waiting.chunks > 0)
+    pub(super) fn count_spread(&mut self, spread: Option<Spread>, chunks: i64) {
+        for (counts, domains) in self
+            .by_spread
+            .iter_mut()
+            .zip(spread.into_iter().flat_map(|spread| spread.0))
+        {
+            adjust(counts, domains, chunks);
+        }
+    }
+
+    /// Returns the spread that each chunk of a current file has at least; `None` if there is no such chunk.
+    pub fn narrowest_spread(&self) -> Option<Spread> {
+        let mut spread = Spread::NONE;
+        for (domains, counts) in spread.0.iter_mut().zip(&self.by_spread) {
+            *domains = *counts.keys().next()?;
+        }
+        Some(spread)
     }
 }

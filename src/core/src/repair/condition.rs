@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::NodeLookup;
-use crate::row::{ChunkRow, CopyState};
+use super::{Access, NodeLookup, Standing};
+use crate::row::ChunkRow;
 
 /// Condition of a chunk, from best to worst. A file has that of its worst chunk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -13,7 +13,7 @@ pub enum Condition {
     Healthy,
     /// Fewer can be read, but at least one.
     Degraded,
-    /// No node has confirmed a copy: the upload is incomplete, the nodes do not confirm, or the state was restored since.
+    /// No copy is certain: the upload is incomplete, the nodes do not confirm, the state was restored, or witnesses conflict.
     Unconfirmed,
     /// No copy can be read now, but one may return with its node or disk.
     Unavailable,
@@ -33,41 +33,21 @@ impl Condition {
 
     /// Returns the condition of a chunk. `wanted` is the replication factor.
     pub fn of(chunk: &ChunkRow, nodes: &impl NodeLookup, wanted: usize) -> Self {
-        let (mut readable, mut is_presumed, mut may_be_read, mut may_return) = (0, false, false, false);
-        let mut is_restored = false;
-        for replica in &chunk.replicas {
-            let Some(node) = nodes.node(&replica.node) else {
-                // It registered after the caller read the nodes.
-                readable += usize::from(replica.state == CopyState::Stored);
-                continue;
-            };
-            let is_up = node.serves_reads() && !node.is_unreachable();
-            let is_expected = !node.is_removed() && !node.is_written_off();
-            match replica.state {
-                CopyState::Stored if is_up && node.disk.has_restored_copy(chunk.created_at) => {
-                    is_restored = true;
-                }
-                CopyState::Stored => {
-                    readable += usize::from(is_up && !node.disk.may_have_lost_copy(chunk.created_at));
-                    may_return |= is_expected;
-                }
-                CopyState::Assigned if node.may_serve(chunk, replica.state) => {
-                    is_presumed = true;
-                    may_be_read |= is_up;
-                }
-                CopyState::Missing | CopyState::Assigned | CopyState::Fetching => {
-                    // A fault is registered only after reads begin to fail, and ends before the disk is listed.
-                    let owes_inventory = node.verifies() && node.disk.owes_inventory();
-                    may_return |= is_expected && (node.disk_fault().is_some() || owes_inventory);
-                }
-                // Such a node may put its copy back if the others have vanished.
-                CopyState::Deleting => may_return |= is_up && node.verifies(),
+        let (mut readable, mut is_unknown, mut may_return) = (0, false, false);
+        let (mut is_presumed, mut may_be_read) = (false, false);
+        for (_, copy) in Standing::of_copies(chunk, nodes) {
+            match copy.access {
+                Access::Readable => readable += 1,
+                Access::Unknown => is_unknown = true,
+                Access::Presumed { is_up } => (is_presumed, may_be_read) = (true, may_be_read || is_up),
+                Access::Away => may_return = true,
+                Access::Absent => {}
             }
         }
         match readable {
             1.. if readable >= chunk.wanted(wanted) => Self::Healthy,
             1.. => Self::Degraded,
-            0 if is_restored => Self::Unconfirmed,
+            0 if is_unknown => Self::Unconfirmed,
             // Earlier data versions left only this trace of damaged copies.
             0 if chunk.replicas.is_empty() => Self::Lost,
             0 if !chunk.was_stored() && (may_be_read || !is_presumed) => Self::Unconfirmed,

@@ -1,6 +1,6 @@
 //! Progress of a drain, and a check that it can finish.
 
-use super::{NodeLiveness, NodeLookup};
+use super::{NodeLiveness, NodeLookup, Standing};
 use crate::command::RecordInventory;
 use crate::id::NodeId;
 use crate::placement::{Candidate, Purpose};
@@ -141,10 +141,7 @@ pub fn hold(
             && !node.disk.may_be_foreign(chunk.created_at);
         return (!is_garbage).then_some(Hold::Unknown);
     }
-    let proven = chunk
-        .nodes_in(CopyState::Stored)
-        .filter_map(|other| nodes.node(other))
-        .filter(|other| other.proves_copy(chunk.created_at));
+    let proven = Standing::of_copies(chunk, nodes).filter(|(_, other)| other.is_proven);
     match state {
         CopyState::Stored => Some(Hold::Stored),
         _ if is_missing_copy(chunk, state, node) => Some(Hold::Missing),
@@ -280,6 +277,7 @@ mod tests {
             load: 0,
             is_held: false,
             is_foreign: false,
+            is_contested: false,
             has_disk_fault: false,
             exchanges_over_http: false,
         }

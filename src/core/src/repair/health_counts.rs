@@ -11,21 +11,28 @@ use std::num::NonZeroU64;
 use super::chunk_counts::adjust;
 use super::{ChunkCounts, ChunkSummary, Condition, TaskClass};
 use crate::id::{ChunkId, FileId, Stage};
+use crate::placement::Spread;
 use crate::units::Timestamp;
 
 /// Memory of a chunk that only waits for its first confirmation, and of any other.
-const UNCONFIRMED_BYTES: usize = 20;
+const UNCONFIRMED_BYTES: usize = 26;
 const RECORD_BYTES: usize = 100;
 
 /// Current counts of all chunks.
 #[derive(Debug)]
 pub struct HealthCounts {
     healthy: ChunkSummary,
+    /// Spread with which a healthy chunk needs no record.
+    best_spread: Spread,
+    /// Spread that the chunks without a record have at least, and the same for those that the current pass has seen.
+    usual_spread: Spread,
+    usual_in_pass: Spread,
     max_bytes: usize,
     /// Incremented when changes were missed.
     generation: u32,
-    /// Chunks that are [`ChunkSummary::UNCONFIRMED`], each with its generation.
-    unconfirmed: BTreeMap<u64, u32>,
+    /// Chunks that are [`ChunkSummary::UNCONFIRMED`], each with its generation, and true if its file is current.
+    unconfirmed: BTreeMap<u64, (u32, bool)>,
+    unconfirmed_in_files: i64,
     records: BTreeMap<u64, Record>,
     sums: Sums,
     /// Chunks beyond the limits, as the last pass found them, and as the current one does.
@@ -61,9 +68,13 @@ impl HealthCounts {
     pub fn new(wanted: usize, max_bytes: usize) -> Self {
         Self {
             healthy: ChunkSummary::new(wanted, Condition::Healthy),
+            best_spread: Spread::NONE,
+            usual_spread: Spread::NONE,
+            usual_in_pass: Spread::NONE,
             max_bytes,
             generation: 0,
             unconfirmed: BTreeMap::new(),
+            unconfirmed_in_files: 0,
             records: BTreeMap::new(),
             sums: Sums::default(),
             untracked: ChunkCounts::default(),
@@ -72,24 +83,39 @@ impl HealthCounts {
         }
     }
 
+    /// Sets the spread that the network allows. If that changes, the counts are exact only after the next pass.
+    pub fn set_best_spread(&mut self, spread: Spread) {
+        self.best_spread = spread;
+        self.usual_spread = self.usual_spread.narrower(spread);
+        self.usual_in_pass = self.usual_in_pass.narrower(spread);
+    }
+
     /// Records the state of a chunk of `file`. `is_pass` is true if the pass over all chunks found it.
-    pub fn record(&mut self, chunk: &ChunkId, file: &FileId, summary: ChunkSummary, is_pass: bool) {
+    pub fn record(&mut self, chunk: &ChunkId, file: &FileId, mut summary: ChunkSummary, is_pass: bool) {
         let (chunk, generation) = (key(chunk.as_str()), self.generation);
-        let is_unconfirmed = summary == ChunkSummary::UNCONFIRMED;
+        let is_current = file.stage() == Stage::Current;
+        let mut plain = summary;
+        plain.spread = None;
+        let is_unconfirmed = plain == ChunkSummary::UNCONFIRMED;
+        if is_unconfirmed {
+            summary.spread = is_current.then_some(Spread::NONE);
+        }
         let is_tracked = is_unconfirmed && self.has_room(&summary);
         // Each registered chunk comes here, so the large map is searched only once.
         if !is_tracked || self.records.contains_key(&chunk) {
             self.remove(chunk);
         }
-        if summary == self.healthy {
+        if plain == self.healthy && summary.spread.is_none_or(|spread| spread == self.best_spread) {
             return;
         }
         let has_room = self.has_room(&summary);
         if has_room && is_unconfirmed {
-            self.unconfirmed.insert(chunk, generation);
+            let before = self.unconfirmed.insert(chunk, (generation, is_current));
+            self.unconfirmed_in_files +=
+                i64::from(is_current) - i64::from(before.is_some_and(|(_, was_current)| was_current));
         } else if has_room {
             // Uploads and deleted versions are not among the files, but unreadable data must not be overlooked.
-            let counts = file.stage() == Stage::Current || summary.condition.is_unreadable();
+            let counts = is_current || summary.condition.is_unreadable();
             let record = Record {
                 summary,
                 file: NonZeroU64::new(key(file.as_str())).filter(|_| counts),
@@ -101,6 +127,14 @@ impl HealthCounts {
             // A policy can give any number of healthy chunks another number of copies. The next audit counts them soon enough.
             self.has_overflowed |= summary.condition != Condition::Healthy || summary.pending.is_some();
             self.untracked_in_pass.count(&summary, i64::from(is_pass));
+            // The tolerance must be a lower bound before the next pass too.
+            for counts in [&mut self.untracked, &mut self.untracked_in_pass]
+                .into_iter()
+                .filter(|_| !is_pass)
+            {
+                counts.count_spread(summary.spread, 1);
+                counts.poorly_spread = counts.poorly_spread.max(summary.is_poorly_spread.into());
+            }
         }
     }
 
@@ -125,8 +159,8 @@ impl HealthCounts {
     fn remove(&mut self, chunk: u64) {
         if let Entry::Occupied(record) = self.records.entry(chunk) {
             self.sums.count(&record.remove(), -1);
-        } else {
-            self.unconfirmed.remove(&chunk);
+        } else if let Some((_, is_current)) = self.unconfirmed.remove(&chunk) {
+            self.unconfirmed_in_files -= i64::from(is_current);
         }
     }
 
@@ -138,6 +172,7 @@ impl HealthCounts {
     /// Starts a pass over all chunks. Returns the argument for [`Self::end_pass`].
     pub fn start_pass(&mut self) -> u32 {
         self.has_overflowed = false;
+        self.usual_in_pass = self.best_spread;
         self.untracked_in_pass = ChunkCounts::default();
         self.generation
     }
@@ -145,7 +180,11 @@ impl HealthCounts {
     /// Ends a pass over all chunks.
     pub fn end_pass(&mut self, generation: u32) {
         self.untracked = std::mem::take(&mut self.untracked_in_pass);
-        self.unconfirmed.retain(|_, seen| *seen >= generation);
+        self.usual_spread = self.usual_in_pass;
+        self.unconfirmed.retain(|_, (seen, is_current)| {
+            self.unconfirmed_in_files -= i64::from(*seen < generation && *is_current);
+            *seen >= generation
+        });
         self.records.retain(|_, record| {
             let is_stale = record.generation < generation;
             if is_stale {
@@ -168,6 +207,7 @@ impl HealthCounts {
             waiting.oldest = oldest.map(|((_, second), _)| Timestamp::from_millis(second * 1_000));
         }
         counts.add(&self.untracked);
+        counts.has_spread = true;
         for condition in self
             .untracked
             .by_condition
@@ -177,7 +217,10 @@ impl HealthCounts {
             counts.files.entry(*condition).or_insert(1);
         }
         counts.count(&ChunkSummary::UNCONFIRMED, self.unconfirmed.len() as i64);
-        counts.count(&self.healthy, total.saturating_sub(counts.chunks).cast_signed());
+        counts.count_spread(Some(Spread::NONE), self.unconfirmed_in_files);
+        let rest = total.saturating_sub(counts.chunks).cast_signed();
+        counts.count(&self.healthy, rest);
+        counts.count_spread(Some(self.usual_spread), rest);
         counts
     }
 }

@@ -26,8 +26,6 @@ pub struct RepairMemory {
     backoffs: BTreeMap<NodeId, Backoff>,
     /// Bandwidth budget for copies.
     pub budget: BandwidthBudget,
-    /// Rebalancing is in progress.
-    pub rebalances: bool,
 }
 
 /// Surplus copies of a chunk, or a copy that will become surplus after a move.

@@ -9,7 +9,7 @@
 //!   ([`Workload`]), and to the bandwidth ([`BandwidthBudget`]).
 //! - Work that is not urgent is throttled to keep client latency low ([`CongestionWindow`]).
 //! - Repair stops when many nodes become silent together ([`brake`]).
-//! - Copies move from full nodes to emptier ones only while no copies are missing ([`Imbalance`]).
+//! - Copies move from full nodes to emptier ones only while no missing ones are being made ([`Imbalance`]).
 
 mod assess;
 mod brake;
@@ -31,10 +31,12 @@ mod outage_sweep;
 mod pace;
 mod plan;
 mod rebalance;
+mod standing;
 mod successors;
 #[cfg(test)]
 mod tests;
 mod verification;
+mod witnesses;
 mod workload;
 
 pub(crate) use assess::drains_verifiable_copy;
@@ -59,8 +61,10 @@ pub use outage::{Outage, UNLISTED_SINCE_RESTORE, blind_spot, explains_report};
 pub use pace::CongestionWindow;
 pub use plan::{Finding, RepairPlan, RepairRound, awaits_upload, has_lost_disk, is_settled, plan};
 pub use rebalance::Imbalance;
+pub use standing::{Access, Reason, Standing, readable_on};
 pub use successors::{Successors, earlier_ids};
-pub use verification::{address_sharers, choose_verifier, holders_to_verify};
+pub use verification::{address_sharers, addresses_to_test, choose_verifier, holders_to_verify};
+pub use witnesses::{BrokenLink, Witnesses};
 pub use workload::{TaskLimits, Workload};
 
 use crate::id::NodeId;
@@ -78,6 +82,11 @@ pub trait NodeLookup {
 
     /// Returns the registered nodes that can verify copies, also silent ones. Without any, reports of nodes are trusted.
     fn verifiers(&self) -> &[NodeId] {
+        &[]
+    }
+
+    /// Returns running nodes that keep failing to read from this one.
+    fn failed_readers(&self, _id: &NodeId) -> &[NodeId] {
         &[]
     }
 }

@@ -41,6 +41,11 @@ impl NodeLiveness<'_> {
         self.row.observed == ObservedState::Active && now.since(last) > late_after
     }
 
+    /// Returns true if all copies on the node have been replaced since its last heartbeat.
+    pub fn is_replaced(&self) -> bool {
+        self.row.disk.replaced_at > self.last
+    }
+
     /// Time at which the node became silent. `since` is too early for a node that was held down when it became silent:
     /// it then refers to the silence before its last return. The last heartbeat corrects that.
     fn silent_since(&self, since: Timestamp, policy: &BrakePolicy) -> Timestamp {
@@ -49,23 +54,26 @@ impl NodeLiveness<'_> {
     }
 
     /// Returns the time since when the copies on the node are unavailable, because it is silent or has lost its disk, and
-    /// whether an operator wrote it off; `None` if they are available.
+    /// whether that was announced, written off or repaired; `None` if they are available.
     pub(super) fn outage(&self, policy: &BrakePolicy) -> Option<(Timestamp, bool)> {
+        let is_announced = matches!(self.row.desired, DesiredState::Maintenance { .. });
+        let is_excused = is_announced || self.is_replaced();
         match self.row.observed {
             ObservedState::Inactive { since, written_off } if self.row.is_removed() => {
-                Some((since, written_off))
+                Some((since, written_off || is_excused))
             }
             ObservedState::Inactive { since, written_off } => {
-                Some((self.silent_since(since, policy), written_off))
+                Some((self.silent_since(since, policy), written_off || is_excused))
             }
             ObservedState::Active => {
                 let disk = &self.row.disk;
-                disk.lost_since().map(|since| (since, disk.written_off))
+                disk.lost_since()
+                    .map(|since| (since, disk.written_off || is_announced))
             }
         }
     }
 
-    /// Returns true if the node is expected to send heartbeats: it is not in maintenance, and its drain has not ended. A
+    /// Returns true if the node is part of the network: it has chunks, and its drain has not ended. A
     /// drained node may be switched off. A node that unregistered recently counts too: some programs unregister when their
     /// machine is shut down.
     pub(super) fn is_expected(&self, now: Timestamp, policy: &BrakePolicy) -> bool {
@@ -74,9 +82,9 @@ impl NodeLiveness<'_> {
             return false;
         }
         match &self.row.desired {
-            DesiredState::InService => true,
+            DesiredState::InService | DesiredState::Maintenance { .. } => true,
             DesiredState::Draining(drain) => drain.done_at.is_none(),
-            DesiredState::Maintenance { .. } => false,
+
             DesiredState::Removed { at, drain, .. } => {
                 let is_recent = now.since(*at) <= policy.window.times(UNREGISTERED_WINDOWS);
                 // Nodes that come and go without chunks are harmless.

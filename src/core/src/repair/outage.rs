@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Hold, NodeLookup, hold};
+use super::{Hold, NodeLookup, Reason, Standing, hold};
 use crate::id::NodeId;
-use crate::row::{ChunkRow, ClusterRow, CopyState, DiskEvidence, NodeRow, NodeStatus};
+use crate::row::{ChunkRow, ClusterRow, CopyState, DiskEvidence, NodeRow};
 use crate::units::Timestamp;
 
 /// The [`blind_spot`] after a restore.
@@ -53,47 +53,48 @@ impl<'a, N: NodeLookup> Outage<'a, N> {
             Hold::Missing => "chunks that are missing here or on a read-only disk",
             Hold::Unknown => "unknown chunks",
         };
-        let mut doubt = "no confirmed copy on another node";
+        let mut doubt = None;
         for other in chunk
             .nodes_in(CopyState::Stored)
             .filter(|other| !self.stopped.contains_key(other))
         {
-            doubt = self.doubt(chunk, other, node)?;
+            doubt = Some(self.doubt(chunk, other, node)?);
         }
-        Some(format!("{subject}, with {doubt}"))
+        Some(match doubt {
+            Some(doubt) => format!("{subject}, with the other copy {doubt}"),
+            None => format!("{subject}, with no confirmed copy on another node"),
+        })
     }
 
     /// Returns the reason why the copy on `id` cannot replace that on `stopped`; `None` if it can.
     fn doubt(&self, chunk: &ChunkRow, id: &NodeId, stopped: &NodeRow) -> Option<&'static str> {
-        let Some(node) = self.nodes.node(id) else {
-            return Some("the other copy on a node that has just registered");
+        let node = self.nodes.node(id);
+        let reason = Standing::of(chunk, CopyState::Stored, node).reason;
+        let doubt = (reason != Reason::Sound).then_some(reason.as_str());
+        let Some(node) = node.filter(|node| node.accepts_copies()) else {
+            return doubt;
         };
-        Some(match node.status() {
-            NodeStatus::Maintenance => "the other copy on a node in maintenance",
-            NodeStatus::Inactive => "the other copy on an inactive node",
-            NodeStatus::Draining => "the other copy on a draining node",
-            _ if self.nodes.is_late(id) => "the other copy on a node with overdue heartbeats",
-            _ if self.endpoints.contains(&node.endpoint()) => "the other copy at the same address",
-            _ if node.exchanges_over_http() && !self.has_audits => {
-                "the other copy at an address that cannot be tested before data version 7 (see `coordinator cluster status`)"
-            }
-            _ if node.exchanges_over_http() && !self.has_verifier_for(id) => {
-                "the other copy at an address that only another running `store` of 0.9 or newer could test"
-            }
-            _ if node.is_unreachable() || node.disk.reach.failures > 0 => {
-                "the other copy on an unreachable node, or at an untested address"
-            }
-            _ if node.disk.needs_inventory => {
-                "the other copy on a node that has stopped or has not sent its inventory"
-            }
-            // The inventory that says which copies are gone can take long.
-            _ if node.disk_fault().is_some() => "the other copy on a node with a faulty disk",
-            _ if !node.proves_copy(chunk.created_at) => "the other copy unproven since a restart or restore",
-            _ if stopped.exchanges_over_http() && !node.exchanges_over_http() => {
-                "the other copy on a node that cannot be verified"
-            }
-            NodeStatus::Active => return None,
-        })
+        let is_verifiable = node.exchanges_over_http();
+        let doubts = [
+            (self.nodes.is_late(id), "on a node with overdue heartbeats"),
+            (self.endpoints.contains(&node.endpoint()), "at the same address"),
+            (
+                is_verifiable && !self.has_audits,
+                "at an address that cannot be tested before data version 7 (see `coordinator cluster status`)",
+            ),
+            (
+                is_verifiable && !self.has_verifier_for(id),
+                "at an address that only another running `store` of 0.9 or newer could test",
+            ),
+            (
+                !is_verifiable && stopped.exchanges_over_http(),
+                "on a node that cannot be verified",
+            ),
+        ];
+        doubts
+            .into_iter()
+            .find_map(|(applies, text)| applies.then_some(text))
+            .or(doubt)
     }
 
     /// Returns true if audits would show a wrong address of this node.

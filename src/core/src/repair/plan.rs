@@ -9,11 +9,11 @@ mod trim;
 use std::collections::BTreeMap;
 
 use super::{
-    ChunkHealth, ChunkSummary, Condition, Imbalance, NodeLookup, RepairMemory, RepairPolicy, TaskClass,
-    Workload, assess, drains_verifiable_copy,
+    Access, ChunkHealth, ChunkSummary, Condition, Imbalance, NodeLookup, Reason, RepairMemory, RepairPolicy,
+    Standing, TaskClass, Workload, assess, drains_verifiable_copy, readable_on,
 };
 use crate::command::{CopyPlan, TrimPlan, VerificationPlan};
-use crate::id::{ChunkId, NodeId, Stage};
+use crate::id::{ChunkId, NodeId, Stage, digest};
 use crate::placement::{self, Topology};
 use crate::row::{ChunkCopy, ChunkRow, CopyState, NodeRow, TaskReason};
 use crate::units::{ByteSize, Millis, Timestamp};
@@ -103,20 +103,19 @@ pub fn is_settled(
     topology: &Topology,
     wanted: usize,
 ) -> bool {
-    let holders = || -> Vec<_> { replicas.iter().map(|replica| replica.node.clone()).collect() };
+    let holders: Vec<_> = replicas.iter().map(|replica| replica.node.clone()).collect();
     replicas.len() == wanted
         && are_on_working_nodes(replicas, CopyState::Stored, nodes)
-        && topology.misplaced(&holders()).is_none()
+        && topology.spread_of(&holders) == topology.best_spread(wanted)
+        && topology.misplaced(&holders).is_none()
 }
 
 fn are_on_working_nodes(replicas: &[ChunkCopy], state: CopyState, nodes: &impl NodeLookup) -> bool {
-    let works = |node: &NodeRow| {
-        let is_restored = state == CopyState::Stored && node.disk.has_restored_copy(Timestamp::EPOCH);
-        node.accepts_copies() && !node.is_unreachable() && node.disk.lost_since().is_none() && !is_restored
-    };
-    replicas
-        .iter()
-        .all(|replica| replica.state == state && nodes.node(&replica.node).is_some_and(works))
+    replicas.iter().all(|replica| {
+        let copy = Standing::at_worst(replica.state, nodes.node(&replica.node));
+        replica.state == state
+            && (copy.reason == Reason::Assigned || copy.is_available() && copy.access == Access::Readable)
+    })
 }
 
 /// Returns true if a node's disk has been lost for at least `delay`. Before that it may only be mounted late.
@@ -294,10 +293,13 @@ impl<N: NodeLookup> Planner<'_, N> {
         } else if self.imbalance.is_even() {
             return None;
         } else {
-            let full = available
+            // Any of them may be the only one whose move keeps the spread.
+            let full: Vec<_> = available
                 .iter()
-                .find(|node| self.imbalance.excess.contains_key(*node));
-            (full?, TaskReason::Rebalance)
+                .filter(|node| self.imbalance.can_give(node))
+                .collect();
+            let position = (self.round.seed ^ digest(id)).checked_rem(full.len() as u64)?;
+            (full[position as usize], TaskReason::Rebalance)
         };
         if self.is_last_own_copy(from, &available) {
             return None;
@@ -376,6 +378,23 @@ impl<N: NodeLookup> Planner<'_, N> {
             condition => condition,
         };
         *summary = ChunkSummary::new(health.available.len(), condition);
+        if row.stage() == Some(Stage::Current) {
+            let RepairRound {
+                nodes,
+                topology,
+                placement,
+                policy,
+                ..
+            } = *self.round;
+            let readable = readable_on(row, nodes);
+            summary.spread = Some(topology.spread_of(&readable));
+            summary.is_poorly_spread = topology
+                .shared_domain(&readable, row.wanted(policy.wanted), placement)
+                .is_some();
+            summary.may_be_readable = condition.is_unreadable()
+                && Standing::of_copies(row, nodes)
+                    .any(|(_, copy)| copy.reason == Reason::OnFaultyDisk && copy.is_last_resort);
+        }
         let wanted = row.wanted(self.round.policy.wanted);
         let mut holders = row
             .nodes_in(CopyState::Stored)

@@ -1,4 +1,4 @@
-//! Finds nodes that are much fuller than the others, so that copies can move off them.
+//! Finds nodes that are much fuller or emptier than the others, and the moves that even them out.
 
 use std::collections::BTreeMap;
 
@@ -6,20 +6,73 @@ use crate::id::NodeId;
 use crate::placement::Candidate;
 use crate::units::ByteSize;
 
-/// Rebalancing starts when a node is fuller than the mean by more than this, in permille of its capacity.
-const START_ABOVE_MEAN: u64 = 100;
+/// Rebalancing starts when a node differs from the mean by more than this, in permille of its capacity.
+const START_AT: u64 = 100;
 
-/// Rebalancing stops when no node is fuller than the mean by more than this. The lower value prevents an immediate
-/// restart.
-const STOP_ABOVE_MEAN: u64 = 50;
+/// Rebalancing stops when no node differs by more than this. The lower value prevents an immediate restart.
+const STOP_AT: u64 = 50;
 
-/// Bytes to move off full nodes, and bytes that emptier nodes can take.
+/// Fill levels of the nodes, as they will be after the moves so far.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Imbalance {
-    /// Bytes to move off each full node.
-    pub excess: BTreeMap<NodeId, ByteSize>,
-    /// Bytes that each node below the mean can take until it reaches the mean.
-    pub space: BTreeMap<NodeId, ByteSize>,
+    /// Nodes above the mean, and those below it. A node leaves its side when it reaches the mean.
+    fuller: Side,
+    emptier: Side,
+    has_moved: bool,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+struct Side {
+    nodes: BTreeMap<NodeId, Distance>,
+    /// Number of nodes that are too far from the mean.
+    outliers: usize,
+}
+
+/// Difference between a node and the mean.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Distance {
+    bytes: u64,
+    capacity: u64,
+}
+
+impl Distance {
+    fn exceeds(self, permille: u64) -> bool {
+        u128::from(self.bytes) * 1_000 > u128::from(self.capacity) * u128::from(permille)
+    }
+
+    /// Returns the share of the capacity that is left after a move; negative beyond the mean.
+    fn after(self, size: ByteSize) -> f64 {
+        (self.bytes as f64 - size.get() as f64) / self.capacity as f64
+    }
+}
+
+impl Side {
+    fn insert(&mut self, id: &NodeId, distance: Distance) {
+        if distance.bytes > 0 {
+            self.outliers += usize::from(distance.exceeds(STOP_AT));
+            self.nodes.insert(id.clone(), distance);
+        }
+    }
+
+    fn approach(&mut self, id: &NodeId, size: ByteSize) {
+        if let Some(distance) = self.nodes.remove(id) {
+            self.outliers -= usize::from(distance.exceeds(STOP_AT));
+            self.insert(
+                id,
+                Distance {
+                    bytes: distance.bytes.saturating_sub(size.get()),
+                    ..distance
+                },
+            );
+        }
+    }
+
+    /// Each move needs an outlier on at least one side.
+    fn takes_part(&self, id: &NodeId, other: &Self) -> bool {
+        self.nodes
+            .get(id)
+            .is_some_and(|distance| other.outliers > 0 || distance.exceeds(STOP_AT))
+    }
 }
 
 impl Imbalance {
@@ -28,55 +81,73 @@ impl Imbalance {
         let fit: Vec<&Candidate> = candidates
             .into_iter()
             .filter(|one| {
-                one.unfit.is_none() && !one.is_held && !one.is_foreign && one.capacity > ByteSize::ZERO
+                one.unfit.is_none()
+                    && !one.is_held
+                    && !one.is_contested
+                    && !one.is_foreign
+                    && one.capacity > ByteSize::ZERO
             })
             .collect();
-        let sum = |of: fn(&Candidate) -> ByteSize| -> u128 {
-            fit.iter().map(|candidate| u128::from(of(candidate).get())).sum()
-        };
-        let (used, capacity) = (sum(|one| one.used), sum(|one| one.capacity));
-        let mean = used
-            .saturating_mul(1_000)
-            .checked_div(capacity)
-            .map_or(0, |mean| u64::try_from(mean).unwrap_or(u64::MAX));
-        let is_uneven = fit
-            .iter()
-            .any(|one| one.used_permille() > mean.saturating_add(START_ABOVE_MEAN));
-        if !is_uneven && !rebalances {
-            return Self::default();
-        }
-        let mut imbalance = Self::default();
+        let sum =
+            |of: fn(&Candidate) -> ByteSize| -> f64 { fit.iter().map(|one| of(one).get() as f64).sum() };
+        let mean = sum(|one| one.used) / sum(|one| one.capacity);
+        let (mut imbalance, mut is_due) = (Self::default(), rebalances);
         for candidate in fit {
-            let fill = candidate.used_permille();
-            let bytes = |permille: u64| {
-                let bytes = u128::from(candidate.capacity.get()) * u128::from(permille) / 1_000;
-                ByteSize::new(u64::try_from(bytes).unwrap_or(u64::MAX))
+            let (used, capacity) = (candidate.used.get(), candidate.capacity.get());
+            let share = (capacity as f64 * mean).round() as u64;
+            let distance = Distance {
+                bytes: used.abs_diff(share),
+                capacity,
             };
-            if fill > mean.saturating_add(STOP_ABOVE_MEAN) {
-                let excess = bytes(fill - mean - STOP_ABOVE_MEAN);
-                imbalance.excess.insert(candidate.id.clone(), excess);
-            } else if fill < mean {
-                imbalance.space.insert(candidate.id.clone(), bytes(mean - fill));
+            is_due |= distance.exceeds(START_AT);
+            if used > share {
+                &mut imbalance.fuller
+            } else {
+                &mut imbalance.emptier
             }
+            .insert(&candidate.id, distance);
         }
-        imbalance
+        if is_due { imbalance } else { Self::default() }
     }
 
     /// Returns true if no copies should move.
     pub fn is_even(&self) -> bool {
-        self.excess.is_empty() || self.space.is_empty()
+        self.fuller.outliers + self.emptier.outliers == 0
+            || self.fuller.nodes.is_empty()
+            || self.emptier.nodes.is_empty()
+    }
+
+    /// Returns true if any move was recorded.
+    pub const fn has_moved(&self) -> bool {
+        self.has_moved
+    }
+
+    /// Returns the nodes whose copies may move.
+    pub fn givers(&self) -> impl Iterator<Item = &NodeId> {
+        self.fuller.nodes.keys().filter(|id| self.can_give(id))
+    }
+
+    pub(super) fn can_give(&self, id: &NodeId) -> bool {
+        self.fuller.takes_part(id, &self.emptier)
+    }
+
+    pub(super) fn can_take(&self, id: &NodeId) -> bool {
+        self.emptier.takes_part(id, &self.fuller)
+    }
+
+    /// Returns true if a move is needed, and leaves `from` at least as full as `to`. So no copy moves back.
+    pub(super) fn allows(&self, from: &NodeId, to: &NodeId, size: ByteSize) -> bool {
+        let pair = self.fuller.nodes.get(from).zip(self.emptier.nodes.get(to));
+        pair.is_some_and(|(from, to)| {
+            (from.exceeds(STOP_AT) || to.exceeds(STOP_AT)) && from.after(size) + to.after(size) >= 0.0
+        })
     }
 
     /// Records that a copy of this size moves.
-    pub fn record_move(&mut self, from: &NodeId, to: &NodeId, size: ByteSize) {
-        for (side, node) in [(&mut self.excess, from), (&mut self.space, to)] {
-            if let Some(left) = side.get_mut(node) {
-                *left = left.minus(size);
-                if *left == ByteSize::ZERO {
-                    side.remove(node);
-                }
-            }
-        }
+    pub(super) fn record_move(&mut self, from: &NodeId, to: &NodeId, size: ByteSize) {
+        self.fuller.approach(from, size);
+        self.emptier.approach(to, size);
+        self.has_moved = true;
     }
 }
 
@@ -97,6 +168,7 @@ mod tests {
             load: 0,
             is_held: false,
             is_foreign: false,
+            is_contested: false,
             has_disk_fault: false,
             exchanges_over_http: false,
         }
@@ -111,9 +183,7 @@ mod tests {
             nodes
         };
         assert!(Imbalance::of(&nodes(500), false).is_even());
-        let begun = Imbalance::of(&nodes(504), false);
-        assert_eq!(begun.excess[&"full".into()], ByteSize::new(54));
-        assert_eq!(begun.space.len(), 4);
+        assert_eq!(moved(&nodes(504), 1), 54);
         assert!(
             !Imbalance::of(&nodes(460), true).is_even(),
             "rebalancing continues"
@@ -125,14 +195,10 @@ mod tests {
     fn new_empty_node_is_filled_from_fuller_nodes() {
         let mut nodes: Vec<_> = (0..4).map(|n| node(&format!("n{n}"), 1_000, 800)).collect();
         nodes.push(node("new", 1_000, 0));
-        let mut imbalance = Imbalance::of(&nodes, false);
-        assert_eq!(imbalance.excess.len(), 4);
-        assert_eq!(imbalance.space[&"new".into()], ByteSize::new(640));
-        imbalance.record_move(&"n0".into(), &"new".into(), ByteSize::new(110));
-        assert_eq!(
-            (imbalance.excess.len(), imbalance.space[&"new".into()]),
-            (3, ByteSize::new(530))
-        );
+        assert_eq!(moved(&nodes, 10), 590);
+        nodes.extend((4..100).map(|n| node(&format!("n{n}"), 1_000, 800)));
+        assert_eq!(moved(&nodes, 10), 750, "no other node is far from the mean");
+        assert_eq!(moved(&nodes, 500), 0, "such a chunk would move back");
     }
 
     #[test]
@@ -145,5 +211,20 @@ mod tests {
         let mut foreign = node("foreign", 1_000, 0);
         foreign.is_foreign = true;
         assert!(Imbalance::of(&[foreign, node("a", 1_000, 800)], true).is_even());
+    }
+
+    /// Makes all allowed moves of chunks of one size, and returns their bytes.
+    fn moved(nodes: &[Candidate], size: u64) -> u64 {
+        let (mut imbalance, mut bytes) = (Imbalance::of(nodes, false), 0);
+        for (from, to) in nodes
+            .iter()
+            .flat_map(|from| nodes.iter().map(|to| (&from.id, &to.id)))
+        {
+            while imbalance.allows(from, to, ByteSize::new(size)) {
+                imbalance.record_move(from, to, ByteSize::new(size));
+                bytes += size;
+            }
+        }
+        bytes
     }
 }

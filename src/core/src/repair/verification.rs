@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{NodeLiveness, NodeLookup};
+use super::{NodeLiveness, NodeLookup, Standing};
 use crate::id::NodeId;
 use crate::row::{ChunkRow, CopyState};
 
@@ -33,7 +33,13 @@ pub fn choose_verifier<'a>(
             chunk.state_on(id),
             Some(CopyState::Fetching | CopyState::Deleting)
         );
+        // A deletion needs the copies on all reachable nodes. An audit has to find out if a link works again.
+        let is_blind = preferred.is_some()
+            && Standing::of_copies(chunk, nodes).any(|(holder, copy)| {
+                copy.is_available() && Some(holder) != preferred && nodes.failed_readers(holder).contains(id)
+            });
         !has_task
+            && !is_blind
             && !nodes.is_late(id)
             && nodes
                 .node(id)
@@ -77,4 +83,16 @@ pub fn address_sharers<'a>(nodes: impl Iterator<Item = NodeLiveness<'a>>) -> BTr
         sharers.extend(group.iter().filter(shares).map(|node| node.id));
     }
     sharers
+}
+
+/// Returns the nodes that an audit asks for a chunk only to test their addresses. A node that no upload reaches has nothing to verify.
+pub fn addresses_to_test<'a>(
+    chunk: &'a ChunkRow,
+    nodes: &'a impl NodeLookup,
+) -> impl Iterator<Item = &'a NodeId> {
+    chunk.nodes_in(CopyState::Assigned).filter(|id| {
+        nodes.node(id).is_some_and(|node| {
+            node.exchanges_over_http() && node.serves_reads() && node.disk.reach.doubts_address()
+        })
+    })
 }

@@ -91,6 +91,8 @@ pub struct Workload {
     copies: BTreeMap<(NodeId, ChunkId), TaskReason>,
     /// Chunks whose copies are being verified.
     verifying: BTreeSet<ChunkId>,
+    is_repairing: bool,
+    is_moving: bool,
 }
 
 impl Workload {
@@ -121,7 +123,10 @@ impl Workload {
             self.verifying.insert(chunk.clone());
         }
         self.take_slots(node, domain, task.kind, task.reason, task.source.as_ref());
+        self.is_moving |= is_reachable && matches!(task.reason, TaskReason::Rebalance | TaskReason::Surplus);
         if is_reachable && task.attempt <= 1 {
+            self.is_repairing |=
+                TaskClass::from(task.reason).is_under_replicated() && task.reason != TaskReason::Unconfirmed;
             self.recent.add(task.kind, task.reason);
         }
     }
@@ -129,6 +134,16 @@ impl Workload {
     /// Returns true if a node verifies the copies of a chunk, so that one can be given up.
     pub fn is_verifying(&self, chunk: &ChunkId) -> bool {
         self.verifying.contains(chunk)
+    }
+
+    /// Returns true if a reachable node is making its first attempt to fetch a missing copy.
+    pub const fn is_repairing(&self) -> bool {
+        self.is_repairing
+    }
+
+    /// Returns true if a reachable node is moving a copy for balance, or dropping a surplus one.
+    pub const fn is_moving(&self) -> bool {
+        self.is_moving
     }
 
     /// Counts a new task.

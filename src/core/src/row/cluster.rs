@@ -46,6 +46,9 @@ pub struct ClusterRow {
     /// Last time at which the data version rose although the backup before it had failed.
     #[serde(default, rename = "upgraded_without_backup@15")]
     pub upgraded_without_backup: Option<Timestamp>,
+    /// End of the last mass failure.
+    #[serde(default, rename = "outage_ended_at@15")]
+    pub outage_ended_at: Timestamp,
 }
 
 /// Limits of an operator on repair.

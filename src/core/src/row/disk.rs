@@ -55,6 +55,9 @@ pub struct DiskState {
     /// Time of a loss that began before the last start. Only meaningful with [`DiskEvidence::Lost`].
     #[serde(default, rename = "earlier_loss@14")]
     pub earlier_loss: Option<Timestamp>,
+    /// Last time at which the node was inactive, and all its chunks were healthy without it.
+    #[serde(default, rename = "replaced_at@15")]
+    pub replaced_at: Option<Timestamp>,
 }
 
 /// Evidence for the copies that a node confirmed before its last start.

@@ -34,7 +34,7 @@ pub use node::{
     CHUNKS_HTTP, DISK_FAULT, DesiredState, INCARNATION, NodeRow, ObservedState, READ_ONLY, VERIFIES,
 };
 pub use policy::{AppliedPolicies, Policies, PolicyRow, PolicySettings};
-pub use reach::Reach;
+pub use reach::{Cause, Complaint, Reach};
 pub use release::ReleaseRow;
 pub use request::{Fingerprint, RequestRow};
 pub use task::{TaskKind, TaskReason, TaskRow};
@@ -46,6 +46,10 @@ use crate::units::Timestamp;
 
 /// A row of any kind with its key, as contained in dumps. Dumps list the kinds in the order of the variants.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "rows are streamed, or held in small batches"
+)]
 pub enum Row {
     /// Storage node.
     Node(NodeId, NodeRow),

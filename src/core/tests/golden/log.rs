@@ -10,7 +10,8 @@ use zephyrfs_core::command::{
     UpdateCluster, Verification, VerificationPlan, WriteOffNodes,
 };
 use zephyrfs_core::row::{
-    AfterDrain, Attributes, DataSettings, FileKind, Fingerprint, NodeStatus, TaskKind, TaskReason, TokenKind,
+    AfterDrain, Attributes, Cause, DataSettings, FileKind, Fingerprint, NodeStatus, TaskKind, TaskReason,
+    TokenKind,
 };
 use zephyrfs_core::units::{ByteSize, Millis};
 use zephyrfs_core::{
@@ -183,6 +184,7 @@ golden!(commands, "command", Command {
             good: vec![node("node-2")],
             bad: vec![node("node-3")],
             unreachable: vec![node("node-4")],
+            causes: Vec::new(),
         }],
         wanted: 3,
         time: Millis::new(40_000),
@@ -469,6 +471,35 @@ fn commands_with_content_of_version_15() {
             order: None,
         }),
         Command::UpdateCluster(UpdateCluster::UpgradedWithoutBackup),
+        Command::UpdateCluster(UpdateCluster::OutageEnded),
+        Command::ReviewDisks(ReviewDisks {
+            unreachable: vec![(node("node-1"), true)],
+            replaced: vec![(node("node-2"), time(1))],
+            ..ReviewDisks::default()
+        }),
+        Command::RecordVerifications(RecordVerifications {
+            node: node("node-1"),
+            results: vec![Verification {
+                chunk: chunk_id(),
+                task: task_name().id,
+                deadline: 1,
+                good: Vec::new(),
+                bad: Vec::new(),
+                unreachable: Vec::new(),
+                causes: [
+                    Cause::Unknown,
+                    Cause::Connection,
+                    Cause::Certificate,
+                    Cause::Timeout,
+                    Cause::Refused,
+                    Cause::Content,
+                ]
+                .map(|cause| (node("n"), cause))
+                .into(),
+            }],
+            wanted: 2,
+            time: Millis::new(3),
+        }),
     ];
     crate::fixture::compare(
         include_str!("command_15.hex"),

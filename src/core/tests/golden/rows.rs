@@ -2,7 +2,7 @@
 
 use zephyrfs_core::id::Stage;
 use zephyrfs_core::row::{
-    AfterDrain, AppliedPolicies, Attributes, ChunkCopy, ChunkRow, ClusterRow, CopyState, DesiredState,
+    AfterDrain, AppliedPolicies, Attributes, Cause, ChunkCopy, ChunkRow, ClusterRow, CopyState, DesiredState,
     DiskState, FileKind, FileRow, Fingerprint, HeartbeatRow, NodeStatus, ObservedState, PolicyRow,
     PolicySettings, Provenance, Reach, ReleaseRow, RepairControl, RequestRow, Row, TaskKind, TaskReason,
     TokenKind, TokenRow,
@@ -162,7 +162,15 @@ golden!(disk_states, "disk_state", DiskState {
         listed_at: time(1),
         needs_inventory: true,
         foreign_since: Some(time(2)),
-        reach: Reach { failures: 3, failed_at: time(3), witness: 4, shares_address: true, unreachable_since: Some(time(5)) },
+        reach: Reach { failures: 3, failed_at: time(3), witness: 4, shares_address: true, unreachable_since: Some(time(5)), ..Reach::default() },
+        ..DiskState::default()
+    },
+});
+
+golden!(complaints, "complaint", DiskState {
+    DiskState { .. } => DiskState {
+        reach: Reach { reader: Some(1), is_contested: true, ..Reach::default() }.accused(2, Cause::Timeout, None, time(3)),
+        replaced_at: Some(time(4)),
         ..DiskState::default()
     },
 });
@@ -233,7 +241,7 @@ golden!(conditions, "condition", Provenance {
 });
 
 golden!(upgrades_without_backup, "upgrade_without_backup", ClusterRow {
-    ClusterRow { .. } => ClusterRow { upgraded_without_backup: Some(time(1)), ..ClusterRow::default() },
+    ClusterRow { .. } => ClusterRow { upgraded_without_backup: Some(time(1)), outage_ended_at: time(2), ..ClusterRow::default() },
 });
 
 golden!(measured_chunks, "measured_chunk", ChunkRow {

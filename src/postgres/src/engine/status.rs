@@ -42,6 +42,7 @@ impl PostgresEngine {
             not_ready,
             failed: seen.startup_error,
             database_problem: self.writes.problem(),
+            is_nearly_full: false,
             ..EngineStatus::default()
         }
     }

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use parking_lot::RwLock;
 use zephyrfs_core::command::UpdateCluster;
 use zephyrfs_core::engine::{At, Freshness};
+use zephyrfs_core::repair::RepairPolicy;
 use zephyrfs_core::row::{ClusterRow, DataSettings, NodeRow};
 use zephyrfs_core::units::Timestamp;
 use zephyrfs_core::{Command, ReadSet};
@@ -87,6 +88,18 @@ impl Base {
         known.unwrap_or_else(|| Arc::clone(&self.configured))
     }
 
+    /// Returns the delays of repair.
+    pub(crate) fn repair_policy(&self) -> RepairPolicy {
+        let ended_at = self
+            .cluster_state
+            .0
+            .read()
+            .row
+            .as_ref()
+            .map(|row| row.outage_ended_at);
+        self.settings().repair(ended_at.unwrap_or_default())
+    }
+
     /// Reads the state if this replica last read it some time ago.
     pub(crate) async fn refresh_cluster_state(&self) -> Result<(), ServiceError> {
         if self.cluster_state.is_old() {
@@ -141,6 +154,7 @@ impl Base {
 
 #[cfg(test)]
 mod tests {
+
     use zephyrfs_core::row::ClusterRow;
 
     use super::ClusterState;

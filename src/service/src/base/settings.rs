@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use zephyrfs_core::repair::{BrakePolicy, CopyRates};
 use zephyrfs_core::row::DataSettings;
-use zephyrfs_core::units::Millis;
+use zephyrfs_core::units::{Millis, Timestamp};
 use zephyrfs_core::{placement, repair};
 use zephyrfs_runtime::section;
 use zephyrfs_runtime::settings::default;
@@ -125,12 +125,13 @@ impl Settings {
     }
 
     /// Returns the settings of the repair planner.
-    pub(crate) fn repair(&self) -> repair::RepairPolicy {
+    pub(super) fn repair(&self, outage_ended_at: Timestamp) -> repair::RepairPolicy {
         repair::RepairPolicy {
             wanted: self.replication_factor as usize,
             delay: self.repair_delay.into(),
             delay_few: self.repair_delay_few.into(),
             delay_last: self.repair_delay_last.into(),
+            outage_ended_at,
         }
     }
 

@@ -75,7 +75,11 @@ impl Copies {
         let ids: BTreeSet<ChunkId> = held.iter().map(|held| held.chunk.clone()).collect();
         let settings = self.base.settings();
         let removed = validate::removed_chunks(&self.base.limits, removed)?;
-        let results = validate::verifications(&self.base.limits, verifications)?;
+        let results = validate::verifications(
+            &self.base.limits,
+            verifications,
+            self.base.has_version(Version::WITNESSES),
+        )?;
         let command = Command::RecordInventory(RecordInventory {
             node: node.clone(),
             held: held.clone(),

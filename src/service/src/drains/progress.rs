@@ -338,7 +338,7 @@ impl Drains {
         node_map: &NodeMap,
         deadline: Option<Instant>,
     ) -> Result<Wait, ServiceError> {
-        let health = assess(row, node_map, self.base.now(), &self.base.settings().repair());
+        let health = assess(row, node_map, self.base.now(), &self.base.repair_policy());
         let wanted = row.wanted(self.base.settings().replication_factor as usize);
         let is_enough = health.missing == 0 && health.available.len() >= wanted;
         if is_enough && health.has_source && node_map.brake.is_none() {

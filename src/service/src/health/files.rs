@@ -2,7 +2,7 @@
 
 use zephyrfs_core::engine::At;
 use zephyrfs_core::id::{ChunkId, FileId};
-use zephyrfs_core::repair::Condition;
+use zephyrfs_core::repair::{Condition, readable_on};
 use zephyrfs_core::row::{ChunkRow, FileRow};
 use zephyrfs_core::{ReadSet, View};
 
@@ -25,6 +25,8 @@ pub struct FileHealth {
     pub chunks: usize,
     /// Number of chunks that are not healthy.
     pub affected: usize,
+    /// A level, such as `zone`, at which the copies of a chunk are spread worse than the network allows.
+    pub shared_domain: Option<&'static str>,
 }
 
 impl Health {
@@ -68,6 +70,7 @@ impl Health {
                 condition: affected.first().map_or(Condition::Healthy, |(worst, ..)| *worst),
                 chunks: file.chunks.len(),
                 affected: affected.len(),
+                shared_domain: self.shared_domain_of(file, &view, &node_map),
             });
         }
         let value = ListPage {
@@ -75,6 +78,25 @@ impl Health {
             next_page_token,
         };
         Ok(At { index, value })
+    }
+
+    pub(super) fn shared_domain_of(
+        &self,
+        file: &FileRow,
+        view: &View,
+        node_map: &NodeMap,
+    ) -> Option<&'static str> {
+        file.chunks
+            .iter()
+            .find_map(|entry| self.shared_domain(view.chunks.get(&entry.id)?, node_map))
+    }
+
+    pub(super) fn shared_domain(&self, row: &ChunkRow, node_map: &NodeMap) -> Option<&'static str> {
+        let settings = self.base.settings();
+        let wanted = row.wanted(settings.replication_factor as usize);
+        node_map
+            .topology
+            .shared_domain(&readable_on(row, node_map), wanted, settings.placement())
     }
 
     /// Returns the chunks of a file that are not healthy, the worst first.

@@ -1,5 +1,6 @@
 //! Health of each file and of the whole cluster, and the reasons for it.
 
+mod answers;
 mod files;
 mod problems;
 mod summary;
@@ -16,6 +17,7 @@ use crate::placement::Placer;
 use crate::repair::Repairer;
 use crate::watch::Watches;
 
+pub use answers::{Answer, Answers, Grade};
 pub use files::FileHealth;
 pub use problems::{Problem, ProblemKind, Severity};
 pub use summary::{DataSummary, RepairStatus};

@@ -3,17 +3,21 @@
 use std::collections::BTreeMap;
 
 use zephyrfs_core::placement::Purpose;
-use zephyrfs_core::repair::{ChunkCounts, Condition};
-use zephyrfs_core::row::{ClusterRow, DiskEvidence, NodeRow, NodeStatus};
-use zephyrfs_core::units::{ByteSize, Millis};
+use zephyrfs_core::repair::{BrokenLink, ChunkCounts, Condition, NodeLiveness, NodeLookup as _};
+use zephyrfs_core::row::{ClusterRow, DiskEvidence, NodeRow, NodeStatus, ObservedState};
+use zephyrfs_core::units::{ByteSize, Millis, Timestamp};
 
 use super::Health;
+use super::answers::{self, Answers};
 use crate::base::first_names;
 use crate::placement::NodeMap;
 use crate::repair::RepairStatistics;
 
 /// Older counts may miss a failure: repair is stuck, or is still reading the chunks of a failed node.
 const MAX_COUNT_AGE: Millis = Millis::from_seconds(30);
+
+/// The leader counts with a view of the nodes that can be this much older.
+const VIEW_AGE: Millis = Millis::from_seconds(3);
 
 /// Time after an upgrade in which operators may want to roll back.
 const ROLLBACK_TIME: Millis = Millis::from_seconds(7 * 24 * 3_600);
@@ -89,17 +93,21 @@ problem_kinds! {
         "The leader has no current counts. `coordinator fsck` checks the files directly.";
     UnderReplicated, "under_replicated", Warning, "Chunks stay under-replicated",
         "See `coordinator fsck --unhealthy` and `coordinator why file ID`.";
+    PoorlySpread, "poorly_spread", Warning, "Chunks have their copies in too few failure domains",
+        "Repair moves them while the other domains have space. List the files with `coordinator fsck --unhealthy`.";
     RepairPaused, "repair_paused", Warning, "Repair is paused",
         "Lost copies are not replaced until you run `coordinator repair resume`.";
     NodesDead, "nodes_dead", Warning, "Storage nodes are inactive",
         "Start the node, or remove it with `coordinator node decommission ID`.";
     NodesUnreachable, "nodes_unreachable", Warning, "Copies on storage nodes fail verification",
         "Check the node's advertised address, firewall and disks.";
+    LinksBroken, "links_broken", Warning, "Storage nodes cannot read from others",
+        "If one node fails against all, check its CA file, firewall and memory; otherwise the network between them. See `coordinator why node ID`.";
     SharedAddress, "shared_address", Warning, "Storage nodes advertise the address of another node",
         "Give each node its own address.";
     SharedId, "shared_id", Warning, "Several processes use one node id",
         "Stop one of them, or give it its own id.";
-    DiskFault, "disk_fault", Warning, "Storage nodes have a failed or read-only disk, or chunks that are damaged or that they lack permission to read",
+    DiskFault, "disk_fault", Warning, "Storage nodes have a failed, hung or read-only disk, or chunks that are damaged or that they lack permission to read",
         "The node's log names the disk or file. Correct its permissions, or repair or replace the disk.";
     DiskLost, "disk_lost", Warning, "Storage nodes have lost their chunks",
         "Check that the node's disks are mounted.";
@@ -109,19 +117,25 @@ problem_kinds! {
         "Newer files may be missing. See `coordinator deletions status`.";
     UnknownChunks, "unknown_chunks", Warning, "Unknown chunks wait for a decision",
         "No known file contains them. See `coordinator deletions status`.";
-    NodesFull, "nodes_full", Warning, "No storage node has space for new files",
+    NodesFull, "nodes_full", Warning, "Too few storage nodes have space for new files",
         "Add nodes or disks, or delete files.";
+    UploadsFail, "uploads_fail", Warning, "New files cannot be stored",
+        "Start, repair or add storage nodes, or end their maintenance with `coordinator node activate ID`. The coordinator needs free disk space too.";
+    SpaceLow, "space_low", Warning, "Space for new files is running out",
+        "Add nodes or disks, or delete files. Each failure domain needs space; see `coordinator node list`.";
     DrainsBlocked, "drains_blocked", Warning, "Too few nodes can take the chunks of draining nodes",
         "Add nodes or space, or run `coordinator node cancel-drain ID`.";
     BackupsFailing, "backups_failing", Warning, "Scheduled backups fail",
         "The leader's log shows the reason.";
     NoUpgradeBackup, "no_upgrade_backup", Notice, "The backup before the upgrade of the data version failed",
         "A rollback needs an older backup. Check `backup.location` with `coordinator backup create`. This notice ends after a week.";
+    TooFewNodes, "too_few_nodes", Notice, "New files get too few copies",
+        "Repair adds the others when enough nodes are in service.";
     FilesDegraded, "files_degraded", Notice, "Chunks of files have too few copies",
         "The files can be read. Repair may wait for `coordinator.repair_delay`; `coordinator repair status` shows the progress.";
     FilesUnconfirmed, "files_unconfirmed", Notice, "Chunks of files have no confirmed copy",
         "Uploads are incomplete, or the nodes do not confirm them.";
-    NodesInDoubt, "nodes_in_doubt", Notice, "Storage nodes have just stopped, miss heartbeats or owe an inventory",
+    NodesInDoubt, "nodes_in_doubt", Notice, "Storage nodes have just stopped, miss heartbeats, owe an inventory or have failed a read",
         "Their copies still count, but may be unreadable. If this lasts, start the node or read its log.";
 }
 
@@ -137,7 +151,7 @@ pub struct Problem {
 }
 
 impl Problem {
-    fn new(kind: ProblemKind, count: u64, details: &str) -> Self {
+    pub(super) fn new(kind: ProblemKind, count: u64, details: &str) -> Self {
         let separator = if details.is_empty() { "" } else { ": " };
         let summary = format!("{}{separator}{details}", kind.title());
         Self { kind, count, summary }
@@ -149,6 +163,7 @@ fn node_problems(node: &NodeRow, is_quiet: bool) -> impl Iterator<Item = Problem
     let (disk, is_up) = (&node.disk, node.serves_reads());
     let is_needed = !node.is_removed() && !node.is_drained();
     let is_in_doubt = disk.needs_inventory
+        || disk.reach.is_accused() && !node.is_unreachable()
         || node.exchanges_over_http() && (is_quiet || disk.evidence == DiskEvidence::Missing);
     [
         (ProblemKind::NodesDead, node.status() == NodeStatus::Inactive),
@@ -172,8 +187,8 @@ fn node_problems(node: &NodeRow, is_quiet: bool) -> impl Iterator<Item = Problem
 }
 
 impl Health {
-    /// Returns the problems from memory, for metrics. Only the leader keeps that state current.
-    pub fn known_problems(&self) -> Option<Vec<Problem>> {
+    /// Returns the problems and answers from memory, for metrics. Only the leader keeps that state current.
+    pub fn known_problems(&self) -> Option<(Vec<Problem>, Answers)> {
         let node_map = self.placement.latest_node_map()?;
         let statistics = self.repair.statistics();
         Some(self.problems(
@@ -183,18 +198,19 @@ impl Health {
         ))
     }
 
-    /// Returns all problems, the most urgent first.
+    /// Returns all problems, the most urgent first, and the answers that follow from the same facts.
     pub(super) fn problems(
         &self,
         node_map: &NodeMap,
         cluster: Option<&ClusterRow>,
         statistics: Option<&RepairStatistics>,
-    ) -> Vec<Problem> {
+    ) -> (Vec<Problem>, Answers) {
         let pass = statistics.and_then(|statistics| statistics.last_pass.as_ref());
         let mut found = pass.map_or_else(Vec::new, |pass| self.chunk_problems(&pass.tally));
         // A leader of an earlier version does not count conditions.
         let counted = pass.filter(|pass| pass.tally.chunks == 0 || !pass.tally.by_condition.is_empty());
-        if counted.is_none_or(|pass| self.base.now().since(pass.ended) > MAX_COUNT_AGE) {
+        let is_current = counted.is_some_and(|pass| self.base.now().since(pass.ended) <= MAX_COUNT_AGE);
+        if !is_current {
             found.push(Problem::new(ProblemKind::HealthUnknown, 1, ""));
         }
         let status = self.base.engine.status();
@@ -205,30 +221,53 @@ impl Health {
         if upgraded_at.is_some_and(|at| self.base.now().since(at) < ROLLBACK_TIME) {
             found.push(Problem::new(ProblemKind::NoUpgradeBackup, 1, ""));
         }
-        let mut nodes = BTreeMap::<_, Vec<_>>::new();
+        let (mut nodes, mut doubted) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
         let settings = self.base.settings();
         let two_beats = Millis::from((settings.heartbeat_interval + settings.heartbeat_flush) * 2);
         for node in node_map.nodes() {
             // Heartbeats are writes too.
             let is_quiet = status.database_problem.is_none() && node.is_late(node_map.now, two_beats);
+            let failed_at = failed_at(node, settings.node_inactive_after.into());
+            if failed_at
+                .zip(pass)
+                .is_some_and(|(at, pass)| at.plus(VIEW_AGE) > pass.ended)
+            {
+                doubted.push(node.id.clone());
+            }
             for kind in node_problems(node.row, is_quiet) {
                 nodes.entry(kind).or_default().push(node.id);
+                if matches!(kind, ProblemKind::NodesInDoubt | ProblemKind::SharedId) && failed_at.is_none() {
+                    doubted.push(node.id.clone());
+                }
             }
         }
-        let in_service = || node_map.candidates.iter().filter(|node| node.unfit.is_none());
-        let with_space = |purpose| {
-            in_service()
-                .filter(|node| node.exclusion(ByteSize::new(1), purpose).is_none())
+        doubted.dedup();
+        let counts = counted.map(|pass| &pass.tally);
+        let is_certain = is_current && !self.base.is_restoring(cluster);
+        let (read, may_fail, tolerance) = answers::about_files(counts, is_certain, &doubted, node_map);
+        let (store, room, problem) =
+            answers::about_uploads(node_map, statistics, status.database_problem.is_some(), &settings);
+        found.extend(problem);
+        // A node that no witness reaches has its own problem.
+        let links = node_map.witnesses().broken_links().iter().filter(|link| {
+            node_map
+                .node(&link.to)
+                .is_some_and(|node| !node.is_unreachable() || node.disk.reach.is_in_dispute())
+        });
+        found.push(Problem::new(
+            ProblemKind::LinksBroken,
+            links.clone().count() as u64,
+            &describe_links(links).join("; "),
+        ));
+        let with_space = || {
+            node_map
+                .candidates
+                .iter()
+                .filter(|node| node.exclusion(ByteSize::new(1), Purpose::Repair).is_none())
                 .count()
         };
-        if with_space(Purpose::New) == 0 {
-            nodes.insert(
-                ProblemKind::NodesFull,
-                in_service().map(|node| &node.id).collect(),
-            );
-        }
         let wanted = pass.and_then(|pass| pass.tally.draining_by_wanted.keys().next_back());
-        if wanted.is_some_and(|&wanted| with_space(Purpose::Repair) < wanted.into()) {
+        if wanted.is_some_and(|&wanted| with_space() < wanted.into()) {
             let draining = node_map
                 .nodes()
                 .filter(|node| node.row.drain().is_some_and(|drain| drain.done_at.is_none()));
@@ -259,7 +298,16 @@ impl Health {
         ));
         found.retain(|problem| problem.count > 0);
         found.sort_by_key(|problem| problem.kind);
-        found
+        (
+            found,
+            Answers {
+                read,
+                store,
+                may_fail,
+                tolerance,
+                room,
+            },
+        )
     }
 
     fn chunk_problems(&self, counts: &ChunkCounts) -> Vec<Problem> {
@@ -287,6 +335,40 @@ impl Health {
             };
             Some(Problem::new(kind, chunks, &details))
         });
-        problems.collect()
+        let spread = Problem::new(
+            ProblemKind::PoorlySpread,
+            counts.poorly_spread,
+            &counts.poorly_spread.to_string(),
+        );
+        problems.chain([spread]).collect()
+    }
+}
+
+/// Says who cannot read from whom, and why, for the first witnesses.
+pub(super) fn describe_links<'l>(links: impl Iterator<Item = &'l BrokenLink>) -> Vec<String> {
+    const SHOWN: usize = 6;
+    let links: Vec<_> = links.collect();
+    let groups = links.chunk_by(|one, other| (&one.from, one.cause) == (&other.from, other.cause));
+    let describe = |group: &[&BrokenLink]| {
+        let others: Vec<_> = group.iter().map(|link| &link.to).collect();
+        format!(
+            "{} cannot read from {} ({})",
+            group[0].from,
+            first_names(&others),
+            group[0].cause.as_str()
+        )
+    };
+    groups.take(SHOWN).map(describe).collect()
+}
+
+/// Returns the time at which the copies on a node stopped counting; `None` if they count.
+fn failed_at(NodeLiveness { row, last, .. }: NodeLiveness<'_>, inactive_after: Millis) -> Option<Timestamp> {
+    match row.observed {
+        // The silence of a flapping node is dated back.
+        ObservedState::Inactive { since, .. } if !row.is_removed() => {
+            Some(since).max(last.map(|last| last.plus(inactive_after)))
+        }
+        ObservedState::Inactive { since, .. } => Some(since),
+        ObservedState::Active => Timestamp::earlier(row.disk.reach.unreachable_since, row.disk.lost_since()),
     }
 }

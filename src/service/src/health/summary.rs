@@ -10,6 +10,7 @@ use zephyrfs_core::row::RepairControl;
 use zephyrfs_core::units::{ByteSize, Millis};
 
 use super::Health;
+use super::answers::Answers;
 use super::problems::Problem;
 use crate::base::{RequestContext, ServiceError};
 use crate::placement::NodeMap;
@@ -30,6 +31,8 @@ pub struct DataSummary {
     pub usable: ByteSize,
     /// The leader's scheduled backups.
     pub backups: BackupSchedule,
+    /// The answers of `status`.
+    pub answers: Answers,
 }
 
 /// Repair activity and the state of the brake.
@@ -54,10 +57,12 @@ impl Health {
         node_map: &NodeMap,
         statistics: Option<&RepairStatistics>,
         is_repairing: bool,
+        answers: Answers,
     ) -> DataSummary {
         let pass = statistics.and_then(|statistics| statistics.last_pass.as_ref());
         let (repairing, now) = (pass.filter(|_| is_repairing), self.base.now());
         DataSummary {
+            answers,
             files: self.base.engine.totals().value.files,
             files_by_health: pass.map(|pass| pass.tally.files.clone()).unwrap_or_default(),
             repair_starts_in: repairing
@@ -89,10 +94,11 @@ impl Health {
         let statistics = self.repair.statistics();
         let control = cluster.as_ref().map(|cluster| cluster.repair).unwrap_or_default();
         let is_repairing = node_map.brake.is_none() && !control.is_paused;
+        let (problems, answers) = self.problems(&node_map, cluster.as_ref(), statistics.as_ref());
         let value = RepairStatus {
-            summary: self.data_summary(&node_map, statistics.as_ref(), is_repairing),
+            summary: self.data_summary(&node_map, statistics.as_ref(), is_repairing, answers),
             brake: node_map.brake.clone().map(Arc::new),
-            problems: self.problems(&node_map, cluster.as_ref(), statistics.as_ref()),
+            problems,
             control,
             statistics,
         };

@@ -10,7 +10,7 @@ use tokio::sync::Mutex;
 use zephyrfs_core::engine::{EngineError, Freshness, NodeWithHeartbeat};
 use zephyrfs_core::id::{NodeId, NodePositions};
 use zephyrfs_core::placement::{Candidate, Exclusion, Topology};
-use zephyrfs_core::repair::{Brake, BrakePolicy, NodeLiveness, NodeLookup, Successors, brake};
+use zephyrfs_core::repair::{Brake, BrakePolicy, NodeLiveness, NodeLookup, Successors, Witnesses, brake};
 use zephyrfs_core::row::{HeartbeatRow, NodeRow};
 use zephyrfs_core::units::{ByteSize, Millis, Timestamp};
 use zephyrfs_core::{Engine, ReadSet};
@@ -54,6 +54,7 @@ pub(crate) struct NodeMap {
     /// Nodes that can verify copies, once the data version allows it.
     verifiers: Vec<NodeId>,
     successors: OnceLock<Successors>,
+    witnesses: OnceLock<Witnesses>,
     memory: OnceLock<NodeMemory>,
     late_after: Millis,
     registry_version: u64,
@@ -111,6 +112,11 @@ impl NodeMap {
     /// Returns the latest registration at each address.
     pub(crate) fn successors(&self) -> &Successors {
         self.successors.get_or_init(|| Successors::of(self.nodes()))
+    }
+
+    /// Returns what the nodes say about each other.
+    pub(crate) fn witnesses(&self) -> &Witnesses {
+        self.witnesses.get_or_init(|| Witnesses::of(self.nodes(), self))
     }
 
     /// Returns the memory that the nodes take.
@@ -210,6 +216,7 @@ impl NodeMap {
         Self {
             verifiers: Vec::new(),
             successors: OnceLock::new(),
+            witnesses: OnceLock::new(),
             memory: OnceLock::new(),
             topology: Topology::new(candidates.iter().cloned()),
             candidates,
@@ -255,6 +262,10 @@ fn max_age(nodes: usize) -> Duration {
 }
 
 impl NodeLookup for NodeMap {
+    fn failed_readers(&self, id: &NodeId) -> &[NodeId] {
+        self.witnesses().failed_readers(id)
+    }
+
     fn verifiers(&self) -> &[NodeId] {
         &self.verifiers
     }

@@ -1,13 +1,16 @@
 //! Finds nodes whose copies cannot be read: by samples that other nodes verify, and by their addresses.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use zephyrfs_core::command::{AssignVerifications, PAGE, ReviewDisks, VerificationPlan};
+use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::ScanCursor;
 use zephyrfs_core::id::NodeId;
-use zephyrfs_core::repair::{NodeLiveness, NodeLookup, address_sharers, choose_verifier};
-use zephyrfs_core::row::{CopyState, TaskReason};
+use zephyrfs_core::repair::{
+    NodeLiveness, NodeLookup, Witnesses, address_sharers, addresses_to_test, choose_verifier,
+};
+use zephyrfs_core::row::{Complaint, CopyState, NodeRow, TaskReason};
 use zephyrfs_core::units::{Millis, Timestamp};
 use zephyrfs_core::{Command, ReadSet};
 use zephyrfs_runtime::clock;
@@ -19,6 +22,9 @@ use crate::placement::NodeMap;
 /// Heartbeat intervals between two audits of a node, and the same while it is in doubt.
 const USUAL_PAUSE: u32 = 30;
 const SHORT_PAUSE: u32 = 2;
+
+/// The same while some nodes can read from it, and others cannot.
+const CONFLICT_PAUSE: u32 = 6;
 /// Maximum number of audits in one heartbeat interval.
 const MAX_AUDITS: usize = 50;
 /// Chunks among which one is chosen. The next audit continues after them.
@@ -41,6 +47,53 @@ struct Progress {
     /// End of the last pause of the supervision after which the number of its chunks was compared.
     compared_after: Timestamp,
     cursor: Option<ScanCursor>,
+    /// The complaints at the last audit, and the number of audits.
+    complaints: Vec<Complaint>,
+    turn: usize,
+}
+
+impl Progress {
+    /// Returns the heartbeat intervals until the next audit.
+    fn pause(&self, node: &NodeRow, witnesses: &Witnesses) -> u32 {
+        if !self.had_copy
+            || node.disk.reach.failures > 0
+            || self.at < node.disk.since
+            || self.has_news(node, witnesses)
+        {
+            SHORT_PAUSE
+        } else if self.complaints.is_empty() {
+            USUAL_PAUSE
+        } else {
+            CONFLICT_PAUSE
+        }
+    }
+
+    fn has_news(&self, node: &NodeRow, witnesses: &Witnesses) -> bool {
+        witnesses
+            .complaints(node)
+            .map(|(_, complaint)| complaint)
+            .ne(&self.complaints)
+    }
+
+    /// Returns the witnesses to ask about a node: all that matter while the evidence changes, and otherwise one in turn.
+    /// Empty if any node will do.
+    fn next_witnesses<'w>(&mut self, node: NodeLiveness<'w>, witnesses: &'w Witnesses) -> Vec<&'w NodeId> {
+        let is_open = self.has_news(node.row, witnesses)
+            || node.row.disk.reach.is_accused() && !node.row.is_unreachable();
+        let mut asked: BTreeSet<_>;
+        (asked, self.complaints) = witnesses
+            .complaints(node.row)
+            .map(|(id, complaint)| (id, *complaint))
+            .unzip();
+        if !asked.is_empty() {
+            asked.extend(witnesses.panel(node.id, node.row));
+        }
+        if is_open {
+            return asked.into_iter().collect();
+        }
+        self.turn = (self.turn + 1) % (asked.len() + 1);
+        asked.into_iter().nth(self.turn).into_iter().collect()
+    }
 }
 
 impl Repairer {
@@ -63,10 +116,8 @@ impl Repairer {
             .extend(self.outdated_nodes(node_map, audits).await?);
         let due_at = |node: &NodeLiveness<'_>| {
             audits.nodes.get(node.id).map_or(Timestamp::EPOCH, |last| {
-                let is_in_doubt =
-                    !last.had_copy || node.row.disk.reach.failures > 0 || last.at < node.row.disk.since;
                 last.at
-                    .plus(beat.times(if is_in_doubt { SHORT_PAUSE } else { USUAL_PAUSE }))
+                    .plus(beat.times(last.pause(node.row, node_map.witnesses())))
             })
         };
         let context = self.base.rules_context();
@@ -83,11 +134,21 @@ impl Repairer {
         due.sort_by_cached_key(due_at);
         let mut plans = Vec::new();
         for node in due.into_iter().take(MAX_AUDITS) {
+            if plans.len() >= MAX_AUDITS {
+                break;
+            }
             let progress = audits.nodes.entry(node.id.clone()).or_default();
-            let plan = self.plan_audit(node.id, node_map, &mut progress.cursor).await?;
-            (progress.at, progress.had_copy) = (now, plan.is_some());
+            let asked = progress.next_witnesses(node, node_map.witnesses());
+            let plan = self
+                .plan_audits(node.id, &asked, node_map, &mut progress.cursor)
+                .await?;
+            (progress.at, progress.had_copy) = (now, !plan.is_empty());
+            // The other direction shows whether the node or the link is at fault.
+            for witness in asked.into_iter().filter(|_| node.row.disk.reach.is_accused()) {
+                plans.extend(self.plan_audits(witness, &[node.id], node_map, &mut None).await?);
+            }
             let reach = node.row.disk.reach;
-            if plan.is_none()
+            if plan.is_empty()
                 && reach.pardoned(&context) != reach
                 && now.since(reach.failed_at) > beat.times(USUAL_PAUSE)
                 && (node_map.verifiers().iter().all(|other| other == node.id)
@@ -151,28 +212,40 @@ impl Repairer {
         Ok(outdated)
     }
 
-    async fn plan_audit(
+    /// Has each of `witnesses`, or else any other node, read a chunk from `node`.
+    async fn plan_audits(
         &self,
         node: &NodeId,
+        witnesses: &[&NodeId],
         node_map: &NodeMap,
         cursor: &mut Option<ScanCursor>,
-    ) -> Result<Option<VerificationPlan>, ServiceError> {
+    ) -> Result<Vec<VerificationPlan>, ServiceError> {
         let page = self.base.engine.chunks_on(node, cursor.take(), SAMPLE);
         let mut page = self.base.read("the chunks of a node", None, page).await?;
         *cursor = page.next;
-        page.items
-            .retain(|(_, row)| row.is_referenced() && row.state_on(node) == Some(CopyState::Stored));
-        let Some(position) = self.base.ids.seed().checked_rem(page.items.len() as u64) else {
-            return Ok(None);
+        let tests_addresses = self.base.has_version(Version::WITNESSES);
+        page.items.retain(|(_, row)| {
+            row.is_referenced()
+                && (row.state_on(node) == Some(CopyState::Stored)
+                    || tests_addresses && addresses_to_test(row, node_map).any(|id| id == node))
+        });
+        let plan = |witness: Option<&NodeId>| {
+            let position = self.base.ids.seed().checked_rem(page.items.len() as u64)?;
+            let (chunk, row) = &page.items[position as usize];
+            let any = || choose_verifier(row, None, node_map, self.base.ids.seed(), |other| other != node);
+            Some(VerificationPlan {
+                chunk: chunk.clone(),
+                verifier: witness.or_else(any)?.clone(),
+                leaving: None,
+                reason: TaskReason::Audit,
+            })
         };
-        let (chunk, row) = page.items.swap_remove(position as usize);
-        let verifier = choose_verifier(&row, None, node_map, self.base.ids.seed(), |other| other != node);
-        Ok(verifier.map(|verifier| VerificationPlan {
-            chunk,
-            verifier: verifier.clone(),
-            leaving: None,
-            reason: TaskReason::Audit,
-        }))
+        let witnesses = witnesses
+            .iter()
+            .copied()
+            .map(Some)
+            .chain(witnesses.is_empty().then_some(None));
+        Ok(witnesses.filter_map(plan).collect())
     }
 
     pub(super) async fn propose_verifications(&self, plans: &[VerificationPlan]) -> Result<(), ServiceError> {
@@ -188,7 +261,7 @@ impl Repairer {
     }
 }
 
-/// Finds changes of shared addresses, and nodes in doubt from which no inventory is on its way.
+/// Finds unreachable nodes, changes of shared addresses, and nodes in doubt from which no inventory is on its way.
 fn review_of(node_map: &NodeMap, now: Timestamp) -> ReviewDisks {
     let (mut review, sharers) = (ReviewDisks::default(), address_sharers(node_map.nodes()));
     for NodeLiveness { id, row, .. } in node_map.nodes().filter(|node| node.row.serves_reads()) {
@@ -198,6 +271,12 @@ fn review_of(node_map: &NodeMap, now: Timestamp) -> ReviewDisks {
                 tracing::warn!(node_id = %id, address = row.first_address(), "Another node has the same address. They count as one until each has its own");
             }
             review.sharing.push((id.clone(), shares));
+        }
+        if review.unreachable.len() < PAGE
+            && let Some(is_contested) = node_map.witnesses().verdict(id, row, node_map)
+            && disk.reach.condemned(is_contested, now) != disk.reach
+        {
+            review.unreachable.push((id.clone(), is_contested));
         }
         let is_stuck = disk.awaits_evidence()
             && (disk.listed_at >= disk.since || now.since(disk.since) > INVENTORY_TIME);

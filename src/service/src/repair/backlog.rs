@@ -8,14 +8,15 @@ use zephyrfs_core::engine::{EventsError, ScanCursor};
 use zephyrfs_core::event::{Change, ChunkChanged, TaskChanged};
 use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::repair::{
-    ChunkSummary, Finding, Forecast, HealthCounts, Imbalance, NodeLookup, RepairMemory, TaskClass,
+    ChunkSummary, Finding, Forecast, HealthCounts, NodeLookup, RepairMemory, Standing, TaskClass, Workload,
     awaits_upload, has_lost_disk, is_settled,
 };
-use zephyrfs_core::row::{ChunkRow, DiskState, NodeRow, Reach};
+use zephyrfs_core::row::{ChunkRow, CopyState, DiskState, NodeRow, Reach};
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
 use zephyrfs_runtime::clock;
 
 use super::Repairer;
+use super::balance::Balance;
 use super::node_scans::NodeScans;
 use super::queues::{Queue, Queues};
 use crate::base::{ServiceError, Settings};
@@ -49,7 +50,7 @@ pub(super) enum PassReason {
     Audit,
     /// The health counts have overflowed.
     Recount,
-    /// There is a further failure domain to spread copies over.
+    /// The failure domains allow another spread of the copies.
     Spread,
     MissedEvents,
     /// The leader, the settings or the state are new.
@@ -70,6 +71,8 @@ pub(super) struct Pass {
 pub(super) struct Backlog {
     pub(super) policy: Arc<Settings>,
     restored_at: Option<Timestamp>,
+    /// Highest number of copies that a policy asks for.
+    most_copies: usize,
     /// The nodes with which this round plans. The next round compares its own with them.
     pub(super) nodes: Arc<NodeMap>,
     /// Index of the last event that was read.
@@ -86,9 +89,7 @@ pub(super) struct Backlog {
     next_pass: Option<PassReason>,
     /// End and duration of the last pass.
     pub(super) last_pass: Option<(Instant, Duration)>,
-    /// Copies to move between nodes.
-    pub(super) imbalance: Imbalance,
-    next_balance: Timestamp,
+    pub(super) balance: Balance,
 }
 
 impl Repairer {
@@ -105,12 +106,16 @@ impl Repairer {
         backlog.take_if(|backlog| backlog.policy != policy || backlog.restored_at != restored_at);
         let is_new = backlog.is_none();
         let backlog = backlog.get_or_insert_with(|| Backlog {
-            health_counts: HealthCounts::new(policy.repair().wanted, self.base.limits.max_health_bytes),
+            health_counts: HealthCounts::new(
+                policy.replication_factor as usize,
+                self.base.limits.max_health_bytes,
+            ),
             policy,
             restored_at,
             nodes: Arc::clone(nodes),
             followed: totals.index,
             total: 0,
+            most_copies: 0,
             queues: Queues::default(),
             forecast: Forecast::default(),
             may_be_unblocked: false,
@@ -118,8 +123,7 @@ impl Repairer {
             pass: None,
             next_pass: Some(PassReason::First),
             last_pass: None,
-            imbalance: Imbalance::default(),
-            next_balance: Timestamp::EPOCH,
+            balance: Balance::default(),
         });
         if is_new {
             // Their chunks must not wait for the first pass.
@@ -130,7 +134,12 @@ impl Repairer {
                 backlog.request_scan(ScanReason::Failed, node.id);
             }
         }
+        backlog.most_copies = self.findings.most_copies();
         backlog.compare_nodes(nodes);
+        let best = nodes
+            .topology
+            .best_spread(backlog.policy.replication_factor as usize);
+        backlog.health_counts.set_best_spread(best);
         while backlog.followed < totals.index && backlog.queues.len(Queue::Changed) < MAX_CHANGED {
             let events = async {
                 match self
@@ -219,16 +228,17 @@ impl Backlog {
                 }
                 Some(_) => self.request_scan(ScanReason::Changed, node.id),
                 // The planner has left chunks on unknown nodes in the queues.
-                None => {}
+                None => self.balance.end_wave(),
             }
             self.may_be_unblocked = true;
-            self.next_balance = Timestamp::EPOCH;
+            self.balance.hurry();
         }
-        if self.policy.placement().geographic_spread
-            && nodes
-                .topology
-                .spreads_wider_than(&before.topology, self.policy.repair().wanted)
-        {
+        let (topology, wanted) = (&nodes.topology, self.policy.replication_factor as usize);
+        // Policies can ask for more copies.
+        let most = wanted.max(self.most_copies);
+        let has_more_room =
+            self.policy.geographic_spread && topology.spreads_wider_than(&before.topology, most);
+        if has_more_room || topology.best_spread(most) != before.topology.best_spread(most) {
             self.request_pass(PassReason::Spread);
         }
     }
@@ -254,11 +264,11 @@ impl Backlog {
     }
 
     /// Starts the work that is due at the beginning of a round.
-    pub(super) fn start_due_work(&mut self, now: Timestamp, memory: &mut RepairMemory, is_stopped: bool) {
+    pub(super) fn start_due_work(&mut self, now: Timestamp, workload: &Workload, is_stopped: bool) {
         self.queues.wake(now, self.may_be_unblocked && !is_stopped);
         self.may_be_unblocked = is_stopped;
         if !self.is_scanning(ScanReason::LostDisk) {
-            let delay = self.policy.repair().delay_few;
+            let delay = self.policy.repair_delay_few.into();
             for node in Arc::clone(&self.nodes).nodes() {
                 // A draining node keeps its copies until there are others.
                 if has_lost_disk(node.row, now, delay) && node.row.drain().is_none() {
@@ -267,7 +277,7 @@ impl Backlog {
             }
         }
         if let Some((ended, _)) = self.last_pass {
-            self.balance(now, memory);
+            self.rebalance(now, workload, is_stopped);
             let (reason, pause) = if self.health_counts.has_overflowed() {
                 (PassReason::Recount, RECOUNT_PAUSE)
             } else {
@@ -290,31 +300,27 @@ impl Backlog {
     }
 
     /// Compares the fill levels of the nodes from time to time, and scans the full ones.
-    fn balance(&mut self, now: Timestamp, memory: &mut RepairMemory) {
-        if !self.policy.rebalance || self.health_counts.counts(self.total).has_missing_copies() {
-            self.imbalance = Imbalance::default();
-            memory.rebalances = false;
-        } else if now >= self.next_balance {
-            let shortest = self.policy.repair_delay_last.min(self.policy.repair_delay_few);
-            let pause = (shortest / 2).clamp(Duration::from_millis(500), Duration::from_secs(30));
-            self.next_balance = now.plus(pause.into());
-            // Reservations for copies that never come must neither start nor prevent moves. They only keep moves from overshooting.
-            self.imbalance = Imbalance::of(&self.nodes.as_reported(), memory.rebalances);
-            if memory.rebalances && !self.imbalance.is_even() {
-                self.imbalance = Imbalance::of(&self.nodes.candidates, true);
-            }
-            memory.rebalances = !self.imbalance.is_even();
-            let scans = self
-                .scans
-                .entry(ScanReason::Refill(TaskClass::Rebalance))
-                .or_default();
-            self.imbalance
-                .excess
-                .keys()
+    fn rebalance(&mut self, now: Timestamp, workload: &Workload, is_stopped: bool) {
+        let reason = ScanReason::Refill(TaskClass::Rebalance);
+        if workload.is_moving() {
+            self.balance.note_moves(now);
+        }
+        // Repairs that have no target must not count: moves may be what makes room for them.
+        let is_repairing =
+            workload.is_repairing() || self.health_counts.counts(self.total).awaiting_nodes > 0;
+        let is_searching = self.is_scanning(reason);
+        if !self.policy.rebalance || is_stopped || is_repairing {
+            self.balance.end_wave();
+            self.balance.is_active = false;
+        } else if self.balance.advance(&self.nodes, &self.policy, is_searching, now) {
+            let scans = self.scans.entry(reason).or_default();
+            self.balance
+                .imbalance
+                .givers()
                 .for_each(|node| scans.request(node, now));
         }
-        if self.imbalance.is_even() {
-            self.scans.remove(&ScanReason::Refill(TaskClass::Rebalance));
+        if self.balance.imbalance.is_even() {
+            self.scans.remove(&reason);
         }
     }
 
@@ -340,7 +346,7 @@ impl Backlog {
         }
         // Any of its nodes leads to the chunk again. One that has failed probably has the other such chunks too.
         let scans = self.scans.entry(ScanReason::Refill(finding.class)).or_default();
-        let is_available = |node| self.nodes.node(node).is_some_and(NodeRow::has_available_copies);
+        let is_available = |node| Standing::at_worst(CopyState::Stored, self.nodes.node(node)).is_available();
         let holders = row.replicas.iter().map(|replica| &replica.node);
         if let Some(node) = holders.min_by_key(|node| (!scans.is_requested(node), is_available(*node))) {
             scans.request(node, due_at.unwrap_or(Timestamp::EPOCH));
@@ -357,16 +363,18 @@ impl Backlog {
 }
 
 fn is_readable(node: &NodeRow) -> bool {
-    node.serves_reads() && !node.is_unreachable() && node.disk.lost_since().is_none()
+    Standing::at_worst(CopyState::Stored, Some(node)).is_source && node.disk.lost_since().is_none()
 }
 
 /// Returns true if the planner may assess a node's copies differently after a change of its row.
 fn affects_chunks(old: &NodeRow, new: &NodeRow) -> bool {
     let disk = |row: &NodeRow| DiskState {
         last_removal: 0,
+        replaced_at: None,
         needs_inventory: false,
         reach: Reach {
             unreachable_since: row.disk.reach.unreachable_since,
+            is_contested: row.disk.reach.is_contested,
             ..Reach::default()
         },
         ..row.disk

@@ -13,7 +13,7 @@ use zephyrfs_runtime::clock;
 
 use super::Repairer;
 use super::pass_schedule::PassSchedule;
-use super::tasks::OpenTasks;
+use super::tasks::{OpenTasks, SlowNodes};
 use crate::base::{ServiceError, local, unexpected_response};
 use crate::copies::is_waiting;
 use crate::placement::NodeMap;
@@ -103,7 +103,9 @@ impl Repairer {
         {
             return Ok(None);
         }
-        let mut open = self.open_tasks(&node_map, TaskLimits::default()).await?;
+        let mut open = self
+            .open_tasks(&node_map, TaskLimits::default(), &mut SlowNodes::default())
+            .await?;
         let mut deleted = DeletionCounts::default();
         let mut scan = self.base.scan_unreferenced(None);
         while let Some(items) = scan.next_page().await? {

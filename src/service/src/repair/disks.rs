@@ -149,7 +149,7 @@ impl Repairer {
         node: &NodeId,
         began: Timestamp,
     ) -> Result<(), ServiceError> {
-        let delay = self.base.settings().repair().delay_few;
+        let delay = self.base.repair_policy().delay_few;
         // The row may have changed during the scan.
         if node_map
             .node(node)

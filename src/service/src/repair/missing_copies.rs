@@ -6,7 +6,7 @@ use zephyrfs_core::ReadSet;
 use zephyrfs_core::id::ChunkId;
 use zephyrfs_core::placement::{Purpose, explain};
 use zephyrfs_core::repair::{Brake, ChunkHealth, Condition};
-use zephyrfs_core::row::{ChunkCopy, ChunkRow, CopyState};
+use zephyrfs_core::row::{ChunkCopy, ChunkRow, CopyState, TaskReason};
 use zephyrfs_core::units::Timestamp;
 
 use super::Repairer;
@@ -114,7 +114,11 @@ impl Repairer {
             &node_map.candidates,
             &node_map.topology,
             self.base.settings().placement(),
-            Purpose::Repair,
+            if health.reason == TaskReason::LastCopy {
+                Purpose::LastCopy
+            } else {
+                Purpose::Repair
+            },
         );
         if explained.iter().any(|(_, verdict)| verdict.is_ok()) {
             return Ok(Wait::InProgress("queued for repair".to_owned()));

@@ -7,6 +7,7 @@
 
 mod audits;
 mod backlog;
+mod balance;
 mod controls;
 mod deletions;
 mod disks;
@@ -15,6 +16,7 @@ mod drains;
 mod jobs;
 mod missing_copies;
 mod node_scans;
+mod outages;
 mod pass_schedule;
 mod patrol;
 mod queues;
@@ -23,7 +25,7 @@ mod supervision;
 mod tasks;
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use zephyrfs_core::ReadSet;
 use zephyrfs_core::engine::Freshness;
@@ -32,7 +34,7 @@ use zephyrfs_core::repair::{BandwidthBudget, CongestionWindow, RepairMemory, Tas
 use zephyrfs_core::units::{Millis, Timestamp};
 use zephyrfs_runtime::clock;
 
-use crate::base::{Base, ServiceError, translate};
+use crate::base::{Base, ServiceError, local, translate};
 use crate::nodes::Nodes;
 use crate::placement::{NodeMap, Placer};
 use backlog::Backlog;
@@ -54,6 +56,9 @@ const LATENCY_SAMPLES: usize = 3;
 /// Timeout of a measurement. Anything slower counts as very slow, whatever the cause.
 const MAX_LATENCY: Duration = Duration::from_secs(1);
 
+/// Interval at which the policies are read. Their changes have no events.
+const POLICY_INTERVAL: Duration = Duration::from_secs(3);
+
 /// Progress of repair.
 #[derive(Debug, Default)]
 pub struct Repair {
@@ -68,6 +73,9 @@ pub struct Repair {
     unknown: UnknownChunks,
     reviewed: ReviewedDisks,
     audits: audits::Audits,
+    outages: outages::Outages,
+    slow_nodes: tasks::SlowNodes,
+    policies_read_at: Option<Instant>,
     /// There was no leader for so long that the known node states are outdated. `None` until the first node map.
     had_leader_gap: Option<bool>,
 }
@@ -123,6 +131,14 @@ impl Repairer {
         let node_map = self.placement.cached_node_map(None).await?;
         self.findings.set_brake(term, node_map.brake.as_ref());
         self.findings.set_window(repair.pace.window());
+        self.follow_outages(&node_map, &mut repair.outages).await?;
+        if repair
+            .policies_read_at
+            .is_none_or(|at| clock::since(at) >= POLICY_INTERVAL)
+        {
+            self.read_demands().await?;
+            repair.policies_read_at = Some(clock::now());
+        }
         self.review_disks(&node_map, &mut repair.reviewed).await?;
         let control = self
             .base
@@ -147,15 +163,12 @@ impl Repairer {
             // Without task slots, the planner only counts: it reserves neither space nor bandwidth.
             limits.overall = 0;
         }
-        let mut open = self.open_tasks(&node_map, limits).await?;
+        let mut open = self.open_tasks(&node_map, limits, &mut repair.slow_nodes).await?;
         if is_stopped {
             self.patrol(backlog, &mut open.workload, &mut repair.memory, true)
                 .await?;
-            // Operators pause repair for rolling restarts, and `ok-to-stop` waits for the audit of each restarted node.
-            if node_map.brake.is_none() {
-                self.audit(&node_map, &mut repair.audits).await?;
-            }
-            return Ok(());
+            // Health and `ok-to-stop` need audits, above all during rolling restarts and outages.
+            return self.audit(&node_map, &mut repair.audits).await;
         }
         repair.pace.under_way(open.workload.under_way());
         let had_leader_gap = *repair
@@ -178,6 +191,23 @@ impl Repairer {
         .await?;
         self.audit(&node_map, &mut repair.audits).await?;
         self.finish_drains(&node_map).await
+    }
+
+    async fn read_demands(&self) -> Result<(), ServiceError> {
+        let reads = ReadSet {
+            policies: true,
+            ..ReadSet::default()
+        };
+        let policies = self
+            .base
+            .view("the policies", reads, local(), None)
+            .await?
+            .value
+            .policies;
+        let copies = policies.0.values().filter_map(|policy| policy.settings.copies);
+        self.findings
+            .set_demands(copies.collect(), self.base.engine.status().is_nearly_full);
+        Ok(())
     }
 
     /// Measures the latency of the coordinator and adjusts the amount of concurrent repair to it.

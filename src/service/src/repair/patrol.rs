@@ -132,7 +132,7 @@ impl Repairer {
         is_stopped: bool,
     ) -> Result<(), ServiceError> {
         let (now, last_pass) = (self.base.now(), backlog.last_pass);
-        backlog.start_due_work(now, memory, is_stopped);
+        backlog.start_due_work(now, workload, is_stopped);
         let round = Round {
             backlog,
             workload,
@@ -149,7 +149,7 @@ impl Repairer {
             .map(|pass| (pass.began, pass.chunks))
             .unzip();
         self.findings
-            .set_pass_progress(began, chunks.unwrap_or(0), memory.rebalances);
+            .set_pass_progress(began, chunks.unwrap_or(0), backlog.balance.is_active);
         if let Some((_, took)) = backlog.last_pass {
             let tally = backlog.health_counts.counts(backlog.total);
             let report = PassReport {
@@ -287,21 +287,21 @@ impl Repairer {
         let Backlog {
             nodes,
             policy,
-            imbalance,
+            balance,
             ..
         } = round.backlog;
         let mut ledger = self.placement.reservations().lock();
         let input = RepairRound {
             nodes: &**nodes,
             topology: &nodes.topology,
-            policy: &policy.repair(),
+            policy: &self.base.repair_policy(),
             placement: policy.placement(),
             trim_after: policy.trim_after.into(),
             now: round.now,
             seed: self.base.ids.seed(),
             promised: ledger.since_node_map(),
         };
-        let plan = plan(page, &input, round.workload, round.memory, imbalance);
+        let plan = plan(page, &input, round.workload, round.memory, &mut balance.imbalance);
         for (node, bytes) in &plan.promises {
             ledger.reserve(node, *bytes, nodes.last_beat(node));
         }

@@ -1,5 +1,6 @@
 //! Progress and findings of repair, for metrics, health checks and operators.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -40,6 +41,10 @@ pub struct RepairReport {
     pub backups_are_failing: bool,
     /// Scheduled backups.
     pub backups: BackupSchedule,
+    /// Different numbers of copies that policies ask for.
+    pub policy_copies: BTreeSet<u32>,
+    /// The leader's disk is so full that it registers no files.
+    pub is_nearly_full: bool,
 }
 
 /// Scheduled backups of a replica.
@@ -129,6 +134,21 @@ impl RepairState {
     /// Stores the state of scheduled backups, likewise.
     pub(crate) fn set_backups(&self, backups: BackupSchedule) {
         self.lock().report.backups = backups;
+    }
+
+    /// Stores what decides about new files besides the nodes.
+    pub(super) fn set_demands(&self, policy_copies: BTreeSet<u32>, is_nearly_full: bool) {
+        let report = &mut self.lock().report;
+        (report.policy_copies, report.is_nearly_full) = (policy_copies, is_nearly_full);
+    }
+
+    /// Returns the highest number of copies that a policy asks for; 0 without one.
+    pub(super) fn most_copies(&self) -> usize {
+        self.lock()
+            .report
+            .policy_copies
+            .last()
+            .map_or(0, |copies| *copies as usize)
     }
 
     /// Stores the maximum number of concurrent non-urgent copies.
@@ -240,6 +260,10 @@ pub struct RepairStatistics {
     pub backups_are_failing: bool,
     /// Scheduled backups.
     pub backups: BackupSchedule,
+    /// Different numbers of copies that policies ask for.
+    pub policy_copies: BTreeSet<u32>,
+    /// The leader's disk is so full that it registers no files.
+    pub is_nearly_full: bool,
 }
 
 /// A pass that has not finished.
@@ -264,6 +288,8 @@ impl From<RepairReport> for RepairStatistics {
             waiting_deletions: report.waiting_deletions,
             backups_are_failing: report.backups_are_failing,
             backups: report.backups,
+            policy_copies: report.policy_copies,
+            is_nearly_full: report.is_nearly_full,
         }
     }
 }

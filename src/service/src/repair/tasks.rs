@@ -1,14 +1,14 @@
 //! Tasks that are currently assigned to nodes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use zephyrfs_core::command::{
     AbandonTasks, PAGE, RenewTasks, RevokeDeletions, TaskRef, UNREGISTERED_TASK_LIFETIME,
 };
 use zephyrfs_core::engine::TaskKey;
-use zephyrfs_core::id::{ChunkId, NodeId};
-use zephyrfs_core::repair::{NodeLookup, RepairMemory, TaskLimits, Workload};
-use zephyrfs_core::row::{ChunkRow, CopyState, DesiredState, NodeRow, TaskKind, TaskReason, TaskRow};
+use zephyrfs_core::id::{ChunkId, NodeId, TaskId};
+use zephyrfs_core::repair::{NodeLookup, RepairMemory, Standing, TaskClass, TaskLimits, Workload};
+use zephyrfs_core::row::{ChunkRow, DesiredState, NodeRow, TaskKind, TaskReason, TaskRow};
 use zephyrfs_core::units::{Millis, Timestamp};
 use zephyrfs_core::{Command, ReadSet, Response};
 
@@ -44,12 +44,14 @@ impl Repairer {
         &self,
         node_map: &NodeMap,
         limits: TaskLimits,
+        slow_nodes: &mut SlowNodes,
     ) -> Result<OpenTasks, ServiceError> {
         let mut open = OpenTasks {
             due: Vec::new(),
             workload: Workload::new(limits),
         };
         let now = self.base.now();
+        let mut overdue = BTreeMap::new();
         let mut scan = self.base.scan_tasks(None, local(), None);
         while let Some(page) = scan.next_page().await? {
             for (key, task) in page {
@@ -57,19 +59,34 @@ impl Repairer {
                 let domain = node_map.topology.failure_domain(node);
                 let is_reachable = node_map.node(node).is_some_and(NodeRow::serves_reads);
                 open.workload.add(node, chunk, domain, &task, is_reachable);
+                let is_cut_off = || {
+                    task.source
+                        .as_ref()
+                        .is_some_and(|source| node_map.failed_readers(source).contains(node))
+                };
                 let action = match task_action(&task, node_map.node(node), now) {
                     TaskAction::Renew
-                        if task.kind == TaskKind::Replicate && node_map.is_full(node, task.size) =>
+                        if task.kind == TaskKind::Replicate
+                            && (node_map.is_full(node, task.size) || is_cut_off()) =>
                     {
                         TaskAction::Abandon
                     }
+                    TaskAction::Abandon if is_reachable && slow_nodes.gets_more_time(node, &task) => {
+                        TaskAction::Renew
+                    }
                     action => action,
                 };
+                if action == TaskAction::Abandon {
+                    slow_nodes.overdue.remove(&task.id);
+                } else if task.attempt >= MAX_ATTEMPTS && task.kind != TaskKind::Delete {
+                    overdue.insert(task.id, node.clone());
+                }
                 if action != TaskAction::Keep && open.due.len() < MAX_DUE_TASKS {
                     open.due.push((key, task, action));
                 }
             }
         }
+        slow_nodes.update(overdue, now, self.base.settings().task_time().times(MAX_ATTEMPTS));
         Ok(open)
     }
 
@@ -168,12 +185,7 @@ impl Repairer {
 
 /// Returns true if another available node is known to store the chunk.
 fn has_source(row: &ChunkRow, node: &NodeId, node_map: &NodeMap) -> bool {
-    row.replicas.iter().any(|replica| {
-        replica.state == CopyState::Stored
-            && replica.node != *node
-            && !node_map.is_late(&replica.node)
-            && node_map.node(&replica.node).is_some_and(NodeRow::serves_reads)
-    })
+    Standing::of_copies(row, node_map).any(|(id, copy)| copy.is_source && id != node && !node_map.is_late(id))
 }
 
 fn task_name((node, chunk): &TaskKey, task: &TaskRow) -> TaskRef {
@@ -187,6 +199,36 @@ fn task_name((node, chunk): &TaskKey, task: &TaskRow) -> TaskRef {
 /// Attempts after which a node loses a copy task. Each attempt gets more time than the previous one, so with the
 /// default settings this takes ten minutes.
 const MAX_ATTEMPTS: u32 = 5;
+
+/// The same for a node that keeps finishing other overdue tasks: more than five hours.
+const MAX_SLOW_ATTEMPTS: u32 = 30;
+
+/// Nodes that are behind with their tasks, but make progress. Taking the tasks away would waste their running transfers.
+#[derive(Debug, Default)]
+pub(super) struct SlowNodes {
+    /// Tasks that were in their last usual attempt, or beyond it, in the previous round.
+    overdue: BTreeMap<TaskId, NodeId>,
+    /// Last time at which such a task ended without being abandoned.
+    progress: BTreeMap<NodeId, Timestamp>,
+}
+
+impl SlowNodes {
+    fn update(&mut self, overdue: BTreeMap<TaskId, NodeId>, now: Timestamp, timeout: Millis) {
+        self.progress.retain(|_, at| now.since(*at) < timeout);
+        let before = std::mem::replace(&mut self.overdue, overdue);
+        let ended = before
+            .into_iter()
+            .filter(|(task, _)| !self.overdue.contains_key(task));
+        self.progress.extend(ended.map(|(_, node)| (node, now)));
+    }
+
+    /// Urgent copies go to a faster node instead.
+    fn gets_more_time(&self, node: &NodeId, task: &TaskRow) -> bool {
+        (MAX_ATTEMPTS..MAX_SLOW_ATTEMPTS).contains(&task.attempt)
+            && TaskClass::from(task.reason) > TaskClass::FewCopies
+            && self.progress.contains_key(node)
+    }
+}
 
 /// Action for a task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -239,7 +281,9 @@ mod tests {
     use zephyrfs_core::row::{DesiredState, NodeRow, ObservedState, TaskKind, TaskReason, TaskRow};
     use zephyrfs_core::units::{ByteSize, Timestamp};
 
-    use super::{MAX_ATTEMPTS, TaskAction, UNREGISTERED_TASK_LIFETIME, task_action};
+    use super::{
+        MAX_ATTEMPTS, Millis, NodeId, SlowNodes, TaskAction, UNREGISTERED_TASK_LIFETIME, task_action,
+    };
 
     const NOW: Timestamp = Timestamp::from_millis(1_000);
 
@@ -327,5 +371,21 @@ mod tests {
             task_action(&often(TaskKind::Delete), Some(&silent), NOW),
             TaskAction::Renew
         );
+    }
+
+    #[test]
+    fn node_that_finishes_overdue_tasks_keeps_those_that_are_not_urgent() {
+        let (mut slow, node, timeout) = (SlowNodes::default(), NodeId::from("n"), Millis::new(10));
+        let urgent = task(TaskKind::Replicate, MAX_ATTEMPTS);
+        let usual = TaskRow {
+            reason: TaskReason::Draining,
+            ..urgent.clone()
+        };
+        slow.update([(usual.id, node.clone())].into(), NOW, timeout);
+        assert!(!slow.gets_more_time(&node, &usual));
+        slow.update(BTreeMap::new(), NOW, timeout);
+        assert!(slow.gets_more_time(&node, &usual) && !slow.gets_more_time(&node, &urgent));
+        slow.update(BTreeMap::new(), NOW.plus(timeout), timeout);
+        assert!(!slow.gets_more_time(&node, &usual));
     }
 }

@@ -294,6 +294,7 @@ fn record_verifications(
         good: good.clone(),
         bad: bad.to_vec(),
         unreachable: unreachable.to_vec(),
+        causes: Vec::new(),
     });
     Command::RecordVerifications(RecordVerifications {
         node: tasks()

@@ -85,6 +85,7 @@ async fn fsck_and_why_name_each_condition() {
         "files_lost",
         "files_unavailable",
         "nodes_dead",
+        "too_few_nodes",
         "files_degraded",
         "files_unconfirmed",
     ];
@@ -205,7 +206,12 @@ async fn under_replication_is_a_warning_after_the_repair_delay() {
     replica.register_node("n1").await;
     replica.register_file("f", &["c"]).await;
     add(&replica, "c", &["n1".to_owned()]).await;
-    until_problems(&replica, &mut Repair::default(), &["under_replicated"]).await;
+    until_problems(
+        &replica,
+        &mut Repair::default(),
+        &["under_replicated", "too_few_nodes"],
+    )
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

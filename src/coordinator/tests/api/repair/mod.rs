@@ -95,6 +95,10 @@ async fn repair_brake_is_reported_explained_and_released(transport: Transport) {
             "summary": {
                 "files": 1, "files_by_health": {}, "repair_starts_in_seconds": null, "repair_ends_in_seconds": null,
                 "usable_bytes": 899_999_000, "backup_interval_seconds": 0, "last_backup_at": null,
+                "can_read": {"grade": "unknown", "text": "unknown: the leader has no current counts"},
+                "can_store": {"grade": "good", "text": "yes: 858.3 MiB with 3 copies"},
+                "may_fail": {"grade": "unknown", "text": "unknown"},
+                "tolerated_failures": {}, "room_bytes": {"3": 899_999_000},
             },
         });
         assert_eq!(idle, expected);
@@ -218,7 +222,7 @@ async fn chunk_explanation_describes_copies_and_delays() {
         let mut found = replicas.filter(|replica| replica["node_id"] == node);
         found.next().unwrap().clone()
     };
-    assert_eq!(of(&nodes[0])["counts"], "expected: its inactive node may return");
+    assert_eq!(of(&nodes[0])["counts"], "expected: on an inactive node");
     assert_eq!(of(&nodes[0])["node_status"], "inactive");
 
     assert_eq!(replica.delete("/api/v1/files/f").await.status, 200);

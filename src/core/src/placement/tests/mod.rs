@@ -23,6 +23,7 @@ fn candidate<const N: usize>(id: &str, capacity: u64, used: u64, domain: [(&str,
         load: 0,
         is_held: false,
         is_foreign: false,
+        is_contested: false,
         has_disk_fault: false,
         exchanges_over_http: false,
     }

@@ -44,6 +44,7 @@ fn candidates() -> impl Strategy<Value = Vec<Candidate>> {
             load,
             is_held: false,
             is_foreign: false,
+            is_contested: false,
             has_disk_fault: false,
             exchanges_over_http: false,
         };
@@ -149,7 +150,7 @@ proptest! {
         let plan = |excluded: Vec<NodeId>| {
             let copy = CopyRequest { size, kept: ids(&kept), excluded, missing };
             let topology = Topology::new(candidates.clone());
-            topology.plan_copies(&[copy], SPREAD, seed, &BTreeMap::new(), &|_| true).remove(0)
+            topology.plan_copies(&[copy], Purpose::Repair, SPREAD, seed, &BTreeMap::new(), &|_| true).remove(0)
         };
         let mut chosen = kept.clone();
         for id in plan(Vec::new()) {

@@ -128,7 +128,7 @@ fn new_chunks_stop_at_90_percent_and_repair_at_95() {
             excluded: vec![],
             missing: 1,
         };
-        let copies = topology.plan_copies(&[copy], SPREAD, 1, &BTreeMap::new(), &|_| true);
+        let copies = topology.plan_copies(&[copy], Purpose::Repair, SPREAD, 1, &BTreeMap::new(), &|_| true);
         assert_eq!(!copies[0].is_empty(), repair, "{used}");
     }
 }
@@ -152,7 +152,9 @@ fn held_down_node_is_last_resort_and_excluded_from_repair() {
         excluded: vec![],
         missing,
     };
-    let copies = both.plan_copies(&[copy(2)], SPREAD, 1, &BTreeMap::new(), &|_| true);
+    let copies = both.plan_copies(&[copy(2)], Purpose::Repair, SPREAD, 1, &BTreeMap::new(), &|_| {
+        true
+    });
     assert_eq!(copies, [ids(["steady"])]);
 }
 
@@ -180,6 +182,7 @@ fn ineligible_nodes_are_skipped() {
         let is_eligible = |node: &NodeId| node.as_str() != "c";
         let copies = topology.plan_copies(
             std::slice::from_ref(&copy),
+            Purpose::Repair,
             SPREAD,
             seed,
             &BTreeMap::new(),

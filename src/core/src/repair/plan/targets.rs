@@ -3,8 +3,8 @@
 use super::{ChunkToCopy, Planner, RepairRound};
 use crate::command::CopyPlan;
 use crate::id::{ChunkId, NodeId};
-use crate::placement::CopyRequest;
-use crate::repair::{NodeLookup, TaskClass};
+use crate::placement::{CopyRequest, Purpose};
+use crate::repair::{NodeLookup, Standing, TaskClass};
 use crate::row::{ChunkCopy, ChunkRow, CopyState, NodeRow, TaskKind, TaskReason};
 use crate::units::Timestamp;
 
@@ -32,7 +32,7 @@ impl<N: NodeLookup> Planner<'_, N> {
             ..
         } = *self.round;
         let (workload, memory, imbalance) = (&*self.workload, &*self.memory, &*self.imbalance);
-        // A last copy may go to a node in backoff.
+        // A last copy may go to a node in backoff, or to one that has flapped.
         let is_last = TaskClass::from(reason) == TaskClass::LastCopy;
         let is_eligible = |node: &NodeId| {
             workload.target_has_room(node, topology.failure_domain(node), reason)
@@ -43,10 +43,15 @@ impl<N: NodeLookup> Planner<'_, N> {
                     .node(node)
                     .is_none_or(|node| !node.disk.has_lost_copy(Timestamp::EPOCH))
                 && (!over_http || nodes.node(node).is_some_and(NodeRow::exchanges_over_http))
-                && (reason != TaskReason::Rebalance || imbalance.space.contains_key(node))
+                && (reason != TaskReason::Rebalance || imbalance.can_take(node))
         };
         let plans = topology.plan_copies(
             &requests,
+            if is_last {
+                Purpose::LastCopy
+            } else {
+                Purpose::Repair
+            },
             placement,
             self.round.seed,
             self.round.promised,
@@ -70,7 +75,10 @@ impl<N: NodeLookup> Planner<'_, N> {
         let mut nodes = chunk.kept.clone();
         nodes.push(from.clone());
         let is_worth_it = match chunk.reason {
-            TaskReason::Rebalance => topology.preserves_spread(&nodes, from, target),
+            TaskReason::Rebalance => {
+                self.imbalance.allows(from, target, chunk.row.size)
+                    && topology.preserves_spread(&nodes, from, target)
+            }
             _ => topology.improves_spread(&nodes, from, target),
         };
         if is_worth_it && self.plan_copy(chunk.id, chunk.row, target, chunk.reason, Some(from)) {
@@ -120,40 +128,39 @@ impl<N: NodeLookup> Planner<'_, N> {
     /// `Some(None)` if no stored copy is reachable, but others are worth a try. `None` if there is no usable source now.
     fn source_of(&self, row: &ChunkRow, target: &NodeId, reason: TaskReason) -> Option<Option<NodeId>> {
         let now = self.round.now;
-        let can_be_asked = |replica: &&ChunkCopy| {
-            replica.state == CopyState::Stored
-                && replica.node != *target
-                && !self.round.nodes.is_late(&replica.node)
-                && self
-                    .round
-                    .nodes
-                    .node(&replica.node)
-                    .is_some_and(|node| node.serves_reads() && !node.is_unreachable())
-        };
-        let mut sources = row.replicas.iter().filter(can_be_asked).peekable();
+        let nodes = self.round.nodes;
+        let others = || Standing::of_copies(row, nodes).filter(|(id, _)| *id != target);
+        let mut sources = others()
+            .filter(|(id, copy)| copy.is_source && !nodes.is_late(id))
+            .peekable();
         if sources.peek().is_none() {
-            let is_possible = |replica: &ChunkCopy| {
-                replica.node != *target
-                    && self.round.nodes.node(&replica.node).is_some_and(|node| {
-                        node.serves_reads()
-                            && (node.may_serve(row, replica.state)
-                                || node.is_unreachable() && replica.state == CopyState::Stored)
-                    })
-            };
-            return row.replicas.iter().any(is_possible).then_some(None);
+            return others().any(|(_, copy)| copy.is_last_resort).then_some(None);
         }
-        let has_room = |replica: &&ChunkCopy| {
-            self.workload.source_has_room(&replica.node, reason)
-                && self
-                    .memory
-                    .budget
-                    .allows(target, Some(&replica.node), reason, now)
+        let has_room = |id: &NodeId| {
+            self.workload.source_has_room(id, reason)
+                && self.memory.budget.allows(target, Some(id), reason, now)
         };
+        // A draining node would otherwise send a share of all its chunks, which the other nodes can split among them.
         sources
-            .filter(has_room)
-            .min_by_key(|replica| self.workload.copies_from(&replica.node))
-            .map(|replica| Some(replica.node.clone()))
+            .filter(|(id, _)| has_room(id))
+            .min_by_key(|(id, copy)| {
+                (
+                    nodes.failed_readers(id).contains(target),
+                    !copy.is_kept,
+                    self.workload.copies_from(id),
+                )
+            })
+            .map(|(id, _)| Some(id.clone()))
     }
+}
+
+/// Returns the nodes that can read from none of the sources of a chunk.
+fn cut_off(chunk: &ChunkRow, nodes: &impl NodeLookup) -> Vec<NodeId> {
+    let sources = Standing::of_copies(chunk, nodes).filter(|(_, copy)| copy.is_source);
+    let mut lists = sources.map(|(id, _)| nodes.failed_readers(id));
+    let mut common = lists.next().unwrap_or_default().to_vec();
+    lists.for_each(|list| common.retain(|node| list.contains(node)));
+    common
 }
 
 fn copy_request(chunk: &ChunkToCopy<'_>, nodes: &impl NodeLookup) -> CopyRequest {
@@ -176,6 +183,7 @@ fn copy_request(chunk: &ChunkToCopy<'_>, nodes: &impl NodeLookup) -> CopyRequest
             .filter(|replica| replica.state == CopyState::Deleting || !is_kept(&replica.node))
             .filter(|replica| !can_fetch_again(replica))
             .map(|replica| replica.node.clone())
+            .chain(cut_off(chunk.row, nodes))
             .collect(),
         missing: chunk.missing,
     }

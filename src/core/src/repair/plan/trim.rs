@@ -239,6 +239,7 @@ mod tests {
                 delay,
                 delay_few: delay,
                 delay_last: delay,
+                outage_ended_at: now,
             },
             placement: PlacementPolicy {
                 geographic_spread: true,

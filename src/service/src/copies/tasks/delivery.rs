@@ -6,10 +6,8 @@ use std::time::{Duration, Instant};
 use zephyrfs_core::command::{PAGE, StartDeletions, TaskRef};
 use zephyrfs_core::engine::{At, Freshness, TaskKey};
 use zephyrfs_core::id::{ChunkId, NodeId};
-use zephyrfs_core::repair::{NodeLookup, TaskClass, holders_to_verify};
-use zephyrfs_core::row::{
-    ChunkCopy, ChunkRow, ClusterRow, CopyState, DiskEvidence, NodeRow, TaskKind, TaskRow,
-};
+use zephyrfs_core::repair::{NodeLookup, Standing, TaskClass, addresses_to_test, holders_to_verify};
+use zephyrfs_core::row::{ChunkRow, ClusterRow, DiskEvidence, NodeRow, TaskKind, TaskReason, TaskRow};
 use zephyrfs_core::units::{AppliedIndex, Millis, Timestamp};
 use zephyrfs_core::{Command, ReadSet, View};
 use zephyrfs_proto::task::{Source, Task};
@@ -46,7 +44,7 @@ impl Copies {
         deadline: Option<Instant>,
     ) -> Result<Vec<String>, ServiceError> {
         let delivery = self.load_delivery(std::slice::from_ref(node), deadline).await?;
-        delivery.map_or_else(|| Ok(Vec::new()), |delivery| delivery.messages_for(node))
+        delivery.messages_for(node)
     }
 
     /// Does the same as [`Self::tasks_for`] for many nodes with one read. `nodes` contains the number of tasks of each
@@ -57,9 +55,7 @@ impl Copies {
         deadline: Option<Instant>,
     ) -> Result<Vec<(NodeId, Vec<String>)>, ServiceError> {
         let nodes = select_nodes(nodes, self.base.ids.seed());
-        let Some(delivery) = self.load_delivery(&nodes, deadline).await? else {
-            return Ok(Vec::new());
-        };
+        let delivery = self.load_delivery(&nodes, deadline).await?;
         let mut bytes_left = MAX_BYTES;
         let mut delivered = Vec::new();
         for node in nodes {
@@ -76,13 +72,12 @@ impl Copies {
         Ok(delivered)
     }
 
-    /// Reads the data for the delivery of tasks. Returns `None` while the brake stops repair: then nodes copy and
-    /// delete nothing.
+    /// Reads the data for the delivery of tasks.
     async fn load_delivery(
         &self,
         nodes: &[NodeId],
         deadline: Option<Instant>,
-    ) -> Result<Option<Delivery>, ServiceError> {
+    ) -> Result<Delivery, ServiceError> {
         let all = ReadSet {
             node_tasks: nodes.iter().map(|node| (node.clone(), MAX_TASKS_READ)).collect(),
             copy_nodes: true,
@@ -92,9 +87,7 @@ impl Copies {
         let latest = clock::now() + LEADER_TIMEOUT;
         let deadline = Some(deadline.map_or(latest, |deadline| deadline.min(latest)));
         let node_map = self.placement.cached_node_map(deadline).await?;
-        if node_map.brake.is_some() {
-            return Ok(None);
-        }
+
         let At { index, value: view } = self
             .base
             .view("the nodes' tasks", all.clone(), Freshness::default(), deadline)
@@ -115,7 +108,7 @@ impl Copies {
                 .await?
                 .value;
         }
-        Ok(Some(delivery))
+        Ok(delivery)
     }
 
     /// Checks planned deletions again before the nodes are told. Returns the index of the result if there were any.
@@ -206,13 +199,14 @@ impl Delivery {
     }
 
     /// Returns true unless the task is a deletion that a restored state does not justify, or whose verification is too old.
-    /// A pause holds back all but audits.
+    /// A pause or the brake holds back all but audits.
     fn may_tell(&self, node: &NodeId, chunk: &ChunkId, task: &TaskRow) -> bool {
         if self
             .view
             .cluster
             .as_ref()
             .is_some_and(|cluster| cluster.repair.is_paused)
+            || self.node_map.brake.is_some()
         {
             return task.kind == TaskKind::Verify && task.source.is_none();
         }
@@ -248,17 +242,9 @@ impl Delivery {
         let Some(row) = self.view.chunks.get(chunk).filter(|row| row.is_referenced()) else {
             return true;
         };
-        let is_sure = |other: &&ChunkCopy| {
-            other.state == CopyState::Stored
-                && other.node != *node
-                && filter(&other.node)
-                && self
-                    .view
-                    .nodes
-                    .get(&other.node)
-                    .is_some_and(|node| node.proves_copy(row.created_at))
-        };
-        row.replicas.iter().filter(is_sure).count() >= row.wanted(self.wanted).max(1)
+        let proven = Standing::of_copies(row, &self.view)
+            .filter(|(other, copy)| copy.is_proven && *other != node && filter(other));
+        proven.count() >= row.wanted(self.wanted).max(1)
     }
 }
 
@@ -283,7 +269,9 @@ fn task_message(node: &NodeId, chunk: &ChunkId, task: &TaskRow, view: &View) -> 
         TaskKind::Delete | TaskKind::Verify => {
             let leaving = task.source.as_ref().filter(|_| task.kind == TaskKind::Verify);
             let others = holders_to_verify(row, view).filter(|id| Some(*id) != leaving);
+            let untested = addresses_to_test(row, view).filter(|_| task.reason == TaskReason::Audit);
             others
+                .chain(untested)
                 .filter_map(|id| Some(source((id, view.nodes.get(id)?))))
                 .collect()
         }
@@ -309,19 +297,13 @@ fn task_message(node: &NodeId, chunk: &ChunkId, task: &TaskRow, view: &View) -> 
 /// Returns the nodes to fetch a chunk from: those that confirmed a copy, or if there are none, those that
 /// may have one. The list starts with the source of the task, and with the next node at each further attempt.
 fn sources(to: &NodeId, row: &ChunkRow, task: &TaskRow, view: &View) -> Vec<Source> {
-    let matching = |filter: &dyn Fn(&NodeRow, CopyState) -> bool| -> Vec<(&NodeId, &NodeRow)> {
-        row.replicas
-            .iter()
-            .filter_map(|replica| {
-                let node = view.node(&replica.node)?;
-                (replica.node != *to && node.serves_reads() && filter(node, replica.state))
-                    .then_some((&replica.node, node))
-            })
-            .collect()
+    let matching = |filter: fn(Standing) -> bool| -> Vec<(&NodeId, &NodeRow)> {
+        let copies = Standing::of_copies(row, view).filter(|(id, copy)| *id != to && filter(*copy));
+        copies.filter_map(|(id, _)| Some((id, view.node(id)?))).collect()
     };
-    let mut sources = matching(&|node, state| state == CopyState::Stored && !node.is_unreachable());
+    let mut sources = matching(|copy| copy.is_source);
     if sources.is_empty() {
-        sources = matching(&|node, state| state == CopyState::Stored || node.may_serve(row, state));
+        sources = matching(|copy| copy.is_last_resort);
     }
     let first = sources
         .iter()

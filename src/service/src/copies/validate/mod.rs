@@ -4,6 +4,7 @@ mod tasks;
 
 use zephyrfs_core::command::{HeldChunk, LocationChange, PAGE, Verification};
 use zephyrfs_core::id::{ChunkId, ContentHash, NodeId};
+use zephyrfs_core::row::Cause;
 use zephyrfs_proto::coordinator as wire;
 
 use crate::base::validate::{byte_size, invalid, node_ids, plain_text, quoted};
@@ -92,9 +93,15 @@ pub(crate) fn removed_chunks(limits: &Limits, ids: Vec<String>) -> Result<Vec<Ch
 pub(crate) fn verifications(
     limits: &Limits,
     reports: Vec<wire::Verification>,
+    has_causes: bool,
 ) -> Result<Vec<Verification>, ServiceError> {
     at_most("verifications", "results", reports.len(), PAGE)?;
     let check = |report: wire::Verification| {
+        let causes = report
+            .unreachable
+            .iter()
+            .zip(&report.causes)
+            .filter(|_| has_causes);
         Ok(Verification {
             chunk: id(limits, "verifications.chunk_id", report.chunk_id)?,
             task: report
@@ -104,6 +111,14 @@ pub(crate) fn verifications(
             deadline: report.deadline,
             good: node_ids(limits, "verifications.good", report.good)?,
             bad: node_ids(limits, "verifications.bad", report.bad)?,
+            causes: causes
+                .map(|(node, name)| {
+                    Ok((
+                        id(limits, "verifications.unreachable", node.clone())?,
+                        Cause::named(name),
+                    ))
+                })
+                .collect::<Result<_, ServiceError>>()?,
             unreachable: node_ids(limits, "verifications.unreachable", report.unreachable)?,
         })
     };

@@ -4,12 +4,14 @@ use std::time::Instant;
 
 use zephyrfs_core::engine::{At, TaskKey};
 use zephyrfs_core::id::{ChunkId, FileId, NodeId};
-use zephyrfs_core::repair::{ChunkHealth, NodeLookup as _, TaskClass, assess};
+use zephyrfs_core::repair::{
+    Access, ChunkHealth, Condition, NodeLookup as _, Reason, Standing, TaskClass, assess, readable_on,
+};
 use zephyrfs_core::row::{ChunkCopy, ChunkRow, CopyState, NodeRow, NodeStatus, TaskRow};
 use zephyrfs_core::units::{ByteSize, Millis, Timestamp};
 use zephyrfs_core::{ReadSet, Rejection};
 
-use super::{MAX_TASKS, Why, rfc3339};
+use super::{MAX_TASKS, Why, poor_spread, rfc3339};
 use crate::base::{RequestContext, ServiceError, local_at, validate};
 use crate::copies::is_waiting;
 use crate::health::Health;
@@ -87,10 +89,15 @@ impl Health {
         deadline: Option<Instant>,
     ) -> Result<(ChunkFacts, Vec<String>), ServiceError> {
         let now = self.base.now();
-        let health = assess(row, node_map, now, &self.base.settings().repair());
+        let health = assess(row, node_map, now, &self.base.repair_policy());
         let wanted = row.wanted(self.base.settings().replication_factor as usize);
+        let readable = readable_on(row, node_map).len();
+        let doubt = Standing::of_copies(row, node_map)
+            .find(|(_, copy)| copy.access == Access::Unknown && readable < wanted);
         let in_quarantine = row.unreferenced_since.is_some_and(|until| now < until);
-        let mut obstacles = Vec::new();
+        let doubt = doubt.filter(|_| row.is_referenced());
+        let mut obstacles =
+            Vec::from_iter(doubt.map(|(node, copy)| format!("a copy is {} ({node})", copy.reason.as_str())));
         match row.unreferenced_since {
             Some(_) if is_waiting(row, self.base.cluster_state.get().as_ref()) => {
                 obstacles.push(waiting_reason(row));
@@ -112,13 +119,14 @@ impl Health {
                 "no file contains it: its copies are deleted after {}",
                 rfc3339(since.plus(Millis::from(self.base.settings().gc_grace)))
             )),
+
             None if health.available.len() < wanted => {
                 let waits = self
                     .repair
                     .missing_copy_reason(id, row, &health, node_map, deadline);
                 obstacles.push(waits.await?.into_text());
             }
-            None => {}
+            None => obstacles.extend(self.shared_domain(row, node_map).map(poor_spread)),
         }
         let facts = ChunkFacts {
             size: row.size,
@@ -140,6 +148,7 @@ impl Health {
             wanted,
             available: health.available.len(),
             missing: health.missing,
+            condition: Condition::of(row, node_map, self.base.settings().replication_factor as usize),
             class: health.lacking_since.map(|_| TaskClass::from(health.reason)),
             lacking_since: health.lacking_since,
             waits_until: health.waits_until,
@@ -149,30 +158,20 @@ impl Health {
 }
 
 /// Explains how a copy counts for repair.
-fn counts(row: &ChunkRow, replica: &ChunkCopy, node: Option<&NodeRow>, health: &ChunkHealth) -> &'static str {
-    let is_among = |nodes: &[NodeId]| nodes.contains(&replica.node);
-    match replica.state {
-        CopyState::Deleting => "not counted: its node was told to delete it",
-        _ if !row.is_referenced() => "not counted: no file contains the chunk",
-        CopyState::Stored if node.is_some_and(NodeRow::is_unreachable) => {
-            "not available: its node fails verification, or shares its address"
+fn counts(row: &ChunkRow, replica: &ChunkCopy, node: Option<&NodeRow>, health: &ChunkHealth) -> String {
+    let copy = Standing::of(row, replica.state, node);
+    let effect = match copy.access {
+        _ if !row.is_referenced() && copy.reason != Reason::Deleting => {
+            return "not counted: no file contains the chunk".to_owned();
         }
-        CopyState::Stored if is_among(&health.proven) => "counted: stored on an available node",
-        CopyState::Stored if is_among(&health.available) => {
-            "counted, but not certain: its node has not confirmed it since a restart or restore"
-        }
-        CopyState::Stored if is_among(&health.draining) => "source for further copies: its node is draining",
-        CopyState::Stored if is_among(&health.counted) => "expected: its inactive node may return",
-        CopyState::Stored => "not counted: its node is gone, or inactive for too long",
-        CopyState::Assigned if is_among(&health.counted) => "expected: the copy is not confirmed yet",
-        CopyState::Fetching if is_among(&health.counted) => "expected: its node has a task to fetch it",
-        CopyState::Assigned | CopyState::Fetching => "not counted: its node takes no copies now",
-        CopyState::Missing if is_among(&health.counted) => "expected: its disk may be mounted late",
-        CopyState::Missing if node.and_then(NodeRow::disk_fault).is_some() => {
-            "not counted: it may be on a failed or read-only disk"
-        }
-        CopyState::Missing => "not counted: it was not found on its node, or was damaged",
-    }
+        Access::Readable if !copy.is_kept => "source for further copies",
+        Access::Readable if copy.is_proven => "counted",
+        Access::Readable => "counted, but not certain",
+        Access::Unknown => "not certain",
+        _ if health.counted.contains(&replica.node) => "expected",
+        _ => "not counted",
+    };
+    format!("{effect}: {}", copy.reason.as_str())
 }
 
 fn summary(id: &ChunkId, facts: &ChunkFacts, obstacles: &[String]) -> String {
@@ -206,6 +205,10 @@ fn summary(id: &ChunkId, facts: &ChunkFacts, obstacles: &[String]) -> String {
         count => format!(", not counting {count} on draining nodes"),
     };
     match facts.lacking_since {
+        None if facts.condition != Condition::Healthy => format!(
+            "Chunk {id} ({size}, {holders}) is {}: {obstacle}.",
+            facts.condition.as_str()
+        ),
         None => format!(
             "Chunk {id} ({size}, {holders}) has enough copies: {available} are available, {wanted} are desired."
         ),
@@ -236,6 +239,8 @@ pub struct ChunkFacts {
     pub replicas: Vec<WhyCopy>,
     /// Desired number of copies.
     pub wanted: usize,
+    /// Health, as `fsck` shows it.
+    pub condition: Condition,
     /// Copies on nodes that are in service and send heartbeats.
     pub available: usize,
     /// Missing copies that are not assigned to a node yet.
@@ -258,7 +263,7 @@ pub struct WhyCopy {
     /// Status of the node; `None` if it does not exist.
     pub node_status: Option<NodeStatus>,
     /// Explanation of how the copy counts for repair.
-    pub counts: &'static str,
+    pub counts: String,
 }
 
 /// A restored state also keeps the chunks of an aborted upload that never arrived.

@@ -4,7 +4,7 @@ use zephyrfs_core::engine::At;
 use zephyrfs_core::id::FileId;
 use zephyrfs_core::{ReadSet, Rejection};
 
-use super::Why;
+use super::{Why, poor_spread};
 use crate::base::{RequestContext, ServiceError, local_at, validate};
 use crate::health::Health;
 use crate::watch::RecentChanges;
@@ -58,8 +58,13 @@ impl Health {
             obstacles.push(reasons.join(": "));
             worst.get_or_insert(facts);
         }
+        let spread = self.shared_domain_of(file, &view, &node_map).map(poor_spread);
+        obstacles.extend(spread.clone());
         let summary = match affected.first().zip(obstacles.first()) {
-            None => format!("File {id} is healthy: each of its chunks has enough copies."),
+            None => format!(
+                "File {id} is healthy: each of its chunks has enough copies{}.",
+                spread.map(|text| format!(", but {text}")).unwrap_or_default()
+            ),
             Some(((condition, ..), obstacle)) => format!(
                 "File {id} is {}: {} of its {} chunks lack copies; {obstacle}.",
                 condition.as_str(),

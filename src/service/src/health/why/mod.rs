@@ -85,3 +85,7 @@ pub(super) fn rfc3339(time: Timestamp) -> String {
     let seconds = (time.as_millis() / 1_000).min(LAST_SECOND);
     humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(seconds)).to_string()
 }
+
+fn poor_spread(level: &str) -> String {
+    format!("copies share a {level}; repair moves them when another {level} has space")
+}

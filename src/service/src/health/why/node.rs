@@ -17,6 +17,7 @@ use super::{MAX_TASKS, Why, rfc3339};
 use crate::base::{RequestContext, ServiceError, local_at};
 use crate::drains::DrainStatus;
 use crate::health::Health;
+use crate::health::problems::describe_links;
 use crate::nodes::NodeDetails;
 use crate::placement::NodeMap;
 use crate::repair::brake_summary;
@@ -52,6 +53,10 @@ impl Health {
             self.watch.recent_changes(&["node", "task"], id.as_str()).await?;
         let mut obstacles = obstacles(&details.node, &facts, &node_map);
         obstacles.extend(disk_doubts(&details.node.disk));
+        let links = node_map.witnesses().broken_links().iter();
+        obstacles.extend(describe_links(
+            links.filter(|link| link.from == id || link.to == id),
+        ));
         let value = Why {
             summary: summary(&id, &facts, &obstacles),
             kind: "node",

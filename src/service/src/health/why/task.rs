@@ -55,7 +55,7 @@ impl Health {
             .value;
         let chunk_row = view.chunks.get(&chunk);
         let has_source = chunk_row.is_some_and(|row| {
-            assess(row, &*node_map, self.base.now(), &self.base.settings().repair()).has_source
+            assess(row, &*node_map, self.base.now(), &self.base.repair_policy()).has_source
         });
         let chunk_facts = match chunk_row {
             Some(row) => Some(

@@ -65,7 +65,9 @@ function fileList(health, { found, checked, next }) {
         ? html`<table class="files">
       <thead><tr><th>File</th><th>Health</th><th class="number">Affected chunks</th></tr></thead>
       <tbody>${found.map(
-        (file) => html`<tr><th scope="row">${detailsLink("file", file.file_id)}</th><td>${badge(file.health)}</td>
+        (
+          file,
+        ) => html`<tr><th scope="row">${detailsLink("file", file.file_id)}</th><td>${badge(file.health)}${file.shared_domain ? html` <small>copies share a ${file.shared_domain}</small>` : nothing}</td>
         <td class="number">${count(file.affected_chunks)} of ${count(file.chunks)}</td></tr>`,
       )}</tbody>
     </table>`

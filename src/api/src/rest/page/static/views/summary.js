@@ -45,6 +45,9 @@ function answer(affected, doubt, total) {
   }
   if (doubt || total === undefined) return ["unknown", "The health of the files is unknown", doubt];
   if (total === 0) return ["unknown", "No files yet", "Store one with `coordinator file put`."];
+  if (problemCount("poorly_spread")) {
+    return ["warning", "Some files are poorly spread", "They have all copies, but in too few failure domains."];
+  }
   return ["healthy", "All files are healthy", HEALTH.healthy ?? ""];
 }
 
@@ -72,12 +75,23 @@ function figures(current) {
   /** @param {string} name @param {Figure} content */
   const figure = (name, [value, note]) => html`<div><dt>${name}</dt><dd>${value}<small>${note}</small></dd></div>`;
   return html`<dl class="figures">
+    ${figure("Can read", graded(current?.can_read))}
+    ${figure("Can store", graded(current?.can_store))}
+    ${figure("May fail", graded(current?.may_fail))}
     ${figure("Repair", repair(current))}
     ${figure("Usable capacity", [current ? `about ${size(current.usable_bytes)} free` : badge("unknown"), used])}
     ${figure("Failed disks", failedDisks())}
     ${figure("Last backup", current ? backup(current) : UNKNOWN)}
     ${cluster?.engine === "raft" ? figure("Replicas verified", verification(cluster)) : nothing}
   </dl>`;
+}
+
+/** @param {import("../types.d.ts").HealthAnswer | null | undefined} answer @returns {Figure} */
+function graded(answer) {
+  if (!answer) return UNKNOWN;
+  const [, short = "", details] = /^(.*?)(?:[:,] (.*))?$/s.exec(escaped(answer.text)) ?? [];
+  const level = { limited: "warning", bad: "critical", unknown: "unknown" }[answer.grade];
+  return [level ? badge(level, short) : short, details ?? ""];
 }
 
 /** @param {Summary | undefined} current @returns {Figure} */
