@@ -102,6 +102,20 @@ pub struct Download {
 }
 
 impl NodeError {
+    /// Returns the name of the failure in `Verification.causes`.
+    pub fn cause_name(&self) -> &'static str {
+        match self {
+            Self::Refused { .. } => "refused",
+            Self::Unreachable { .. } if self.is_stall() => "timeout",
+            Self::Unreachable { reason, .. }
+                if reason.contains("certificate") || reason.contains("fatal alert") =>
+            {
+                "certificate"
+            }
+            Self::Unreachable { .. } => "connection",
+        }
+    }
+
     /// Returns true if the request ended with a timeout.
     pub(crate) fn is_stall(&self) -> bool {
         matches!(self, Self::Unreachable { reason, .. } if reason.starts_with(STALLED))

@@ -60,6 +60,9 @@ pub(crate) struct Args {
     /// Scrub period: every chunk is read once in this time, to detect damage
     #[arg(long, env = "STORE_SCRUB", value_name = "TIME", default_value = "14d", value_parser = duration)]
     pub(crate) scrub: Duration,
+    /// Time after which a disk that does not answer counts as failed
+    #[arg(long, env = "STORE_DISK_TIMEOUT", value_name = "TIME", default_value = "30s", value_parser = duration)]
+    pub(crate) disk_timeout: Duration,
     /// Callers allowed to read and store chunks [default: `clients` with a certificate or a token, otherwise `everybody`]
     #[arg(long, env = "STORE_ACCESS", value_enum)]
     pub(crate) access: Option<Access>,

@@ -55,8 +55,8 @@ const DEFAULT_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECI
 /// Interval between checks for new certificates.
 const CERTIFICATE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Threads that wait for disks. Each keeps some memory, and disks become hardly faster with more.
-const DISK_THREADS: usize = 32;
+/// Threads for blocking work that remain if all disks hang.
+const SPARE_THREADS: usize = 8;
 
 /// Range of the limit on open connections.
 const MAX_CONNECTIONS: usize = 1_024;
@@ -85,6 +85,8 @@ pub struct Settings {
     pub heartbeat: Option<Duration>,
     /// Period in which all chunks are read once.
     pub scrub: Duration,
+    /// Time after which a disk that does not answer has failed.
+    pub disk_timeout: Duration,
 }
 
 /// Creates a node that runs within this process, open to everybody, and reports no CPU or memory usage.
@@ -137,6 +139,7 @@ fn assemble(
         &settings.data,
         settings.id.as_deref(),
         settings.max_size,
+        settings.disk_timeout,
         random,
     )?;
     let (node, confirming) = Node::new(disks, links, Metrics::new()?);
@@ -191,7 +194,7 @@ pub fn main() -> ExitCode {
     zephyrfs_runtime::files::keep_private();
     let runtime = zephyrfs_runtime::threads::chosen_workers().and_then(|_| {
         tokio::runtime::Builder::new_multi_thread()
-            .max_blocking_threads(DISK_THREADS)
+            .max_blocking_threads(SPARE_THREADS + disk::MAX_OPERATIONS * args.data.len())
             .enable_all()
             .build()
     });
@@ -239,6 +242,7 @@ async fn run(args: Args) -> Result<(), StartError> {
         data: args.data.clone(),
         max_size: args.max_size,
         scrub: args.scrub,
+        disk_timeout: args.disk_timeout,
         address: own_url(&args, listening, certificates.is_some()),
         capabilities: capabilities(&args),
         heartbeat: args.heartbeat,

@@ -7,7 +7,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use rand::{Rng, RngExt as _};
 use rustix::io::Errno;
 use zephyrfs_runtime::files::{FileSystem, Lock, OpenFile, Space, SyncAll};
@@ -40,6 +40,12 @@ pub struct DiskState {
     pub is_full: bool,
     /// All changes fail.
     pub is_read_only: bool,
+    /// All accesses time out.
+    pub hangs: bool,
+    /// Accesses by path block their threads while this is locked for writing.
+    pub gate: Arc<RwLock<()>>,
+    /// Reading the content of chunks fails.
+    pub has_bad_sectors: bool,
     /// It cannot be synced as a whole.
     pub syncs_only_files: bool,
     /// Reading content fails with this error.
@@ -109,6 +115,11 @@ impl Machine {
     fn find(&self, path: &Path) -> io::Result<Handle> {
         self.count_access(number_of(path));
         let (disk, mut inode) = (self.disk(number_of(path)), 0);
+        let gate = Arc::clone(&disk.state().gate);
+        drop(gate.read());
+        if disk.state().hangs {
+            return Err(Errno::TIMEDOUT.into());
+        }
         for name in path.iter().skip(2) {
             inode = *disk.state().inodes[inode].names.get(name).ok_or(Errno::NOENT)?;
         }
@@ -242,9 +253,12 @@ impl FileSystem for Machine {
 
     fn open(&self, path: &Path) -> io::Result<Box<dyn OpenFile>> {
         let found = self.find(path)?;
-        let is_forbidden = found.disk.state().read_error == Some(Errno::ACCESS);
-        if is_forbidden && path.components().any(|part| part.as_os_str() == "chunks") {
+        let is_chunk = path.components().any(|part| part.as_os_str() == "chunks");
+        if is_chunk && found.disk.state().read_error == Some(Errno::ACCESS) {
             return Err(Errno::ACCESS.into());
+        }
+        if is_chunk && found.disk.state().has_bad_sectors {
+            return Err(Errno::IO.into());
         }
         Ok(Box::new(found))
     }

@@ -16,13 +16,12 @@ use futures::{Stream, TryStreamExt as _};
 use http_range_header::{EndPosition, StartPosition, parse_range_header};
 use tokio::time::timeout;
 use zephyrfs_client::{RECEIPT, RECEIVED_BYTES};
-use zephyrfs_runtime::panics;
 
 use super::error::ApiError;
 use super::state::{ApiState, Lane, SMALL_PART};
 use crate::chunk_id::ChunkId;
 use crate::disk::{ChunkReader, RangeReader};
-use crate::node::{Node, NodeError};
+use crate::node::Node;
 
 /// Time without data after which an upload fails. A client that has lost its network never closes its connection.
 const MAX_SILENCE: Duration = Duration::from_secs(120);
@@ -190,9 +189,7 @@ async fn restrict(
     reader: ChunkReader,
     range: Range<u64>,
 ) -> Result<RangeReader, ApiError> {
-    let checked = panics::blocking(move || reader.restrict(range))
-        .await
-        .map_err(NodeError::from)?;
+    let checked = node.on_disks(move |_| reader.restrict(range)).await?;
     checked.map_err(|error| unreadable(node, id, &error))
 }
 
@@ -242,7 +239,8 @@ fn stream<R: Parts>(node: Arc<Node>, id: ChunkId, reader: R, lane: Lane) -> Body
         (node, reader, lane),
         move |(node, mut reader, lane)| async move {
             let (max, mut part) = (lane.part, Vec::with_capacity(lane.part));
-            let (read, part, reader) = panics::blocking(move || (reader.read(max, &mut part), part, reader))
+            let (read, part, reader) = node
+                .on_disks(move |_| (reader.read(max, &mut part), part, reader))
                 .await
                 .map_err(io::Error::other)?;
             if let Err(error) = read {

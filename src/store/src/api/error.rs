@@ -62,9 +62,9 @@ impl From<NodeError> for ApiError {
             NodeError::Rejected | NodeError::Needed { .. } | NodeError::Expired | NodeError::LastCopy => {
                 StatusCode::CONFLICT
             }
-            NodeError::Unrecorded(_) | NodeError::Unanswered(_) | NodeError::Disk(DiskError::NotReady) => {
-                StatusCode::SERVICE_UNAVAILABLE
-            }
+            NodeError::Unrecorded(_)
+            | NodeError::Unanswered(_)
+            | NodeError::Disk(DiskError::NotReady | DiskError::Hung) => StatusCode::SERVICE_UNAVAILABLE,
             NodeError::Disk(_) | NodeError::Panicked(_) => StatusCode::INTERNAL_SERVER_ERROR,
         };
         if status == StatusCode::INTERNAL_SERVER_ERROR && matches!(error, NodeError::Disk(_)) {

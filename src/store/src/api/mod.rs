@@ -16,11 +16,10 @@ use axum::routing::get;
 use axum::{Json, Router};
 use percent_encoding::percent_decode_str;
 use serde_json::json;
-use zephyrfs_runtime::panics;
 use zephyrfs_tls::{ChunkOperation, ClientInfo};
 
 use crate::chunk_id::ChunkId;
-use crate::node::{Node, NodeError};
+use crate::node::Node;
 use error::ApiError;
 use state::ApiState;
 
@@ -92,8 +91,8 @@ async fn health(State(state): State<ApiState>) -> Response {
 
 async fn metrics(State(state): State<ApiState>, extensions: Extensions) -> Result<Response, ApiError> {
     state.gate.check_metrics(extensions.get())?;
-    let render = move || state.node.metrics().render(state.node.disks());
-    let text = panics::blocking(render).await.map_err(NodeError::from)?;
+    let metrics = state.node.metrics().clone();
+    let text = state.node.on_disks(move |disks| metrics.render(disks)).await?;
     let text = text.map_err(|error| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, &error))?;
     Ok(([(header::CONTENT_TYPE, prometheus::TEXT_FORMAT)], text).into_response())
 }

@@ -6,8 +6,10 @@ use std::mem::{Discriminant, discriminant};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
+use rand::seq::IteratorRandom as _;
 use zephyrfs_runtime::Random;
 use zephyrfs_runtime::shared_syncs::SharedSync;
 
@@ -17,6 +19,7 @@ use super::incoming::Incoming;
 use super::reader::ChunkReader;
 use super::totals::{Totals, TotalsByPrefix};
 use super::volume::{DAMAGED, Volume};
+use super::watchdog::Watchdog;
 use crate::chunk_id::ChunkId;
 
 /// Share of a disk that stays free, as a divisor, and its maximum in bytes. File systems slow down when they are full.
@@ -36,10 +39,18 @@ const UNREADABLE: &str = "unreadable";
 /// Average number of chunks that a patrol lists. It keeps the load on a large disk low.
 const PATROL_CHUNKS: u64 = 100;
 
+/// Maximum number of checks between two attempts to read one of the unreadable chunks.
+const MAX_RETRY_PAUSE: u64 = 64;
+
 /// A directory with chunks, usually on its own disk.
 #[derive(Debug)]
 pub(crate) struct Directory {
     pub(crate) volume: Volume,
+    pub(crate) watchdog: Arc<Watchdog>,
+    /// The disk has hung, and has not passed a check since.
+    has_hung: AtomicBool,
+    /// Checks since a chunk last became unreadable.
+    checks: AtomicU64,
     totals: TotalsByPrefix,
     /// Result of the last check. Chunks on other disks are served if possible, but they do not count as copies.
     is_usable: AtomicBool,
@@ -79,9 +90,9 @@ struct Patrol {
 enum Cause {
     /// It has the wrong permissions, or is behind a link. Trying again is cheap, so each check does.
     Forbidden,
-    /// It was bad before a restart, or before it was moved away. The next patrol tries again.
+    /// It was bad before a restart, before the disk recovered, or before it was moved away. The next patrol tries again.
     Earlier,
-    /// Trying again may strain a failing disk, so it waits for a client, the scrub, or another revision of the file.
+    /// Trying again may strain a failing disk, so it waits for a client, the scrub, another revision of the file, or a sign of recovery.
     Other { revision: Option<u64> },
 }
 
@@ -105,9 +116,13 @@ pub(crate) enum Finding {
 
 impl Directory {
     /// Creates a directory that is unusable until it is checked.
-    pub(crate) fn new(files: Arc<dyn FileSystem>, root: PathBuf, random: Random) -> Self {
+    pub(crate) fn new(files: Arc<dyn FileSystem>, root: PathBuf, timeout: Duration, random: Random) -> Self {
+        let watchdog = Watchdog::new(timeout);
         Self {
-            volume: Volume::new(files, root, random),
+            volume: Volume::new(Arc::new(watchdog.watch(files)), root, random),
+            watchdog,
+            has_hung: AtomicBool::new(false),
+            checks: AtomicU64::new(0),
             totals: TotalsByPrefix::unknown(),
             is_usable: AtomicBool::new(false),
             has_news: AtomicBool::new(false),
@@ -163,9 +178,12 @@ impl Directory {
 
     /// Checks if the disk is there and can be written, and logs changes. The error says why it cannot be used.
     pub(crate) fn check(&self, node_id: &OnceLock<String>) -> Result<(), DiskError> {
+        // An earlier check may be stuck with the lock.
+        self.fail_if_hung()?;
         let mut logged = self.problem.lock();
         let checked = self.attach_and_probe(node_id);
-        if checked.as_ref().is_err_and(DiskError::is_overload) {
+        self.fail_if_hung()?;
+        if checked.as_ref().is_err_and(DiskError::is_inconclusive) {
             return checked;
         }
         // A disk that disappears during its check would otherwise pass for a read-only one.
@@ -173,16 +191,61 @@ impl Directory {
             self.volume.detach_if_absent();
         }
         self.set_usable(checked.is_ok());
+        let has_hung = self.has_hung.swap(false, Ordering::Relaxed);
         let disk = self.volume.root.display();
         match &checked {
             Err(DiskError::NotReady) => {}
             Err(error) if logged.replace(discriminant(error)) != Some(discriminant(error)) => {
                 tracing::error!(%error, %disk, "A disk cannot be used; its chunks are copied elsewhere. Replace it, or mount it again");
             }
-            Ok(()) if logged.take().is_some() => tracing::info!(%disk, "A disk can be used again"),
+            Ok(()) if logged.take().is_some() || has_hung => {
+                tracing::info!(%disk, "A disk can be used again");
+                self.retry_unreadable();
+            }
             Ok(()) | Err(_) => {}
         }
         checked
+    }
+
+    /// Takes a disk that hangs out of use.
+    pub(crate) fn fail_if_hung(&self) -> Result<(), DiskError> {
+        if !self.watchdog.hangs() {
+            return Ok(());
+        }
+        if !self.has_hung.swap(true, Ordering::Relaxed) {
+            tracing::error!(disk = %self.volume.root.display(), "A disk does not answer; its chunks are copied elsewhere. Check it and its cable, or raise --disk-timeout if it is only slow");
+        }
+        self.set_usable(false);
+        Err(DiskError::Hung)
+    }
+
+    pub(crate) fn has_hung(&self) -> bool {
+        self.has_hung.load(Ordering::Relaxed)
+    }
+
+    /// Has the next patrol read all unreadable chunks again.
+    fn retry_unreadable(&self) {
+        self.unreadable()
+            .values_mut()
+            .filter(|cause| **cause != Cause::Forbidden)
+            .for_each(|cause| *cause = Cause::Earlier);
+    }
+
+    /// Tries one unreadable chunk, less and less often. Reads can fail and recover without any probe noticing.
+    fn look_for_recovery(&self) -> Result<(), DiskError> {
+        let checks = self.checks.fetch_add(1, Ordering::Relaxed) + 1;
+        if checks < 2 || !checks.is_power_of_two() && !checks.is_multiple_of(MAX_RETRY_PAUSE) {
+            return Ok(());
+        }
+        let unreadable = self.unreadable().clone().into_iter();
+        let failed = unreadable.filter(|(_, cause)| matches!(cause, Cause::Other { .. }));
+        let chosen = self.volume.random.draw(|rng| failed.choose(rng));
+        if let Some((id, _)) = chosen
+            && let Finding::Good { .. } = self.verify(id)?
+        {
+            self.retry_unreadable();
+        }
+        Ok(())
     }
 
     fn attach_and_probe(&self, node_id: &OnceLock<String>) -> Result<(), DiskError> {
@@ -208,6 +271,7 @@ impl Directory {
         {
             self.verify(id)?;
         }
+        self.look_for_recovery()?;
         if self.unreadable().len() >= MAX_UNREADABLE {
             return Err(self.volume.error()(std::io::Error::other(
                 "too many chunks cannot be read",
@@ -252,7 +316,7 @@ impl Directory {
         let patrol = &mut *self.patrol.lock();
         let after = |last: u8| (0..=u8::MAX).map(move |step| last.wrapping_add(1).wrapping_add(step));
         let is_in_use = |prefix: &u8| {
-            changed.contains(prefix) || self.totals.lock(*prefix).is_some_and(|totals| totals.chunks > 0)
+            changed.contains(prefix) || self.totals.of(*prefix).is_some_and(|totals| totals.chunks > 0)
         };
         if let Some(prefix) = after(patrol.empty_prefix).find(|prefix| !is_in_use(prefix)) {
             patrol.empty_prefix = prefix;
@@ -307,7 +371,7 @@ impl Directory {
     /// Counts the chunks unless their totals are known.
     pub(crate) fn count(&self) -> Result<(), DiskError> {
         for prefix in 0..=u8::MAX {
-            if self.totals.lock(prefix).is_none() {
+            if self.totals.of(prefix).is_none() {
                 self.scan(prefix)?;
             }
         }
@@ -400,7 +464,7 @@ impl Directory {
                 }
                 return Ok(finding);
             }
-            Err(error) if error.is_overload() => return Err(error),
+            Err(error) if error.is_inconclusive() => return Err(error),
             Err(error) => error,
         };
         // After any other error, the content may be good, and the last copy.
@@ -446,14 +510,15 @@ impl Directory {
         let cause = if error.is_forbidden() {
             Cause::Forbidden
         } else {
+            self.volume.suspect(id.prefix());
             Cause::Other { revision }
         };
         if cause == Cause::Forbidden && !self.has_hidden_chunks() {
             tracing::error!(%error, "No permission to read chunks, so they are copied from other nodes; they must be real files with the right owner and permissions");
         }
         let mut unreadable = self.unreadable();
-        if unreadable.len() < MAX_UNREADABLE {
-            unreadable.insert(id, cause);
+        if unreadable.len() < MAX_UNREADABLE && unreadable.insert(id, cause).is_none() {
+            self.checks.store(0, Ordering::Relaxed);
         }
     }
 
@@ -496,26 +561,26 @@ impl Directory {
 
     /// Changes a chunk, and keeps the totals correct.
     fn change<T>(&self, id: ChunkId, change: impl FnOnce() -> T) -> T {
-        let mut totals = self.totals.lock(id.prefix());
+        let _unchanging = self.totals.lock(id.prefix());
         let before = self.size_of(id);
         let result = change();
         let after = self.size_of(id);
-        if let Some(Totals { chunks, bytes }) = &mut *totals {
+        if let Some(Totals { chunks, bytes }) = &mut *self.totals.of(id.prefix()) {
             *chunks = (*chunks + u64::from(after.is_some())).saturating_sub(before.is_some().into());
             *bytes = (*bytes + after.unwrap_or_default()).saturating_sub(before.unwrap_or_default());
         }
         result
     }
 
-    /// Lists the chunks that count and whose ids begin with this byte. Fails only if the process is overloaded.
+    /// Lists the chunks that count and whose ids begin with this byte. Fails only if the process is overloaded or the disk hangs.
     pub(crate) fn scan(&self, prefix: u8) -> Result<Vec<StoredChunk>, DiskError> {
         if !self.is_usable() {
             return Ok(Vec::new());
         }
-        let mut totals = self.totals.lock(prefix);
+        let _unchanging = self.totals.lock(prefix);
         let chunks = match self.list(prefix) {
             _ if !self.volume.is_present() => Vec::new(),
-            Err(error) if error.is_overload() => return Err(error),
+            Err(error) if error.is_inconclusive() => return Err(error),
             Err(error) if !error.is(ErrorKind::NotFound) => {
                 if self.unlisted.lock().insert(prefix) {
                     tracing::warn!(%error, "Cannot list chunks; they are copied from other nodes");
@@ -535,7 +600,12 @@ impl Directory {
             chunks: chunks.len() as u64,
             bytes: chunks.iter().map(|chunk| chunk.size).sum(),
         };
-        if totals.replace(found).is_some_and(|expected| expected != found) {
+        if self
+            .totals
+            .of(prefix)
+            .replace(found)
+            .is_some_and(|expected| expected != found)
+        {
             self.changed.lock().insert(prefix);
             self.has_news.store(true, Ordering::Relaxed);
         }
@@ -560,7 +630,7 @@ impl Directory {
             let size = |file: Box<dyn OpenFile>| file.size().map_err(DiskError::at(&path));
             match self.open(id).and_then(|file| file.map(size).transpose()) {
                 Ok(size) => chunks.extend(size.map(|size| StoredChunk { id, size })),
-                Err(error) if error.is_overload() => return Err(error),
+                Err(error) if error.is_inconclusive() => return Err(error),
                 Err(error) => {
                     if !error.is_forbidden() {
                         tracing::warn!(%error, "Cannot open a chunk; it is copied from another node");

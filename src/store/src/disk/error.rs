@@ -19,6 +19,9 @@ pub(crate) enum DiskError {
     /// The node has just started.
     #[error("the disks are not ready yet; try again")]
     NotReady,
+    /// An operation has missed its deadline.
+    #[error("a disk does not answer")]
+    Hung,
     /// The directory no longer leads to its disk.
     #[error("the disk of {0} is missing; mount it, or create the file {0}/new-disk to use the directory as it is", path.display())]
     Missing {
@@ -106,9 +109,10 @@ impl DiskError {
         matches!(self, Self::Link { .. }) || self.is(io::ErrorKind::PermissionDenied)
     }
 
-    /// Returns true if the process lacks descriptors or memory, which says nothing about a disk or a chunk.
-    pub(crate) fn is_overload(&self) -> bool {
-        matches!(self, Self::Io { source, .. } if matches!(Errno::from_io_error(source), Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM)))
+    /// Returns true if the process lacks descriptors or memory, or a disk hangs. That says nothing about what is on the disk.
+    pub(crate) fn is_inconclusive(&self) -> bool {
+        matches!(self, Self::Hung)
+            || matches!(self, Self::Io { source, .. } if matches!(Errno::from_io_error(source), Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM)))
     }
 
     /// Returns what converts an I/O error at `path`.
@@ -118,6 +122,7 @@ impl DiskError {
             Some(Errno::XDEV) => Self::OtherFileSystem {
                 path: path.to_owned(),
             },
+            _ if source.kind() == io::ErrorKind::TimedOut => Self::Hung,
             _ => Self::Io {
                 path: path.to_owned(),
                 source,

@@ -12,6 +12,7 @@ mod mount;
 mod reader;
 mod totals;
 mod volume;
+mod watchdog;
 
 pub(crate) use directory::{Directory, Finding, StoredChunk};
 pub(crate) use error::DiskError;
@@ -20,3 +21,4 @@ pub use file_system::{FileSystem, Lock, OpenFile, Space};
 pub(crate) use incoming::Incoming;
 pub(crate) use mount::Mounts;
 pub(crate) use reader::{ChunkReader, PART, RangeReader};
+pub(crate) use watchdog::{MAX_OPERATIONS, TICK};

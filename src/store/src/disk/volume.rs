@@ -28,7 +28,7 @@ const SEEN: &str = "seen";
 pub(crate) struct Volume {
     pub(super) files: Arc<dyn FileSystem>,
     pub(super) root: PathBuf,
-    random: Random,
+    pub(super) random: Random,
     /// Never locked during I/O.
     state: Mutex<State>,
 }
@@ -42,6 +42,8 @@ struct State {
     is_prepared: bool,
     /// A directory of chunks that refused a file. It is probed until it accepts one.
     failed_prefix: Option<u8>,
+    /// The last such probe could be written, but not read.
+    fails_reads: bool,
     /// The last known disk; `None` until the coordinator was asked for it.
     former: Option<Mount>,
 }
@@ -148,7 +150,7 @@ impl Volume {
         let kept = self.attached().filter(|disk| match &examined {
             Ok((Some(found), _)) => found.disk_id == disk.identity.disk_id && disk.lock.is_in_place(),
             Ok((None, _)) => false,
-            Err(error) => error.is_overload(),
+            Err(error) => error.is_inconclusive(),
         });
         // This releases the lock of a disk that is gone, so that it can be mounted again.
         self.state().attached.clone_from(&kept);
@@ -316,7 +318,22 @@ impl Volume {
             return Ok(());
         };
         let path = self.place(probe, prefix, "probe")?;
-        self.files.remove(&path).map_err(DiskError::at(&path))
+        // Otherwise a disk that takes writes but returns nothing would get the same copies again and again.
+        let read = self
+            .files
+            .open(&path)
+            .and_then(|file| file.read_exact_at(&mut [0], 0));
+        self.state().fails_reads = read.is_err();
+        let removed = self.files.remove(&path);
+        read.inspect_err(|_| self.suspect(prefix))
+            .and(removed)
+            .map_err(DiskError::at(&path))
+    }
+
+    /// Returns true if the disk is there, and is not known to fail all reads.
+    pub(crate) fn may_be_read(&self) -> bool {
+        let state = self.state();
+        state.attached.is_some() && !state.fails_reads
     }
 
     /// Moves a complete file into a directory of chunks, and returns its path.
@@ -340,7 +357,7 @@ impl Volume {
         Ok(())
     }
 
-    /// Makes the next probes include a directory of chunks that refused a change.
+    /// Makes the next probes include a directory of chunks that refused a change or a read.
     pub(super) fn suspect(&self, prefix: u8) {
         self.state().failed_prefix = Some(prefix);
     }

@@ -12,7 +12,7 @@ use zephyrfs_client::agent::{self, Agent, Heartbeat, Storage as _, send_inventor
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::task::Task;
 use zephyrfs_runtime::Throttle;
-use zephyrfs_runtime::panics::supervise;
+use zephyrfs_runtime::panics::{blocking, supervise};
 
 use super::system::{cpu_usage, memory_usage};
 use super::tasks::Tasks;
@@ -22,6 +22,9 @@ use crate::disks::DiskUsage;
 
 /// Maximum time that the first registration waits until the chunks are counted. Large disks take minutes.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Maximum delay of a heartbeat by the disks. It goes without statistics then.
+const USAGE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Maximum delay of a stop by its announcement.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
@@ -92,7 +95,8 @@ pub(crate) async fn take_part(node: Arc<Node>, registration: Registration) -> Re
         }
     })
     .await;
-    node.on_disks(move |disks| disks.recall(&mounts)).await??;
+    let disks = Arc::clone(&node.disks);
+    blocking(move || disks.recall(&mounts)).await??;
     let agent = Agent::new(member);
     loop {
         supervise("heartbeats", || async {
@@ -244,7 +248,10 @@ impl Member {
     }
 
     async fn usage(&self) -> Option<DiskUsage> {
-        self.node.on_disks(|disks| disks.usage()).await.ok()?
+        timeout(USAGE_TIMEOUT, self.node.on_disks(|disks| disks.usage()))
+            .await
+            .ok()?
+            .ok()?
     }
 }
 

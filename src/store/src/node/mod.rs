@@ -4,6 +4,7 @@ mod membership;
 mod system;
 mod tasks;
 mod upkeep;
+mod verification;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,7 +18,6 @@ use rand::RngExt;
 use tokio::sync::{Mutex, MutexGuard, Notify, watch};
 use tokio::time::{Instant, timeout};
 use tonic::Status;
-use zephyrfs_client::NodeClient;
 use zephyrfs_client::agent::{Confirmations, Links, Process, SharedLinks, Storage, Unconfirmed};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::task::Source;
@@ -128,12 +128,15 @@ impl Node {
     }
 
     /// Works with the disks on a thread that may block.
-    async fn on_disks<T: Send + 'static>(
+    pub(crate) async fn on_disks<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Arc<Disks>) -> T + Send + 'static,
-    ) -> Result<T, Panicked> {
+    ) -> Result<T, NodeError> {
         let disks = Arc::clone(&self.disks);
-        panics::blocking(move || work(&disks)).await
+        Ok(self
+            .disks
+            .unless_hung(Box::pin(panics::blocking(move || work(&disks))))
+            .await??)
     }
 
     pub(crate) fn disks(&self) -> &Disks {
@@ -153,7 +156,7 @@ impl Node {
         part_size: usize,
         mut content: impl Stream<Item = Result<Bytes, E>> + Unpin,
     ) -> Result<(), NodeError> {
-        let mut chunk = None;
+        let mut chunk = Partial(None);
         let mut parts = Vec::new();
         let mut pending = 0;
         while let Some(part) = content.next().await {
@@ -163,26 +166,25 @@ impl Node {
             if pending >= part_size {
                 pending = 0;
                 let parts = std::mem::take(&mut parts);
-                chunk = Some(
-                    self.on_disks(move |disks| write(disks, id, size, chunk, &parts))
+                let begun = chunk.0.take();
+                chunk.0 = Some(
+                    self.on_disks(move |disks| write(disks, id, size, begun, &parts))
                         .await??,
                 );
             }
         }
         // A task to delete the chunk must not come between.
         let _lock = self.locks.lock(id).await;
-        let chunk = match chunk {
+        let chunk = match chunk.0.take() {
             Some(chunk) => chunk,
             None => self.on_disks(move |disks| disks.begin(id, size)).await??,
         };
-        let size = self
-            .disks
-            .finish(ReceivedChunk {
-                id,
-                chunk,
-                rest: parts,
-            })
-            .await??;
+        let finishing = self.disks.finish(ReceivedChunk {
+            id,
+            chunk,
+            rest: parts,
+        });
+        let size = self.disks.unless_hung(Box::pin(finishing)).await???;
         self.metrics.received(size);
         self.report(id, size).await
     }
@@ -225,9 +227,11 @@ impl Node {
         if Instant::now() >= deadline {
             return Err(NodeError::Expired);
         }
+        let check_time = self.disks.guard();
         // An open file keeps its content. One that cannot be opened is no good copy.
         let deleted = self.on_disks(move |disks| {
             let kept = disks.read(id).ok().flatten();
+            check_time()?;
             disks.delete(id).map(|is_deleted| kept.filter(|_| is_deleted))
         });
         if let Some(kept) = deleted.await??
@@ -244,18 +248,7 @@ impl Node {
 
     /// Returns true if a node denies having a chunk, and none has it. They were just verified, so silence is no denial.
     async fn are_gone(&self, id: ChunkId, others: &[Source]) -> bool {
-        let links = self.links();
-        let ask = async |other: &Source| {
-            let chunk = NodeClient::on_node(&id.to_string(), &other.node_id);
-            let asking = async {
-                links
-                    .reader(&id.to_string(), other)
-                    .await?
-                    .has(&other.address, &chunk)
-                    .await
-            };
-            timeout(ANSWER_TIME, asking).await
-        };
+        let ask = |other| timeout(ANSWER_TIME, verification::is_present(self, other, id));
         let mut answers: FuturesUnordered<_> = others.iter().map(ask).collect();
         let mut is_denied = false;
         while let Some(answer) = answers.next().await {
@@ -355,7 +348,13 @@ impl Storage for Node {
     }
 
     async fn scan(&self, prefix: u8) -> Option<Vec<wire::HeldChunk>> {
-        let found = self.on_disks(move |disks| disks.scan(prefix)).await.ok()?.ok()?;
+        let (found, duplicates) = self
+            .on_disks(move |disks| disks.scan_with_duplicates(prefix))
+            .await
+            .ok()?
+            .ok()?;
+        // A disk has returned. Its chunks must not take twice the space until the scrub comes by.
+        duplicates.iter().for_each(|chunk| self.suspect(chunk.id));
         // Otherwise the coordinator would take the chunks on a faulty disk for lost, or a part of a returned disk for all of it.
         if self.disks.fault().is_some() != self.has_registered_fault.load(Ordering::Relaxed) {
             return None;
@@ -400,6 +399,17 @@ fn prove_unneeded(known: wire::GetChunkResponse) -> Result<(), NodeError> {
 
 fn unanswered(error: &Status) -> NodeError {
     NodeError::Unanswered(error.message().to_owned())
+}
+
+/// A chunk that is still arriving. Deleting its file must not block the async runtime.
+struct Partial(Option<NewChunk>);
+
+impl Drop for Partial {
+    fn drop(&mut self) {
+        if let Some((chunk, runtime)) = self.0.take().zip(tokio::runtime::Handle::try_current().ok()) {
+            runtime.spawn(panics::blocking(move || drop(chunk)));
+        }
+    }
 }
 
 fn write(

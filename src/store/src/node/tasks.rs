@@ -3,18 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::http::StatusCode;
-use futures::future::join_all;
 use futures::stream::try_unfold;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use zephyrfs_client::NodeError as TransferError;
 use zephyrfs_client::agent::Storage as _;
-use zephyrfs_client::{Download, NodeClient};
-use zephyrfs_proto::coordinator as wire;
-use zephyrfs_proto::task::{DELETE, REPLICATE, Source, Task, VERIFY};
+use zephyrfs_proto::task::{DELETE, REPLICATE, Task, VERIFY};
 use zephyrfs_runtime::panics;
 
+use super::verification::{Verifier, open, report_for};
 use super::{Node, NodeError};
 use crate::chunk_id::{ChunkId, InvalidId};
 use crate::disk::{DiskError, PART};
@@ -27,10 +24,6 @@ const MAX_DELETIONS: usize = 16;
 
 /// Deletions and verifications begin within this time, or not at all: the coordinator repeats those that are still necessary.
 const DELETION_TIME: Duration = Duration::from_secs(15);
-
-/// Time to read a copy, and the rate in bytes per second by which it grows. Another node must not keep a task open.
-const READ_TIME: Duration = Duration::from_secs(20);
-const MIN_READ_RATE: u64 = 32 << 10;
 
 /// Failure of a task.
 #[derive(Debug, thiserror::Error)]
@@ -52,7 +45,7 @@ pub(super) struct Tasks {
     node: Arc<Node>,
     copies: Semaphore,
     deletions: Semaphore,
-    verifications: Semaphore,
+    verifier: Verifier,
 }
 
 impl Tasks {
@@ -61,7 +54,7 @@ impl Tasks {
             node,
             copies: Semaphore::new(MAX_COPIES),
             deletions: Semaphore::new(MAX_DELETIONS),
-            verifications: Semaphore::new(MAX_COPIES),
+            verifier: Verifier::new(),
         }
     }
 
@@ -95,43 +88,10 @@ impl Tasks {
     }
 
     async fn verify(&self, task: &Task, begin_by: Instant) -> Result<(), TaskError> {
-        let _turn = self.verifications.acquire().await;
-        if Instant::now() >= begin_by {
-            return Err(NodeError::Expired.into());
-        }
-        let mut result = wire::Verification {
-            task_id: task.id.clone(),
-            chunk_id: task.chunk_id.clone(),
-            deadline: task.deadline,
-            ..Default::default()
-        };
-        let (id, limit) = (
-            task.chunk_id.parse()?,
-            READ_TIME + Duration::from_secs(task.size / MIN_READ_RATE),
-        );
-        let reads = join_all(
-            task.sources
-                .iter()
-                .map(|source| tokio::time::timeout(limit, self.has_content(source, id))),
-        )
-        .await;
-        for (source, read) in task.sources.iter().zip(reads) {
-            let list = match read {
-                Ok(Ok(true)) => &mut result.good,
-                Ok(
-                    Ok(false)
-                    | Err(TransferError::Refused {
-                        status: StatusCode::NOT_FOUND,
-                        ..
-                    }),
-                ) => &mut result.bad,
-                failure => {
-                    tracing::debug!(?failure, node_id = source.node_id, "Cannot read a copy");
-                    &mut result.unreachable
-                }
-            };
-            list.push(source.node_id.clone());
-        }
+        let result = self
+            .verifier
+            .verify(&self.node, task.chunk_id.parse()?, task, begin_by)
+            .await?;
         let is_good = result.good.len() == task.sources.len();
         // Without a result, the coordinator repeats the task.
         let is_reported = self.node.confirmations.verified(result).await.is_ok();
@@ -142,35 +102,22 @@ impl Tasks {
         }
     }
 
-    async fn open(&self, source: &Source, id: ChunkId) -> Result<Download, TransferError> {
-        let (links, id) = (self.node.links(), id.to_string());
-        let nodes = links.reader(&id, source).await?;
-        nodes
-            .get(&source.address, &NodeClient::on_node(&id, &source.node_id))
-            .await
-    }
-
-    async fn has_content(&self, source: &Source, id: ChunkId) -> Result<bool, TransferError> {
-        let mut download = self.open(source, id).await?;
-        let mut hasher = blake3::Hasher::new();
-        while let Some(part) = download.next().await? {
-            hasher.update(&part);
-        }
-        Ok(id.is_hash(&hasher.finalize()))
-    }
-
     async fn copy(&self, task: &Task) -> Result<(), TaskError> {
         let id: ChunkId = task.chunk_id.parse()?;
         let _turn = self.copies.acquire().await;
-        let mut failures = Vec::new();
+        let (mut failures, mut report) = (Vec::new(), report_for(task));
         let others = task
             .sources
             .iter()
             .filter(|source| source.node_id != self.node.id());
         for source in others {
-            let download = match self.open(source, id).await {
+            let download = match open(&self.node, source, id).await {
                 Ok(download) => download,
                 Err(error) => {
+                    if let TransferError::Unreachable { .. } = error {
+                        report.unreachable.push(source.node_id.clone());
+                        report.causes.push(error.cause_name().to_owned());
+                    }
                     failures.push(error.to_string());
                     continue;
                 }
@@ -184,10 +131,18 @@ impl Tasks {
             match self.node.store(id, Some(size), PART, Box::pin(content)).await {
                 Ok(()) => return Ok(()),
                 Err(error @ (NodeError::Incomplete(_) | NodeError::Disk(DiskError::WrongContent { .. }))) => {
-                    failures.push(error.to_string())
+                    report
+                        .bad
+                        .extend(matches!(error, NodeError::Disk(_)).then(|| source.node_id.clone()));
+                    failures.push(error.to_string());
                 }
                 Err(error) => return Err(error.into()),
             }
+        }
+        if report != report_for(task)
+            && let Err(error) = self.node.confirmations.verified(report).await
+        {
+            tracing::debug!(?error, "Cannot report the sources that failed");
         }
         Err(TaskError::NoSource(failures.join("; ")))
     }

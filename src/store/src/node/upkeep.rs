@@ -13,7 +13,7 @@ use zephyrfs_runtime::panics::{blocking, supervise};
 
 use super::{DEFAULT_HEARTBEAT, Node, NodeError, unanswered};
 use crate::chunk_id::ChunkId;
-use crate::disk::{Directory, Finding};
+use crate::disk::{Directory, Finding, TICK};
 
 /// Delay before another attempt to use a disk.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -33,7 +33,12 @@ pub(crate) async fn keep_up(node: &Node, scrub_period: Duration) {
             supervise("sample", || sample_after_damage(node, directory)),
         );
     });
+    let deadlines = async || loop {
+        sleep(TICK).await;
+        node.disks.tick();
+    };
     tokio::join!(
+        supervise("disk deadlines", deadlines),
         join_all(of_disks),
         supervise("failed reads", || examine_suspects(node))
     );

@@ -13,7 +13,14 @@ use crate::disks::Disks;
 
 fn open(paths: &[PathBuf], id: Option<&str>) -> Result<Arc<Disks>, DiskError> {
     let files: Arc<dyn FileSystem> = Arc::new(LocalFileSystem);
-    let disks = Disks::open(&files, paths, id, None, zephyrfs_runtime::Random::default())?;
+    let disks = Disks::open(
+        &files,
+        paths,
+        id,
+        None,
+        super::TIMEOUT,
+        zephyrfs_runtime::Random::default(),
+    )?;
     disks.recall(&Mounts::default())?;
     Ok(disks)
 }
@@ -259,6 +266,7 @@ fn concurrent_chunks_fill_the_maximum_size_exactly() {
         &[root.path().to_owned()],
         None,
         Some(1_600),
+        super::TIMEOUT,
         zephyrfs_runtime::Random::default(),
     )
     .unwrap();

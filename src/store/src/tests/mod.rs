@@ -3,11 +3,13 @@
 mod batches;
 mod faults;
 mod files;
+mod hangs;
 mod mounts;
 mod sequences;
 mod uploads;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::http::{Request, Response};
 use futures::future::{self, BoxFuture};
@@ -19,6 +21,8 @@ use zephyrfs_testkit::disks::Machine;
 use crate::chunk_id::ChunkId;
 use crate::disk::{DiskError, FileSystem, Mounts};
 use crate::disks::Disks;
+
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
 pub(crate) struct NoNetwork;
@@ -77,7 +81,7 @@ pub(crate) fn check(disks: &Disks) -> Vec<bool> {
 
 fn open(machine: &Machine, id: Option<&str>, max_size: Option<u64>) -> Arc<Disks> {
     let files: Arc<dyn FileSystem> = Arc::new(machine.clone());
-    Disks::open(&files, &machine.roots(), id, max_size, Random::default()).unwrap()
+    Disks::open(&files, &machine.roots(), id, max_size, TIMEOUT, Random::default()).unwrap()
 }
 
 /// Starts a node that registered these mounts before.

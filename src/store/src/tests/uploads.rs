@@ -29,6 +29,7 @@ async fn slow_upload_continues_until_it_is_silent_for_two_minutes() {
         capabilities: HashMap::new(),
         heartbeat: None,
         scrub: MINUTE,
+        disk_timeout: MINUTE,
     };
     let coordinators = [Uri::from_static("http://coordinator")];
     let (mut api, _work) = embed(

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{StreamExt as _, stream};
 use http::header::AUTHORIZATION;
@@ -127,11 +128,22 @@ async fn unless<T>(killed: &CancellationToken, work: impl Future<Output = T>) ->
     }
 }
 
+fn is_node(host: &str) -> bool {
+    host.starts_with('n')
+}
+
 fn reset() -> TransportError {
     TransportError::NoResponse("connection reset".to_owned())
 }
 
 impl Link {
+    fn is_cut_off(&self, host: &str) -> bool {
+        let side = |host| self.network.has(Kind::Partition, host);
+        is_node(host)
+            && is_node(&self.from)
+            && (side(host) != side(&self.from) || self.network.has(Kind::BlindNode, &self.from))
+    }
+
     fn suffers(&self, kind: Kind) -> bool {
         self.from != OPERATOR
             && self.network.has(kind, "")
@@ -147,6 +159,12 @@ impl Link {
                 10
             })
             .await;
+        if [host, &self.from]
+            .iter()
+            .any(|end| self.network.has(Kind::SlowLink, end))
+        {
+            self.network.sleep_up_to(2_000).await;
+        }
         while self.network.has(Kind::Pause, host) || self.network.has(Kind::Pause, &self.from) {
             self.network.sleep_up_to(4_000).await;
         }
@@ -166,15 +184,23 @@ impl Link {
         let (link, host) = (self.clone(), request.uri().host().unwrap().to_owned());
         // A connection leads to one process, not to its successor.
         let found = self.network.hosts.lock().get(&host).cloned();
-        let found =
-            found.filter(|(_, killed)| !killed.is_cancelled() && !self.network.has(Kind::Unreachable, &host));
+        let found = found.filter(|(_, killed)| {
+            !killed.is_cancelled() && !self.network.has(Kind::Unreachable, &host) && !self.is_cut_off(&host)
+        });
         tokio::spawn(async move {
             link.network.sleep_up_to(delay).await;
             let (routes, killed) =
                 found.ok_or_else(|| TransportError::NotSent("connection refused".to_owned()))?;
             link.travel(&host).await?;
+            if link.network.has(Kind::SlowDisk, &host) {
+                link.network.sleep_up_to(8_000).await;
+            }
             let Ok(response) = unless(&killed, routes.oneshot(request)).await.ok_or_else(reset)?;
             link.travel(&host).await?;
+            if is_node(&host) && link.network.has(Kind::BadMemory, &link.from) {
+                let flip = |part: Bytes| part.iter().map(|byte| byte ^ 1).collect::<Bytes>();
+                return Ok(response.map(|body| Body::new(body.map_frame(move |frame| frame.map_data(flip)))));
+            }
             Ok(response.map(Body::new))
         })
     }

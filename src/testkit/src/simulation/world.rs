@@ -1,6 +1,6 @@
 //! The simulated machines, and what each fault does to them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -208,7 +208,7 @@ impl Simulation {
         let settings = StoreSettings {
             id: Some(node.id.clone()),
             data: node.machine.roots(),
-            max_size: None,
+            max_size: (node.fault == Some(Kind::SmallNode)).then_some(24 * CHUNK as u64),
             address: match (node.origin, node.fault) {
                 (Kind::WrongAddress, _) => format!("http://wrong{number}"),
                 (_, Some(Kind::SharedAddress)) => format!("http://n{}", usize::from(number == 0)),
@@ -219,6 +219,7 @@ impl Simulation {
                 .into(),
             heartbeat: None,
             scrub: beat * SCRUB,
+            disk_timeout: beat * 3,
         };
         let cluster = if node.fault == Some(Kind::OtherCluster) {
             &self.other_cluster
@@ -299,6 +300,31 @@ impl Simulation {
         client.register("large", &vec![0; 600 * CHUNK]).await.unwrap();
     }
 
+    /// Begins or ends a fault of several nodes, which `chosen` selects.
+    fn set_for_group(&self, kind: Kind, chosen: usize, is_on: bool) {
+        let groups = if kind == Kind::Partition {
+            self.plan.zones.max(2)
+        } else {
+            self.plan.zones
+        };
+        for (number, node) in self.nodes.iter().enumerate() {
+            let is_hit = is_on
+                && if kind == Kind::FullNetwork {
+                    number != chosen
+                } else {
+                    number % groups == chosen % groups
+                };
+            if kind == Kind::Partition {
+                self.network.set(kind, &format!("n{number}"), is_hit);
+            } else if is_hit || !is_on {
+                node.disks
+                    .iter()
+                    .flatten()
+                    .for_each(|disk| disk.state().is_full = is_on);
+            }
+        }
+    }
+
     async fn begin_at_node(&mut self, kind: Kind, number: usize, dice: &mut Dice) -> bool {
         let node = &mut self.nodes[number];
         if kind == Kind::Restart && node.disks.iter().any(Option::is_some) {
@@ -324,6 +350,8 @@ impl Simulation {
                     disk.set_chunk(&id, damage(kind, content, dice));
                 }
             }
+            Kind::HungDisk => disk.state().hangs = true,
+            Kind::ReadErrors => disk.state().has_bad_sectors = true,
             Kind::FullDisk => disk.state().is_full = true,
             Kind::ReadOnlyDisk => disk.state().is_read_only = true,
             Kind::UnmountedDisk => drop(node.machine.mount(0, None)),
@@ -358,8 +386,13 @@ impl Simulation {
                     disk.cut_power(dice);
                 }
             }
-            Kind::Pause | Kind::Unreachable => self.network.set(kind, &id, true),
-            Kind::SharedAddress => self.restart(number).await,
+            Kind::Pause
+            | Kind::Unreachable
+            | Kind::SlowDisk
+            | Kind::SlowLink
+            | Kind::BlindNode
+            | Kind::BadMemory => self.network.set(kind, &id, true),
+            Kind::SmallNode | Kind::SharedAddress => self.restart(number).await,
             Kind::OtherCluster => {
                 if self.other_cluster.replicas.is_empty() {
                     self.start_other_cluster().await;
@@ -382,13 +415,20 @@ impl Simulation {
             return;
         };
         disk.state().is_full = false;
+        disk.state().hangs = false;
+        disk.state().has_bad_sectors = false;
         disk.state().is_read_only = false;
         node.machine.mount(0, Some(disk));
         if let Some(image) = node.image.take() {
             self.replace_disk(number, image).await;
         } else if matches!(
             kind,
-            Kind::Crash | Kind::SharedAddress | Kind::OtherCluster | Kind::MovedDisk | Kind::ClonedNode
+            Kind::Crash
+                | Kind::SharedAddress
+                | Kind::SmallNode
+                | Kind::OtherCluster
+                | Kind::MovedDisk
+                | Kind::ClonedNode
         ) {
             self.restart(number).await;
         }
@@ -430,6 +470,8 @@ impl World for Simulation {
                 Some(
                     Kind::UnmountedDisk
                         | Kind::LateMount
+                        | Kind::HungDisk
+                        | Kind::ReadErrors
                         | Kind::MovedDisk
                         | Kind::SharedAddress
                         | Kind::OtherCluster
@@ -446,6 +488,24 @@ impl World for Simulation {
                     && node.disks.iter().any(Option::is_some)
                     && self.network.reaches(&node.id),
             }
+        };
+        self.nodes.iter().map(look).collect()
+    }
+
+    fn readable(&self) -> Vec<BTreeSet<String>> {
+        let look = |node: &Node| {
+            let mounted = (0..node.disks.len()).map(|point| node.machine.disk(point));
+            let works = |disk: &Disk| {
+                let state = disk.state();
+                !state.hangs && !state.has_bad_sectors
+            };
+            let disks = mounted.filter(|disk| {
+                works(disk) && node.origin != Kind::WrongAddress && self.network.reaches(&node.id)
+            });
+            disks
+                .flat_map(|disk| disk.chunks().into_values())
+                .map(|content| hash(&content))
+                .collect()
         };
         self.nodes.iter().map(look).collect()
     }
@@ -509,6 +569,8 @@ impl World for Simulation {
                     }
                 }
             }
+            Kind::Partition | Kind::FullZone | Kind::FullNetwork if self.plan.is_foreign => return false,
+            Kind::Partition | Kind::FullZone | Kind::FullNetwork => self.set_for_group(kind, node, true),
             Kind::LeaderChange => self.cluster.shared.lock().term += 1,
             Kind::Downtime => self.cluster.replicas.clear(),
             Kind::ClockJump => {
@@ -535,6 +597,7 @@ impl World for Simulation {
                 let stored = self.backups.remove(&kind).unwrap();
                 self.replace_state(stored, kind == Kind::Rollback).await;
             }
+            Kind::Partition | Kind::FullZone | Kind::FullNetwork => self.set_for_group(kind, node, false),
             _ if kind.occupies_node() => self.end_at_node(kind, node).await,
             _ => self.network.set(kind, "", false),
         }

@@ -5,6 +5,7 @@ mod ledger;
 mod plan;
 mod policies;
 mod recovery;
+mod truthful;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -46,6 +47,19 @@ pub trait World {
     fn operator(&self) -> &Client;
     /// Looks at the disks of all nodes, without the product's help.
     fn truth(&self) -> Vec<NodeTruth>;
+    /// Returns for each node the chunks that a client could read from it now.
+    fn readable(&self) -> Vec<BTreeSet<String>> {
+        self.truth()
+            .into_iter()
+            .map(|node| {
+                if node.is_serving {
+                    node.chunks
+                } else {
+                    BTreeSet::new()
+                }
+            })
+            .collect()
+    }
     /// Stores a file in chunks of [`CHUNK`] bytes.
     fn put(&self, id: String, content: Bytes, durability: usize) -> Work<()>;
     /// Reads a file.
@@ -81,6 +95,8 @@ pub enum Property {
     Safe,
     /// After a scrub and an inventory, reported copies and health match the disks.
     Honest,
+    /// Once faults have lasted for their detection time, the answers of `status` match real reads, writes and copies.
+    Truthful,
     /// If every chunk has a good copy on a reachable node, `get` returns the file.
     Readable,
     /// After faults stop, redundancy returns and garbage is freed in bounded time.
@@ -134,6 +150,7 @@ pub async fn play(plan: &Plan, world: &mut impl World) -> Report {
         plan,
         world,
         began: Instant::now(),
+        postponed: Duration::ZERO,
         ledger: Ledger::default(),
         backups: BTreeMap::new(),
         stranded: BTreeSet::new(),
@@ -161,6 +178,8 @@ struct Story<'a, W> {
     plan: &'a Plan,
     world: &'a mut W,
     began: Instant,
+    /// Time by which examinations have delayed the events.
+    postponed: Duration,
     /// Interval of heartbeats: the unit of time.
     beat: Duration,
     lowest_factor: u32,
@@ -186,7 +205,8 @@ struct Story<'a, W> {
 impl<W: World> Story<'_, W> {
     async fn run(&mut self) -> Result<(), Finding> {
         for event in &self.plan.events {
-            self.wait_until(self.began + self.beat.mul_f64(event.at)).await?;
+            self.wait_until(self.began + self.postponed + self.beat.mul_f64(event.at))
+                .await?;
             if self.begin(event).await? {
                 self.report.happened.insert(event.kind);
             }
@@ -333,6 +353,7 @@ impl<W: World> Story<'_, W> {
             }
             Kind::Keep => self.order(&["deletions", "keep"], json!({})).await,
             Kind::KeepLostFiles => true,
+            Kind::Examine => self.examine().await?,
             Kind::Approve => self.approve().await,
             Kind::ReleaseBrake => self.order(&["repair", "release"], json!({})).await,
             Kind::ChangeFactor => {

@@ -56,10 +56,30 @@ pub enum Kind {
     Unreachable,
     /// A node is pointed at a larger cluster for a while
     OtherCluster,
+    /// All operations of a disk time out for a while
+    HungDisk,
+    /// Reads of a disk fail for a while, although its content is intact
+    ReadErrors,
+    /// A node needs seconds for each chunk for a while
+    SlowDisk,
+    /// All messages of a node take seconds for a while
+    SlowLink,
+    /// A node can connect to no other node for a while, as with an old CA
+    BlindNode,
+    /// A node sees wrong bytes in all that it downloads for a while
+    BadMemory,
+    /// A node offers much less space than the others for a while
+    SmallNode,
     /// A node joins that confirms copies without making them
     FalseClaims,
     /// A node joins that never confirms, ignores tasks and changes its id
     OldNode,
+    /// The nodes of one zone, or else every other node, cannot connect to the rest for a while
+    Partition,
+    /// All disks of one zone are full for a while
+    FullZone,
+    /// The disks of all nodes but one are full for a while
+    FullNetwork,
     /// Messages are late and overtake each other
     DelayedMessages,
     /// Requests arrive a second time
@@ -88,6 +108,8 @@ pub enum Kind {
     InterruptedPut,
     /// A client is killed, and never returns
     AbandonedPut,
+    /// Nothing changes until all faults must have been detected; then `status` is compared with the facts
+    Examine,
     /// Users keep the files that faults have destroyed, so these must raise an alert
     KeepLostFiles,
     /// A node is drained, and switched off when the coordinator allows it
@@ -190,11 +212,13 @@ impl Plan {
     /// Draws `count` events, after some files. Each plan has only a few of the kinds, so that these overlap often.
     pub fn random(seed: u64, kinds: &[Kind], count: usize) -> Self {
         let mut dice = Dice::seed_from_u64(seed);
+        let examines = kinds.contains(&Kind::Examine);
         let variety = dice.random_range(3..=10);
         let kinds: Vec<_> = kinds
             .sample(&mut dice, variety)
             .copied()
             .chain([Kind::Put, Kind::Get])
+            .chain(examines.then_some(Kind::Examine))
             .collect();
         let (files, mut at) = (dice.random_range(2..16), 2.0);
         let events = (0..files + count).map(|number| {

@@ -141,7 +141,8 @@ impl<W: World> Story<'_, W> {
         if disks != self.world.truth() {
             return Property::Quiet.fails("chunks still move", "the disks have changed");
         }
-        self.check_honesty().await
+        self.check_honesty().await?;
+        self.check_answers(true).await
     }
 
     /// Waits until a check passes. The operator releases the brake, because the silent nodes will not return.
@@ -209,7 +210,7 @@ impl<W: World> Story<'_, W> {
     }
 
     /// Returns the id and the wanted copies of each chunk of the registered files, by its hash.
-    async fn registered_chunks(&self) -> Result<BTreeMap<String, (String, usize)>, ClientError> {
+    pub(super) async fn registered_chunks(&self) -> Result<BTreeMap<String, (String, usize)>, ClientError> {
         let (mut chunks, demands) = (BTreeMap::new(), self.demands().await?);
         for file in self.list("files").await? {
             let id = text(&file["file_id"]);

@@ -1,12 +1,16 @@
 //! All disks of the node. A failure of one does not affect the others.
 
+mod deadlines;
+
 use std::collections::{BTreeMap, HashSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use bytes::Bytes;
 use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
+use tokio::sync::watch;
 use zephyrfs_client::agent::SeenState;
 use zephyrfs_runtime::Random;
 use zephyrfs_runtime::files::OpenFile;
@@ -14,7 +18,9 @@ use zephyrfs_runtime::panics::Panicked;
 use zephyrfs_runtime::shared_syncs::{Batches, NewFile, SharedSync, Syncs, finish_alone};
 
 use crate::chunk_id::ChunkId;
-use crate::disk::{ChunkReader, Directory, DiskError, FileSystem, Finding, Incoming, Mounts, StoredChunk};
+use crate::disk::{
+    ChunkReader, Directory, DiskError, FileSystem, Finding, Incoming, Mounts, StoredChunk, TICK,
+};
 
 /// The disks of the node.
 #[derive(Debug)]
@@ -26,8 +32,12 @@ pub(crate) struct Disks {
     node_id: OnceLock<String>,
     /// Limit for the size of all chunks, in bytes.
     max_size: Option<u64>,
-    /// Bytes of chunks that are being written. Locked while one of them is placed, so that it counts exactly once.
+    /// Bytes of chunks that are being written.
     reserved: parking_lot::Mutex<u64>,
+    /// Shared while such a chunk gets its name. Meanwhile it may count as reserved and as stored.
+    placing: parking_lot::RwLock<()>,
+    /// Changes when an operation of a disk misses its deadline.
+    hangs: watch::Sender<()>,
     /// Cluster that this process has registered in.
     cluster: parking_lot::Mutex<String>,
     pub(crate) random: Random,
@@ -77,12 +87,22 @@ impl Disks {
         roots: &[PathBuf],
         id: Option<&str>,
         max_size: Option<u64>,
+        timeout: Duration,
         random: Random,
     ) -> Result<Arc<Self>, DiskError> {
-        let disks = Self {
+        let disks = Arc::new(Self {
+            placing: parking_lot::RwLock::default(),
+            hangs: watch::Sender::default(),
             directories: roots
                 .iter()
-                .map(|root| Arc::new(Directory::new(Arc::clone(files), root.clone(), random.clone())))
+                .map(|root| {
+                    Arc::new(Directory::new(
+                        Arc::clone(files),
+                        root.clone(),
+                        timeout,
+                        random.clone(),
+                    ))
+                })
                 .collect(),
             batches: roots.iter().map(|_| Arc::default()).collect(),
             node_id: id.map_or_else(OnceLock::new, |id| id.to_owned().into()),
@@ -90,25 +110,25 @@ impl Disks {
             reserved: parking_lot::Mutex::default(),
             cluster: parking_lot::Mutex::default(),
             random,
-        };
-        disks.check_at_start()?;
-        Ok(Arc::new(disks))
+        });
+        disks.check_at_start(true)?;
+        Ok(disks)
     }
 
     /// Sets the mounts that the node registered before, and begins to use empty directories that were not among them.
-    pub(crate) fn recall(&self, former: &Mounts) -> Result<(), DiskError> {
+    pub(crate) fn recall(self: &Arc<Self>, former: &Mounts) -> Result<(), DiskError> {
         for directory in &self.directories {
             directory.volume.recall(former.of(directory.volume.root()));
         }
-        self.check_at_start()
+        self.check_at_start(false)
     }
 
     /// Fails if a setting is wrong, or if all disks have failed.
-    fn check_at_start(&self) -> Result<(), DiskError> {
+    fn check_at_start(self: &Arc<Self>, counts_time: bool) -> Result<(), DiskError> {
         let mut failures = Vec::new();
         for directory in &self.directories {
-            match self.check(directory) {
-                Ok(()) | Err(DiskError::NotReady | DiskError::Missing { .. }) => {}
+            match self.check_in_time(directory, counts_time) {
+                Ok(()) | Err(DiskError::Hung | DiskError::NotReady | DiskError::Missing { .. }) => {}
                 Err(error) if error.is_wrong_setting() => return Err(error),
                 // A read-only disk may have last copies.
                 Err(_) if directory.volume.is_present() => {}
@@ -174,11 +194,14 @@ impl Disks {
 
     /// Returns the reason why inventories leave out a disk or cannot be trusted, as of its last check.
     pub(crate) fn fault(&self) -> Option<&'static str> {
+        if self.directories.iter().any(|directory| directory.has_hung()) {
+            return Some("hung");
+        }
         let unusable = self.directories.iter().filter(|directory| !directory.is_usable());
         unusable
-            .map(|directory| directory.volume.cluster_id().is_some())
+            .map(|directory| directory.volume.may_be_read())
             .max()
-            .map(|is_attached| if is_attached { "read-only" } else { "missing" })
+            .map(|may_be_read| if may_be_read { "read-only" } else { "missing" })
             // Inventories leave these chunks out too, and they may be the last good copies.
             .or_else(|| {
                 self.directories
@@ -213,7 +236,26 @@ impl Disks {
     /// Begins a chunk of this size, or of unknown size, on a disk with space. A chunk that exists is replaced.
     pub(crate) fn begin(self: &Arc<Self>, id: ChunkId, size: Option<u64>) -> Result<NewChunk, DiskError> {
         let size = size.unwrap_or_default();
-        let candidates = self.current().filter_map(|directory| {
+        self.begin_among(id, size, false).or_else(|error| {
+            if self.directories.iter().any(|any| any.watchdog.is_slow()) {
+                self.begin_among(id, size, true)
+            } else {
+                Err(error)
+            }
+        })
+    }
+
+    fn begin_among(
+        self: &Arc<Self>,
+        id: ChunkId,
+        size: u64,
+        includes_slow: bool,
+    ) -> Result<NewChunk, DiskError> {
+        let current = self
+            .directories
+            .iter()
+            .filter(|directory| (includes_slow || !directory.watchdog.is_slow()) && directory.is_current());
+        let candidates = current.filter_map(|directory| {
             let (available, replaced) = (directory.space().ok()?.available, directory.size_of(id));
             // A replacement may use the reserve, because it returns the space.
             (available.saturating_add(replaced.unwrap_or_default()) >= size.max(1))
@@ -264,7 +306,13 @@ impl Disks {
     /// Opens a chunk; `None` if no disk has it. Disks that cannot be used are the last resort: the content is checked anyway.
     pub(crate) fn read(&self, id: ChunkId) -> Result<Option<ChunkReader>, DiskError> {
         let mut directories: Vec<_> = self.directories.iter().collect();
-        directories.sort_by_cached_key(|directory| (directory.is_unreadable(id), !directory.is_usable()));
+        directories.sort_by_cached_key(|directory| {
+            (
+                directory.is_unreadable(id),
+                !directory.is_usable(),
+                directory.watchdog.is_slow(),
+            )
+        });
         let mut failure = None;
         for directory in directories {
             match directory.read(id) {
@@ -279,12 +327,15 @@ impl Disks {
     /// Reads each copy of a chunk, and keeps one good copy. There may be several if a disk was away for a while.
     pub(crate) fn verify(&self, id: ChunkId) -> Result<Vec<Finding>, DiskError> {
         let (mut findings, mut kept) = (Vec::new(), None);
+        let check_time = self.guard();
         for directory in self
             .directories
             .iter()
             .filter(|directory| directory.volume.is_present())
         {
+            check_time()?;
             let finding = directory.verify(id)?;
+            check_time()?;
             // A copy on a read-only disk does not count. If it is bad, reads now prefer others.
             if !directory.is_usable() {
                 continue;
@@ -312,8 +363,11 @@ impl Disks {
 
     /// Deletes all copies of a chunk that count. Returns false if there is none.
     pub(crate) fn delete(&self, id: ChunkId) -> Result<bool, DiskError> {
-        self.current()
-            .try_fold(false, |any, directory| Ok(directory.delete(id)? || any))
+        let check_time = self.guard();
+        self.current().try_fold(false, |any, directory| {
+            check_time()?;
+            Ok(directory.delete(id)? || any)
+        })
     }
 
     /// Stores a deleted chunk again, from its open file.
@@ -330,24 +384,27 @@ impl Disks {
 
     /// Lists the chunks on usable disks whose ids begin with this byte.
     pub(crate) fn scan(&self, prefix: u8) -> Result<Vec<StoredChunk>, DiskError> {
+        Ok(self.scan_with_duplicates(prefix)?.0)
+    }
+
+    /// Like [`Self::scan`]. Also returns the further copies of those chunks.
+    pub(crate) fn scan_with_duplicates(
+        &self,
+        prefix: u8,
+    ) -> Result<(Vec<StoredChunk>, Vec<StoredChunk>), DiskError> {
         let (mut chunks, mut seen) = (Vec::new(), HashSet::new());
         for directory in &self.directories {
-            chunks.extend(
-                directory
-                    .scan(prefix)?
-                    .into_iter()
-                    .filter(|chunk| seen.insert(chunk.id)),
-            );
+            chunks.extend(directory.scan(prefix)?);
             // A disk that has just disappeared must show as a fault, or its chunks would look deleted. The check logs it.
             if directory.is_usable()
                 && !directory.is_current()
                 && let Err(error) = self.check(directory)
-                && error.is_overload()
+                && error.is_inconclusive()
             {
                 return Err(error);
             }
         }
-        Ok(chunks)
+        Ok(chunks.into_iter().partition(|chunk| seen.insert(chunk.id)))
     }
 
     /// Returns the usage of all usable disks; `None` before their chunks are counted.
@@ -382,6 +439,22 @@ impl Disks {
         self.directories
             .iter()
             .map(|directory| (directory.volume.root(), directory.is_usable()))
+    }
+
+    fn reserve(&self, bytes: u64, max_size: u64) -> Result<(), DiskError> {
+        let mut reserved = self.reserved.lock();
+        let usable = self.directories.iter().filter(|directory| directory.is_usable());
+        let used: Option<u64> = usable.map(|directory| Some(directory.totals()?.bytes)).sum();
+        if used
+            .ok_or(DiskError::NotReady)?
+            .saturating_add(*reserved)
+            .saturating_add(bytes)
+            > max_size
+        {
+            return Err(DiskError::Limit);
+        }
+        *reserved += bytes;
+        Ok(())
     }
 
     fn current(&self) -> impl Iterator<Item = &Arc<Directory>> {
@@ -460,23 +533,19 @@ impl Reservation {
         let Some(max_size) = self.disks.max_size.filter(|_| more > 0) else {
             return Ok(());
         };
-        let mut reserved = self.disks.reserved.lock();
-        let used = self.disks.usage().ok_or(DiskError::NotReady)?.used;
-        if used.saturating_add(*reserved).saturating_add(more) > max_size {
-            return Err(DiskError::Limit);
-        }
-        *reserved += more;
+        self.disks.reserve(more, max_size).or_else(|_| {
+            let _counted_once = self.disks.placing.try_write_for(TICK);
+            self.disks.reserve(more, max_size)
+        })?;
         self.bytes += more;
         Ok(())
     }
 
-    /// Returns the space in the same step in which `place` uses it.
+    /// Returns the space once `place` has used it.
     fn release_after<T>(mut self, place: impl FnOnce() -> T) -> T {
-        let reserved = (self.bytes > 0).then(|| self.disks.reserved.lock());
+        let _placing = self.disks.placing.read();
         let placed = place();
-        if let Some(mut reserved) = reserved {
-            *reserved -= std::mem::take(&mut self.bytes);
-        }
+        *self.disks.reserved.lock() -= std::mem::take(&mut self.bytes);
         placed
     }
 }

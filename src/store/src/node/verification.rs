@@ -1,0 +1,172 @@
+//! Reads the copies of a chunk on other nodes, and checks their content.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use futures::future::join_all;
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, timeout};
+use zephyrfs_client::agent::Storage as _;
+use zephyrfs_client::{Download, NodeClient, NodeError as TransferError};
+use zephyrfs_proto::coordinator as wire;
+use zephyrfs_proto::task::{Source, Task};
+
+use super::{Node, NodeError};
+use crate::chunk_id::ChunkId;
+
+/// Verifications at the same time. Large chunks count several times, so that each is finished soon on a slow line.
+const SLOTS: u32 = 8;
+const BYTES_PER_SLOT: u64 = 2 << 20;
+
+/// Time to read a copy, and the rate in bytes per second by which it grows. Another node must not keep a task open.
+const READ_TIME: Duration = Duration::from_secs(20);
+const MIN_READ_RATE: u64 = 8 << 10;
+
+/// Reads that were faster are not worth remembering.
+const SLOW_READ: Duration = Duration::from_secs(1);
+
+/// Executes tasks to verify copies.
+///
+/// The coordinator ignores a result that misses its deadline, and repeats the task with a later one. The copies that were just
+/// read are then only asked for their presence, so a slow line carries each of them once.
+pub(super) struct Verifier {
+    slots: Semaphore,
+    /// The last verification took so long that the next one should have the line for itself.
+    is_slow: AtomicBool,
+    /// By task: the nodes with good copies, and the time until which that finding can be used.
+    recent: Mutex<BTreeMap<String, (Vec<String>, Instant)>>,
+}
+
+impl Verifier {
+    pub(super) fn new() -> Self {
+        Self {
+            slots: Semaphore::new(SLOTS as usize),
+            is_slow: AtomicBool::new(false),
+            recent: Mutex::default(),
+        }
+    }
+
+    pub(super) async fn verify(
+        &self,
+        node: &Node,
+        id: ChunkId,
+        task: &Task,
+        begin_by: Instant,
+    ) -> Result<wire::Verification, NodeError> {
+        let known = self.good_copies(task);
+        let slots = if self.is_slow.load(Ordering::Relaxed) {
+            SLOTS
+        } else {
+            (task.size / BYTES_PER_SLOT).clamp(1, (SLOTS / 2).into()) as u32
+        };
+        let _turn = if known.is_empty() {
+            Some(self.slots.acquire_many(slots).await)
+        } else {
+            None
+        };
+        let began = Instant::now();
+        if began >= begin_by {
+            return Err(NodeError::Expired);
+        }
+        let limit = READ_TIME + Duration::from_secs(task.size / MIN_READ_RATE);
+        let check = async |source: &Source| {
+            if known.contains(&source.node_id) {
+                is_present(node, source, id).await
+            } else {
+                has_content(node, source, id).await
+            }
+        };
+        let reads = join_all(task.sources.iter().map(|source| timeout(limit, check(source)))).await;
+        // A node that hangs says nothing about the line.
+        if known.is_empty() && !reads.iter().any(|read| matches!(read, Ok(Err(_)))) {
+            self.is_slow
+                .store(began.elapsed() > *node.heartbeat.borrow() * 2, Ordering::Relaxed);
+        }
+        let mut result = report_for(task);
+        for (source, read) in task.sources.iter().zip(reads) {
+            let list = match read {
+                Ok(Ok(true)) => &mut result.good,
+                Ok(
+                    Ok(false)
+                    | Err(TransferError::Refused {
+                        status: StatusCode::NOT_FOUND,
+                        ..
+                    }),
+                ) => &mut result.bad,
+                failure => {
+                    tracing::debug!(?failure, node_id = source.node_id, "Cannot read a copy");
+                    let error = failure.ok().and_then(Result::err);
+                    result.causes.push(
+                        error
+                            .as_ref()
+                            .map_or("timeout", TransferError::cause_name)
+                            .to_owned(),
+                    );
+                    &mut result.unreachable
+                }
+            };
+            list.push(source.node_id.clone());
+        }
+        if known.is_empty() && began.elapsed() >= SLOW_READ {
+            // The repeated task comes with one of the next heartbeats.
+            let until = Instant::now() + SLOW_READ + *node.heartbeat.borrow() * 2;
+            self.recent
+                .lock()
+                .insert(task.id.clone(), (result.good.clone(), until));
+        }
+        Ok(result)
+    }
+
+    fn good_copies(&self, task: &Task) -> Vec<String> {
+        let mut recent = self.recent.lock();
+        recent.retain(|_, (_, until)| Instant::now() < *until);
+        recent
+            .get(&task.id)
+            .map(|(good, _)| good.clone())
+            .unwrap_or_default()
+    }
+}
+
+/// Opens a copy on another node.
+pub(super) async fn open(node: &Node, source: &Source, id: ChunkId) -> Result<Download, TransferError> {
+    let nodes = node.links().reader(&id.to_string(), source).await?;
+    nodes
+        .get(
+            &source.address,
+            &NodeClient::on_node(&id.to_string(), &source.node_id),
+        )
+        .await
+}
+
+/// Asks another node if it has a file for a chunk.
+pub(super) async fn is_present(node: &Node, source: &Source, id: ChunkId) -> Result<bool, TransferError> {
+    let nodes = node.links().reader(&id.to_string(), source).await?;
+    nodes
+        .has(
+            &source.address,
+            &NodeClient::on_node(&id.to_string(), &source.node_id),
+        )
+        .await
+}
+
+async fn has_content(node: &Node, source: &Source, id: ChunkId) -> Result<bool, TransferError> {
+    let mut download = open(node, source, id).await?;
+    let mut hasher = blake3::Hasher::new();
+    while let Some(part) = download.next().await? {
+        hasher.update(&part);
+    }
+    Ok(id.is_hash(&hasher.finalize()))
+}
+
+/// Returns a report without results.
+pub(super) fn report_for(task: &Task) -> wire::Verification {
+    wire::Verification {
+        task_id: task.id.clone(),
+        chunk_id: task.chunk_id.clone(),
+        deadline: task.deadline,
+        ..Default::default()
+    }
+}

@@ -1,0 +1,129 @@
+//! Compares the three answers of `status` with real reads, a real write, and the copies that clients can reach.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use serde_json::Value;
+
+use super::recovery::{items, text};
+use super::{CHUNK, Finding, Kind, Property, Story, World};
+
+/// Heartbeat intervals in which every fault is detected. The scrub fits too.
+const DETECTION: u32 = 60;
+
+/// Repair may change the facts during a comparison, so only this many differences in a row count.
+const LOOKS: u32 = 3;
+
+impl<W: World> Story<'_, W> {
+    /// Lets the current faults last for the detection time, and checks the answers. Returns false if that would show nothing.
+    pub(super) async fn examine(&mut self) -> Result<bool, Finding> {
+        // With these, requests fail by chance, or an id does not stand for one machine.
+        let prevents = |kind: &Kind| {
+            matches!(
+                kind,
+                Kind::Downtime
+                    | Kind::ClockJump
+                    | Kind::MovedDisk
+                    | Kind::ClonedNode
+                    | Kind::SharedAddress
+                    | Kind::OtherCluster
+            ) || (Kind::DelayedMessages..=Kind::SlowInventories).contains(kind)
+        };
+        let time = self.beat * (DETECTION + 2 * LOOKS);
+        if self.plan.is_foreign
+            || self.faults.is_empty()
+            || self.postponed >= time * 2
+            || self.faults.iter().any(|(_, kind, _)| prevents(kind))
+        {
+            return Ok(false);
+        }
+        self.note("the faults last");
+        self.postponed += time;
+        self.faults.iter_mut().for_each(|(end, ..)| *end += time);
+        self.wait(DETECTION).await?;
+        for _ in 1..LOOKS {
+            if self.check_answers(false).await.is_ok() {
+                return Ok(true);
+            }
+            tokio::time::sleep(self.beat * 2).await;
+        }
+        self.check_answers(false).await.map(|()| true)
+    }
+
+    /// Checks the answers. With `is_exact`, all faults have ended and are repaired.
+    pub(super) async fn check_answers(&mut self, is_exact: bool) -> Result<(), Finding> {
+        // Other programs send no inventories, and have no durability.
+        if self.plan.is_foreign {
+            return Ok(());
+        }
+        let status = self.ask(&["repair"]).await?;
+        let summary = &status["summary"];
+        let has = |kinds: &[&str]| {
+            items(&status["problems"])
+                .iter()
+                .any(|problem| kinds.contains(&text(&problem["kind"])))
+        };
+        let may_be_unknown = !is_exact && has(&["links_broken", "disk_fault", "nodes_in_doubt"]);
+        let has_empty_node = self.world.readable().iter().any(BTreeSet::is_empty);
+        let check = |question: &str, symptom, failure: Option<String>| {
+            let is_true = match text(&summary[question]["grade"]) {
+                "unknown" => may_be_unknown || question == "can_store" && has_empty_node,
+                grade => (grade == "bad") == failure.is_some(),
+            };
+            if is_true {
+                Ok(())
+            } else {
+                Property::Truthful.fails(
+                    symptom,
+                    format!("{failure:?}, but {}, {}", summary[question], status["problems"]),
+                )
+            }
+        };
+        self.check_tolerance(&summary["tolerated_failures"], is_exact)
+            .await?;
+        let mut failure = None;
+        for file in self.list("files").await? {
+            failure = failure.or(self.world.get(text(&file["file_id"]).to_owned()).await.err());
+        }
+        check("can_read", "the answer about reads is wrong", failure)?;
+        let wanted = summary["room_bytes"]
+            .as_object()
+            .unwrap()
+            .keys()
+            .map(|copies| copies.parse::<usize>().unwrap());
+        let id = format!("probe {:?}", self.began.elapsed());
+        let content = Bytes::from(format!("{id:CHUNK$}"));
+        let failure = self
+            .world
+            .put(id.clone(), content, wanted.max().unwrap().min(2))
+            .await
+            .err();
+        self.delete(&id).await?;
+        check("can_store", "the answer about uploads is wrong", failure)
+    }
+
+    async fn check_tolerance(&self, claimed: &Value, is_exact: bool) -> Result<(), Finding> {
+        let (nodes, chunks) = (self.world.readable(), self.registered_chunks().await?);
+        for (level, domains) in [("node", usize::MAX), ("zone", self.plan.zones)] {
+            let spread = |chunk| {
+                let holders = (0..nodes.len()).filter(|node| nodes[*node].contains(chunk));
+                holders.map(|node| node % domains).collect::<BTreeSet<_>>().len()
+            };
+            let Some(actual) = chunks
+                .keys()
+                .map(|chunk| spread(chunk).saturating_sub(1) as u64)
+                .min()
+            else {
+                continue;
+            };
+            let promised = claimed[level].as_u64().unwrap_or_default();
+            if promised > actual || is_exact && promised < actual {
+                return Property::Truthful.fails(
+                    "the tolerance is wrong",
+                    format!("{actual} for {level}, but {claimed}"),
+                );
+            }
+        }
+        Ok(())
+    }
+}
