@@ -4,6 +4,7 @@
 
 mod conformance;
 mod dishonest;
+mod health;
 mod random;
 mod scene;
 mod scripted;

@@ -11,10 +11,13 @@ fn random_stories_keep_all_properties() {
     let (mut seed, mut read) = (0, 0);
     while seed < 16 || !missing.is_empty() {
         assert!(seed < 100, "{missing:?} never happened");
-        let (report, _) = simulate(&Plan::random(seed, &Kind::all(), EVENTS));
+        // Chance alone would need many stories for the last kinds. Some of them need deleted files, or a fault.
+        let rest = missing.iter().copied().chain([Kind::Delete, Kind::Crash]);
+        let kinds = if seed < 16 { Kind::all() } else { rest.collect() };
+        let (report, _) = simulate(&Plan::random(seed, &kinds, EVENTS));
         assert_eq!(
             report.finding, None,
-            "see scripts/simulate --seed {seed} --shrink"
+            "see scripts/simulate --seed {seed} --shrink, with {kinds:?}"
         );
         assert!(report.stored > 0, "seed {seed} stored nothing");
         missing.retain(|kind| !report.happened.contains(kind));
@@ -95,7 +98,11 @@ fn random_stories_with_undelete_and_policies_keep_all_properties() {
 fn random_stories_that_once_failed_keep_all_properties() {
     // Another list of kinds would give these seeds other events.
     let mut kinds = Kind::all();
-    kinds.retain(|kind| !matches!(kind, Kind::Undelete | Kind::ChangePolicy));
+    kinds.retain(|kind| {
+        !matches!(kind, Kind::Undelete | Kind::ChangePolicy | Kind::Examine)
+            && !(Kind::HungDisk..=Kind::SmallNode).contains(kind)
+            && !(Kind::Partition..=Kind::FullNetwork).contains(kind)
+    });
     for seed in [
         293, 926, 1032, 828, 2417, 2567, 124, 312, 834, 2846, 34, 5859, 6913, 7626,
     ] {

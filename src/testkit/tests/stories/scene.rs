@@ -11,7 +11,7 @@ use zephyrfs_testkit::story::{CHUNK, Dice, Kind, Plan, World as _};
 
 pub(crate) const MINUTE: Duration = Duration::from_secs(60);
 
-/// Nodes in one zone.
+/// Nodes, by default in one zone.
 pub(crate) struct Scene {
     pub(crate) world: Simulation,
     pub(crate) dice: Dice,
@@ -23,10 +23,14 @@ impl Scene {
     }
 
     pub(crate) async fn of(nodes: usize, factor: u32, is_foreign: bool) -> Self {
+        Self::with(nodes, 1, factor, is_foreign).await
+    }
+
+    pub(crate) async fn with(nodes: usize, zones: usize, factor: u32, is_foreign: bool) -> Self {
         let world = Simulation::start(&Plan {
             seed: 1,
             nodes,
-            zones: 1,
+            zones,
             factor,
             is_foreign,
             has_default_delays: false,
