@@ -21,7 +21,7 @@ pub(crate) struct StatusCommand {
     pub(crate) client: ClientArgs,
 }
 
-/// Two API responses, unmodified, and the problems.
+/// Two API responses, unmodified, with the problems and the summary.
 #[derive(Debug, Serialize)]
 struct StatusReport {
     cluster: Value,

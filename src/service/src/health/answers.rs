@@ -127,7 +127,7 @@ pub(super) fn about_files(
     (Grade::Good.with("yes"), may_fail, tolerance)
 }
 
-/// Returns a text such as "any 2 nodes, or any 1 rack, but no zone".
+/// Returns a text such as "any 2 nodes, or any 1 rack, but not a whole zone".
 fn describe(tolerance: &Tolerance) -> String {
     let some = tolerance.iter().take_while(|(_, count)| *count > 0);
     let some: Vec<_> = some

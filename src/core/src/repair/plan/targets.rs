@@ -124,7 +124,7 @@ impl<N: NodeLookup> Planner<'_, N> {
         true
     }
 
-    /// Returns the source of a copy: the node with the fewest outgoing copies among those that store the chunk.
+    /// Returns the source of a copy: preferably one that the target can read and that is not draining, then the least busy.
     /// `Some(None)` if no stored copy is reachable, but others are worth a try. `None` if there is no usable source now.
     fn source_of(&self, row: &ChunkRow, target: &NodeId, reason: TaskReason) -> Option<Option<NodeId>> {
         let now = self.round.now;
