@@ -408,6 +408,24 @@ pub struct FileRecord {
     #[serde(default)]
     #[schema(required)]
     pub attributes: ::core::option::Option<FileAttributes>,
+    /// Time of the last write, move, copy or restore in Unix seconds.
+    #[prost(int64, tag = "10")]
+    #[serde(default)]
+    #[schema(required)]
+    pub written_at: i64,
+    /// Media type. Empty if none was given.
+    #[prost(string, tag = "11")]
+    #[serde(default)]
+    #[schema(required)]
+    pub content_type: ::prost::alloc::string::String,
+    /// Values of the author, by name.
+    #[prost(map = "string, string", tag = "12")]
+    #[serde(default)]
+    #[schema(required)]
+    pub metadata: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
 }
 /// A chunk of a file.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
@@ -579,6 +597,16 @@ pub struct FileSummary {
     #[serde(default)]
     #[schema(required)]
     pub hash_is_chunk_id: bool,
+    /// Time of the last write, move, copy or restore in Unix seconds.
+    #[prost(int64, tag = "12")]
+    #[serde(default)]
+    #[schema(required)]
+    pub written_at: i64,
+    /// Media type. Empty if none was given.
+    #[prost(string, tag = "13")]
+    #[serde(default)]
+    #[schema(required)]
+    pub content_type: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetNodeRequest {
@@ -2007,6 +2035,11 @@ pub struct UploadLimits {
     #[serde(default)]
     #[schema(required)]
     pub timeout_seconds: i64,
+    /// The cluster supports compositions and metadata.
+    #[prost(bool, tag = "7")]
+    #[serde(default)]
+    #[schema(required)]
+    pub can_compose: bool,
 }
 /// Uploads to begin or to continue.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
@@ -2064,6 +2097,21 @@ pub struct NewUpload {
     #[prost(string, optional, tag = "8")]
     #[serde(default)]
     pub replaces: ::core::option::Option<::prost::alloc::string::String>,
+    /// Media type, such as `image/png`.
+    #[prost(string, tag = "9")]
+    #[serde(default)]
+    pub content_type: ::prost::alloc::string::String,
+    /// Up to 64 values. Names consist of lowercase letters, digits, `-`, `_` and `.`. All names and values together may have 4,096 bytes.
+    #[prost(map = "string, string", tag = "10")]
+    #[serde(default)]
+    pub metadata: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// Any text that sets the upload apart from equal ones of other clients.
+    #[prost(string, tag = "11")]
+    #[serde(default)]
+    pub nonce: ::prost::alloc::string::String,
 }
 /// A chunk of an upload.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
@@ -2329,6 +2377,11 @@ pub struct DeletedFile {
     #[serde(default)]
     #[schema(required)]
     pub expires_at: i64,
+    /// The file was moved away from this id.
+    #[prost(bool, tag = "5")]
+    #[serde(default)]
+    #[schema(required)]
+    pub is_moved: bool,
 }
 /// A deleted version to restore.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
@@ -2365,6 +2418,248 @@ pub struct RestoreFileResponse {
     #[schema(required)]
     pub outcome: ::prost::alloc::string::String,
 }
+/// A file to make of stored content.
+#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[schema(
+    examples(
+        json!(
+            {"file_id":"docs/new.txt",
+            "sources":[{"file_id":"docs/note.txt"}],
+            "remove_sources":true,
+            "replaces":""}
+        )
+    )
+)]
+#[serde(deny_unknown_fields)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ComposeFileRequest {
+    /// Id of the target.
+    #[prost(string, tag = "1")]
+    #[serde(default)]
+    pub file_id: ::prost::alloc::string::String,
+    /// Up to 32, in the order of their content. The first one supplies the attributes and the metadata.
+    #[prost(message, repeated, tag = "2")]
+    #[serde(default)]
+    pub sources: ::prost::alloc::vec::Vec<FileSource>,
+    /// Files are moved and uploads end. Versions always stay.
+    #[prost(bool, tag = "3")]
+    #[serde(default)]
+    pub remove_sources: bool,
+    /// With a name, the target is not the file but its upload `part-NAME`, which later compositions can use.
+    #[prost(string, tag = "4")]
+    #[serde(default)]
+    pub part: ::prost::alloc::string::String,
+    /// Compose only if the target has this hash. If empty, it must not exist. If not set, there is no condition.
+    #[prost(string, optional, tag = "5")]
+    #[serde(default)]
+    pub replaces: ::core::option::Option<::prost::alloc::string::String>,
+    /// Hash of the result. Default: that of a single source, or else the `content_id` of the result.
+    #[prost(string, tag = "6")]
+    #[serde(default)]
+    pub file_hash: ::prost::alloc::string::String,
+    /// As in a commit. It does not apply to current files.
+    #[prost(uint32, tag = "7")]
+    #[serde(default)]
+    pub copies: u32,
+    /// As in an upload. If this or `metadata` is given, both replace those of the source.
+    #[prost(string, tag = "8")]
+    #[serde(default)]
+    pub content_type: ::prost::alloc::string::String,
+    #[prost(map = "string, string", tag = "9")]
+    #[serde(default)]
+    pub metadata: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// Replace them even if both are empty.
+    #[prost(bool, tag = "10")]
+    #[serde(default)]
+    pub clear_metadata: bool,
+}
+/// A current file, one of its versions, or an upload of the target.
+#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[serde(deny_unknown_fields)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FileSource {
+    #[prost(string, tag = "1")]
+    #[serde(default)]
+    pub file_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    #[serde(default)]
+    pub version: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    #[serde(default)]
+    pub upload_id: ::prost::alloc::string::String,
+    /// Compose only if the source has this hash.
+    #[prost(string, optional, tag = "4")]
+    #[serde(default)]
+    pub file_hash: ::core::option::Option<::prost::alloc::string::String>,
+    /// As in a commit. A part needs none.
+    #[prost(string, repeated, tag = "5")]
+    #[serde(default)]
+    pub receipts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Result of a composition.
+#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ComposeFileResponse {
+    #[prost(bool, tag = "1")]
+    #[serde(default)]
+    #[schema(required)]
+    pub success: bool,
+    #[prost(string, tag = "2")]
+    #[serde(default)]
+    #[schema(required)]
+    pub message: ::prost::alloc::string::String,
+    /// As for the commit of an upload.
+    #[prost(string, tag = "3")]
+    #[serde(default)]
+    #[schema(required)]
+    pub outcome: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListFolderRequest {
+    /// Number of entries and folders. Default (0): 100. Maximum: 1,000.
+    #[prost(int32, tag = "1")]
+    pub limit: i32,
+    /// next_page_token of the previous page; empty for the first page.
+    #[prost(string, tag = "2")]
+    pub page_token: ::prost::alloc::string::String,
+    /// List only ids that start with this text.
+    #[prost(string, tag = "3")]
+    pub prefix: ::prost::alloc::string::String,
+    /// Usually `/`. Ids that have it after the prefix are grouped into folders. Empty: no folders.
+    #[prost(string, tag = "4")]
+    pub delimiter: ::prost::alloc::string::String,
+    /// List only entries and folders that sort after this text.
+    #[prost(string, tag = "5")]
+    pub start_after: ::prost::alloc::string::String,
+    /// A moment in the past: a time in RFC 3339, or an age such as `10m`. Empty: now.
+    #[prost(string, tag = "6")]
+    pub at: ::prost::alloc::string::String,
+    /// The prefix is the whole id of one file.
+    #[prost(bool, tag = "7")]
+    pub exact: bool,
+    /// Add up the files of each folder. This reads all of them.
+    #[prost(bool, tag = "8")]
+    pub with_sizes: bool,
+    /// Fill in `safe_copies`.
+    #[prost(bool, tag = "9")]
+    pub with_copies: bool,
+    /// For a file that has no version of that moment, list the next one. Incomplete history is then no error.
+    #[prost(bool, tag = "10")]
+    pub with_later: bool,
+}
+/// A page of a folder. It can be short or empty.
+#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListFolderResponse {
+    /// Files, links and the entries of folders, by id.
+    #[prost(message, repeated, tag = "1")]
+    #[serde(default)]
+    #[schema(required)]
+    pub items: ::prost::alloc::vec::Vec<FolderEntry>,
+    /// With sizes, the first one can continue the last one of the previous page; add their numbers.
+    #[prost(message, repeated, tag = "2")]
+    #[serde(default)]
+    #[schema(required)]
+    pub folders: ::prost::alloc::vec::Vec<Subfolder>,
+    /// Not set on the last page.
+    #[prost(string, optional, tag = "3")]
+    #[serde(default)]
+    #[schema(required)]
+    pub next_page_token: ::core::option::Option<::prost::alloc::string::String>,
+    /// The requested moment in RFC 3339. Empty if there is none.
+    #[prost(string, tag = "4")]
+    #[serde(default)]
+    #[schema(required)]
+    pub at: ::prost::alloc::string::String,
+    /// The earliest moment with a complete history, if the requested one is before it. Otherwise empty.
+    #[prost(string, tag = "5")]
+    #[serde(default)]
+    #[schema(required)]
+    pub history_start: ::prost::alloc::string::String,
+}
+/// A version of a file.
+#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FolderEntry {
+    #[prost(message, optional, tag = "1")]
+    #[serde(default)]
+    #[schema(required)]
+    pub file: ::core::option::Option<FileSummary>,
+    /// Empty if it is current.
+    #[prost(string, tag = "2")]
+    #[serde(default)]
+    #[schema(required)]
+    pub version: ::prost::alloc::string::String,
+    /// Equal for files with the same chunks: the id of a single chunk, or else `chunks-` and the BLAKE3 hash of all ids, each followed by a line feed.
+    #[prost(string, tag = "3")]
+    #[serde(default)]
+    #[schema(required)]
+    pub content_id: ::prost::alloc::string::String,
+    /// Time at which it became current, in Unix milliseconds.
+    #[prost(int64, tag = "4")]
+    #[serde(default)]
+    #[schema(required)]
+    pub since_millis: i64,
+    /// Earliest time at which it expires, in Unix seconds; 0 for never.
+    #[prost(int64, tag = "5")]
+    #[serde(default)]
+    #[schema(required)]
+    pub expires_at: i64,
+    /// Lowest number of copies of any chunk that a commit would count; 0 unless the file is healthy.
+    #[prost(uint32, tag = "6")]
+    #[serde(default)]
+    #[schema(required)]
+    pub safe_copies: u32,
+    /// It was moved away from this id.
+    #[prost(bool, tag = "7")]
+    #[serde(default)]
+    #[schema(required)]
+    pub is_moved: bool,
+    /// It became current after the requested moment.
+    #[prost(bool, tag = "8")]
+    #[serde(default)]
+    #[schema(required)]
+    pub is_later: bool,
+    /// The file existed at that moment, in a version that is gone.
+    #[prost(bool, tag = "9")]
+    #[serde(default)]
+    #[schema(required)]
+    pub follows_gap: bool,
+}
+/// The ids with a common start.
+#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Subfolder {
+    /// It ends with the delimiter.
+    #[prost(string, tag = "1")]
+    #[serde(default)]
+    #[schema(required)]
+    pub prefix: ::prost::alloc::string::String,
+    /// Number of files and links, if sizes were requested.
+    #[prost(int64, tag = "2")]
+    #[serde(default)]
+    #[schema(required)]
+    pub files: i64,
+    /// Their size in bytes.
+    #[prost(int64, tag = "3")]
+    #[serde(default)]
+    #[schema(required)]
+    pub size: i64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetFileVersionRequest {
+    #[prost(string, tag = "1")]
+    pub file_id: ::prost::alloc::string::String,
+    /// From a list. Give either this or `at`.
+    #[prost(string, tag = "2")]
+    pub version: ::prost::alloc::string::String,
+    /// As in ListFolderRequest.
+    #[prost(string, tag = "3")]
+    pub at: ::prost::alloc::string::String,
+}
 /// A policy change. Omitted settings are unchanged.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
 #[schema(
@@ -2395,6 +2690,11 @@ pub struct SetPolicyRequest {
     #[prost(bool, tag = "5")]
     #[serde(default)]
     pub dry_run: bool,
+    /// Time after its last write at which a file is deleted, such as `90d`. Empty clears the setting.
+    #[prost(string, optional, tag = "6")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
+    pub expire_after: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RemovePolicyRequest {
@@ -2426,6 +2726,11 @@ pub struct ChangePolicyResponse {
     #[serde(default)]
     #[schema(required)]
     pub effect: ::core::option::Option<PolicyEffect>,
+    /// The effect of a change that was made, if it shortens a lifetime. Otherwise null.
+    #[prost(message, optional, tag = "5")]
+    #[serde(default)]
+    #[schema(required)]
+    pub consequence: ::core::option::Option<PolicyEffect>,
 }
 /// Predicted effect of a policy change.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
@@ -2441,7 +2746,7 @@ pub struct PolicyEffect {
     #[serde(default)]
     #[schema(required)]
     pub bytes_to_delete: i64,
-    /// Number of deleted versions that would expire at once.
+    /// Number of deleted versions whose retention would be cut short, to `ends_at` or earlier.
     #[prost(int64, tag = "3")]
     #[serde(default)]
     #[schema(required)]
@@ -2451,6 +2756,16 @@ pub struct PolicyEffect {
     #[serde(default)]
     #[schema(required)]
     pub is_complete: bool,
+    /// Number of current files that would expire by `ends_at`.
+    #[prost(int64, tag = "5")]
+    #[serde(default)]
+    #[schema(required)]
+    pub expiring_current_files: i64,
+    /// Time in Unix seconds until which the change can be taken back.
+    #[prost(int64, tag = "6")]
+    #[serde(default)]
+    #[schema(required)]
+    pub ends_at: i64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListPoliciesRequest {}
@@ -2502,6 +2817,11 @@ pub struct FilePolicy {
     #[serde(default)]
     #[schema(required)]
     pub is_pending: bool,
+    /// Time after its last write at which a file is deleted. Empty if it is not set.
+    #[prost(string, tag = "8")]
+    #[serde(default)]
+    #[schema(required)]
+    pub expire_after: ::prost::alloc::string::String,
 }
 /// Generated client implementations.
 pub mod coordinator_service_client {
@@ -4039,6 +4359,96 @@ pub mod coordinator_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Copies, moves or joins files, uploads and versions, atomically and without transferring content.
+        pub async fn compose_file(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ComposeFileRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ComposeFileResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/zephyrfs.coordinator.CoordinatorService/ComposeFile",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "zephyrfs.coordinator.CoordinatorService",
+                        "ComposeFile",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists one level of a folder or all of it, as it is or as it was.
+        pub async fn list_folder(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListFolderRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListFolderResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/zephyrfs.coordinator.CoordinatorService/ListFolder",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "zephyrfs.coordinator.CoordinatorService",
+                        "ListFolder",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns an earlier version of a file, with its chunks.
+        pub async fn get_file_version(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetFileVersionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetFileInfoResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/zephyrfs.coordinator.CoordinatorService/GetFileVersion",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "zephyrfs.coordinator.CoordinatorService",
+                        "GetFileVersion",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// Creates or changes a policy. It applies to existing files too.
         pub async fn set_policy(
             &mut self,
@@ -4615,6 +5025,30 @@ pub mod coordinator_service_server {
             request: tonic::Request<super::RestoreFileRequest>,
         ) -> std::result::Result<
             tonic::Response<super::RestoreFileResponse>,
+            tonic::Status,
+        >;
+        /// Copies, moves or joins files, uploads and versions, atomically and without transferring content.
+        async fn compose_file(
+            &self,
+            request: tonic::Request<super::ComposeFileRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ComposeFileResponse>,
+            tonic::Status,
+        >;
+        /// Lists one level of a folder or all of it, as it is or as it was.
+        async fn list_folder(
+            &self,
+            request: tonic::Request<super::ListFolderRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListFolderResponse>,
+            tonic::Status,
+        >;
+        /// Returns an earlier version of a file, with its chunks.
+        async fn get_file_version(
+            &self,
+            request: tonic::Request<super::GetFileVersionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetFileInfoResponse>,
             tonic::Status,
         >;
         /// Creates or changes a policy. It applies to existing files too.
@@ -6945,6 +7379,144 @@ pub mod coordinator_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RestoreFileSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/zephyrfs.coordinator.CoordinatorService/ComposeFile" => {
+                    #[allow(non_camel_case_types)]
+                    struct ComposeFileSvc<T: CoordinatorService>(pub Arc<T>);
+                    impl<
+                        T: CoordinatorService,
+                    > tonic::server::UnaryService<super::ComposeFileRequest>
+                    for ComposeFileSvc<T> {
+                        type Response = super::ComposeFileResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ComposeFileRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as CoordinatorService>::compose_file(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ComposeFileSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/zephyrfs.coordinator.CoordinatorService/ListFolder" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListFolderSvc<T: CoordinatorService>(pub Arc<T>);
+                    impl<
+                        T: CoordinatorService,
+                    > tonic::server::UnaryService<super::ListFolderRequest>
+                    for ListFolderSvc<T> {
+                        type Response = super::ListFolderResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListFolderRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as CoordinatorService>::list_folder(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListFolderSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/zephyrfs.coordinator.CoordinatorService/GetFileVersion" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetFileVersionSvc<T: CoordinatorService>(pub Arc<T>);
+                    impl<
+                        T: CoordinatorService,
+                    > tonic::server::UnaryService<super::GetFileVersionRequest>
+                    for GetFileVersionSvc<T> {
+                        type Response = super::GetFileInfoResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetFileVersionRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as CoordinatorService>::get_file_version(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetFileVersionSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

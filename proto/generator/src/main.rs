@@ -12,7 +12,11 @@ const JSON_MARKER: &str = "JSON";
 const REQUEST_MARKER: &str = "JSON request";
 
 /// Examples of request bodies, for the OpenAPI description.
-const EXAMPLES: [(&str, &str); 7] = [
+const EXAMPLES: [(&str, &str); 8] = [
+    (
+        "ComposeFileRequest",
+        r#"{"file_id": "docs/new.txt", "sources": [{"file_id": "docs/note.txt"}], "remove_sources": true, "replaces": ""}"#,
+    ),
     ("FindChunksRequest", r#"{"chunk_ids": ["report-0", "report-1"]}"#),
     (
         "IssueTicketsRequest",
@@ -76,6 +80,11 @@ fn main() -> Result<(), Box<dyn Error>> {
     let peer = protox::compile(["zephyrfs/peer.proto"], ["."])?;
     let mut builder = tonic_prost_build::configure()
         .emit_rerun_if_changed(false)
+        // Older servers refuse unknown fields here.
+        .field_attribute(
+            ".zephyrfs.coordinator.SetPolicyRequest.expire_after",
+            r#"#[serde(skip_serializing_if = "Option::is_none")]"#,
+        )
         .out_dir(out);
     let file = public
         .file
@@ -102,7 +111,15 @@ fn main() -> Result<(), Box<dyn Error>> {
         if let Some((_, example)) = EXAMPLES.iter().find(|(name, _)| *name == message.name()) {
             builder = builder.message_attribute(&path, format!("#[schema(examples(json!({example})))]"));
         }
-        if ["SetPolicyRequest", "IssueTicketsRequest", "ChunkOnNode"].contains(&message.name()) {
+        if [
+            "SetPolicyRequest",
+            "IssueTicketsRequest",
+            "ChunkOnNode",
+            "ComposeFileRequest",
+            "FileSource",
+        ]
+        .contains(&message.name())
+        {
             // A misspelled field must not delete copies or widen access.
             builder = builder.message_attribute(&path, "#[serde(deny_unknown_fields)]");
         }

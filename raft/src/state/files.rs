@@ -6,7 +6,7 @@ use std::ops::Bound;
 use serde::{Deserialize, Serialize};
 use zephyrfs_core::event::PreviousFile;
 use zephyrfs_core::id::{ChunkId, ContentHash, FileId, NodeId};
-use zephyrfs_core::row::{AppliedPolicies, Attributes, ChunkRow, FileChunk, FileRow, Provenance};
+use zephyrfs_core::row::{AppliedPolicies, Attributes, ChunkRow, FileChunk, FileRow, Metadata, Provenance};
 use zephyrfs_core::units::{ByteSize, Timestamp};
 
 use super::chunks::{self, IndexEntry, SegmentChanges};
@@ -33,6 +33,8 @@ struct StoredFile {
     policies: AppliedPolicies,
     #[serde(default, rename = "provenance@11")]
     provenance: Provenance,
+    #[serde(default, rename = "metadata@15")]
+    metadata: Option<Box<Metadata>>,
 }
 
 pub(super) fn load(tables: &LayeredTables, id: &FileId) -> Result<Option<FileRow>, StoreError> {
@@ -83,6 +85,7 @@ fn to_row(tables: &LayeredTables, stored: StoredFile) -> Result<FileRow, StoreEr
         attributes,
         policies,
         provenance,
+        metadata,
     } = stored;
     let mut file_chunks = Vec::with_capacity(chunks as usize);
     for segment in 0..segment_count(chunks) {
@@ -109,6 +112,7 @@ fn to_row(tables: &LayeredTables, stored: StoredFile) -> Result<FileRow, StoreEr
         attributes,
         policies,
         provenance,
+        metadata,
     })
 }
 
@@ -148,6 +152,7 @@ pub(super) fn put(
         attributes,
         policies,
         provenance,
+        metadata,
     } = row;
     let mut stored = StoredFile {
         name: name.clone(),
@@ -158,6 +163,7 @@ pub(super) fn put(
         attributes: attributes.clone(),
         policies: policies.clone(),
         provenance: provenance.clone(),
+        metadata: metadata.clone(),
         handle: 0,
         chunks: u32::try_from(chunks.len())
             .map_err(|_| StoreError::corrupt(Table::Files.name(), "too many chunks"))?,

@@ -163,6 +163,7 @@ fn upload_keeps_the_index_of_a_chunk_whose_home_moves_twice() {
         registration
     };
     let upload = BeginUpload {
+        metadata: None,
         registration: listing(FileId::from("upload").staged(Stage::Upload, "1"), 0),
         attributes: None,
         avoid: Vec::new(),

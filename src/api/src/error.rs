@@ -77,6 +77,7 @@ pub const fn error_status(error: &ServiceError) -> ErrorStatus {
             StatusCode::SERVICE_UNAVAILABLE,
             "too many watchers",
         ),
+        ServiceError::HistoryGone { .. } => failure(Code::OutOfRange, StatusCode::GONE, "history gone"),
         ServiceError::TooOld { .. } => failure(Code::OutOfRange, StatusCode::GONE, "too old"),
         ServiceError::WatchInterrupted { .. } => retryable(
             Code::Unavailable,
@@ -146,7 +147,7 @@ const fn rejected(rejection: &Rejection) -> ErrorStatus {
             domain_error(Code::NotFound, StatusCode::NOT_FOUND, "chunk not found")
         }
         Rejection::ChunkConflict { .. } => failure(Code::InvalidArgument, StatusCode::CONFLICT, "conflict"),
-        Rejection::DuplicateChunk { .. } => {
+        Rejection::CannotCompose { .. } | Rejection::DuplicateChunk { .. } => {
             failure(Code::InvalidArgument, StatusCode::BAD_REQUEST, "invalid request")
         }
         Rejection::NoRoom { .. } => domain_error(

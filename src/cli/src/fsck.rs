@@ -38,7 +38,10 @@ impl FsckCommand {
     ///
     /// # Errors
     /// `Rejected` if a file cannot be read; `NotFound` if none has the prefix; any [`CliError`] of a read.
-    pub(crate) async fn run(self, session: &mut Session<'_>) -> Result<(), CliError> {
+    pub(crate) async fn run(mut self, session: &mut Session<'_>) -> Result<(), CliError> {
+        if let Some(prefix) = &mut self.prefix {
+            session.resolve(prefix).await?;
+        }
         let (mut report, mut token) = (Report::default(), String::new());
         loop {
             let request = Request::get(["fsck"])

@@ -19,7 +19,7 @@ const DEFAULT: &str = "default";
 /// A dry run reads all files below the prefix.
 const DRY_RUN_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Set the copies, the retention and the quota of folders
+/// Set the copies, the retention, the expiry and the quota of folders
 #[derive(Debug, Args)]
 pub(crate) struct PolicyCommand {
     #[command(flatten)]
@@ -41,8 +41,11 @@ pub(crate) enum PolicyAction {
         #[arg(long, value_name = "N", value_parser = copies, group = "settings")]
         copies: Option<u32>,
         /// Time for which deleted and replaced files can be restored, such as 30d; 0s for none
-        #[arg(long, value_name = "DURATION", value_parser = keep_deleted, group = "settings")]
+        #[arg(long, value_name = "DURATION", value_parser = lifetime, group = "settings")]
         keep_deleted: Option<String>,
+        /// Delete files this long after their last write, move, copy or restore, such as 90d; they can be restored like deleted ones
+        #[arg(long, value_name = "DURATION", value_parser = lifetime, group = "settings")]
+        expire_after: Option<String>,
         /// Maximum size of the files, without their copies and deleted versions
         #[arg(long, value_name = "SIZE", value_parser = quota, group = "settings")]
         quota: Option<i64>,
@@ -58,7 +61,7 @@ pub(crate) struct ChangeArgs {
     /// File id prefix, such as photos/; / for all files
     #[arg(value_parser = prefix)]
     prefix: String,
-    /// Change nothing, and show the bytes that would be copied or deleted
+    /// Change nothing, and show the bytes that would be copied or deleted, and the files that would expire
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -83,7 +86,7 @@ fn copies(text: &str) -> Result<u32, String> {
     copies.ok_or_else(|| format!("it must be at least 1, or `{DEFAULT}`"))
 }
 
-fn keep_deleted(text: &str) -> Result<String, String> {
+fn lifetime(text: &str) -> Result<String, String> {
     if text == DEFAULT {
         Ok(String::new())
     } else {
@@ -122,6 +125,7 @@ impl PolicyAction {
                     },
                 copies,
                 keep_deleted,
+                expire_after,
                 quota,
             } => {
                 if !prefix.is_empty() && !prefix.ends_with('/') {
@@ -130,10 +134,14 @@ impl PolicyAction {
                         "the policy covers all ids that start with {prefix}, not only the folder {prefix}/"
                     ));
                 }
+                if expire_after.is_some() {
+                    session.require_version(15, "--expire-after").await?;
+                }
                 let body = SetPolicyRequest {
                     prefix,
                     copies,
                     keep_deleted,
+                    expire_after,
                     quota,
                     dry_run,
                 };
@@ -192,7 +200,14 @@ fn render_change(
                 "Deleted files that would expire",
                 format!("{bound}{}", effect.expiring_files),
             ),
+            (
+                "Current files that would expire",
+                format!("{bound}{}", effect.expiring_current_files),
+            ),
         ]);
+        if effect.expiring_files + effect.expiring_current_files > 0 && effect.ends_at > 0 {
+            text += &format!("They would expire by {}.\n", display::time(effect.ends_at));
+        }
     }
     text + &display::outcome(message, String::new)
 }
@@ -206,6 +221,7 @@ fn render_list(policies: Vec<FilePolicy>) -> String {
         ("USED", Align::Right),
         ("FILES", Align::Right),
         ("STATE", Align::Left),
+        ("EXPIRE AFTER", Align::Right),
     ];
     let state = |policy: &FilePolicy| match policy.quota {
         _ if policy.is_pending => "being applied",
@@ -225,6 +241,7 @@ fn render_list(policies: Vec<FilePolicy>) -> String {
             display::size(policy.used_bytes),
             policy.files.to_string(),
             state(&policy).to_owned(),
+            display::text(&policy.expire_after),
         ]
     };
     table::rows(&header, policies.into_iter().map(row))

@@ -8,6 +8,7 @@ use serde::de::DeserializeOwned;
 use zephyrfs_client::{
     ApiResponse, Client, CredentialArgs, Credentials, Files, NodeClient, Request, RetrySafety, Stream,
 };
+use zephyrfs_proto::rest::ClusterStatus;
 
 use crate::arguments::{ClientArgs, USER_AGENT};
 use crate::display::escaped;
@@ -69,6 +70,25 @@ impl<'w> Session<'w> {
     /// As [`Self::files`].
     pub fn catalogue(&self) -> Result<Files, CliError> {
         Ok(self.files()?.with_timeout(self.timeout))
+    }
+
+    /// Refuses an option that the cluster cannot store yet.
+    pub(crate) async fn require_version(&mut self, version: u32, option: &str) -> Result<(), CliError> {
+        let cluster: ClusterStatus = self.send(&Request::get(["cluster"])).await?.read()?;
+        if cluster.data_version >= version {
+            return Ok(());
+        }
+        Err(CliError::Rejected(format!(
+            "{option} needs data version {version}; `coordinator cluster status` shows when the cluster upgrades"
+        )))
+    }
+
+    /// Replaces a path by the id that it [means](Files::resolve).
+    pub(crate) async fn resolve(&self, path: &mut String) -> Result<(), CliError> {
+        if path.starts_with('/') {
+            *path = self.catalogue()?.resolve(path).await?;
+        }
+        Ok(())
     }
 
     /// Returns the maximum time for a command that waits, if the user has set one. From now on it no longer applies to

@@ -5,8 +5,8 @@ use std::time::Duration;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use serde_json::json;
-use zephyrfs_client::{Request, RetrySafety};
-use zephyrfs_proto::rest::{ClusterStatus, CreatedToken, Success, TokenRecord};
+use zephyrfs_client::RetrySafety;
+use zephyrfs_proto::rest::{CreatedToken, Success, TokenRecord};
 use zephyrfs_tls::{Role, token_id};
 
 use crate::arguments::{ClientArgs, ListArgs, WriteArgs};
@@ -78,12 +78,7 @@ impl TokenAction {
                 let body = json!({"name": name, "role": role.as_str(), "node_id": node, "valid_for": valid_for, "prefixes": prefixes});
                 if !prefixes.is_empty() {
                     // An older coordinator would ignore them, and create a token for all files.
-                    let cluster: ClusterStatus = session.send(&Request::get(["cluster"])).await?.read()?;
-                    if cluster.data_version < FIRST_WITH_PREFIXES {
-                        return Err(CliError::Rejected(format!(
-                            "--prefix needs data version {FIRST_WITH_PREFIXES}; `coordinator cluster status` shows when the cluster upgrades"
-                        )));
-                    }
+                    session.require_version(FIRST_WITH_PREFIXES, "--prefix").await?;
                 }
                 // A second attempt would create another token.
                 let safety = RetrySafety::Unsafe;

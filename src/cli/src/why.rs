@@ -64,7 +64,10 @@ impl Subject {
     ///
     /// # Errors
     /// Any [`CliError`].
-    pub(crate) async fn run(self, session: &mut Session<'_>) -> Result<(), CliError> {
+    pub(crate) async fn run(mut self, session: &mut Session<'_>) -> Result<(), CliError> {
+        if let Self::File { id } = &mut self {
+            session.resolve(id).await?;
+        }
         let (kind, id) = match &self {
             Self::File { id } => ("file", id),
             Self::Chunk { id } => ("chunk", id),

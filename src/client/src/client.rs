@@ -295,6 +295,9 @@ impl Exchange<'_> {
                     }
                     (explain(status, &body), may_have_taken_effect)
                 }
+                None if self.request.is_list && status.is_success() => {
+                    return Ok(Ok(ApiResponse::undecoded(endpoint.to_string(), body)));
+                }
                 None => return Ok(ApiResponse::new(endpoint.to_string(), status, &body)),
             },
             AttemptResult::NotSent(reason) | AttemptResult::NoResponse(reason)

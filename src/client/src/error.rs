@@ -50,7 +50,19 @@ pub enum ClientError {
 
 impl ClientError {
     pub(crate) fn is_forbidden(&self) -> bool {
-        matches!(self, Self::Rejected { status, .. } if *status == StatusCode::FORBIDDEN)
+        self.status() == Some(StatusCode::FORBIDDEN)
+    }
+
+    pub(crate) const fn status(&self) -> Option<StatusCode> {
+        match self {
+            Self::Rejected { status, .. } => Some(*status),
+            _ => None,
+        }
+    }
+
+    /// Returns true if the coordinator is too old to have the route.
+    pub(crate) fn is_unknown_route(&self) -> bool {
+        matches!(self, Self::Rejected { status: StatusCode::NOT_FOUND, reason, .. } if reason.contains("there is no resource at"))
     }
 
     /// Returns the same error for another file of one request. Errors of this host cannot be cloned, and keep only their text.

@@ -37,9 +37,9 @@ pub use client::{Client, get_once};
 pub use endpoint::{Endpoints, InvalidEndpoint};
 pub use error::ClientError;
 pub use files::{
-    Change, Exclusions, Files, FolderSummary, GetOptions, Listing, LocalFiles, MAX_CHUNK, Outcome,
-    PutOptions, ReadFiles, Report, RestoreOptions, StoreOptions, StoredFiles, TransferError, chunking,
-    escape,
+    Change, CopyOptions, Exclusions, Files, FolderSummary, GetOptions, ListOptions, Listing, LocalFiles,
+    MAX_CHUNK, Moment, Outcome, PutOptions, ReadFiles, Report, RestoreOptions, StoreOptions, StoredFile,
+    StoredFiles, TransferError, chunking, escape,
 };
 pub use nodes::{Download, NodeClient, NodeError, RECEIPT, RECEIVED_BYTES};
 pub use request::{IdempotencyKey, InvalidKey, Request, RetrySafety};

@@ -23,6 +23,8 @@ pub struct Request<'r> {
     pub(crate) body: Option<Vec<u8>>,
     pub(crate) retry_safety: RetrySafety,
     pub(crate) retry_time: Duration,
+    /// The response is only decoded to its type. For long lists, a JSON tree in between costs most of the time.
+    pub(crate) is_list: bool,
 }
 
 /// Effect of sending a request again after the first attempt got no response.
@@ -48,6 +50,7 @@ impl<'r> Request<'r> {
             body: None,
             retry_safety: RetrySafety::ReadOnly,
             retry_time: Duration::MAX,
+            is_list: false,
         }
     }
 

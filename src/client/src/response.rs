@@ -19,6 +19,8 @@ pub struct ApiResponse {
     pub(crate) follows_unknown_outcome: bool,
     /// The unmodified JSON.
     pub body: Value,
+    /// Stands in for `body` if the request is for a list.
+    pub(crate) text: Option<Vec<u8>>,
 }
 
 /// Fields that describe a failure. Responses of operations have a `message`, all other errors have `error` and
@@ -55,12 +57,22 @@ impl ApiResponse {
             Ok(body) => Ok(Self {
                 url,
                 follows_unknown_outcome: false,
+                text: None,
                 body,
             }),
             Err(error) => Err(ClientError::InvalidResponse {
                 url,
                 problem: format!("not JSON: {error}"),
             }),
+        }
+    }
+
+    pub(crate) const fn undecoded(url: String, text: Vec<u8>) -> Self {
+        Self {
+            url,
+            follows_unknown_outcome: false,
+            body: Value::Null,
+            text: Some(text),
         }
     }
 
@@ -79,7 +91,11 @@ impl ApiResponse {
     /// # Errors
     /// `InvalidResponse` if that fails.
     pub fn read<T: DeserializeOwned>(&self) -> Result<T, ClientError> {
-        T::deserialize(&self.body).map_err(|error| ClientError::InvalidResponse {
+        let decoded = self
+            .text
+            .as_deref()
+            .map_or_else(|| T::deserialize(&self.body), serde_json::from_slice);
+        decoded.map_err(|error| ClientError::InvalidResponse {
             url: self.url.clone(),
             problem: error.to_string(),
         })

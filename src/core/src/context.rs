@@ -72,6 +72,11 @@ impl Context {
         self.version >= Version::SIZES
     }
 
+    /// Returns true if each version of a file has its interval, and files can expire.
+    pub fn records_history(&self) -> bool {
+        self.version >= Version::HISTORY
+    }
+
     /// Returns true if one witness makes neither a node unreachable nor a chunk unreadable.
     pub fn weighs_witnesses(&self) -> bool {
         self.version >= Version::WITNESSES

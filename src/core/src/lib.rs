@@ -20,6 +20,7 @@ pub mod model;
 pub mod next_version;
 pub mod placement;
 pub mod repair;
+pub mod retention;
 pub mod row;
 pub mod store;
 pub mod units;

@@ -241,6 +241,15 @@ pub enum Rejection {
         /// Size on the nodes.
         measured: ByteSize,
     },
+    /// The sources do not fit the target.
+    #[error("file {file} cannot be composed: {reason}")]
+    #[serde(rename = "CannotCompose@15")]
+    CannotCompose {
+        /// Id of the target.
+        file: FileId,
+        /// The rule, in words.
+        reason: String,
+    },
 }
 
 impl Rejection {

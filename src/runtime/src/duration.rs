@@ -12,7 +12,7 @@ pub fn parse(text: &str) -> Option<Duration> {
     if digits > MAX_DIGITS {
         return None;
     }
-    humantime::parse_duration(text).ok()
+    humantime::parse_duration(text.trim()).ok()
 }
 
 /// Formats `duration` so that `parse` returns the same value.

@@ -11,6 +11,7 @@ pub mod panics;
 mod random;
 pub mod settings;
 pub mod shared_syncs;
+pub mod size;
 #[cfg(target_os = "linux")]
 mod syncfs;
 pub mod text;

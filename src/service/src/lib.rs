@@ -40,8 +40,8 @@ pub use drains::{
 };
 pub use files::{
     BegunUpload, ChangedPolicy, FileChunkDetails, FileDetails, FileListQuery, FileRegistration, FileResults,
-    FileSummary, Files, PolicyDetails, PolicyEffect, RegisteredFile, RegisteredFiles, StagedFile,
-    UploadLimits,
+    FileSummary, Files, FolderEntry, FolderPage, PolicyDetails, PolicyEffect, RegisteredFile,
+    RegisteredFiles, StagedFile, UploadLimits,
 };
 pub use health::{
     Answer, Answers, ChunkFacts, DataSummary, FileHealth, Grade, Health, NodeFacts, Problem, ProblemKind,

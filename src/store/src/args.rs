@@ -168,20 +168,16 @@ fn address(text: &str) -> Result<String, String> {
 }
 
 fn size(text: &str) -> Result<u64, String> {
-    let size = text
-        .trim()
-        .parse::<bytesize::ByteSize>()
-        .ok()
-        .map(|size| size.as_u64());
-    size.filter(|size| *size > 0)
+    zephyrfs_runtime::size::parse(text)
+        .filter(|size| *size > 0)
         .ok_or_else(|| "must be a size above zero, such as 500GB or 2TiB".to_owned())
 }
 
 fn duration(text: &str) -> Result<Duration, String> {
-    match humantime::parse_duration(text) {
-        Ok(Duration::ZERO) => Err("must be more than zero".to_owned()),
-        Ok(duration) => Ok(duration),
-        Err(error) => Err(error.to_string()),
+    match zephyrfs_runtime::duration::parse(text) {
+        Some(Duration::ZERO) => Err("must be more than zero".to_owned()),
+        Some(duration) => Ok(duration),
+        None => Err("must be a duration such as 250ms, 10s or 1h30m".to_owned()),
     }
 }
 

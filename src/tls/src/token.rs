@@ -103,6 +103,9 @@ impl FromStr for Token {
     /// Spaces and line ends around the token are ignored: they are usual in files.
     fn from_str(text: &str) -> Result<Self, InvalidToken> {
         let text = text.trim_start_matches('\u{feff}').trim();
+        // `token create` prints JSON when its output goes to a file.
+        let created: serde_json::Value = serde_json::from_str(text).unwrap_or_default();
+        let text = created["token"].as_str().unwrap_or(text);
         if text.is_empty() || !text.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err(InvalidToken);
         }
@@ -132,5 +135,16 @@ mod tests {
         for text in ["", "a b", "\u{e9}"] {
             assert_eq!(text.parse::<Token>(), Err(InvalidToken));
         }
+    }
+
+    #[test]
+    fn output_of_token_create_is_a_token() {
+        assert_eq!(
+            "{\r\n  \"id\": \"1\", \"token\": \"zfs_1_2\"\n}\n"
+                .parse::<Token>()
+                .unwrap()
+                .header(),
+            "Bearer zfs_1_2"
+        );
     }
 }

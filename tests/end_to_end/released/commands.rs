@@ -190,6 +190,8 @@ async fn commands_of_releases_give_the_same_results() {
         .collect();
     let mut unused: BTreeSet<_> = allowed.keys().chain(&commands).copied().collect();
     let mut problems = Vec::new();
+    // No release has these commands yet.
+    unused.retain(|line| !line.ends_with("# unreleased"));
     for release in prepared_releases() {
         let has_stores = run_to_end(
             release.program().to_str().unwrap(),

@@ -139,7 +139,7 @@ async fn fill(rest: &Rest) {
 
 /// Creates a policy with a file, a deleted version, a link and an upload.
 async fn fill_below_policy(rest: &Rest) {
-    let policy = json!({"prefix": "kept-", "copies": 2, "keep_deleted": "30d", "quota": 1_000_000});
+    let policy = json!({"prefix": "kept-", "copies": 2, "keep_deleted": "30d", "expire_after": "36500d", "quota": 1_000_000});
     send(rest, "POST", "/policies", policy).await;
     until("the policy is applied", async || {
         (rest.get("/api/v1/policies").await.body["items"][0]["is_pending"] == false).then_some(())
@@ -149,6 +149,9 @@ async fn fill_below_policy(rest: &Rest) {
         upload(rest, file, &["shared".to_owned(), format!("{file}-1")]).await;
     }
     send(rest, "DELETE", "/files/kept-deleted", json!({})).await;
+    upload(rest, "kept-source", &["shared".to_owned()]).await;
+    let renaming = json!({"file_id": "kept-moved", "sources": [{"file_id": "kept-source"}], "remove_sources": true, "metadata": {"a": "b"}});
+    send(rest, "POST", "/compositions", renaming).await;
     let attributes = json!({"kind": "link", "mode": 0o777, "modified_at": 5, "modified_nanos": 6, "link_target": "kept-file"});
     let uploads = ["kept-link", "kept-upload"]
         .map(|id| json!({"file_id": id, "file_name": id, "attributes": attributes}));
@@ -224,6 +227,7 @@ async fn paths(rest: &Rest) -> Vec<String> {
         "/uploads",
         "/deleted-files",
         "/files/kept-link",
+        "/files/kept-moved",
         "/nodes/active",
         "/network/stats",
         "/network/status",

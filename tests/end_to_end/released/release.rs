@@ -95,7 +95,12 @@ impl fmt::Display for Release {
 }
 
 /// Fields that were added to answers since the first release. Existing clients ignore them.
-const ADDED_FIELDS: [&str; 12] = [
+const ADDED_FIELDS: [&str; 17] = [
+    "content_type",
+    "expire_after",
+    "is_moved",
+    "metadata",
+    "written_at",
     "attributes",
     "created_at_millis",
     "hash_is_chunk_id",

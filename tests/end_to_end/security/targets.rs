@@ -50,6 +50,10 @@ async fn refused(network: &Network, owner: &str, user: &str, id: &str) -> Vec<&'
     };
     let (first, second) = (begin("a").await, begin("b").await);
     let (path, none) = (id.replace('/', "%2F"), json!({}));
+    until("the history has begun", async || {
+        (network.get("client", "/folder?at=1ms").await.0 == 200).then_some(())
+    })
+    .await;
     let version = json!({"file_id": id, "version": "0"});
     let requests = [
         ("get", "GET", format!("/files/{path}"), &none),
@@ -59,6 +63,8 @@ async fn refused(network: &Network, owner: &str, user: &str, id: &str) -> Vec<&'
         ("limits", "GET", format!("/uploads/limits?id={path}"), &none),
         ("uploads", "GET", format!("/uploads?prefix={path}"), &none),
         ("versions", "GET", format!("/deleted-files?prefix={path}"), &none),
+        ("folder", "GET", format!("/folder?prefix={path}&at=0s"), &none),
+        ("past", "GET", format!("/file-version?id={path}&at=0s"), &none),
         ("abort", "POST", "/uploads/abort".to_owned(), &first),
         (
             "begin",
@@ -74,6 +80,12 @@ async fn refused(network: &Network, owner: &str, user: &str, id: &str) -> Vec<&'
         ),
         ("replace", "POST", "/files/register".to_owned(), &empty(id, "d")),
         ("restore", "POST", "/deleted-files/restore".to_owned(), &version),
+        (
+            "copy",
+            "POST",
+            "/compositions".to_owned(),
+            &json!({"file_id": format!("own/{path}"), "sources": [{"file_id": id}]}),
+        ),
         ("delete", "DELETE", format!("/files/{path}"), &none),
     ];
     let mut refused = Vec::new();
@@ -88,9 +100,9 @@ async fn refused(network: &Network, owner: &str, user: &str, id: &str) -> Vec<&'
     refused
 }
 
-const ALL: [&str; 13] = [
-    "get", "list", "fsck", "why", "limits", "uploads", "versions", "abort", "begin", "commit", "replace",
-    "restore", "delete",
+const ALL: [&str; 16] = [
+    "get", "list", "fsck", "why", "limits", "uploads", "versions", "folder", "past", "abort", "begin",
+    "commit", "replace", "restore", "copy", "delete",
 ];
 
 #[tokio::test(flavor = "multi_thread")]
@@ -104,9 +116,9 @@ async fn each_identity_reaches_only_its_own_files() {
         ("client", true, &[][..], &[][..]),
         ("by-certificate", true, &[], &ALL),
         (&by_token, true, &[], &ALL),
-        (&viewer, false, &ALL[7..], &ALL),
-        ("n1", true, &ALL[11..], &ALL[7..]),
-        (&new_node, true, &ALL[11..], &ALL[7..]),
+        (&viewer, false, &ALL[9..], &ALL),
+        ("n1", true, &ALL[13..], &ALL[9..]),
+        (&new_node, true, &ALL[13..], &ALL[9..]),
     ]
     .into_iter()
     .enumerate()
@@ -236,6 +248,7 @@ async fn log_mode_reports_exactly_what_would_be_refused() {
             "CommitUploads",
             "RegisterFile",
             "RestoreFile",
+            "ComposeFile",
             "DeleteFile",
             "RegisterNode"
         ]
@@ -368,7 +381,41 @@ async fn naming_a_chunk_gives_no_access_but_having_its_content_does() {
         committed["results"][0]["refusal"]["error"], "receipt missing",
         "{committed}"
     );
-    for file in ["", "a/secret", "b/named", "b/begun"] {
+    for (target, part, source, expected) in [
+        (
+            "b/begun",
+            "",
+            json!({"file_id": "b/begun", "upload_id": begun["upload_id"]}),
+            403,
+        ),
+        (
+            "b/begun",
+            "1",
+            json!({"file_id": "b/begun", "upload_id": begun["upload_id"]}),
+            403,
+        ),
+        ("b/copy", "", json!({"file_id": "a/secret"}), 403),
+        ("a/secret", "", json!({"file_id": "b/named"}), 403),
+        ("b/copy", "", json!({"file_id": "b/named"}), 200),
+    ] {
+        let request = json!({"file_id": target, "part": part, "sources": [source]});
+        assert_eq!(
+            network.send(&user, "POST", "/compositions", &request).await.0,
+            expected,
+            "{request}"
+        );
+    }
+    assert_eq!(
+        network
+            .run(&user, &["file", "move", "b/copy", "b/moved"])
+            .await
+            .code,
+        Some(0)
+    );
+    network
+        .until_audited(&[("result", "moved"), ("detail", "b/copy")])
+        .await;
+    for file in ["", "a/secret", "b/named", "b/begun", "b/copy", "b/moved"] {
         assert_eq!(
             network.ticket(&user, "read", file, (&chunk, "s0")).await,
             Err(403),
@@ -482,7 +529,7 @@ async fn requests_for_several_files_check_each_one_and_save_calls() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn transfers_with_a_prefix_notice_that_their_file_has_changed() {
+async fn transfers_with_a_prefix_outlast_changes_of_their_file() {
     let network = Network::start(2, &["auth.legacy_node_access=false"]).await;
     let user = network.token("user", "client", &["b/"]).await;
     let source = network.local("large");
@@ -523,15 +570,12 @@ async fn transfers_with_a_prefix_notice_that_their_file_has_changed() {
             .unwrap()
             .unwrap();
         network.put(&user, "b/f", "new").await;
-        spawn_blocking(move || std::io::copy(&mut reader, &mut std::io::sink()))
+        spawn_blocking(move || std::io::read_to_string(&mut reader))
             .await
             .unwrap()
-            .unwrap();
+            .unwrap()
     };
-    let (read, ()) = tokio::join!(network.run(&user, &arguments), replace);
-    assert!(
-        read.code == Some(3) && read.stderr.contains("replaced or deleted while"),
-        "{read:?}"
-    );
+    let (read, received) = tokio::join!(network.run(&user, &arguments), replace);
+    assert!(read.code == Some(0) && received == content, "{read:?}");
     network.end().await;
 }

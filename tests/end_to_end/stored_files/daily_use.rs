@@ -6,26 +6,30 @@ use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use zephyrfs_tests::{binary, until, until_ok};
+use zephyrfs_tests::{ProcessOutput, binary, until, until_ok};
 
 use super::{StorageNetwork, chunk_ids};
 
 impl StorageNetwork {
-    /// Runs a command that must succeed. Arguments that start with `@` are local paths.
-    async fn ask(&self, command: &str) -> Value {
+    /// Runs a command. Arguments that start with `@` are local paths.
+    pub(super) async fn try_command(&self, command: &str) -> ProcessOutput {
         let local = |word: &str| {
             word.strip_prefix('@')
                 .map_or_else(|| word.to_owned(), |name| self.path(name).display().to_string())
         };
         let words: Vec<_> = command.split(' ').map(local).collect();
-        let ended = self
-            .run(&words.iter().map(String::as_str).collect::<Vec<_>>())
-            .await;
+        self.run(&words.iter().map(String::as_str).collect::<Vec<_>>())
+            .await
+    }
+
+    /// Runs a command that must succeed.
+    pub(super) async fn ask(&self, command: &str) -> Value {
+        let ended = self.try_command(command).await;
         assert_eq!(ended.code, Some(0), "{command}: {ended:?}");
         serde_json::from_str(&ended.stdout).unwrap()
     }
 
-    async fn ids(&self) -> Vec<String> {
+    pub(super) async fn ids(&self) -> Vec<String> {
         let files = self.rest().get("/api/v1/files").await.body;
         files["items"]
             .as_array()
@@ -91,7 +95,9 @@ async fn mirror_spares_excluded_files_and_can_be_undone() {
     network.ask("file restore d/").await;
     assert_eq!(network.ids().await, before);
     network.ask("file delete -r d").await;
-    network.ask("policy remove d/").await;
+    let removed = network.ask("policy remove d/").await;
+    assert!(removed["success"] == true && network.ask("file list --deleted").await["items"] != json!([]));
+    network.ask("policy set d/ --keep-deleted 0s").await;
     network.until_copies(&gone, 0).await;
     network.end().await;
 }

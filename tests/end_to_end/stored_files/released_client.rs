@@ -1,4 +1,4 @@
-//! The first released `file put` and `file get`, with today's coordinator and nodes.
+//! Released `file put` and `file get`, with today's coordinator and nodes.
 
 use std::fs;
 use std::path::PathBuf;
@@ -10,8 +10,16 @@ use super::StorageNetwork;
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "scripts/test upgrade"]
 async fn released_and_current_client_read_the_files_of_each_other() {
+    for release in ["d8539b9", "a5d3f2b"] {
+        exchange_files(release).await;
+    }
+}
+
+async fn exchange_files(release: &str) {
     let network = StorageNetwork::start(3).await;
-    let program = PathBuf::from(std::env::var_os("RELEASED_DIR").unwrap()).join("d8539b9/coordinator");
+    let program = PathBuf::from(std::env::var_os("RELEASED_DIR").unwrap())
+        .join(release)
+        .join("coordinator");
     let released = async |arguments: &[&str]| {
         let mut command = Command::new(&program);
         command.arg("file").args(arguments).current_dir(network.path(""));
@@ -33,5 +41,16 @@ async fn released_and_current_client_read_the_files_of_each_other() {
     released(&["put", "d"]).await;
     network.get_to("d", "new", &[], 0).await;
     assert!(network.read("new/file") == content);
+
+    let streamed = network.create("long", 20_000);
+    network.stream("long", "e/streamed").await;
+    network.ask("file copy e/streamed e/copied").await;
+    network.ask("file move d/file e/moved").await;
+    released(&["get", "e", "--to", "e"]).await;
+    assert!(
+        network.read("e/streamed") == streamed
+            && network.read("e/copied") == streamed
+            && network.read("e/moved") == content
+    );
     network.end().await;
 }

@@ -214,6 +214,21 @@ impl Processes {
             .write_file(&format!("n{number}.{}.log", node.starts), &log);
     }
 
+    fn put_command(&self, id: &str, durability: usize, path: &Path) -> Command {
+        self.file_command(
+            &[
+                "put",
+                "--id",
+                id,
+                "--chunk-size",
+                &format!("{CHUNK}B"),
+                "--durability",
+                &durability.to_string(),
+            ],
+            path,
+        )
+    }
+
     fn file_command(&self, arguments: &[&str], path: &Path) -> Command {
         let mut file = command("coordinator");
         file.env("COORDINATOR_ENDPOINT", &self.endpoints)
@@ -260,22 +275,21 @@ impl World for Processes {
 
     fn put(&self, id: String, content: Bytes, durability: usize) -> Work<()> {
         let local = TempDir::new().unwrap();
-        let put = self.file_command(
-            &[
-                "put",
-                "--id",
-                &id,
-                "--chunk-size",
-                &format!("{CHUNK}B"),
-                "--durability",
-                &durability.to_string(),
-            ],
-            &local.path().join(&id),
-        );
+        let put = self.put_command(&id, durability, &local.path().join(&id));
         Box::pin(async move {
             fs::write(local.path().join(id), content).unwrap();
             run(put).await
         })
+    }
+
+    fn put_stream(&self, id: String, content: Bytes, durability: usize) -> Work<()> {
+        let (mut put, input) = (
+            self.put_command(&id, durability, Path::new("-")),
+            tempfile::NamedTempFile::new().unwrap(),
+        );
+        fs::write(&input, content).unwrap();
+        put.stdin(input.into_file());
+        Box::pin(run(put))
     }
 
     fn get(&self, id: String) -> Work<Vec<u8>> {

@@ -51,6 +51,7 @@ pub(super) enum WriteResult {
 
 /// A completed client operation.
 #[derive(Debug, Clone)]
+#[expect(clippy::large_enum_variant, reason = "a test has few operations")]
 pub(super) enum Operation {
     Write {
         id: RequestId,

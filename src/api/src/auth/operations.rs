@@ -36,6 +36,8 @@ static OPERATIONS: &[Operation] = &[
     operation("GetUploadLimits", Read),
     operation("ListUploads", Read),
     operation("ListDeletedFiles", Read),
+    operation("ListFolder", Read),
+    operation("GetFileVersion", Read),
     operation("ListPolicies", Read),
     operation("IssueTickets", Read),
 
@@ -57,6 +59,7 @@ static OPERATIONS: &[Operation] = &[
     operation("BeginUploads", RegisterFiles),
     operation("CommitUploads", RegisterFiles),
     operation("AbortUpload", RegisterFiles),
+    operation("ComposeFile", RegisterFiles),
     operation("DeleteFile", DeleteFiles),
     operation("RestoreFile", DeleteFiles),
 

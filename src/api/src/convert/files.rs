@@ -2,11 +2,12 @@
 
 use tonic::Code;
 use zephyrfs_core::Placement;
+use zephyrfs_core::row::Fate;
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::rest::{ChunkMetadata, FileItem, RegisterFileRequest};
 use zephyrfs_service::{
     At, ChunkDescription, FileChunkDetails, FileDetails, FileListQuery, FileRegistration, FileSummary,
-    ListPage, PageQuery, RegisteredFile, RegisteredFiles, ServiceError,
+    FolderEntry, FolderPage, ListPage, PageQuery, RegisteredFile, RegisteredFiles, ServiceError,
 };
 
 use crate::convert::{Convert, Converted as _};
@@ -123,6 +124,9 @@ fields!(page: ListPage<FileSummary> => { items, next_page_token } for wire::List
 
 fields!(details: FileDetails => {
     chunks, last_accessed,
+    written_at: details.file.written_at(),
+    content_type: details.file.metadata.as_ref().map(|metadata| metadata.content_type.clone()),
+    metadata: details.file.metadata.unwrap_or_default().values,
     file_id: details.id,
     file_name: details.file.name,
     file_size: details.file.size,
@@ -144,6 +148,8 @@ fields!(item: FileSummary => {
     chunk_count: item.file.chunks.len(),
     created_at_millis: item.file.created_at.as_millis(),
     is_restored: item.file.provenance.is_restored,
+    written_at: item.file.written_at(),
+    content_type: item.file.metadata.map(|metadata| metadata.content_type),
     file_id: item.id,
     file_name: item.file.name,
     file_size: item.file.size,
@@ -152,6 +158,19 @@ fields!(item: FileSummary => {
     created_at: item.file.created_at,
     attributes: item.file.attributes.map(|attributes| *attributes),
 } for wire::FileSummary);
+
+fields!(entry: FolderEntry => {
+    expires_at, safe_copies, is_later, follows_gap,
+    version: entry.id.parts().1,
+    content_id: entry.file.content_id(),
+    since_millis: entry.file.current_since().as_millis(),
+    is_moved: entry.file.provenance.fate == Fate::Moved,
+    file: Some(FileSummary { id: entry.id.public(), file: entry.file }),
+} for wire::FolderEntry);
+
+fields!(folder: wire::Subfolder => { prefix, files, size } for wire::Subfolder);
+
+fields!(page: FolderPage => { items, folders, next_page_token, at, history_start } for wire::ListFolderResponse);
 
 #[cfg(test)]
 mod tests {
@@ -169,6 +188,7 @@ mod tests {
     fn file() -> FileRow {
         FileRow {
             provenance: zephyrfs_core::row::Provenance::default(),
+            metadata: None,
             name: "name".to_owned(),
             size: ByteSize::new(30),
             hash: ContentHash::from("h"),
@@ -262,6 +282,9 @@ mod tests {
             owner_node_id: "o".to_owned(),
             created_at: 3,
             last_accessed: 3,
+            written_at: 3,
+            content_type: String::new(),
+            metadata: [].into(),
         };
         assert_eq!(response.file_info, Some(expected));
     }

@@ -2,15 +2,21 @@
 
 use std::time::Duration;
 
+use zephyrfs_core::units::Millis;
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::duration;
-use zephyrfs_service::{ChangedPolicy, PolicyDetails};
+use zephyrfs_service::{ChangedPolicy, PolicyDetails, PolicyEffect};
 
 use crate::convert::Convert;
-use crate::saturate::to_i64;
 
 impl Convert<ChangedPolicy> for wire::ChangePolicyResponse {
-    fn convert(ChangedPolicy { policy, effect }: ChangedPolicy) -> Self {
+    fn convert(
+        ChangedPolicy {
+            policy,
+            effect,
+            consequence,
+        }: ChangedPolicy,
+    ) -> Self {
         let message = match (&policy, effect) {
             (_, Some(_)) => "nothing was changed",
             (Some(_), None) => "policy set",
@@ -18,22 +24,61 @@ impl Convert<ChangedPolicy> for wire::ChangePolicyResponse {
         };
         Self {
             success: true,
-            message: message.to_owned(),
+            message: message.to_owned() + &consequence.map(warning).unwrap_or_default(),
+            consequence: consequence.map(Convert::convert),
             policy: policy.map(Convert::convert),
-            effect: effect.map(|effect| wire::PolicyEffect {
-                bytes_to_copy: effect.to_copy.to_wire(),
-                bytes_to_delete: effect.to_delete.to_wire(),
-                expiring_files: to_i64(effect.expiring_files),
-                is_complete: effect.is_complete,
-            }),
+            effect: effect.map(Convert::convert),
         }
     }
 }
 
+/// Says what a change ends. It is part of the message, which older clients show too.
+fn warning(effect: PolicyEffect) -> String {
+    let bound = if effect.is_complete { "" } else { "at least " };
+    let later = format!(
+        "by {}, unless you change the policy back before then",
+        String::convert(effect.ends_at)
+    );
+    let kinds = [
+        (
+            effect.expiring_files,
+            "deleted version",
+            if effect.ends_versions_at_once {
+                "at once"
+            } else {
+                &later
+            },
+        ),
+        (effect.expiring_current_files, "file", &later),
+    ];
+    let named = kinds
+        .into_iter()
+        .filter(|(count, ..)| *count > 0 || !effect.is_complete);
+    named
+        .map(|(count, kind, when)| {
+            format!(
+                "; {bound}{count} {kind}{} will expire {when}",
+                if count == 1 { "" } else { "s" }
+            )
+        })
+        .collect()
+}
+
+fn to_text(span: Millis) -> String {
+    duration::to_text(Duration::from_millis(span.get()))
+}
+
+fields!(effect: PolicyEffect => {
+    expiring_files, expiring_current_files, ends_at, is_complete,
+    bytes_to_copy: effect.to_copy,
+    bytes_to_delete: effect.to_delete,
+} for wire::PolicyEffect);
+
 fields!(policy: PolicyDetails => {
     prefix, is_pending,
     copies: policy.settings.copies,
-    keep_deleted: policy.settings.keep_deleted.map(|span| duration::to_text(Duration::from_millis(span.get()))),
+    keep_deleted: policy.settings.keep_deleted.map(to_text),
+    expire_after: policy.settings.expire_after.map(to_text),
     quota: policy.settings.quota,
     files: policy.usage.0,
     used_bytes: policy.usage.1,
@@ -48,6 +93,7 @@ pub(crate) const fn policy_removal(prefix: String, dry_run: bool) -> wire::SetPo
         copies: Some(0),
         keep_deleted: Some(String::new()),
         quota: Some(0),
+        expire_after: Some(String::new()),
         dry_run,
     }
 }

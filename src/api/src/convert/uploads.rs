@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use zephyrfs_core::row::{Attributes, FileKind};
+use zephyrfs_core::row::{Attributes, Fate, FileKind};
 use zephyrfs_core::{FileOutcome, UploadTargets};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_service::{At, BegunUpload, FileResults, ListPage, ServiceError, StagedFile, UploadLimits};
@@ -99,7 +99,7 @@ impl Convert<FileResults<FileOutcome>> for wire::CommitUploadsResponse {
 }
 
 fields!(limits: UploadLimits => {
-    max_file_size, max_chunk_size, max_chunks, max_files, max_file_id_length,
+    max_file_size, max_chunk_size, max_chunks, max_files, max_file_id_length, can_compose,
     timeout_seconds: limits.timeout.as_secs(),
 } for wire::UploadLimits);
 
@@ -107,14 +107,17 @@ fields!(_done: () => { success: true, message: "upload aborted" } for wire::Abor
 
 fields!(outcome: FileOutcome => {
     success: true,
-    message: "file restored",
     outcome: outcome.as_str(),
-} for wire::RestoreFileResponse);
+} for wire::RestoreFileResponse { message: "file restored" }, wire::ComposeFileResponse { message: "file composed" });
 
 fields!(staged: StagedFile => {
     expires_at,
     file: Some(staged.file),
-} for wire::UploadSummary { upload_id: staged.token }, wire::DeletedFile { deleted_at, version: staged.token });
+} for wire::UploadSummary { upload_id: staged.token }, wire::DeletedFile {
+    deleted_at,
+    version: staged.token,
+    is_moved: staged.file.file.provenance.fate == Fate::Moved,
+});
 
 fields!(page: ListPage<StagedFile> => {
     items, next_page_token,

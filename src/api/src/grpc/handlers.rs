@@ -626,6 +626,33 @@ impl CoordinatorService for Handlers {
         respond_or_reject(self.service.files.restore_file(message, context).await)
     }
 
+    async fn compose_file(
+        &self,
+        request: Request<wire::ComposeFileRequest>,
+    ) -> RpcResult<wire::ComposeFileResponse> {
+        let (context, message) = accept(request)?;
+        respond_or_reject(self.service.files.compose_file(message, context).await)
+    }
+
+    async fn list_folder(
+        &self,
+        request: Request<wire::ListFolderRequest>,
+    ) -> RpcResult<wire::ListFolderResponse> {
+        let (context, message) = accept(request)?;
+        respond(self.service.files.list_folder(message, context).await)
+    }
+
+    async fn get_file_version(
+        &self,
+        request: Request<wire::GetFileVersionRequest>,
+    ) -> RpcResult<wire::GetFileInfoResponse> {
+        let (context, message) = accept(request)?;
+        fit(
+            respond_or_reject(self.service.files.file_version(message, context).await),
+            self.max_message_size,
+        )
+    }
+
     async fn set_policy(
         &self,
         request: Request<wire::SetPolicyRequest>,
@@ -697,6 +724,7 @@ rejection_messages! {
     ChangePolicyResponse
     CheckStopResponse
     ClusterChangeResponse
+    ComposeFileResponse
     DeleteFileResponse
     ExplainChunkResponse
     FindChunkLocationsResponse

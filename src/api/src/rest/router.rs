@@ -23,8 +23,8 @@ use super::memory::count_memory;
 use super::request::{receive, set_deadline};
 use super::response::add_leader_header;
 use super::routes::{
-    admin, checks, chunks, cluster, deletions, files, network, node_states, nodes, policies, repair, tasks,
-    tokens, uploads, watch, welcome, why,
+    admin, checks, chunks, cluster, deletions, files, folders, network, node_states, nodes, policies, repair,
+    tasks, tokens, uploads, watch, welcome, why,
 };
 use super::slow::follow_request;
 use super::state::RestState;
@@ -144,6 +144,7 @@ fn described_routes() -> (Router<RestState>, OpenApi) {
         .merge(node_states::routes())
         .merge(files::routes())
         .merge(uploads::routes())
+        .merge(folders::routes())
         .merge(policies::routes())
         .merge(chunks::routes())
         .merge(tasks::routes())

@@ -1,7 +1,7 @@
 //! `coordinator file list`.
 
 use clap::Args;
-use zephyrfs_client::Listing;
+use zephyrfs_client::{ListOptions, Listing, Moment};
 use zephyrfs_proto::coordinator::{DeletedFile, FileSummary, UploadSummary};
 
 use crate::arguments::ListArgs;
@@ -15,7 +15,7 @@ use crate::{display, list, values};
 pub(crate) struct FileListArgs {
     /// Folder or id prefix; / for the top folder [default: all files, without folders and links]
     #[arg(value_parser = values::prefix)]
-    prefix: Option<String>,
+    pub(super) prefix: Option<String>,
     /// List everything below the prefix instead of summarizing its folders
     #[arg(short, long)]
     recursive: bool,
@@ -25,6 +25,15 @@ pub(crate) struct FileListArgs {
     /// List unfinished uploads
     #[arg(long)]
     uploads: bool,
+    /// List the files of this moment: an age such as 10m, a local time such as '2030-01-31 14:30', or RFC 3339
+    #[arg(long, value_name = "TIME", value_parser = values::moment, conflicts_with_all = ["deleted", "uploads", "page_token"])]
+    at: Option<Moment>,
+    /// List only what sorts after this id
+    #[arg(long, value_name = "ID", value_parser = values::prefix, conflicts_with_all = ["deleted", "uploads", "page_token"])]
+    start_after: Option<String>,
+    /// Do not add up the files of folders; faster for very large ones
+    #[arg(long)]
+    no_sizes: bool,
     #[command(flatten)]
     list: ListArgs,
 }
@@ -35,14 +44,31 @@ pub(super) async fn run(args: FileListArgs, session: &mut Session<'_>) -> Result
         recursive,
         deleted,
         uploads,
+        at,
+        start_after,
+        no_sizes,
         list: paging,
     } = args;
+    let is_folder = prefix.is_some() && !recursive || at.is_some() || start_after.is_some();
+    let mut options = ListOptions::default();
+    (
+        options.at,
+        options.start_after,
+        options.recursive,
+        options.without_sizes,
+    ) = (
+        at,
+        start_after.unwrap_or_default(),
+        recursive || prefix.is_none(),
+        no_sizes,
+    );
+    session.resolve(&mut options.start_after).await?;
     let prefix = prefix.map(|prefix| if prefix == "/" { String::new() } else { prefix });
     let filter = prefix.clone().map(|prefix| ("prefix", prefix));
     match prefix {
         _ if deleted => list::print(session, &["deleted-files"], filter, paging, render_deleted).await,
         _ if uploads => list::print(session, &["uploads"], filter, paging, render_uploads).await,
-        Some(prefix) if !recursive => list_folder(prefix, paging, session).await,
+        prefix if is_folder => list_folder(prefix.unwrap_or_default(), &options, paging, session).await,
         _ => {
             let all_kinds = recursive.then(|| ("all_kinds", "true".to_owned()));
             list::print(
@@ -57,28 +83,40 @@ pub(super) async fn run(args: FileListArgs, session: &mut Session<'_>) -> Result
     }
 }
 
-async fn list_folder(prefix: String, paging: ListArgs, session: &mut Session<'_>) -> Result<(), CliError> {
+async fn list_folder(
+    prefix: String,
+    options: &ListOptions,
+    paging: ListArgs,
+    session: &mut Session<'_>,
+) -> Result<(), CliError> {
     if paging.page_token.is_some() {
         return Err(CliError::Local(
-            "a folder has no pages; add --recursive, or use a higher --limit".to_owned(),
+            "a folder has no pages; use --start-after, --recursive or a higher --limit".to_owned(),
         ));
     }
     let (files, limit) = (session.catalogue()?, paging.limit as usize);
     let mut listing = Listing::default();
     if !prefix.is_empty() && !prefix.ends_with('/') {
-        listing = files.list(&format!("{prefix}/"), limit).await?;
+        listing = files.list_with(&format!("{prefix}/"), limit, options).await?;
     }
-    if listing.files.is_empty() && listing.folders.is_empty() {
-        listing = files.list(&prefix, limit).await?;
+    if listing.last().is_none()
+        && (prefix.is_empty() || !options.start_after.starts_with(&format!("{prefix}/")))
+    {
+        listing = files.list_with(&prefix, limit, options).await?;
     }
-    session.output.result(&listing, render_folder)?;
-    if listing.is_truncated {
-        session.output.note("more items available: increase --limit");
+    session
+        .output
+        .result(&listing, |listing| render_folder(listing, !options.without_sizes))?;
+    if let Some(last) = listing.last().filter(|_| listing.is_truncated) {
+        session.output.note(&format!(
+            "more items available: increase --limit, or continue with --start-after {}",
+            display::escaped(&super::transfer::quoted(last))
+        ));
     }
     Ok(())
 }
 
-fn render_folder(listing: &Listing) -> String {
+fn render_folder(listing: &Listing, with_sizes: bool) -> String {
     let header = [
         ("FILE", Align::Left),
         ("SIZE", Align::Right),
@@ -87,12 +125,9 @@ fn render_folder(listing: &Listing) -> String {
     ];
     let folders = listing.folders.iter().map(|folder| {
         let size = display::size(folder.size.try_into().unwrap_or(i64::MAX));
-        vec![
-            display::text(&folder.prefix),
-            size,
-            folder.files.to_string(),
-            display::text(""),
-        ]
+        let [size, files] =
+            [size, folder.files.to_string()].map(|text| if with_sizes { text } else { display::text("") });
+        vec![display::text(&folder.prefix), size, files, display::text("")]
     });
     let files = listing.files.iter().map(|file| {
         let name = match file

@@ -1,14 +1,16 @@
-//! `coordinator file`: stores, reads, registers, shows, lists, deletes and restores files.
+//! `coordinator file`: stores, reads, registers, shows, lists, moves, copies, deletes and restores files.
 
 mod add;
+mod copy;
 mod list;
 pub(crate) mod report;
 mod transfer;
 
-use std::time::{Duration, SystemTime};
+use std::collections::BTreeMap;
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use zephyrfs_client::{IdempotencyKey, Outcome, RestoreOptions, RetrySafety};
+use zephyrfs_client::{IdempotencyKey, Moment, Outcome, RestoreOptions, RetrySafety};
 use zephyrfs_proto::coordinator::AbortUploadRequest;
 use zephyrfs_proto::rest::{GetFileInfoResponse, Success};
 
@@ -19,7 +21,7 @@ use crate::session::Session;
 use crate::table::{self, Align};
 use crate::values;
 
-/// Store, read, show, list, delete and restore files
+/// Store, read, show, list, move, copy, delete and restore files
 #[derive(Debug, Args)]
 pub(crate) struct FileCommand {
     #[command(flatten)]
@@ -46,6 +48,10 @@ pub(crate) enum FileAction {
     },
     /// List a folder, all files, deleted files or unfinished uploads
     List(list::FileListArgs),
+    /// Rename a file or a folder, without transferring content
+    Move(copy::CopyArgs),
+    /// Copy a file or a folder, without transferring content
+    Copy(copy::CopyArgs),
     /// Delete a file or a folder; it can be restored for a while
     Delete {
         /// File id
@@ -60,7 +66,7 @@ pub(crate) enum FileAction {
         #[command(flatten)]
         write: WriteArgs,
     },
-    /// Restore a deleted or replaced file, or the deleted files of a folder
+    /// Restore deleted or replaced files, or return a folder to an earlier moment
     Restore(RestoreArgs),
     /// Abort an unfinished upload now instead of letting it expire
     Abort {
@@ -85,6 +91,12 @@ pub(crate) struct RestoreArgs {
     /// Undo only the deletions and replacements within this period before now, such as 10m
     #[arg(long, value_name = "DURATION", value_parser = values::with_unit)]
     within: Option<Duration>,
+    /// Produce the files of this moment, replacing current ones: an age such as 10m, a local time such as '2030-01-31 14:30', or RFC 3339
+    #[arg(long, value_name = "TIME", value_parser = values::moment, conflicts_with_all = ["version", "within"])]
+    at: Option<Moment>,
+    /// With --at, also delete the files that did not exist then
+    #[arg(long, requires = "at", conflicts_with_all = ["version", "within"])]
+    delete: bool,
     /// In a folder, also replace existing files
     #[arg(long)]
     overwrite: bool,
@@ -99,12 +111,31 @@ impl FileAction {
         matches!(self, Self::Put(_) | Self::Get(_))
     }
 
+    /// Returns the argument that names something stored.
+    const fn stored_path(&mut self) -> Option<&mut String> {
+        match self {
+            Self::Put(_) | Self::Add(_) => None,
+            Self::List(args) => args.prefix.as_mut(),
+            Self::Move(args) | Self::Copy(args) => Some(&mut args.source),
+            Self::Get(transfer::GetArgs { id, .. })
+            | Self::Restore(RestoreArgs { id, .. })
+            | Self::Show { id }
+            | Self::Delete { id, .. }
+            | Self::Abort { id, .. } => Some(id),
+        }
+    }
+
     /// Runs the subcommand.
     ///
     /// # Errors
     /// Any [`CliError`].
-    pub(crate) async fn run(self, session: &mut Session<'_>) -> Result<(), CliError> {
+    pub(crate) async fn run(mut self, session: &mut Session<'_>) -> Result<(), CliError> {
+        if let Some(path) = self.stored_path() {
+            session.resolve(path).await?;
+        }
         match self {
+            Self::Move(args) => copy::run(args, true, session).await,
+            Self::Copy(args) => copy::run(args, false, session).await,
             Self::Put(args) => transfer::put(args, session).await,
             Self::Get(args) => transfer::get(args, session).await,
             Self::Add(args) => add::run(args, session).await,
@@ -167,13 +198,14 @@ fn needs_recursive(id: &str) -> String {
 
 async fn restore(args: RestoreArgs, session: &mut Session<'_>) -> Result<(), CliError> {
     let mut options = RestoreOptions::default();
-    options.since = args.within.map(|span| {
-        SystemTime::now()
-            .checked_sub(span)
-            .unwrap_or(SystemTime::UNIX_EPOCH)
-    });
+    (options.within, options.at, options.delete) = (args.within, args.at, args.delete);
+    let id = if args.id == "/" && options.at.is_some() {
+        ""
+    } else {
+        &args.id
+    };
     (options.version, options.overwrite, options.dry_run) = (args.version, args.overwrite, args.dry_run);
-    let mut report = session.catalogue()?.restore(&args.id, &options).await?;
+    let mut report = session.catalogue()?.restore(id, &options).await?;
     if report.with(Outcome::Skipped).next().is_some() {
         report.notices.push(
             "files whose names are in use were skipped; add --overwrite to restore their earlier content. Where a file has become a folder or vice versa, delete the current one first"
@@ -202,6 +234,17 @@ fn render_file(response: GetFileInfoResponse) -> String {
             fields.push(("Target", display::text(&attributes.link_target)));
         }
     }
+    if file.written_at > file.created_at {
+        fields.push(("Written", display::time(file.written_at)));
+    }
+    if !file.content_type.is_empty() {
+        fields.push(("Type", display::text(&file.content_type)));
+    }
+    fields.extend(
+        BTreeMap::from_iter(&file.metadata)
+            .into_iter()
+            .map(|(name, value)| ("Metadata", display::text(&format!("{name}={value}")))),
+    );
     let mut text = table::fields(fields);
     if !file.chunks.is_empty() {
         text.push('\n');

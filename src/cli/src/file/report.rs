@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use serde::Serialize;
+use serde_json::{Value, json};
 use zephyrfs_client::{Change, ClientError, Outcome, Report, TransferError};
 
 use super::transfer::size;
 use crate::display;
 use crate::exit::CliError;
+use crate::output::Format;
 use crate::session::Session;
 
 /// Files that are named for each outcome. A dry run names all.
@@ -53,6 +55,19 @@ pub(super) const RESTORE: Wording = Wording {
     usual: &[Outcome::New],
 };
 
+pub(super) const MOVE: Wording = Wording {
+    done: "Moved to",
+    planned: "Would move to",
+    missed: "moved; after fixing the causes above, repeat the command",
+    ..RESTORE
+};
+pub(super) const COPY: Wording = Wording {
+    done: "Copied to",
+    planned: "Would copy to",
+    missed: "copied; after fixing the causes above, repeat the command",
+    ..RESTORE
+};
+
 const OUTCOMES: [(Outcome, &str); 6] = [
     (Outcome::New, "new"),
     (Outcome::Replaced, "replaced"),
@@ -75,6 +90,28 @@ struct Summary<'r> {
     dry_run: bool,
     /// All but the unchanged files.
     changes: Vec<&'r Change>,
+    failures: Vec<Value>,
+}
+
+fn describe(failures: &[(String, TransferError)]) -> Vec<Value> {
+    failures
+        .iter()
+        .map(|(name, error)| json!({"name": name, "error": error.to_string()}))
+        .collect()
+}
+
+/// Names all failures in JSON output.
+pub(super) fn print_failures(
+    session: &mut Session<'_>,
+    failures: &[(String, TransferError)],
+) -> Result<(), CliError> {
+    match session.output.result(
+        &json!({"failed": failures.len(), "failures": describe(failures)}),
+        |_| String::new(),
+    ) {
+        Err(error) if error.is_closed_pipe() => Ok(()),
+        printed => printed,
+    }
 }
 
 /// Prints a report about a file or folder. Returns its first failure.
@@ -105,6 +142,7 @@ pub(super) fn print(
             .map(|(outcome, name)| (name, report.with(outcome).count()))
             .collect(),
         failed: report.failures.len(),
+        failures: describe(&report.failures),
         dry_run,
         changes: report
             .changes
@@ -114,7 +152,7 @@ pub(super) fn print(
     };
     // The error of a single file says it all.
     let is_single_failure = report.changes.is_empty() && summary.failed == 1;
-    if !is_single_failure {
+    if !is_single_failure || session.output.format() == Format::Json {
         let printed = session
             .output
             .result(&summary, |summary| render(summary, wording, &report));

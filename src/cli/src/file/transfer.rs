@@ -1,5 +1,7 @@
 //! `coordinator file put` and `file get`.
 
+use std::io::{self, IsTerminal as _, Write as _};
+use std::os::fd::AsFd as _;
 use std::path::{Path, PathBuf};
 
 use bytesize::ByteSize;
@@ -7,8 +9,8 @@ use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 use serde::Serialize;
 use zephyrfs_client::{
-    ClientError, Exclusions, Files, GetOptions, LocalFiles, MAX_CHUNK, Outcome, RetrySafety, StoreOptions,
-    TransferError, escape,
+    ClientError, Exclusions, Files, GetOptions, LocalFiles, MAX_CHUNK, Moment, Outcome, RetrySafety,
+    StoreOptions, TransferError, escape,
 };
 
 use super::report;
@@ -37,6 +39,18 @@ pub(crate) struct PutArgs {
     /// Mirror folders: delete stored files that are not in them. Never deletes excluded files, and deletes nothing after a failure
     #[arg(long)]
     delete: bool,
+    /// Change nothing if the mirror would delete more files than this [default: ask on a terminal before deleting most of a folder]
+    #[arg(long, value_name = "N", requires = "delete")]
+    max_delete: Option<usize>,
+    /// Have the nodes read their copies of unchanged files, even in a folder that is healthy
+    #[arg(long)]
+    verify: bool,
+    /// Media type to store with each file, such as image/png
+    #[arg(long, value_name = "TYPE")]
+    content_type: Option<String>,
+    /// Value to store with each file; can be repeated
+    #[arg(long, value_name = "NAME=VALUE", value_parser = named_value)]
+    metadata: Vec<(String, String)>,
     /// Change nothing, and show what would happen
     #[arg(long)]
     dry_run: bool,
@@ -50,13 +64,18 @@ pub(crate) struct PutArgs {
 }
 
 /// Parses a path that `get` can restore as part of a folder. A slash alone is the top folder.
-fn stored_path(text: &str) -> Result<String, String> {
+pub(super) fn stored_path(text: &str) -> Result<String, String> {
     let path = text.strip_prefix('/').unwrap_or(text);
     let mut names = path.strip_suffix('/').unwrap_or(path).split('/');
     if text != "/" && names.any(|name| matches!(name, "" | "." | "..")) {
         return Err("its names must not be empty, `.` or `..`".to_owned());
     }
     values::prefix(path)
+}
+
+fn named_value(text: &str) -> Result<(String, String), String> {
+    let (name, value) = text.split_once('=').ok_or("write it as NAME=VALUE")?;
+    Ok((name.to_ascii_lowercase(), value.to_owned()))
 }
 
 fn chunk_size(text: &str) -> Result<ByteSize, String> {
@@ -71,7 +90,13 @@ fn chunk_size(text: &str) -> Result<ByteSize, String> {
 pub(crate) struct GetArgs {
     /// File id, or the id prefix of a folder
     #[arg(value_parser = values::id)]
-    id: String,
+    pub(super) id: String,
+    /// Read the files of this moment: an age such as 10m, a local time such as '2030-01-31 14:30', or RFC 3339
+    #[arg(long, value_name = "TIME", value_parser = values::moment)]
+    at: Option<Moment>,
+    /// Read this version, from `file list --deleted`, without restoring it
+    #[arg(long, value_parser = values::id, conflicts_with = "at")]
+    version: Option<String>,
     /// Local file, folder, pipe or device; - for standard output. In an existing folder, the file keeps its name
     #[arg(long, value_name = "PATH")]
     to: PathBuf,
@@ -92,7 +117,23 @@ struct Written {
 }
 
 pub(super) async fn put(args: PutArgs, session: &mut Session<'_>) -> Result<(), CliError> {
-    let local = find(&args)?;
+    let exclusions = Exclusions::new(&args.exclude)?;
+    let streamed = args
+        .id
+        .as_deref()
+        .or(args.to.as_deref())
+        .filter(|id| args.paths == [Path::new(STANDARD)] && !id.is_empty() && !id.ends_with('/'));
+    let local = if streamed.is_some() {
+        LocalFiles::default()
+    } else {
+        find(&args, &exclusions)?
+    };
+    for pattern in exclusions.unused() {
+        session.output.note(&format!(
+            "--exclude {} matches nothing; write paths as they are below the stored folder",
+            display::escaped(pattern)
+        ));
+    }
     let folders: Vec<String> = local.folders().map(str::to_owned).collect();
     if args.delete && folders.is_empty() {
         return Err(CliError::Local(
@@ -103,13 +144,37 @@ pub(super) async fn put(args: PutArgs, session: &mut Session<'_>) -> Result<(), 
     options.durability = args.durability.map(usize::from);
     options.chunk_size = args.chunk_size.map(|size| size.as_u64());
     (options.mirror, options.dry_run) = (args.delete, args.dry_run);
-    let mut report = with_bar(session, async |files| files.store(local, &options).await).await??;
+    (options.max_delete, options.verify) = (args.max_delete, args.verify);
+    (options.content_type, options.metadata) = (args.content_type, args.metadata.into_iter().collect());
+    let store = async |files: Files| {
+        let Some(id) = streamed else {
+            return files
+                .with_confirmation(confirm_deletion)
+                .store(local, &options)
+                .await;
+        };
+        if args.id.is_none() {
+            files.check_name(id).await?;
+        }
+        let input = io::stdin()
+            .as_fd()
+            .try_clone_to_owned()
+            .map_err(|source| TransferError::Io {
+                action: "read the input".to_owned(),
+                source,
+            })?;
+        files
+            .put_stream(id, tokio::fs::File::from_std(input.into()), &options)
+            .await
+    };
+    let mut report = with_bar(session, store).await??;
     let id = match (&args.paths[..], &folders[..], &report.changes[..]) {
         ([_], [folder], _) => folder.clone(),
         ([_], [], [file]) => file.id.clone(),
         _ => args
             .to
             .clone()
+            .or(args.id.clone())
             .unwrap_or_else(|| format!("{} paths", args.paths.len())),
     };
     if report.has_misleading_id {
@@ -143,9 +208,24 @@ pub(super) async fn put(args: PutArgs, session: &mut Session<'_>) -> Result<(), 
     report::print(session, wording, &id, args.dry_run, report)
 }
 
+/// Asks on a terminal. Scripts go ahead, unless they set a limit.
+fn confirm_deletion(folder: &str, doomed: usize, stored: usize) -> bool {
+    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+        return true;
+    }
+    let mut answer = String::new();
+    let asked = write!(
+        io::stderr(),
+        "Delete {doomed} of the {stored} stored files in {}? [y/N] ",
+        display::escaped(folder)
+    );
+    asked.and_then(|()| io::stdin().read_line(&mut answer)).is_ok()
+        && matches!(answer.trim().to_lowercase().as_str(), "y" | "yes")
+}
+
 /// Finds the local files, and gives them their ids.
-fn find(args: &PutArgs) -> Result<LocalFiles, CliError> {
-    let (exclusions, is_single) = (Exclusions::new(&args.exclude)?, args.paths.len() == 1);
+fn find(args: &PutArgs, exclusions: &Exclusions) -> Result<LocalFiles, CliError> {
+    let is_single = args.paths.len() == 1;
     if args.id.is_some() && !is_single {
         return Err(CliError::Local(
             "--id names a single path; use --to for several".to_owned(),
@@ -163,9 +243,9 @@ fn find(args: &PutArgs) -> Result<LocalFiles, CliError> {
             (true, Some(_)) => Err(TransferError::Invalid(
                 "standard input has no name; specify its full id".to_owned(),
             )),
-            (true, None) => LocalFiles::from_reader(std::io::stdin().lock(), id),
-            (false, Some(folder)) => LocalFiles::find_for(path, &folder, &exclusions),
-            (false, None) => LocalFiles::find_except(path, id, &exclusions),
+            (true, None) => LocalFiles::from_reader(io::stdin().lock(), id),
+            (false, Some(folder)) => LocalFiles::find_for(path, &folder, exclusions),
+            (false, None) => LocalFiles::find_except(path, id, exclusions),
         }
     };
     if let [path] = &args.paths[..] {
@@ -194,7 +274,7 @@ fn find(args: &PutArgs) -> Result<LocalFiles, CliError> {
 }
 
 /// Quotes a name for a shell.
-fn quoted(name: &str) -> String {
+pub(super) fn quoted(name: &str) -> String {
     let name = if name.starts_with('-') {
         format!("./{name}")
     } else {
@@ -219,13 +299,18 @@ pub(super) async fn get(args: GetArgs, session: &mut Session<'_>) -> Result<(), 
     } else {
         &args.to
     };
-    let read = match with_bar(session, async |files| files.get(&args.id, to, &options).await).await? {
+    let read = async |files: Files| match args.at.or(args.version.map(Moment::Version)) {
+        Some(moment) => files.get_at(&args.id, &moment, to, &options).await,
+        None => files.get(&args.id, to, &options).await,
+    };
+    let read = match with_bar(session, read).await? {
         Err(TransferError::Incomplete { total, failures }) => {
+            report::print_failures(session, &failures)?;
             return report::fail(session, failures, total, "written");
         }
         // The reader has seen enough, as `head` does.
         Err(TransferError::Io { source, .. })
-            if source.kind() == std::io::ErrorKind::BrokenPipe && to != args.to =>
+            if source.kind() == io::ErrorKind::BrokenPipe && to != args.to =>
         {
             return Err(source.into());
         }

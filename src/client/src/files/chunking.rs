@@ -6,7 +6,7 @@
 
 use std::collections::HashMap;
 use std::fs::{self, File, Metadata};
-use std::io::{self, Read};
+use std::io::{self, Read, Seek as _};
 use std::path::Path;
 use std::time::SystemTime;
 
@@ -52,27 +52,47 @@ pub struct Chunk {
 pub fn read(
     path: &Path,
     chunk_size: u64,
+    progress: impl FnMut(u64, u64),
+) -> Result<ChunkedFile, TransferError> {
+    let metadata = fs::metadata(path).map_err(|source| cannot_read(path, source))?;
+    read_known((path, &metadata), chunk_size, false, progress)
+}
+
+/// Like [`read`], for a file that was just looked up. With `may_grow`, what is appended in the meantime is left out.
+pub(super) fn read_known(
+    (path, metadata): (&Path, &Metadata),
+    chunk_size: u64,
+    may_grow: bool,
     mut progress: impl FnMut(u64, u64),
 ) -> Result<ChunkedFile, TransferError> {
     let unreadable = |source| cannot_read(path, source);
     // Check the type before opening: opening a pipe would block until there is a writer.
-    require_regular(path, &fs::metadata(path).map_err(unreadable)?)?;
+    require_regular(path, metadata)?;
     let mut file = File::open(path).map_err(unreadable)?;
     let before = file.metadata().map_err(unreadable)?;
     require_regular(path, &before)?;
     let chunk_size = checked_chunk_size(path, before.len(), chunk_size)?;
-    // One additional byte is enough to detect that the file grew.
-    let limited = (&mut file).take(before.len().saturating_add(1));
+    let limited = (&mut file).take(before.len());
     let content = split(limited, chunk_size, |read| progress(read, before.len())).map_err(unreadable)?;
+    // The files of some file systems are longer than they claim.
+    let excess = file.read(&mut [0]).map_err(unreadable)? as u64;
     let after = file.metadata().map_err(unreadable)?;
-    match difference(&before, &after, content.size) {
-        Some(change) => Err(TransferError::Changed {
-            path: path.to_owned(),
-            step: "read",
-            change,
-        }),
-        None => Ok(content),
+    let Some(change) = difference(&before, &after, content.size + excess) else {
+        return Ok(content);
+    };
+    if may_grow && content.size == before.len() {
+        // Only a second pass can tell appending from other changes.
+        file.rewind().map_err(unreadable)?;
+        let again = split((&mut file).take(content.size), chunk_size, |_| {}).map_err(unreadable)?;
+        if again == content && file.metadata().map_err(unreadable)?.len() > content.size {
+            return Ok(content);
+        }
     }
+    Err(TransferError::Changed {
+        path: path.to_owned(),
+        step: "read",
+        change,
+    })
 }
 
 /// Splits content that cannot change. `name` stands for it in errors.
@@ -353,5 +373,20 @@ mod tests {
             ),
             "{error}"
         );
+    }
+
+    #[test]
+    fn growing_file_is_read_up_to_its_first_length_unless_that_part_changes() {
+        use std::os::unix::fs::FileExt as _;
+        for (offset, is_appended) in [(4, true), (3, false)] {
+            let log = tempfile::NamedTempFile::new().unwrap();
+            log.as_file().write_all_at(b"line", 0).unwrap();
+            let write = |_, _| log.as_file().write_all_at(b"more", offset).unwrap();
+            let read = super::read_known((log.path(), &log.as_file().metadata().unwrap()), 100, true, write);
+            assert_eq!(
+                read.ok().map(|content| content.hash),
+                is_appended.then(|| blake3::hash(b"line"))
+            );
+        }
     }
 }

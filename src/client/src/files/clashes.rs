@@ -6,7 +6,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use zephyrfs_proto::coordinator::FileSummary;
 
 use super::folders::{REQUESTS, all_below};
-use super::{Transfer, TransferError};
+use super::{Files, Transfer, TransferError};
 use crate::ClientError;
 
 /// Ids that are in use. Those of folders end with a slash.
@@ -68,4 +68,15 @@ pub(super) fn refusal(other: &str) -> TransferError {
     TransferError::Rejected(format!(
         "{other} is a stored {stored}, so a {new} cannot have its name; use another name, or delete it first"
     ))
+}
+
+impl Files {
+    /// Checks that a file with this id would neither have the name of a stored folder, nor be below a stored file.
+    ///
+    /// # Errors
+    /// `Rejected` or `Client`.
+    pub async fn check_name(&self, id: &str) -> Result<(), TransferError> {
+        let taken = Taken::around(&Transfer::new(self), vec![id.to_owned()]).await?;
+        taken.in_way_of(id).map_or(Ok(()), |other| Err(refusal(&other)))
+    }
 }

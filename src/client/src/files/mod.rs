@@ -3,12 +3,16 @@
 mod attributes;
 pub mod chunking;
 mod clashes;
+mod copy;
 mod error;
 mod folders;
 mod get;
+mod history;
+mod listing;
 mod names;
 mod put;
 mod report;
+mod restore;
 mod suspects;
 mod tickets;
 mod transfer;
@@ -20,12 +24,15 @@ use std::time::Duration;
 use zephyrfs_runtime::Random;
 
 use crate::{Client, NodeClient, Request};
+pub use copy::CopyOptions;
 pub use error::TransferError;
-pub use folders::{FolderSummary, Listing, RestoreOptions};
-pub use get::{GetOptions, ReadFiles};
+pub use get::{GetOptions, ReadFiles, StoredFile};
+pub use history::Moment;
+pub use listing::{FolderSummary, ListOptions, Listing};
 pub use names::escape;
 pub use put::{Exclusions, LocalFiles, PutOptions, StoreOptions, StoredFiles};
 pub use report::{Change, Outcome, Report};
+pub use restore::RestoreOptions;
 use transfer::Transfer;
 
 /// Largest chunk that can be transferred, in bytes.
@@ -33,6 +40,8 @@ pub const MAX_CHUNK: u64 = 1 << 30;
 
 /// Default timeout of requests to the coordinator, including retries. A transfer continues after an election.
 const TIMEOUT: Duration = Duration::from_secs(60);
+
+type Confirmation = dyn Fn(&str, usize, usize) -> bool + Send + Sync;
 
 /// Stores, reads and deletes files. Calls are independent of each other, and clones share their connections.
 #[derive(Clone)]
@@ -42,6 +51,7 @@ pub struct Files {
     random: Random,
     timeout: Duration,
     progress: Arc<dyn Fn(u64, u64) + Send + Sync>,
+    confirm: Arc<Confirmation>,
 }
 
 impl Files {
@@ -53,6 +63,7 @@ impl Files {
             random: Random::default(),
             timeout: TIMEOUT,
             progress: Arc::new(|_, _| {}),
+            confirm: Arc::new(|_, _, _| true),
         }
     }
 
@@ -73,6 +84,18 @@ impl Files {
     pub fn with_progress(self, progress: impl Fn(u64, u64) + Send + Sync + 'static) -> Self {
         Self {
             progress: Arc::new(progress),
+            ..self
+        }
+    }
+
+    /// Asks `confirm` before a mirror deletes most of a folder. It gets the folder, the number of files to delete, and the number of all.
+    #[must_use]
+    pub fn with_confirmation(
+        self,
+        confirm: impl Fn(&str, usize, usize) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        Self {
+            confirm: Arc::new(confirm),
             ..self
         }
     }

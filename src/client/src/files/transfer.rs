@@ -101,6 +101,10 @@ impl Transfer {
         self.advance(0);
     }
 
+    pub(super) fn add_total(&self, more_bytes: u64) {
+        self.total_bytes.fetch_add(more_bytes, Ordering::Relaxed);
+    }
+
     pub(super) fn advance(&self, bytes: u64) {
         let done = self.done_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
         let total = self.total_bytes.load(Ordering::Relaxed);
@@ -172,7 +176,10 @@ impl Transfer {
         page_size: usize,
         mut visit: impl FnMut(T) -> bool,
     ) -> Result<(), ClientError> {
-        let list = list.query("limit", page_size.to_string());
+        let list = Request {
+            is_list: true,
+            ..list.query("limit", page_size.to_string())
+        };
         let mut request = list.clone();
         loop {
             let page: List<T> = self.ask(&request).await?.read()?;

@@ -5,8 +5,8 @@ use std::ops::RangeInclusive;
 
 use axum::http::Uri;
 use serde_json::Value as Json;
-use zephyrfs_runtime::duration;
 use zephyrfs_runtime::settings::Kind;
+use zephyrfs_runtime::{duration, size};
 use zephyrfs_service::backups::Location;
 
 use super::host_port::{HostPort, is_host_name};
@@ -47,9 +47,8 @@ pub(crate) fn parse(kind: &Kind, text: &str) -> Option<Value> {
     let is_plain = !text.is_empty() && !text.chars().any(char::is_control);
     match kind {
         Kind::Boolean => parse_boolean(text).map(Value::Boolean),
-        Kind::Port | Kind::Count { .. } | Kind::Bytes { .. } => {
-            integer(&integer_limits(kind)?, text.parse().ok()?)
-        }
+        Kind::Bytes { min, max } => integer(&(*min..=*max), size::parse(text)?),
+        Kind::Port | Kind::Count { .. } => integer(&integer_limits(kind)?, text.parse().ok()?),
         Kind::Ratio { min, max } => ratio(&(*min..=*max), text.parse().ok()?),
         Kind::Duration { min, max } => {
             let span = duration::parse(text)?;
@@ -93,7 +92,7 @@ pub(crate) fn expected(kind: &Kind) -> String {
             Kind::Boolean => "true or false".to_owned(),
             Kind::Port => "a port from 0 to 65535 (0 picks a free one)".to_owned(),
             Kind::Count { min, max } => format!("a whole number from {min} to {max}"),
-            Kind::Bytes { min, max } => format!("a whole number of bytes from {min} to {max}"),
+            Kind::Bytes { min, max } => format!("a size such as 512MiB, or a whole number of bytes from {min} to {max}"),
             Kind::Ratio { min, max } => format!("a number from {min} to {max}"),
             Kind::Duration { min, max } => format!(
                 "a duration such as 250ms, 10s or 1h30m, from {} to {}",

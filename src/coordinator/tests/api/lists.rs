@@ -58,6 +58,8 @@ async fn pages_cover_the_list_without_overlap() {
         "created_at_millis",
         "hash_is_chunk_id",
         "is_restored",
+        "written_at",
+        "content_type",
         "attributes",
     ];
     assert_eq!(keys, expected.map(str::to_owned).into());
@@ -140,4 +142,58 @@ async fn grpc_lists_are_filtered_and_paged() {
         ..wire::ListFilesRequest::default()
     };
     assert_invalid(client.list_files(invalid).await, "page_token");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn folder_lists_one_level_from_any_start() {
+    let replica = Replica::start().await;
+    replica.register_node("n1").await;
+    replica.register_file("a", &[]).await;
+    let others = ["b/\u{10ffff}x", "b0", "c/d/e", "d"].map(str::to_owned);
+    for file_id in (0..40).map(|number| format!("b/{number}")).chain(others) {
+        let sources = vec![wire::FileSource {
+            file_id: "a".into(),
+            ..Default::default()
+        }];
+        let copied = replica
+            .grpc()
+            .compose_file(wire::ComposeFileRequest {
+                file_id,
+                sources,
+                ..Default::default()
+            })
+            .await;
+        assert_eq!(copied.unwrap().into_inner().outcome, "new");
+    }
+    for (start, with_sizes, expected) in [
+        ("", true, "a b/41 b0 c/1 d"),
+        ("", false, "a b/0 b0 c/0 d"),
+        ("b/", true, "b0 c/1 d"),
+        ("b1", false, "c/0 d"),
+    ] {
+        let mut request = wire::ListFolderRequest {
+            limit: 1,
+            delimiter: "/".into(),
+            start_after: start.into(),
+            with_sizes,
+            ..Default::default()
+        };
+        let mut seen = Vec::new();
+        while seen.is_empty() || !request.page_token.is_empty() {
+            let page = replica
+                .grpc()
+                .list_folder(request.clone())
+                .await
+                .unwrap()
+                .into_inner();
+            seen.extend(page.items.into_iter().map(|entry| entry.file.unwrap().file_id));
+            seen.extend(
+                page.folders
+                    .iter()
+                    .map(|folder| format!("{}{}", folder.prefix, folder.files)),
+            );
+            request.page_token = page.next_page_token.unwrap_or_default();
+        }
+        assert_eq!(seen.join(" "), expected);
+    }
 }

@@ -1,67 +1,28 @@
-//! Ends uploads and deleted versions.
+//! Ends uploads, deleted versions, and files that have expired.
 
 use serde::{Deserialize, Serialize};
 
 use super::draft::Draft;
 use crate::context::Context;
 use crate::effects::Effects;
-use crate::id::{FileId, Stage};
+use crate::id::{FileId, RequestId, Stage};
 use crate::rejection::Rejection;
 use crate::response::Response;
-use crate::row::{ClusterRow, FileChunk, FileRow, Policies};
-use crate::units::{Millis, Timestamp};
+use crate::retention::{Lifetimes, Retention, forget, idle_since};
+use crate::row::{Fate, FileChunk};
+
 use crate::view::{ReadSet, View};
 
-/// Deletes uploads and deleted versions for good. Current files are skipped.
+/// Deletes uploads and deleted versions for good. Current files are only deleted if they have expired, and can be restored.
 ///
 /// The grace period of their chunks counts from the deletion, or from the last renewal of the upload. So keeping them costs no
 /// additional time, and a state that was restored since then takes the chunks for unknown.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DiscardFiles {
-    /// Uploads and deleted versions.
+    /// Files in any stage.
     pub files: Vec<FileId>,
     /// Skips the files that have not expired. `None` discards them at once.
     pub lifetimes: Option<Lifetimes>,
-}
-
-/// Times for which files that are not current are kept.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Lifetimes {
-    /// Time for deleted versions without a policy: the grace period of chunks.
-    pub deleted: Millis,
-    /// Time for uploads that are not renewed.
-    pub upload: Millis,
-}
-
-impl Lifetimes {
-    fn of(&self, file: &FileId, policies: &Policies) -> Millis {
-        match file.stage() {
-            Stage::Upload => self.upload,
-            Stage::Current | Stage::Deleted => policies.keep_deleted(file, self.deleted),
-        }
-    }
-
-    /// Returns the earliest time at which an upload or a deleted version expires.
-    pub fn end(&self, file: &FileId, row: &FileRow, policies: &Policies) -> Timestamp {
-        idle_since(file, row).plus(self.of(file, policies))
-    }
-
-    /// Returns true if a file has expired. After downtime or a jump of the clock, people get a grace period to react.
-    pub fn has_expired(
-        &self,
-        (file, row): (&FileId, &FileRow),
-        policies: &Policies,
-        cluster: Option<&ClusterRow>,
-        now: Timestamp,
-    ) -> bool {
-        let since = now.minus(self.of(file, policies).min(self.deleted));
-        self.end(file, row, policies) <= now
-            && cluster.is_some_and(|cluster| cluster.is_supervised_since_before(since, now))
-    }
-}
-
-fn idle_since(file: &FileId, row: &FileRow) -> Timestamp {
-    file.deleted_at().unwrap_or(row.created_at)
 }
 
 impl DiscardFiles {
@@ -71,18 +32,24 @@ impl DiscardFiles {
             sharers: Some(self.files.clone()),
             policies: true,
             cluster: true,
+            copy_nodes: self.files.iter().any(FileId::is_current),
             ..ReadSet::default()
         }
     }
 
-    pub(super) fn decide(&self, view: &View, context: &Context) -> Result<Effects, Rejection> {
+    pub(super) fn decide(
+        &self,
+        proposal: RequestId,
+        view: &View,
+        context: &Context,
+    ) -> Result<Effects, Rejection> {
         let (mut draft, mut files) = (Draft::new(view, context), 0);
-        for id in self.files.iter().filter(|id| !id.is_current()) {
+        for id in &self.files {
             let Some(row) = draft.view.files.get(id) else {
                 continue;
             };
-            let is_due = self.lifetimes.is_none_or(|lifetimes| {
-                lifetimes.has_expired((id, row), &view.policies, view.cluster.as_ref(), context.now)
+            let is_due = self.lifetimes.map_or(!id.is_current(), |lifetimes| {
+                Retention::new(view, lifetimes).has_expired(id, row, context.now)
             });
             // Only the first sharer is loaded, so the next home is unknown once another file has left the chunk.
             let lacks_heir = |FileChunk { id: chunk, .. }: &FileChunk| {
@@ -90,11 +57,21 @@ impl DiscardFiles {
                     row.home.as_ref() == Some(id) && row.sharers > 0 && view.chunks.get(chunk) != Some(row)
                 })
             };
-            if is_due && !row.chunks.iter().any(lacks_heir) {
-                let since = idle_since(id, row);
-                draft.delete_file(id, since);
-                files += 1;
+            if !is_due || row.chunks.iter().any(lacks_heir) {
+                continue;
             }
+            let since = idle_since(id, row);
+            match (id.stage(), self.lifetimes) {
+                (Stage::Current, Some(lifetimes)) => {
+                    draft.retire(proposal, id, lifetimes.deleted, Fate::Removed)
+                }
+                (Stage::Deleted, Some(_)) if context.records_history() => {
+                    forget(&mut draft.view, id.parts().0, since);
+                    draft.delete_file(id, since);
+                }
+                _ => draft.delete_file(id, since),
+            }
+            files += 1;
         }
         draft.finish(Response::FilesDiscarded { files })
     }

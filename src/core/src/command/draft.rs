@@ -11,7 +11,7 @@ use crate::effects::{Effects, Mutation};
 use crate::id::{ChunkId, FileId, RequestId};
 use crate::rejection::Rejection;
 use crate::response::Response;
-use crate::row::{AppliedPolicies, ChunkRow, FileChunk, FileRow};
+use crate::row::{AppliedPolicies, ChunkRow, Fate, FileChunk, FileRow};
 use crate::units::{ByteSize, Millis, Timestamp};
 use crate::view::View;
 
@@ -96,6 +96,20 @@ impl<'v> Draft<'v> {
         }
     }
 
+    /// Removes a current file, and keeps it as a deleted version if [`is_kept`] says so.
+    pub(super) fn retire(&mut self, proposal: RequestId, file: &FileId, keep_for: Millis, fate: Fate) {
+        let kept = self
+            .view
+            .files
+            .get(file)
+            .filter(|row| is_kept(file, row, keep_for, (self.before, self.context)));
+        if let Some(mut row) = kept.cloned() {
+            row.provenance.fate = fate;
+            self.keep_version(proposal, file, &row);
+        }
+        self.delete_file(file, self.context.now);
+    }
+
     /// Keeps a file that is deleted or replaced as a deleted version.
     pub(super) fn keep_version(&mut self, proposal: RequestId, file: &FileId, row: &FileRow) {
         self.put_file(&file.deleted(self.context.now, proposal), row.clone());
@@ -117,7 +131,8 @@ impl<'v> Draft<'v> {
             }
         }
         for id in &changed {
-            self.apply_policies(id)?;
+            self.check_quota(id, &changed)?;
+            self.apply_policies(id);
         }
         let view = &self.view;
         let mut mutations = self.others;
@@ -145,11 +160,37 @@ impl<'v> Draft<'v> {
             Some(row) => Mutation::PutPolicy(prefix.clone(), row.clone()),
             None => Mutation::DeletePolicy(prefix.clone()),
         }));
+        let cluster = self
+            .view
+            .cluster
+            .filter(|row| before.cluster.as_ref() != Some(row));
+        mutations.extend(cluster.map(|row| Mutation::PutCluster(Box::new(row))));
         Ok(Effects { mutations, response })
     }
 
+    /// Checks the growth of a file. What leaves the same quota in this decision makes room for it.
+    fn check_quota(&self, id: &FileId, changed: &[FileId]) -> Result<(), Rejection> {
+        let View { files, policies, .. } = self.before;
+        let size_before = |id| files.get(id).map_or(ByteSize::ZERO, |old| old.size);
+        let Some(new) = self
+            .view
+            .files
+            .get(id)
+            .filter(|new| id.is_current() && new.size > size_before(id))
+        else {
+            return Ok(());
+        };
+        let leaves = |other: &&FileId| {
+            other.is_current()
+                && !self.view.files.contains_key(*other)
+                && policies.quota_of(other) == policies.quota_of(id)
+        };
+        let freed = changed.iter().filter(leaves).chain([id]).map(size_before);
+        policies.check_quota(id, freed.fold(new.size, ByteSize::minus))
+    }
+
     /// Takes back what the old row of a file has added to the usage of policies and the needs of chunks, and adds the new one.
-    fn apply_policies(&mut self, id: &FileId) -> Result<(), Rejection> {
+    fn apply_policies(&mut self, id: &FileId) {
         let View {
             files,
             chunks,
@@ -159,10 +200,6 @@ impl<'v> Draft<'v> {
         let (old, mut new) = (self.before.files.get(id), files.get_mut(id));
         if let Some(new) = &mut new {
             new.policies = policies.applied_to(id);
-            if id.is_current() {
-                let old_size = old.map_or(ByteSize::ZERO, |old| old.size);
-                policies.check_quota(id, new.size.minus(old_size))?;
-            }
         }
         for (row, sign) in [(old, -1), (new.as_deref(), 1)] {
             let Some(row) = row else { continue };
@@ -176,7 +213,6 @@ impl<'v> Draft<'v> {
                 }
             }
         }
-        Ok(())
     }
 }
 

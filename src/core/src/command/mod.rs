@@ -8,6 +8,7 @@ mod assign_replicas;
 mod assign_verifications;
 mod author;
 mod change_token;
+mod compose_file;
 mod copies;
 mod delete_copies;
 mod delete_file;
@@ -39,14 +40,16 @@ mod write_off_nodes;
 
 use serde::{Deserialize, Serialize};
 
+pub use crate::retention::Lifetimes;
 pub use abandon_tasks::{AbandonTasks, UNREGISTERED_TASK_LIFETIME};
 pub use assign_replicas::{AssignReplicas, CopyPlan};
 pub use assign_verifications::{AssignVerifications, VerificationPlan};
 pub use author::Author;
 pub use change_token::{ChangeToken, TokenChange};
+pub use compose_file::{ComposeFile, Source, confirmed_copies};
 pub use delete_copies::DeleteCopies;
 pub use delete_file::{DeleteFile, DeleteFileIf};
-pub use discard_files::{DiscardFiles, Lifetimes};
+pub use discard_files::DiscardFiles;
 pub use expire_nodes::ExpireNodes;
 pub use finish_drains::FinishDrains;
 pub use forget_expired::ForgetExpired;
@@ -162,6 +165,9 @@ pub enum Command {
     /// Lets existing files follow the policies.
     #[serde(rename = "ApplyPolicies@10")]
     ApplyPolicies(ApplyPolicies),
+    /// Copies, moves or joins files.
+    #[serde(rename = "ComposeFile@15")]
+    ComposeFile(ComposeFile),
     /// Deletes a remembered request.
     #[cfg(test)]
     #[serde(rename = "ForgetRequest@16")]
@@ -200,7 +206,8 @@ impl Command {
             Self::RecordVerifications(command) => command.reads(),
             Self::RevokeDeletions(command) => command.reads(),
             Self::BeginUpload(command) => command.reads(),
-            Self::PromoteFile(command) => command.reads(),
+            Self::PromoteFile(command) => command.composition().reads(),
+            Self::ComposeFile(command) => command.reads(),
             Self::DiscardFiles(command) => command.reads(),
             Self::ChangePolicy(_) => ChangePolicy::reads(),
             Self::ApplyPolicies(command) => command.reads(),
@@ -240,6 +247,7 @@ impl Command {
             Self::RevokeDeletions(_) => "revoke_deletions",
             Self::BeginUpload(_) => "begin_upload",
             Self::PromoteFile(_) => "promote_file",
+            Self::ComposeFile(_) => "compose_file",
             Self::DiscardFiles(_) => "discard_files",
             Self::ChangePolicy(_) => "change_policy",
             Self::ApplyPolicies(_) => "apply_policies",
@@ -297,8 +305,9 @@ impl Command {
             Self::RevokeDeletions(command) => Ok(command.decide(view)),
             Self::BeginUpload(command) => command.decide(id, view, context),
             Self::PromoteFile(command) => command.decide(id, view, context),
-            Self::DiscardFiles(command) => command.decide(view, context),
-            Self::ChangePolicy(command) => command.decide(id, view),
+            Self::ComposeFile(command) => command.decide(id, view, context),
+            Self::DiscardFiles(command) => command.decide(id, view, context),
+            Self::ChangePolicy(command) => command.decide(id, view, context),
             Self::ApplyPolicies(command) => command.decide(view, context),
             #[cfg(test)]
             Self::ForgetRequest(command) => Ok(command.decide(view)),

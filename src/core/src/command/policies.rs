@@ -4,10 +4,11 @@ use serde::{Deserialize, Serialize};
 
 use super::draft::Draft;
 use crate::context::Context;
-use crate::effects::{Effects, Mutation};
-use crate::id::{FileId, RequestId};
+use crate::effects::Effects;
+use crate::id::{FileId, RequestId, Stage};
 use crate::rejection::Rejection;
 use crate::response::Response;
+use crate::retention::{Retention, forget};
 use crate::row::{Policies, PolicyRow, PolicySettings};
 use crate::units::{ByteSize, Millis};
 use crate::view::{ReadSet, View};
@@ -26,35 +27,33 @@ pub struct ChangePolicy {
     pub keep_deleted: Option<Option<Millis>>,
     /// See [`PolicySettings::quota`].
     pub quota: Option<Option<ByteSize>>,
+    /// See [`PolicySettings::expire_after`].
+    #[serde(default, rename = "expire_after@15")]
+    pub expire_after: Option<Option<Millis>>,
 }
 
 impl ChangePolicy {
     pub(super) fn reads() -> ReadSet {
         ReadSet {
             policies: true,
+            cluster: true,
             ..ReadSet::default()
         }
     }
 
-    /// Returns the policy after the change. `id` is that of the proposal.
+    /// Returns the view after the change. `id` is that of the proposal.
     ///
     /// # Errors
     /// [`Rejection::PolicyNotFound`] or [`Rejection::TooManyPolicies`].
-    pub fn changed(&self, id: RequestId, policies: &Policies) -> Result<PolicyRow, Rejection> {
-        let known = policies.0.get(&self.prefix);
-        let mut row = known.cloned().unwrap_or(PolicyRow {
-            settings: PolicySettings::default(),
-            id,
-            files: 0,
-            bytes: 0,
-            pending: Some(id),
-            is_counted: false,
-        });
+    pub fn changed(&self, id: RequestId, view: &View, context: &Context) -> Result<View, Rejection> {
+        let (policies, known) = (&view.policies, view.policies.0.get(&self.prefix));
+        let mut row = known.cloned().unwrap_or_else(|| PolicyRow::new(id));
         let old = row.settings;
         row.settings = PolicySettings {
             copies: self.copies.unwrap_or(old.copies),
             keep_deleted: self.keep_deleted.unwrap_or(old.keep_deleted),
             quota: self.quota.unwrap_or(old.quota),
+            expire_after: self.expire_after.unwrap_or(old.expire_after),
         };
         if row.is_removed() && known.is_none_or(PolicyRow::is_removed) {
             let prefix = self.prefix.clone();
@@ -66,19 +65,70 @@ impl ChangePolicy {
         if row.settings.copies != old.copies || row.is_removed() {
             row.pending = Some(id);
         }
-        Ok(row)
+        if context.records_history() && !row.ignores_slash && Policies::spellings(&self.prefix).len() > 1 {
+            (row.ignores_slash, row.pending) = (true, Some(id));
+        }
+        let mut after = view.clone();
+        after.policies.0.insert(self.prefix.clone(), row);
+        if context.records_history() {
+            self.protect(old, Retention::stored(view), &mut after, context);
+        }
+        Ok(after)
     }
 
-    pub(super) fn decide(&self, id: RequestId, view: &View) -> Result<Effects, Rejection> {
-        let row = self.changed(id, &view.policies)?;
-        Ok(Effects {
-            mutations: vec![Mutation::PutPolicy(self.prefix.clone(), row)],
-            response: Response::PoliciesChanged,
-        })
+    /// Grants reprieves for shorter lifetimes. Longer ones bring no history back.
+    fn protect(&self, old: PolicySettings, before: Retention<'_>, after: &mut View, context: &Context) {
+        let [for_versions, for_files] = [Stage::Deleted, Stage::Current].map(|stage| {
+            before.reprieve(
+                stage,
+                &self.prefix,
+                Retention::stored(after).lifetime(stage, &self.prefix),
+                context.now,
+            )
+        });
+        let changes_retention = self.keep_deleted.is_some_and(|new| new != old.keep_deleted);
+        let inherits = |prefix: &&String| {
+            let mut inner = after
+                .policies
+                .above(prefix)
+                .take_while(|(other, _)| **other != self.prefix);
+            inner.all(|(_, row)| row.settings.keep_deleted.is_none())
+        };
+        let affected: Vec<String> = after
+            .policies
+            .below(&self.prefix)
+            .map(|(prefix, _)| prefix)
+            .filter(inherits)
+            .cloned()
+            .collect();
+        for (prefix, row) in after
+            .policies
+            .0
+            .iter_mut()
+            .filter(|(prefix, _)| affected.contains(prefix))
+        {
+            if changes_retention {
+                row.forgotten_until = before.forgotten_until(prefix, context.now);
+            }
+            if *prefix == self.prefix && self.expire_after.is_some_and(|new| new != old.expire_after) {
+                row.file_reprieve = for_files;
+            }
+            if self.keep_deleted == Some(Some(Millis::new(0))) {
+                row.version_reprieve = None;
+            } else if *prefix == self.prefix && changes_retention {
+                row.version_reprieve = for_versions;
+            }
+        }
+    }
+
+    pub(super) fn decide(&self, id: RequestId, view: &View, context: &Context) -> Result<Effects, Rejection> {
+        let mut draft = Draft::new(view, context);
+        draft.view = self.changed(id, view, context)?;
+        draft.finish(Response::PoliciesChanged)
     }
 }
 
-/// Lets files in any stage follow the current policies.
+/// Lets files in any stage follow the current policies, and drops what is left of earlier ones.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ApplyPolicies {
     /// Files that may follow earlier policies.
@@ -92,6 +142,7 @@ impl ApplyPolicies {
         ReadSet {
             file_chunks: self.files.iter().map(|file| (file.clone(), usize::MAX)).collect(),
             policies: true,
+            cluster: true,
             ..ReadSet::default()
         }
     }
@@ -108,8 +159,14 @@ impl ApplyPolicies {
                 .filter(|row| row.pending == Some(*change))
         {
             (row.pending, row.is_counted) = (None, true);
-            if row.is_removed() {
-                policies.remove(prefix);
+        }
+        let retention = Retention::stored(view);
+        for (prefix, row) in policies.clone() {
+            if let Some(remainder) = retention.remainder(&prefix, &row, context.now) {
+                draft.view.policies.0.insert(prefix, remainder);
+            } else {
+                draft.view.policies.0.remove(&prefix);
+                forget(&mut draft.view, &prefix, row.forgotten_until);
             }
         }
         draft.finish(Response::PoliciesChanged)

@@ -1,21 +1,15 @@
 //! Makes an upload or a deleted version the current file.
 
-use std::collections::BTreeSet;
-
 use serde::{Deserialize, Serialize};
 
-use super::Author;
-use super::copies::{is_confirmed_on, is_leaving, may_exist_unconfirmed};
-use super::draft::{Draft, is_kept};
-use super::register_file::check_replaced;
+use super::{Author, ComposeFile, Source};
 use crate::context::Context;
 use crate::effects::Effects;
-use crate::id::{ChunkId, ContentHash, FileId, RequestId, Stage};
+use crate::id::{ContentHash, FileId, RequestId};
 use crate::rejection::Rejection;
-use crate::response::{FileOutcome, Response};
-use crate::row::{ChunkRow, CopyState, FileRow};
-use crate::units::{ByteSize, Millis};
-use crate::view::{ReadSet, View};
+use crate::row::Fate;
+use crate::units::Millis;
+use crate::view::View;
 
 /// Commits an upload, or restores a deleted version. The file that it replaces becomes a deleted version.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,133 +36,32 @@ impl PromoteFile {
         }
     }
 
-    /// Returns the rows that the command needs.
-    pub fn reads(&self) -> ReadSet {
-        let files = [self.source.clone(), self.source.public()];
-        ReadSet {
-            file_chunks: files.iter().map(|file| (file.clone(), usize::MAX)).collect(),
-            sharers: Some(files.into()),
-            copy_nodes: true,
-            policies: true,
-            ..ReadSet::default()
+    /// Returns the composition that this is a short form of.
+    pub fn composition(&self) -> ComposeFile {
+        let source = Source {
+            is_proven: self.author == Author::Trusted,
+            ..Source::new(self.source.clone())
+        };
+        ComposeFile {
+            removes_sources: true,
+            copies: self.copies,
+            replaces: self.replaces.clone(),
+            author: self.author.clone(),
+            ..ComposeFile::new(vec![source], self.source.public(), self.keep_for)
         }
     }
 
     pub(super) fn decide(&self, id: RequestId, view: &View, context: &Context) -> Result<Effects, Rejection> {
-        let file = self.source.public();
-        let source = view.files.get(&self.source).filter(|_| !self.source.is_current());
-        let source = source.ok_or_else(|| Rejection::missing(&self.source))?;
-        let known = view.files.get(&file);
-        self.author.check(&file, Some(source))?;
-        self.author.check(&file, known)?;
-        for condition in [&self.replaces, &source.provenance.replaces] {
-            check_replaced(&file, condition.as_ref(), known, context)?;
+        // A request that arrives twice must not undo a later write.
+        let is_spent = view
+            .files
+            .get(&self.source)
+            .is_some_and(|row| row.provenance.fate == Fate::Restored);
+        if is_spent || self.source.is_current() {
+            return Err(Rejection::missing(&self.source));
         }
-        self.check_copies(view, context)?;
-        if context.checks_uploads() && self.source.stage() == Stage::Upload {
-            check_sizes(&file, source, view)?;
-        }
-        let same = known.filter(|known| known.has_same_content(source) && known.kind() == source.kind());
-        let mut draft = Draft::new(view, context);
-        if let Some(old) =
-            known.filter(|old| same.is_none() && is_kept(&file, old, self.keep_for, (view, context)))
-        {
-            draft.keep_version(id, &file, old);
-        }
-        // A restored file keeps its age, which tells a repeated restore that nothing is left to undo.
-        let is_restore = self.source.stage() == Stage::Deleted;
-        let created_at = if is_restore {
-            source.created_at
-        } else {
-            same.map_or(context.now, |same| same.created_at)
-        };
-        let mut row = FileRow {
-            created_at,
-            ..source.clone()
-        };
-        row.provenance.replaces = None;
-        // A trusted author vouches for the content, even if another caller began the upload.
-        row.provenance.is_unproven &= is_restore || self.author != Author::Trusted;
-        row.provenance.is_restored = is_restore && context.records_provenance()
-            || same.is_some_and(|same| same.provenance.is_restored);
-        draft.put_file(&file, row);
-        draft.delete_file(&self.source, context.now);
-        if let Some(old) = known {
-            draft.release(&file, old, context.now);
-        }
-        let outcome = match (known, same) {
-            (None, _) => FileOutcome::New,
-            (_, None) => FileOutcome::Replaced,
-            (_, Some(same)) if same.attributes == source.attributes => FileOutcome::Unchanged,
-            _ => FileOutcome::Updated,
-        };
-        draft.finish(Response::FilePromoted { outcome })
+        self.composition().decide(id, view, context)
     }
-
-    /// Checks that each chunk of the source, if it exists, has enough copies.
-    ///
-    /// # Errors
-    /// [`Rejection::TooFewCopies`].
-    pub fn check_copies(&self, view: &View, context: &Context) -> Result<(), Rejection> {
-        let needed = Self::copies_for(self.copies, view.policies.copies(&self.source));
-        let source = view.files.get(&self.source);
-        for chunk in source.into_iter().flat_map(|source| source.chunks.iter()) {
-            let row = view.chunks.get(&chunk.id);
-            let confirmed = row.map_or(0, |row| self.count_confirmed(row, view, context));
-            // Such a chunk is as safe after the restore as it was before the deletion.
-            let is_unchanged = self.source.stage() == Stage::Deleted
-                && row.is_some_and(|row| may_exist_unconfirmed(row, view, context));
-            if confirmed < needed && !is_unchanged {
-                return Err(Rejection::TooFewCopies {
-                    chunk: chunk.id.clone(),
-                    confirmed,
-                    needed,
-                });
-            }
-        }
-        Ok(())
-    }
-
-    /// Counts addresses, because two nodes with the same one are one copy for a reader.
-    fn count_confirmed(&self, row: &ChunkRow, view: &View, context: &Context) -> u32 {
-        // A restore promises no new copies, and the version must not expire while a doubt is cleared.
-        let is_restore = self.source.stage() == Stage::Deleted;
-        let nodes = row
-            .nodes_in(CopyState::Stored)
-            .filter_map(|id| view.nodes.get(id));
-        let nodes = nodes.filter(|node| {
-            is_confirmed_on(node, row) && !is_leaving(node, context) || is_restore && node.serves_reads()
-        });
-        let addresses: BTreeSet<&str> = nodes.map(|node| node.first_address()).collect();
-        u32::try_from(addresses.len()).unwrap_or(u32::MAX)
-    }
-}
-
-/// Checks the sizes of an upload against those of the copies. Quotas count the declared size, and readers rely on it.
-fn check_sizes(file: &FileId, upload: &FileRow, view: &View) -> Result<(), Rejection> {
-    let check = |chunk: Option<&ChunkId>, declared, measured| {
-        if declared == measured {
-            return Ok(());
-        }
-        Err(Rejection::WrongSize {
-            file: file.clone(),
-            chunk: chunk.cloned(),
-            declared,
-            measured,
-        })
-    };
-    let mut total = ByteSize::ZERO;
-    for (id, row) in upload
-        .chunks
-        .iter()
-        .filter_map(|chunk| view.chunks.get_key_value(&chunk.id))
-    {
-        let declared = upload.size_of(id, row);
-        check(Some(id), declared, row.measured_size(declared))?;
-        total = total.plus(declared);
-    }
-    // Nodes may have corrected the rows of the chunks already.
-    check(None, upload.size, total)
 }
 
 #[cfg(test)]
@@ -210,7 +103,13 @@ mod tests {
             author: Author::Trusted,
         };
         world.apply(Command::PromoteFile(restore)).unwrap();
-        assert_eq!(world.chunk("a"), before);
+        assert_eq!(
+            world.chunk("a"),
+            before.map(|row| crate::row::ChunkRow {
+                sharers: world.model().files().len() as u32 - 1,
+                ..row
+            })
+        );
         world.file("f").is_some()
     }
 

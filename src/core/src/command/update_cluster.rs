@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::context::Context;
 use crate::effects::{Effects, Mutation};
 use crate::response::Response;
-use crate::row::{ClusterRow, DataSettings};
+use crate::row::{ClusterRow, DataSettings, History};
 use crate::units::Timestamp;
 use crate::view::{ReadSet, View};
 
@@ -87,6 +87,12 @@ impl UpdateCluster {
                     // Earlier versions gave this permission without an operator.
                     row.unknown_deletable_until = row.unknown_deletable_until.min(row.decided_at);
                 }
+                if context.records_history() {
+                    row.history.get_or_insert(History {
+                        since: context.now,
+                        ..History::default()
+                    });
+                }
                 row = row.supervised(cluster_id, context.now);
             }
             Self::RolledBack { seen } => {
@@ -99,7 +105,12 @@ impl UpdateCluster {
             Self::OutageEnded => row.outage_ended_at = context.now,
             Self::PauseRepair(is_paused) => row.repair.is_paused = *is_paused,
             Self::ThrottleRepair(rate) => row.repair.rate = *rate,
-            Self::ChangeSettings(settings) => row.settings = *settings,
+            Self::ChangeSettings(settings) => {
+                if let Some(history) = row.history.as_mut().filter(|_| row.settings.gc_grace.get() == 0) {
+                    history.forgotten_until = context.now;
+                }
+                row.settings = *settings;
+            }
             Self::FinishRestoration => {
                 row.was_restored = false;
                 if context.tracks_copies() && row.needs_operator() {

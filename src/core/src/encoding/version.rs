@@ -22,6 +22,8 @@ impl Version {
 
     /// First version with the failures of each witness, and with the ends of outages.
     pub const WITNESSES: Self = Self(15);
+    /// First version with compositions, metadata, expiry and the history of files.
+    pub const HISTORY: Self = Self(15);
 
     /// The newest version that this program supports.
     pub const NEWEST: Self = Self(15);

@@ -11,6 +11,8 @@ const SEPARATOR: char = '\u{1}';
 
 /// Digits of the time in the token of a deleted file.
 const TIME_DIGITS: usize = 12;
+/// Start of the token of a part. Those of other uploads are hex digits.
+const PART: &str = "part-";
 
 /// Stage in the life of a file. Ids sort in this order, so the first sharer of a chunk has the earliest stage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -41,6 +43,28 @@ impl Stage {
 }
 
 impl FileId {
+    /// Returns the id of a part: an upload of this file that is composed of others. Unlike theirs, its id does not determine its content.
+    #[must_use]
+    pub fn part(&self, name: &str) -> Self {
+        self.staged(Stage::Upload, &format!("{PART}{name}"))
+    }
+
+    /// Returns true for the id of a [part](Self::part).
+    pub fn is_part(&self) -> bool {
+        self.stage() == Stage::Upload && self.parts().1.starts_with(PART)
+    }
+
+    /// Returns the start of the ids of all uploads or versions of this file, without the mark of their stage.
+    pub fn staged_prefix(&self) -> String {
+        format!("{self}{SEPARATOR}")
+    }
+
+    /// Returns an id between the versions of this file and those of the next one.
+    #[must_use]
+    pub fn after_versions(&self) -> Self {
+        self.staged(Stage::Deleted, "~")
+    }
+
     /// Returns the id of an upload or a deleted version of this file.
     #[must_use]
     pub fn staged(&self, stage: Stage, token: &str) -> Self {

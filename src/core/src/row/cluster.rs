@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::ChunkRow;
+use super::{ChunkRow, History};
 use crate::units::{Millis, Timestamp};
 
 /// A longer pause is an interruption: the cluster was down, or a clock jumped.
@@ -49,6 +49,9 @@ pub struct ClusterRow {
     /// End of the last mass failure.
     #[serde(default, rename = "outage_ended_at@15")]
     pub outage_ended_at: Timestamp,
+    /// `None` until the first supervision in data version 15.
+    #[serde(default, rename = "history@15")]
+    pub history: Option<History>,
 }
 
 /// Limits of an operator on repair.
@@ -109,6 +112,10 @@ impl ClusterRow {
 
     /// Remembers the pause before a supervision at `now`, if there was one.
     pub(crate) fn record_gap(&mut self, now: Timestamp) {
+        let pause = now.since(self.supervised_at);
+        if let Some(history) = self.history.as_mut().filter(|_| pause > MAX_PAUSE) {
+            history.add_pause(now, pause);
+        }
         if now.since(self.supervised_at) > MIN_GAP {
             self.gaps.push((self.supervised_at, now));
             self.gaps.drain(..self.gaps.len().saturating_sub(MAX_GAPS));

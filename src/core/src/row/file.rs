@@ -33,6 +33,18 @@ pub struct FileRow {
     /// How it got its content.
     #[serde(default, rename = "provenance@11")]
     pub provenance: Provenance,
+    /// What its author says about the content.
+    #[serde(default, rename = "metadata@15")]
+    pub metadata: Option<Box<Metadata>>,
+}
+
+/// What an author says about the content of a file.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Metadata {
+    /// Media type; may be empty.
+    pub content_type: String,
+    /// Values by name.
+    pub values: BTreeMap<String, String>,
 }
 
 /// How a file got its content. Other authors share the chunks, and any of them may lie.
@@ -47,6 +59,30 @@ pub struct Provenance {
     /// Of an upload: the condition with which it began, as [`RegisterFile::replaces`](crate::command::RegisterFile::replaces).
     #[serde(default, rename = "replaces@15")]
     pub replaces: Option<ContentHash>,
+    /// See [`FileRow::written_at`].
+    #[serde(default, rename = "rewritten_at@15")]
+    pub rewritten_at: Option<Timestamp>,
+    /// See [`FileRow::current_since`].
+    #[serde(default, rename = "restored_at@15")]
+    pub restored_at: Option<Timestamp>,
+    /// See [`FileRow::named_since`].
+    #[serde(default, rename = "named_since@15")]
+    pub named_since: Option<Timestamp>,
+    /// Of a deleted version: how it ended.
+    #[serde(default, rename = "fate@15")]
+    pub fate: Fate,
+}
+
+/// How a version that is no longer current has ended.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Fate {
+    /// It was deleted or replaced, or has expired.
+    #[default]
+    Removed,
+    /// It got another name.
+    Moved,
+    /// It was restored, and stays only as history.
+    Restored,
 }
 
 /// What a file system knows about a file besides its content.
@@ -82,6 +118,33 @@ pub struct FileChunk {
 }
 
 impl FileRow {
+    /// Returns the time of the last write, move, copy or restore, even if that left the content as it was.
+    pub fn written_at(&self) -> Timestamp {
+        self.provenance.rewritten_at.unwrap_or(self.current_since())
+    }
+
+    /// Returns the start of the interval in which this is, or was, the current version.
+    pub fn current_since(&self) -> Timestamp {
+        self.provenance.restored_at.unwrap_or(self.created_at)
+    }
+
+    /// Returns the time since when the id has named a file without interruption. It reveals predecessors that are no longer kept.
+    pub fn named_since(&self) -> Timestamp {
+        self.provenance.named_since.unwrap_or(self.current_since())
+    }
+
+    /// Identifies the list of chunks. Unlike the hash, no author can choose it. Only the id of a single chunk looks like a hash.
+    pub fn content_id(&self) -> String {
+        if let [only] = &*self.chunks {
+            return only.id.to_string();
+        }
+        let mut hasher = blake3::Hasher::new();
+        for chunk in self.chunks.iter() {
+            hasher.update(chunk.id.as_str().as_bytes()).update(b"\n");
+        }
+        format!("chunks-{}", hasher.finalize())
+    }
+
     /// Returns the kind of the entry.
     pub fn kind(&self) -> &FileKind {
         static REGULAR: FileKind = FileKind::Regular;

@@ -11,6 +11,7 @@ mod contact;
 mod disk;
 mod drain;
 mod file;
+mod history;
 mod node;
 mod policy;
 mod reach;
@@ -29,11 +30,12 @@ pub use cluster::{ClusterRow, DataSettings, RepairControl};
 pub use contact::Contact;
 pub use disk::{DiskEvidence, DiskState};
 pub use drain::{AfterDrain, Drain};
-pub use file::{Attributes, FileChunk, FileKind, FileRow, Provenance};
+pub use file::{Attributes, Fate, FileChunk, FileKind, FileRow, Metadata, Provenance};
+pub use history::History;
 pub use node::{
     CHUNKS_HTTP, DISK_FAULT, DesiredState, INCARNATION, NodeRow, ObservedState, READ_ONLY, VERIFIES,
 };
-pub use policy::{AppliedPolicies, Policies, PolicyRow, PolicySettings};
+pub use policy::{AppliedPolicies, Policies, PolicyRow, PolicySettings, Reprieve};
 pub use reach::{Cause, Complaint, Reach};
 pub use release::ReleaseRow;
 pub use request::{Fingerprint, RequestRow};
@@ -82,7 +84,7 @@ impl Row {
         match self {
             Self::Node(_, node) => node.registered_at,
             Self::Beat(_, beat) => beat.at,
-            Self::File(id, file) => id.deleted_at().unwrap_or(file.created_at),
+            Self::File(id, file) => id.deleted_at().unwrap_or(file.written_at()),
             Self::Chunk(_, chunk) => chunk.created_at,
             Self::Task(_, _, task) => task.created_at,
             Self::Token(_, token) => token.created_at,

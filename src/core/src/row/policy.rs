@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::{FileId, RequestId};
 use crate::rejection::Rejection;
-use crate::units::{ByteSize, Millis};
+use crate::units::{ByteSize, Millis, Timestamp};
 
 /// Settings of a policy. For each one that is `None`, a shorter prefix or the cluster decides.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -17,9 +17,12 @@ pub struct PolicySettings {
     pub keep_deleted: Option<Millis>,
     /// Maximum size of all current files together.
     pub quota: Option<ByteSize>,
+    /// Time after its last write at which a file is deleted.
+    #[serde(default, rename = "expire_after@15")]
+    pub expire_after: Option<Millis>,
 }
 
-/// A policy. One without settings was removed, and stays until its files follow the other policies.
+/// A policy. One without settings was removed, and stays until its files and their history follow the other policies.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename = "PolicyRow@10")]
 pub struct PolicyRow {
@@ -35,6 +38,29 @@ pub struct PolicyRow {
     pub pending: Option<RequestId>,
     /// All files that existed before the policy were counted.
     pub is_counted: bool,
+    /// It covers ids with and without a leading slash. Older policies keep their files until an operator changes them.
+    #[serde(default, rename = "ignores_slash@15")]
+    pub ignores_slash: bool,
+    /// Versions that ended up to this time may be gone.
+    #[serde(default, rename = "forgotten_until@15")]
+    pub forgotten_until: Timestamp,
+    /// Protects deleted versions from a recent change.
+    #[serde(default, rename = "version_reprieve@15")]
+    pub version_reprieve: Option<Reprieve>,
+    /// Protects current files from a recent change.
+    #[serde(default, rename = "file_reprieve@15")]
+    pub file_reprieve: Option<Reprieve>,
+}
+
+/// What existed before a lifetime was shortened keeps the old one for a while, so that the change can be taken back.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Reprieve {
+    /// Time of the change.
+    pub since: Timestamp,
+    /// Its duration.
+    pub lasts: Millis,
+    /// The old lifetime.
+    pub lifetime: Millis,
 }
 
 /// What the policies meant for a file when it was last written.
@@ -50,7 +76,31 @@ pub struct AppliedPolicies {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Policies(pub BTreeMap<String, PolicyRow>);
 
+fn without_slash(id: &str) -> &str {
+    id.strip_prefix('/').unwrap_or(id)
+}
+
 impl PolicyRow {
+    /// Returns a policy without settings, whose files are yet to be counted.
+    pub fn new(id: RequestId) -> Self {
+        Self {
+            settings: PolicySettings::default(),
+            id,
+            files: 0,
+            bytes: 0,
+            pending: Some(id),
+            is_counted: false,
+            ignores_slash: false,
+            forgotten_until: Timestamp::EPOCH,
+            version_reprieve: None,
+            file_reprieve: None,
+        }
+    }
+
+    fn covers(&self, prefix: &str, id: &str) -> bool {
+        id.starts_with(prefix) || self.ignores_slash && without_slash(id).starts_with(without_slash(prefix))
+    }
+
     /// Returns true if an operator has removed the policy.
     pub fn is_removed(&self) -> bool {
         self.settings == PolicySettings::default()
@@ -60,11 +110,54 @@ impl PolicyRow {
 impl Policies {
     /// Returns the policies of a file in any stage, the longest prefix first.
     fn of<'p>(&'p self, file: &'p FileId) -> impl Iterator<Item = (&'p String, &'p PolicyRow)> {
-        let id = file.parts().0;
+        self.above(file.parts().0)
+    }
+
+    /// Returns the policies that cover all ids with this start, the longest prefix first.
+    pub(crate) fn above<'p>(
+        &'p self,
+        start: &str,
+    ) -> impl Iterator<Item = (&'p String, &'p PolicyRow)> + use<'p> {
+        let mut found: Vec<_> = self
+            .0
+            .iter()
+            .filter(|(prefix, row)| row.covers(prefix, start))
+            .collect();
+        found.sort_by_key(|(prefix, _)| without_slash(prefix).len());
+        found.into_iter().rev()
+    }
+
+    /// Returns the policies whose prefixes have this start, in either spelling.
+    pub(crate) fn below<'p>(&'p self, start: &'p str) -> impl Iterator<Item = (&'p String, &'p PolicyRow)> {
         self.0
             .iter()
-            .rev()
-            .filter(move |(prefix, _)| id.starts_with(*prefix))
+            .filter(move |(prefix, _)| without_slash(prefix).starts_with(without_slash(start)))
+    }
+
+    /// Returns the starts of the ids that a policy with this prefix can cover.
+    pub fn spellings(prefix: &str) -> Vec<String> {
+        match without_slash(prefix) {
+            bare if bare.is_empty() || bare.starts_with('/') => vec![prefix.to_owned()],
+            bare => vec![bare.to_owned(), format!("/{bare}")],
+        }
+    }
+
+    /// Returns a prefix as its policy spells it, if it has one.
+    pub fn spelling_of(&self, prefix: &str) -> String {
+        let mut all = [prefix.to_owned()].into_iter().chain(Self::spellings(prefix));
+        all.find(|spelling| self.0.contains_key(spelling))
+            .unwrap_or_else(|| prefix.to_owned())
+    }
+
+    /// Returns the time after its last write at which a file is deleted.
+    pub fn expire_after(&self, file: &FileId) -> Option<Millis> {
+        self.of(file).find_map(|(_, row)| row.settings.expire_after)
+    }
+
+    /// Returns the prefix of the quota that limits a file.
+    pub(crate) fn quota_of<'p>(&'p self, file: &'p FileId) -> Option<&'p String> {
+        self.of(file)
+            .find_map(|(prefix, row)| row.settings.quota.map(|_| prefix))
     }
 
     /// Returns the number of copies that a file needs; `None` for the replication factor.
@@ -89,15 +182,27 @@ impl Policies {
 
     /// Returns the number and size of the files below a policy, without those that a longer prefix gives another quota.
     pub fn usage(&self, prefix: &str) -> (u64, ByteSize) {
-        let mut below = self.0.iter().filter(|(other, _)| other.starts_with(prefix));
-        let Some((_, own)) = below.next().filter(|(first, _)| *first == prefix) else {
+        let Some(own) = self.0.get(prefix) else {
             return (0, ByteSize::ZERO);
         };
-        let (mut files, mut bytes, mut last) = (own.files, own.bytes, None);
-        for (other, row) in below.filter(|(_, row)| row.settings.quota.is_some()) {
-            if last.is_none_or(|last: &String| !other.starts_with(last)) {
+        let is_inner = |(other, row): &(&String, &PolicyRow)| {
+            row.settings.quota.is_some()
+                && own.covers(prefix, other)
+                && (without_slash(other), other.as_str()) > (without_slash(prefix), prefix)
+        };
+        let mut inner: Vec<_> = self.0.iter().filter(is_inner).collect();
+        inner.sort_by_key(|(other, row)| {
+            if row.ignores_slash {
+                without_slash(other)
+            } else {
+                other.as_str()
+            }
+        });
+        let (mut files, mut bytes, mut last) = (own.files, own.bytes, None::<(&String, &PolicyRow)>);
+        for (other, row) in inner {
+            if last.is_none_or(|(last, outer)| !outer.covers(last, other)) {
                 (files, bytes) = (files.saturating_sub(row.files), bytes.saturating_sub(row.bytes));
-                last = Some(other);
+                last = Some((other, row));
             }
         }
         (files, ByteSize::new(bytes))

@@ -2,16 +2,16 @@
 
 use zephyrfs_core::command::{
     AbandonTasks, ApplyPolicies, AssignReplicas, AssignVerifications, Author, BeginUpload, ChangePolicy,
-    ChangeToken, ChunkPlan, CopyPlan, DeleteCopies, DeleteFile, DeleteFileIf, DiscardFiles, ExpireNodes,
-    FinishDrains, ForgetExpired, ForgetReplicas, Heartbeat, HeldChunk, Lifetimes, LocationChange,
-    NodeStateChange, PromoteFile, RecordHeartbeats, RecordInventory, RecordVerifications, RegisterFile,
-    RegisterNode, ReleaseChunks, RenewTasks, ReportOrder, ReviewDisks, RevokeDeletions, SetNodeState,
-    StartDeletions, TaskRef, TokenChange, TrimCopies, TrimPlan, UnregisterNode, UpdateChunkLocations,
-    UpdateCluster, Verification, VerificationPlan, WriteOffNodes,
+    ChangeToken, ChunkPlan, ComposeFile, CopyPlan, DeleteCopies, DeleteFile, DeleteFileIf, DiscardFiles,
+    ExpireNodes, FinishDrains, ForgetExpired, ForgetReplicas, Heartbeat, HeldChunk, Lifetimes,
+    LocationChange, NodeStateChange, PromoteFile, RecordHeartbeats, RecordInventory, RecordVerifications,
+    RegisterFile, RegisterNode, ReleaseChunks, RenewTasks, ReportOrder, ReviewDisks, RevokeDeletions,
+    SetNodeState, Source, StartDeletions, TaskRef, TokenChange, TrimCopies, TrimPlan, UnregisterNode,
+    UpdateChunkLocations, UpdateCluster, Verification, VerificationPlan, WriteOffNodes,
 };
 use zephyrfs_core::row::{
-    AfterDrain, Attributes, Cause, DataSettings, FileKind, Fingerprint, NodeStatus, TaskKind, TaskReason,
-    TokenKind,
+    AfterDrain, Attributes, Cause, DataSettings, FileKind, Fingerprint, Metadata, NodeStatus, TaskKind,
+    TaskReason, TokenKind,
 };
 use zephyrfs_core::units::{ByteSize, Millis};
 use zephyrfs_core::{
@@ -195,6 +195,7 @@ golden!(commands, "command", Command {
         attributes: Some(Attributes { kind: FileKind::Folder, mode: 0o755, modified: (1, 2) }),
         avoid: vec![node("node-3")],
         copies: 0,
+        metadata: None,
     }),
     Command::PromoteFile(_) => Command::PromoteFile(PromoteFile {
         author: Author::Trusted,
@@ -212,10 +213,17 @@ golden!(commands, "command", Command {
         copies: Some(Some(4)),
         keep_deleted: Some(None),
         quota: None,
+        expire_after: None,
     }),
     Command::ApplyPolicies(_) => Command::ApplyPolicies(ApplyPolicies {
         files: vec![file_id()],
         finished: Some(("photos/".to_owned(), request())),
+    }),
+    Command::ComposeFile(_) => Command::ComposeFile(ComposeFile {
+        removes_sources: true,
+        hash: Some("h".into()),
+        metadata: Some(Some(Box::new(Metadata { content_type: "t".into(), values: [("n".into(), "v".into())].into() }))),
+        ..ComposeFile::new(vec![Source { bounds: Some((1, ByteSize::new(2))), ..Source::new(file_id()) }], file_id().part("1"), Millis::new(3))
     }),
 });
 
@@ -369,6 +377,7 @@ golden!(rejections, "rejection", Rejection {
         declared: ByteSize::new(1),
         measured: ByteSize::new(2),
     },
+    Rejection::CannotCompose { .. } => Rejection::CannotCompose { file: file_id(), reason: "r".into() },
 });
 
 #[test]

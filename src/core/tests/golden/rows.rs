@@ -3,9 +3,9 @@
 use zephyrfs_core::id::Stage;
 use zephyrfs_core::row::{
     AfterDrain, AppliedPolicies, Attributes, Cause, ChunkCopy, ChunkRow, ClusterRow, CopyState, DesiredState,
-    DiskState, FileKind, FileRow, Fingerprint, HeartbeatRow, NodeStatus, ObservedState, PolicyRow,
-    PolicySettings, Provenance, Reach, ReleaseRow, RepairControl, RequestRow, Row, TaskKind, TaskReason,
-    TokenKind, TokenRow,
+    DiskState, Fate, FileKind, FileRow, Fingerprint, HeartbeatRow, History, NodeStatus, ObservedState,
+    PolicyRow, PolicySettings, Provenance, Reach, ReleaseRow, RepairControl, Reprieve, RequestRow, Row,
+    TaskKind, TaskReason, TokenKind, TokenRow,
 };
 use zephyrfs_core::units::{ByteSize, Millis};
 use zephyrfs_core::{Response, Totals, Usage};
@@ -24,6 +24,7 @@ golden!(rows, "row", Row {
         chunks: file_chunks(),
         attributes: None,
         provenance: Provenance::default(),
+        metadata: None,
         policies: AppliedPolicies::default(),
     }),
     Row::Chunk(..) => Row::Chunk(chunk_id(), ChunkRow {
@@ -63,12 +64,13 @@ golden!(rows, "row", Row {
         assigned_at: None,
     }),
     Row::Policy(..) => Row::Policy("photos/".to_owned(), PolicyRow {
-        settings: PolicySettings { copies: Some(4), keep_deleted: Some(Millis::new(300)), quota: Some(ByteSize::new(1 << 40)) },
+        settings: PolicySettings { copies: Some(4), keep_deleted: Some(Millis::new(300)), quota: Some(ByteSize::new(1 << 40)), expire_after: None },
         id: request(),
         files: 2,
         bytes: 70_000,
         pending: Some(request()),
         is_counted: true,
+        ..PolicyRow::new(request())
     }),
 });
 
@@ -203,6 +205,7 @@ fn rows_with_content_of_version_10() {
         created_at: time(2),
         chunks: file_chunks(),
         provenance: Provenance::default(),
+        metadata: None,
         attributes: Some(Box::new(Attributes {
             kind: FileKind::Regular,
             mode: 0o644,
@@ -237,11 +240,33 @@ fn rows_with_content_of_version_10() {
 }
 
 golden!(conditions, "condition", Provenance {
-    Provenance { .. } => Provenance { replaces: Some("h".into()), ..Provenance::default() },
+    Provenance { .. } => Provenance {
+        replaces: Some("h".into()),
+        rewritten_at: Some(time(3)),
+        restored_at: Some(time(2)),
+        named_since: Some(time(1)),
+        fate: Fate::Moved,
+        ..Provenance::default()
+    },
 });
 
 golden!(upgrades_without_backup, "upgrade_without_backup", ClusterRow {
-    ClusterRow { .. } => ClusterRow { upgraded_without_backup: Some(time(1)), outage_ended_at: time(2), ..ClusterRow::default() },
+    ClusterRow { .. } => ClusterRow {
+        upgraded_without_backup: Some(time(1)),
+        outage_ended_at: time(2),
+        history: Some(History { since: time(3), forgotten_until: time(4), pauses: vec![(time(5), Millis::new(6))] }),
+        ..ClusterRow::default()
+    },
+});
+
+golden!(expiring_policies, "expiring_policy", PolicyRow {
+    PolicyRow { .. } => PolicyRow {
+        settings: PolicySettings { expire_after: Some(Millis::new(1)), ..PolicySettings::default() },
+        ignores_slash: true,
+        forgotten_until: time(2),
+        file_reprieve: Some(Reprieve { since: time(3), lasts: Millis::new(4), lifetime: Millis::new(5) }),
+        ..PolicyRow::new(request())
+    },
 });
 
 golden!(measured_chunks, "measured_chunk", ChunkRow {

@@ -20,8 +20,8 @@ pub(super) fn duration(text: &str) -> Result<Duration, String> {
 
 /// Parses a duration; `0s` is allowed.
 pub(super) fn duration_or_none(text: &str) -> Result<Duration, String> {
-    let duration = humantime::parse_duration(text)
-        .map_err(|error| format!("{error}; expected a number with a unit, such as 10s, 250ms or 2m"))?;
+    let duration = zephyrfs_runtime::duration::parse(text)
+        .ok_or("expected a number with a unit, such as 10s, 250ms or 2m")?;
     if duration > MAX_DURATION {
         Err("must be at most 366 days".to_owned())
     } else {
@@ -31,9 +31,9 @@ pub(super) fn duration_or_none(text: &str) -> Result<Duration, String> {
 
 /// Parses a size of at least 1 byte that fits into the signed integers of the wire format.
 pub(super) fn size(text: &str) -> Result<ByteSize, String> {
-    let size: ByteSize = text
-        .parse()
-        .map_err(|error| format!("{error}; expected a size such as 4MiB, 100GB or a number of bytes"))?;
+    let size = zephyrfs_runtime::size::parse(text)
+        .map(ByteSize::b)
+        .ok_or("expected a size such as 4MiB, 100GB or a number of bytes")?;
     match i64::try_from(size.as_u64()) {
         Ok(1..) => Ok(size),
         Ok(_) => Err("must be at least 1 byte".to_owned()),

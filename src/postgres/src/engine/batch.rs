@@ -44,6 +44,7 @@ pub(super) fn can_batch(proposal: &Proposal) -> bool {
             | Command::DeleteFile(_)
             | Command::BeginUpload(_)
             | Command::PromoteFile(_)
+            | Command::ComposeFile(_)
     );
     is_common && chunk_count(proposal) <= MAX_CHUNKS
 }
@@ -53,7 +54,7 @@ fn chunk_count(proposal: &Proposal) -> usize {
     match &proposal.command {
         Command::DeleteFile(_) => MAX_CHUNKS_PER_FILE,
         // Commits come in numbers only if the files are small.
-        Command::PromoteFile(_) => MAX_CHUNKS / MAX_COMMANDS,
+        Command::PromoteFile(_) | Command::ComposeFile(_) => MAX_CHUNKS / MAX_COMMANDS,
         _ => proposal.reads().chunks.len().max(1),
     }
 }

@@ -26,6 +26,12 @@ impl UsageTurns {
             Command::DeleteFile(command) => is_counted(&command.file),
             Command::DeleteFileIf(command) => is_counted(&command.deletion.file),
             Command::PromoteFile(command) => is_counted(&command.source.public()),
+            Command::ComposeFile(command) => {
+                is_counted(&command.target) || command.sources.iter().any(|source| is_counted(&source.file))
+            }
+            Command::DiscardFiles(command) => {
+                command.lifetimes.is_some() && command.files.iter().any(|file| is_counted(&file.public()))
+            }
             Command::ChangePolicy(_) | Command::ApplyPolicies(_) => true,
             _ => false,
         });

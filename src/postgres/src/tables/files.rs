@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use sqlx::Row;
 use sqlx::postgres::PgRow;
 use zephyrfs_core::id::{ChunkId, FileId, NodeId};
-use zephyrfs_core::row::{AppliedPolicies, Attributes, FileChunk, FileRow, Provenance};
+use zephyrfs_core::row::{AppliedPolicies, Attributes, FileChunk, FileRow, Metadata, Provenance};
 
 use super::nodes::size;
 use crate::columns::{Time, hash_with, split_hash, u32_from_bigint};
@@ -39,6 +39,8 @@ struct LaterFields {
     policies: AppliedPolicies,
     #[serde(default, rename = "provenance@11")]
     provenance: Provenance,
+    #[serde(default, rename = "metadata@15")]
+    metadata: Option<Box<Metadata>>,
 }
 
 pub(crate) fn read(row: &PgRow) -> Result<(FileId, FileRow), StoreError> {
@@ -48,6 +50,7 @@ pub(crate) fn read(row: &PgRow) -> Result<(FileId, FileRow), StoreError> {
             attributes,
             policies,
             provenance,
+            metadata,
         },
     ) = split_hash(row.try_get("hash")?)?;
     let file = FileRow {
@@ -60,6 +63,7 @@ pub(crate) fn read(row: &PgRow) -> Result<(FileId, FileRow), StoreError> {
         attributes,
         policies,
         provenance,
+        metadata,
     };
     Ok((FileId::new(row.try_get::<&str, _>("file_id")?), file))
 }
@@ -124,6 +128,7 @@ fn hash_column(row: &FileRow) -> Result<Cow<'_, str>, StoreError> {
         attributes: row.attributes.clone(),
         policies: row.policies.clone(),
         provenance: row.provenance.clone(),
+        metadata: row.metadata.clone(),
     };
     hash_with(&row.hash, &fields)
 }

@@ -175,6 +175,7 @@ async fn statements_read_few_rows_of_large_tables() {
         prefix: String::new(),
         copies: Some(Some(3)),
         keep_deleted: None,
+        expire_after: None,
         quota: Some(None),
     };
     engine

@@ -3,16 +3,16 @@
 use std::collections::BTreeSet;
 
 use zephyrfs_core::ReadSet;
-use zephyrfs_core::command::Author;
+use zephyrfs_core::command::{Author, ComposeFile};
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::{ChunkId, FileId, Stage};
 use zephyrfs_core::row::FileRow;
 use zephyrfs_runtime::panics;
-use zephyrfs_tls::Receipt;
+use zephyrfs_tls::{ChunkOperation, Permission, Receipt};
 
 use super::Access;
 use super::tickets::{holder_of, key_row, public_key};
-use crate::base::{RequestContext, ServiceError, local};
+use crate::base::{Reach, RequestContext, ServiceError, local};
 
 /// Maximum number of keys in the receipts of one upload. Each replica has one.
 const MAX_KEYS: usize = 100;
@@ -38,6 +38,36 @@ impl Access {
         }
         self.check_owner(files, keeps, context).await?;
         Ok(Author::Trusted)
+    }
+
+    /// Checks the permissions for the target and each source, and records the author and its proofs. `receipts` are by source.
+    pub(crate) async fn authorize(
+        &self,
+        command: &mut ComposeFile,
+        receipts: Vec<Vec<String>>,
+        context: &RequestContext,
+    ) -> Result<(), ServiceError> {
+        command.author = self.author_for(&[&command.target], |_| false, context).await?;
+        self.check_place(&command.target.public(), context).await?;
+        for (source, receipts) in command.sources.iter_mut().zip(receipts) {
+            let (file, scope) = (&source.file, &context.scope);
+            if file.stage() == Stage::Upload {
+                scope.check_file(file)?;
+                let needs_receipts = source.is_fresh() && scope.prefixes().is_some();
+                source.is_proven = needs_receipts && self.check_receipts(file, receipts, context).await?
+                    || command.author == Author::Trusted;
+            } else if let Some(identity) = scope.identity() {
+                let (verb, reach) = if command.removes_sources {
+                    ("move", identity.reach(Permission::DeleteFiles))
+                } else {
+                    ("read", identity.reach_for(ChunkOperation::Read))
+                };
+                if !reach.is_some_and(|reach| reach != Reach::OwnNode && reach.includes(file.parts().0)) {
+                    scope.forbid(format!("{} may not {verb} {}", identity.name, file.describe()))?;
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Checks that a storage node creates no file in a folder of someone else, or with the name of one. Its owner would read the file

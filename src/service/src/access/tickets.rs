@@ -277,16 +277,36 @@ impl Access {
             .filter(|row| reach != Reach::OwnNode || identity.as_node().may_change(row));
         let permitted = match (operation, row) {
             (ChunkOperation::Write, Some(row)) => row.chunks.iter().map(|chunk| chunk.id.clone()).collect(),
-            (_, Some(row)) if row.provenance.is_unproven => {
-                return Ok(Some(format!(
-                    "{name} may not read {}: its author only named the chunks; store it with `coordinator file put`",
-                    file.describe()
-                )));
-            }
             (_, row) => readable_chunks(row),
         };
-        let foreign = chunks.iter().find(|chunk| !permitted.contains(*chunk));
-        Ok(foreign.map(|chunk| {
+        let mut foreign: Vec<&ChunkId> = chunks
+            .iter()
+            .filter(|chunk| !permitted.contains(*chunk))
+            .collect();
+        if operation == ChunkOperation::Read && file.is_current() {
+            let prefix = file.staged_prefix();
+            let mut versions =
+                self.base
+                    .scan_files((Stage::Deleted, &prefix), Freshness::default(), context.deadline);
+            while !foreign.is_empty()
+                && let Some(page) = versions.next_page().await?
+            {
+                for (_, version) in &page {
+                    let permitted = readable_chunks(Some(version));
+                    foreign.retain(|chunk| !permitted.contains(*chunk));
+                }
+            }
+        }
+        if operation != ChunkOperation::Write
+            && !foreign.is_empty()
+            && row.is_some_and(|row| row.provenance.is_unproven)
+        {
+            return Ok(Some(format!(
+                "{name} may not read {}: its author only named the chunks; store it with `coordinator file put`",
+                file.describe()
+            )));
+        }
+        Ok(foreign.first().map(|chunk| {
             format!(
                 "{name} may not {verb} chunk {chunk}: it is not part of {}",
                 file.describe()

@@ -118,6 +118,14 @@ pub enum ServiceError {
         /// Earliest index from which a watch can start.
         oldest: AppliedIndex,
     },
+    /// Files are requested as of a moment whose history has expired, or was never recorded.
+    #[error("the history of {prefix:?} is not kept that far back; the earliest moment is {earliest}")]
+    HistoryGone {
+        /// The file or the prefix with the shortest history.
+        prefix: String,
+        /// In RFC 3339.
+        earliest: String,
+    },
     /// The coordinator ended a watch. It can be resumed on any replica without losing changes.
     #[error("{reason}; watch again after index {resume_after}")]
     WatchInterrupted {
@@ -206,6 +214,7 @@ impl ServiceError {
             | Self::Overloaded { .. }
             | Self::TooManyWatchers { .. }
             | Self::TooOld { .. }
+            | Self::HistoryGone { .. }
             | Self::WatchInterrupted { .. }
             | Self::UnknownOutcome { .. }
             | Self::DeadlineExceeded { .. }

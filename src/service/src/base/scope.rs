@@ -168,15 +168,25 @@ impl Scope {
     }
 
     /// Waits for a change of a file, and records it if `result_of` names its effect, or if that is unknown.
-    pub(crate) async fn audit<T>(
+    pub(crate) fn audit<T>(
         &self,
         file: &FileId,
+        change: impl Future<Output = Result<T, ServiceError>>,
+        result_of: impl FnOnce(&T) -> Option<&'static str>,
+    ) -> impl Future<Output = Result<T, ServiceError>> {
+        self.audit_all(std::slice::from_ref(file), change, result_of)
+    }
+
+    /// Like [`Self::audit`], for a change of several files.
+    pub(crate) async fn audit_all<T>(
+        &self,
+        files: &[FileId],
         change: impl Future<Output = Result<T, ServiceError>>,
         result_of: impl FnOnce(&T) -> Option<&'static str>,
     ) -> Result<T, ServiceError> {
         let mut entry = AuditEntry {
             scope: self,
-            file,
+            files,
             result: Some("unknown"),
         };
         let changed = change.await;
@@ -206,14 +216,16 @@ impl Scope {
 /// Written when it is dropped, which also happens if the client disconnects while its change takes effect.
 struct AuditEntry<'s> {
     scope: &'s Scope,
-    file: &'s FileId,
+    files: &'s [FileId],
     result: Option<&'static str>,
 }
 
 impl Drop for AuditEntry<'_> {
     fn drop(&mut self) {
         if let (Some(caller), Some(result)) = (&self.scope.0, self.result) {
-            caller.report_change(self.file.parts().0, result);
+            for file in self.files {
+                caller.report_change(file.parts().0, result);
+            }
         }
     }
 }

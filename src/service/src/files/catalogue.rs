@@ -63,6 +63,15 @@ impl Files {
     ) -> Result<At<FileDetails>, ServiceError> {
         let id: FileId = validate::id(&self.base.limits.for_files(), "file_id", file_id)?;
         self.check_lookup(&id, &context)?;
+        self.details(id, &context).await
+    }
+
+    /// Returns a file in any stage, under the id that clients know.
+    pub(super) async fn details(
+        &self,
+        id: FileId,
+        context: &RequestContext,
+    ) -> Result<At<FileDetails>, ServiceError> {
         let reads = ReadSet {
             file_chunks: vec![(id.clone(), usize::MAX)],
             files: vec![id.clone()],
@@ -73,20 +82,20 @@ impl Files {
             .view("the file", reads, context.freshness, context.deadline)
             .await?;
         let Some(file) = view.files.get(&id) else {
-            let rejection = Rejection::FileNotFound { file: id };
+            let rejection = Rejection::missing(&id);
             return Err(ServiceError::Rejected { rejection, index });
         };
         let value = FileDetails {
             chunks: chunks_of(&id, file, &view)?,
             last_accessed: file.created_at,
             file: file.clone(),
-            id,
+            id: id.public(),
         };
         Ok(At { index, value })
     }
 
     /// Checks that a request may read a file. A folder above its prefixes is no file, whatever is stored.
-    fn check_lookup(&self, id: &FileId, context: &RequestContext) -> Result<(), ServiceError> {
+    pub(super) fn check_lookup(&self, id: &FileId, context: &RequestContext) -> Result<(), ServiceError> {
         match (context.scope.is_parent(id), context.scope.is_enforced()) {
             (false, _) => context.scope.check_file(id),
             (true, false) => Ok(()),

@@ -8,10 +8,10 @@ use zephyrfs_core::row::PolicySettings;
 use zephyrfs_runtime::clock;
 
 use super::Files;
-use super::stages::ExpirySchedule;
+use super::expiry::ExpirySchedule;
 use crate::base::{Job, JobError, Pause};
 
-/// Discards uploads and deleted versions that have expired.
+/// Ends the uploads, files and deleted versions that have expired.
 pub struct Retention {
     files: Arc<Files>,
     pause: Pause,

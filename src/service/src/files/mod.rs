@@ -2,6 +2,10 @@
 
 mod batch;
 mod catalogue;
+mod compose;
+mod expiry;
+mod folders;
+mod history;
 mod jobs;
 mod no_room;
 mod owner;
@@ -22,6 +26,7 @@ use batch::FileSlots;
 
 pub use batch::{FileResults, RegisteredFiles};
 pub use catalogue::{FileChunkDetails, FileDetails, FileSummary};
+pub use folders::{FolderEntry, FolderPage};
 pub use jobs::{PolicyChanges, Retention};
 pub use policies::{ChangedPolicy, PolicyDetails, PolicyEffect};
 pub use registration::RegisteredFile;

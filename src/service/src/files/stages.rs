@@ -1,4 +1,4 @@
-//! What uploads and deleted versions have in common: they are listed, become the current file, or expire.
+//! What uploads and deleted versions have in common: they are listed, or become the current file.
 
 use std::time::Instant;
 
@@ -6,9 +6,10 @@ use zephyrfs_core::command::{Author, DiscardFiles, Lifetimes, PAGE, PromoteFile}
 use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{At, EngineError, Freshness};
 use zephyrfs_core::id::{ChunkId, FileId, Stage};
-use zephyrfs_core::row::{FileRow, Policies};
+use zephyrfs_core::retention::Retention;
+use zephyrfs_core::row::{Fate, FileRow};
 use zephyrfs_core::units::{Millis, Timestamp};
-use zephyrfs_core::{Command, FileOutcome, ReadSet, Response};
+use zephyrfs_core::{Command, FileOutcome, ReadSet, Response, View};
 use zephyrfs_proto::coordinator as wire;
 
 use super::Files;
@@ -16,7 +17,7 @@ use super::catalogue::FileSummary;
 use super::request::FileListQuery;
 use crate::base::{
     Fingerprinter, ListPage, RequestContext, Scope, ServiceError, decode_token_pair, encode_token_pair,
-    local, translate, unexpected_response, validate,
+    translate, unexpected_response, validate,
 };
 
 /// An upload or a deleted version in a list.
@@ -32,33 +33,21 @@ pub struct StagedFile {
     pub expires_at: Timestamp,
 }
 
-/// Result of the last search for expired files.
-#[derive(Debug, Default)]
-pub(crate) struct ExpirySchedule {
-    /// The lifetimes of the cluster and the policies.
-    lifetimes: Option<(Lifetimes, Vec<(String, Millis)>)>,
-    /// With these, no file expires before this time.
-    next: Timestamp,
-}
-
 impl Files {
     /// Returns true if the data version has uploads, deleted versions and policies.
     pub(super) fn has_stages(&self) -> bool {
         self.base.has_version(Version::STAGES)
     }
 
-    pub(super) fn require_stages(&self) -> Result<(), ServiceError> {
-        if self.has_stages() {
+    pub(super) fn require(&self, version: Version) -> Result<(), ServiceError> {
+        if self.base.has_version(version) {
             return Ok(());
         }
         let status = self.base.engine.status();
         Err(match status.not_ready {
             // The replica may not know the version yet.
             Some(reason) => ServiceError::Unavailable { reason },
-            None => translate(
-                EngineError::unsupported(Version::STAGES, status.version.current),
-                false,
-            ),
+            None => translate(EngineError::unsupported(version, status.version.current), false),
         })
     }
 
@@ -77,6 +66,20 @@ impl Files {
             deleted: policy.gc_grace.into(),
             upload: policy.upload_timeout.into(),
         }
+    }
+
+    /// Reads the rows that [`Retention`] needs.
+    pub(super) async fn rules(
+        &self,
+        freshness: Freshness,
+        deadline: Option<Instant>,
+    ) -> Result<At<View>, ServiceError> {
+        let reads = ReadSet {
+            policies: true,
+            cluster: true,
+            ..ReadSet::default()
+        };
+        self.base.view("the policies", reads, freshness, deadline).await
     }
 
     /// Validates the ids of a file and of its upload or version.
@@ -111,9 +114,9 @@ impl Files {
         let prefix = validate::plain_text("prefix", prefix, limits.max_id_length)?;
         let after: Option<(FileId, String)> = decode_token_pair(&limits, &page.token)?;
         let after = after.map(|(file, token)| file.staged(stage, &token));
-        let policies = self.base.policies(context.freshness, deadline).await?.value;
+        let rules = self.rules(context.freshness, deadline).await?.value;
         self.base.refresh_cluster_state().await?;
-        let lifetimes = self.lifetimes();
+        let retention = Retention::new(&rules, self.lifetimes());
         // Last, because a page of large files must not stay in memory while other reads wait for the database.
         let At { index, value: page } = self
             .visible_files((stage, &prefix), after, limit, &context)
@@ -121,14 +124,19 @@ impl Files {
         let item = |(id, file): (FileId, FileRow)| StagedFile {
             token: id.parts().1.to_owned(),
             deleted_at: id.deleted_at(),
-            expires_at: lifetimes.end(&id, &file, &policies),
+            expires_at: retention.end(&id, &file).unwrap_or_default(),
             file: FileSummary {
                 id: id.public(),
                 file,
             },
         };
         let value = ListPage {
-            items: page.items.into_iter().map(item).collect(),
+            items: page
+                .items
+                .into_iter()
+                .filter(|(_, file)| file.provenance.fate != Fate::Restored)
+                .map(item)
+                .collect(),
             next_page_token: page.next.map(|id| encode_token_pair(id.parts().0, id.parts().1)),
         };
         Ok(At { index, value })
@@ -242,68 +250,6 @@ impl Files {
         });
         self.base.propose(command, None, deadline).await?;
         Ok(true)
-    }
-
-    /// Discards the uploads and deleted versions that have expired, unless none can have.
-    pub(super) async fn discard_expired(&self, schedule: &mut ExpirySchedule) -> Result<(), ServiceError> {
-        if !self.has_stages() {
-            return Ok(());
-        }
-        self.base.refresh_cluster_state().await?;
-        let (policies, lifetimes) = (self.base.policies(local(), None).await?.value, self.lifetimes());
-        let own = policies
-            .0
-            .iter()
-            .filter_map(|(prefix, row)| Some((prefix.clone(), row.settings.keep_deleted?)));
-        let (own, now): (Vec<_>, _) = (own.collect(), self.base.now());
-        // Files without a lifetime are not kept in the first place.
-        let spans = own.iter().map(|(_, span)| *span).chain([lifetimes.deleted]);
-        let shortest = spans
-            .filter(|span| span.get() > 0)
-            .fold(lifetimes.upload, Millis::min);
-        let known = Some((lifetimes, own));
-        if schedule.lifetimes == known && now < schedule.next {
-            return Ok(());
-        }
-        let mut next = now.plus(shortest);
-        for stage in [Stage::Upload, Stage::Deleted] {
-            next = next.min(
-                self.discard_expired_in(stage, &policies, lifetimes)
-                    .await?
-                    .unwrap_or(next),
-            );
-        }
-        *schedule = ExpirySchedule {
-            lifetimes: known,
-            next,
-        };
-        Ok(())
-    }
-
-    /// Returns the earliest end of a file in the stage. A command may skip a file, so the discarded ones count too.
-    async fn discard_expired_in(
-        &self,
-        stage: Stage,
-        policies: &Policies,
-        lifetimes: Lifetimes,
-    ) -> Result<Option<Timestamp>, ServiceError> {
-        let mut earliest = None;
-        let mut scan = self.base.scan_files((stage, ""), local(), None);
-        while let Some(mut page) = scan.next_page().await? {
-            let ends = page.iter().map(|(id, row)| lifetimes.end(id, row, policies));
-            earliest = Timestamp::earlier(earliest, ends.min());
-            let (cluster, now) = (self.base.cluster_state.get(), self.base.now());
-            page.retain(|(id, row)| lifetimes.has_expired((id, row), policies, cluster.as_ref(), now));
-            for files in batches(page) {
-                let lifetimes = Some(lifetimes);
-                let command = Command::DiscardFiles(DiscardFiles { files, lifetimes });
-                let Response::FilesDiscarded { files } = self.base.propose_internal(command).await? else {
-                    return Err(unexpected_response("discard_files"));
-                };
-                tracing::info!(files, ?stage, "Expired files discarded");
-            }
-        }
-        Ok(earliest)
     }
 }
 

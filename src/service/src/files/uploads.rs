@@ -1,6 +1,7 @@
 //! Uploads: a file appears only when its chunks are stored.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
 use std::time::{Duration, Instant};
 
 use zephyrfs_core::command::{Author, BeginUpload, DiscardFiles, PromoteFile, RegisterFile};
@@ -8,12 +9,13 @@ use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::{FileId, NodeId, RequestId, Stage};
 use zephyrfs_core::repair::NodeLookup as _;
-use zephyrfs_core::row::{Attributes, FileKind};
+use zephyrfs_core::row::{Attributes, FileKind, Metadata};
 use zephyrfs_core::units::ByteSize;
 use zephyrfs_core::{Command, FileOutcome, ReadSet, Rejection, Response, UploadTargets};
 use zephyrfs_proto::coordinator as wire;
 
 use super::batch::FileResults;
+use super::compose::with_metadata;
 use super::registration::{Placing, fingerprint_of};
 use super::validate::ValidFile;
 use super::{Files, validate};
@@ -34,6 +36,8 @@ pub struct UploadLimits {
     pub max_file_id_length: usize,
     /// Time after which an upload expires unless it is begun again.
     pub timeout: Duration,
+    /// The cluster has compositions and metadata.
+    pub can_compose: bool,
 }
 
 /// An upload that has begun.
@@ -72,7 +76,7 @@ impl Files {
             .base
             .view("the policies", reads, context.freshness, context.deadline)
             .await?;
-        self.require_stages()?;
+        self.require(Version::STAGES)?;
         let mut max_file_size = ByteSize::new(self.base.limits.max_file_size);
         if let Some(file) = &file
             && let Err(Rejection::QuotaExceeded { quota, used, .. }) =
@@ -88,6 +92,7 @@ impl Files {
             max_files: self.base.limits.max_files_per_request,
             max_file_id_length: self.base.limits.for_files().max_id_length,
             timeout: self.base.settings().upload_timeout,
+            can_compose: self.base.has_version(Version::HISTORY),
         };
         Ok(At { index, value })
     }
@@ -102,7 +107,7 @@ impl Files {
         avoid_nodes: Vec<String>,
         context: RequestContext,
     ) -> Result<FileResults<BegunUpload>, ServiceError> {
-        self.require_stages()?;
+        self.require(Version::STAGES)?;
         let avoid = validate::node_ids(&self.base.limits, "avoid_nodes", avoid_nodes)?;
         let begin = |upload, context| self.begin_upload(upload, &avoid, context);
         self.for_each_file("uploads", uploads, |upload| upload.chunks.len(), context, begin)
@@ -111,16 +116,23 @@ impl Files {
 
     async fn begin_upload(
         &self,
-        upload: wire::NewUpload,
+        mut upload: wire::NewUpload,
         avoid: &[NodeId],
         context: RequestContext,
     ) -> Result<At<BegunUpload>, ServiceError> {
         let copies = validate::copies(self.base.settings().max_nodes_per_chunk, upload.copies)?;
+        let metadata = validate::metadata(take(&mut upload.content_type), take(&mut upload.metadata))?;
+        let nonce = take(&mut upload.nonce);
         let (mut file, attributes) = validate::upload(&self.base.limits, upload)?;
         let author = self.access.author_for(&[&file.id], |_| false, &context).await?;
         self.access.check_place(&file.id, &context).await?;
         let proven = self.access.proven_chunks(&file.id, &context).await?;
-        let upload_id = upload_id(&file, attributes.as_ref(), context.scope.owner().as_ref());
+        let upload_id = upload_id(
+            &file,
+            attributes.as_ref(),
+            (metadata.as_deref(), &nonce),
+            context.scope.owner().as_ref(),
+        );
         file.id = file.id.staged(Stage::Upload, &upload_id);
         let placing = Placing {
             file: &file,
@@ -134,6 +146,7 @@ impl Files {
             Command::BeginUpload(BeginUpload {
                 registration,
                 attributes: attributes.clone(),
+                metadata: metadata.clone(),
                 avoid: avoid.to_vec(),
                 copies: if names_copies { copies } else { 0 },
             })
@@ -185,7 +198,7 @@ impl Files {
         uploads: Vec<wire::UploadCommit>,
         context: RequestContext,
     ) -> Result<FileResults<FileOutcome>, ServiceError> {
-        self.require_stages()?;
+        self.require(Version::STAGES)?;
         let commit = |commit: wire::UploadCommit, context: RequestContext| async move {
             let source = self.staged_id(commit.file_id, Stage::Upload, commit.upload_id)?;
             let copies = validate::copies(self.base.settings().max_nodes_per_chunk, commit.copies)?;
@@ -240,9 +253,15 @@ impl Files {
         rules.version = Version::NEWEST;
         let At { index, value: view } = self
             .base
-            .view("the upload", commit.reads(), Freshness::default(), deadline)
+            .view(
+                "the upload",
+                commit.composition().reads(),
+                Freshness::default(),
+                deadline,
+            )
             .await?;
         commit
+            .composition()
             .check_copies(&view, &rules)
             .map_err(|rejection| ServiceError::Rejected { rejection, index })
     }
@@ -286,7 +305,12 @@ fn discard(upload: FileId) -> Command {
 }
 
 /// Derives the id of an upload from its file, so that a client that starts again continues it.
-fn upload_id(file: &ValidFile, attributes: Option<&Attributes>, owner: Option<&NodeId>) -> String {
+fn upload_id(
+    file: &ValidFile,
+    attributes: Option<&Attributes>,
+    (metadata, nonce): (Option<&Metadata>, &str),
+    owner: Option<&NodeId>,
+) -> String {
     let mut digest = Fingerprinter::of("upload").list(fingerprint_of(file).as_bytes(), |digest, byte| {
         digest.number((*byte).into())
     });
@@ -304,6 +328,9 @@ fn upload_id(file: &ValidFile, attributes: Option<&Attributes>, owner: Option<&N
     // Otherwise a node could take over the upload of another client.
     if let Some(owner) = owner {
         digest = digest.text("owner").text(owner.as_str());
+    }
+    if metadata.is_some() || !nonce.is_empty() {
+        digest = with_metadata(digest.text("nonce").text(nonce), metadata);
     }
     let mut id = [0; 16];
     id.copy_from_slice(&digest.finish().as_bytes()[..16]);

@@ -23,6 +23,7 @@ impl Repairer {
         let mut row = self.base.read_cluster_state(local()).await?;
         let is_due = row.as_ref().is_none_or(|row| {
             row.cluster_id != status.cluster_id
+                || row.history.is_none() && self.base.rules_context().records_history()
                 || self.base.now().since(row.supervised_at) >= SUPERVISION_INTERVAL
         });
         if is_due {

@@ -16,7 +16,7 @@ use zephyrfs_core::envelope::Idempotency;
 use zephyrfs_core::id::{FileId, NodeId, Stage};
 use zephyrfs_core::row::{
     AfterDrain, Attributes, CHUNKS_HTTP, DISK_FAULT, DataSettings, FileKind, Fingerprint, INCARNATION,
-    NodeStats, READ_ONLY, TaskReason, TokenKind, VERIFIES,
+    Metadata, NodeStats, READ_ONLY, TaskReason, TokenKind, VERIFIES,
 };
 use zephyrfs_core::units::{ByteSize, Millis, Timestamp};
 
@@ -103,7 +103,14 @@ pub(super) enum Action {
         pick: usize,
         keep_for: Millis,
     },
-    /// Discards all uploads and deleted versions after the first ones; with a lifetime, only those that have expired.
+    /// Joins some of the files in any stage.
+    ComposeFile {
+        picks: Vec<usize>,
+        target: FileId,
+        removes_sources: bool,
+        keep_for: Millis,
+    },
+    /// Discards all files after the first ones; with a lifetime, only those that have expired.
     DiscardFiles {
         skip: usize,
         lifetime: Option<Millis>,
@@ -170,9 +177,22 @@ fn stages() -> impl Strategy<Value = Action> {
         4 => (node(), option::weighted(0.3, Just(ByteSize::new(7)))).prop_map(|(node, size)| Action::ConfirmAll { node, size }),
         6 => (0..4_usize, span()).prop_map(|(pick, keep_for)| Action::PromoteFile { pick, keep_for }),
         1 => (0..2_usize, option::of(span())).prop_map(|(skip, lifetime)| Action::DiscardFiles { skip, lifetime }),
+        4 => compose_file(),
         2 => change_policy(),
         2 => (0..2_usize).prop_map(|skip| Action::ApplyPolicies { skip }),
     ]
+}
+
+fn compose_file() -> impl Strategy<Value = Action> {
+    let target = prop_oneof![3 => file(), 1 => file().prop_map(|file| file.part("1"))];
+    (vec(0..12_usize, 1..3), target, any::<bool>(), span()).prop_map(
+        |(picks, target, removes_sources, keep_for)| Action::ComposeFile {
+            picks,
+            target,
+            removes_sources,
+            keep_for,
+        },
+    )
 }
 
 fn begin_upload() -> impl Strategy<Value = Action> {
@@ -201,6 +221,12 @@ fn begin_upload() -> impl Strategy<Value = Action> {
                     .fold(ByteSize::ZERO, |sum, chunk| sum.plus(chunk.size)),
                 ..registration
             },
+            metadata: (copies == 1).then(|| {
+                Box::new(Metadata {
+                    content_type: token.to_owned(),
+                    ..Metadata::default()
+                })
+            }),
             attributes,
             avoid,
             copies,
@@ -215,11 +241,13 @@ fn change_policy() -> impl Strategy<Value = Action> {
         option::weighted(0.8, option::of(1..4_u32)),
         option::of(option::of(span())),
         option::of(option::weighted(0.2, quota)),
+        option::of(option::of(span())),
     );
-    (prefix, settings).prop_map(|(prefix, (copies, keep_deleted, quota))| {
+    (prefix, settings).prop_map(|(prefix, (copies, keep_deleted, quota, expire_after))| {
         Action::Command(Command::ChangePolicy(ChangePolicy {
             prefix,
             copies,
+            expire_after,
             keep_deleted,
             quota,
         }))

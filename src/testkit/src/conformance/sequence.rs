@@ -6,10 +6,10 @@ use proptest::collection::vec;
 use proptest::prelude::Strategy;
 use proptest::prop_oneof;
 use zephyrfs_core::command::{
-    AbandonTasks, ApplyPolicies, AssignVerifications, Command, DeleteCopies, DiscardFiles, ExpireNodes,
-    ForgetExpired, ForgetReplicas, HeldChunk, Lifetimes, LocationChange, PAGE, PromoteFile, RecordInventory,
-    RecordVerifications, ReleaseChunks, RenewTasks, RevokeDeletions, StartDeletions, TaskRef, TrimCopies,
-    TrimPlan, UnregisterNode, UpdateChunkLocations, Verification, VerificationPlan,
+    AbandonTasks, ApplyPolicies, AssignVerifications, Command, ComposeFile, DeleteCopies, DiscardFiles,
+    ExpireNodes, ForgetExpired, ForgetReplicas, HeldChunk, Lifetimes, LocationChange, PAGE, PromoteFile,
+    RecordInventory, RecordVerifications, ReleaseChunks, RenewTasks, RevokeDeletions, Source, StartDeletions,
+    TaskRef, TrimCopies, TrimPlan, UnregisterNode, UpdateChunkLocations, Verification, VerificationPlan,
 };
 use zephyrfs_core::envelope::{Envelope, Idempotency, Proposal};
 use zephyrfs_core::id::{ChunkId, FileId, NodeId, RequestId, TaskId};
@@ -160,8 +160,21 @@ fn command(action: Action, now: Timestamp, model: &Model) -> Command {
             replaces: None,
             keep_for,
         }),
+        Action::ComposeFile {
+            picks,
+            target,
+            removes_sources,
+            keep_for,
+        } => compose(
+            &picks,
+            ComposeFile {
+                removes_sources,
+                ..ComposeFile::new(Vec::new(), target, keep_for)
+            },
+            model,
+        ),
         Action::DiscardFiles { skip, lifetime } => Command::DiscardFiles(DiscardFiles {
-            files: staged_files(model).skip(skip).collect(),
+            files: model.files().keys().skip(skip).cloned().collect(),
             lifetimes: lifetime.map(|deleted| Lifetimes {
                 deleted,
                 upload: deleted,
@@ -207,6 +220,17 @@ fn command(action: Action, now: Timestamp, model: &Model) -> Command {
             time,
         }),
     }
+}
+
+fn compose(picks: &[usize], command: ComposeFile, model: &Model) -> Command {
+    let files = picks
+        .iter()
+        .filter_map(|pick| model.files().keys().cycle().nth(*pick));
+    Command::ComposeFile(ComposeFile {
+        sources: files.cloned().map(Source::new).collect(),
+        copies: 1,
+        ..command
+    })
 }
 
 fn staged_files(model: &Model) -> impl Iterator<Item = FileId> {

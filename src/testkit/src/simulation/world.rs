@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 use tracing::Instrument as _;
 use zephyrfs_api::auth::AuthMode;
-use zephyrfs_client::{Client, Files, NodeClient, PutOptions};
+use zephyrfs_client::{Client, Files, NodeClient, PutOptions, StoreOptions};
 use zephyrfs_core::Envelope;
 use zephyrfs_runtime::Random;
 use zephyrfs_service::Settings;
@@ -182,7 +182,8 @@ impl Simulation {
         }
     }
 
-    fn files(&self) -> Files {
+    /// Returns the SDK of a user.
+    pub fn files(&self) -> Files {
         let Foreign { coordinator, nodes } = self.foreign(&self.cluster, "client");
         Files::new(Arc::new(coordinator), nodes).with_random(self.random.clone())
     }
@@ -533,6 +534,21 @@ impl World for Simulation {
                 .await
                 .map(drop)
                 .map_err(|error| error.to_string())
+        })
+    }
+
+    fn put_stream(&self, id: String, content: Bytes, durability: usize) -> Work<()> {
+        let (files, mut options) = (self.files(), StoreOptions::default());
+        (options.durability, options.chunk_size) = (Some(durability), Some(CHUNK as u64));
+        Box::pin(async move {
+            let report = files
+                .put_stream(&id, &content[..], &options)
+                .await
+                .map_err(|error| error.to_string())?;
+            report
+                .failures
+                .first()
+                .map_or(Ok(()), |(_, error)| Err(error.to_string()))
         })
     }
 

@@ -73,6 +73,13 @@ impl<W: World> Story<'_, W> {
             (Kind::Put | Kind::InterruptedPut | Kind::AbandonedPut, ..) => (new, vec![fresh]),
             // Foreign programs name chunks after their file, so they share none, and two writers would mix their content.
             _ if self.plan.is_foreign => return Ok(false),
+            (Kind::Move | Kind::Copy | Kind::Expire, Some(id), _) => {
+                return Ok(self.copy(kind, id, new, dice).await);
+            }
+            (Kind::Stream, idle, _) => (
+                idle.filter(|_| dice.random()).unwrap_or(new),
+                vec![[fresh, random_content(dice)].concat()],
+            ),
             (Kind::ConcurrentPuts, Some(id), _) => (id, vec![fresh, random_content(dice)]),
             (Kind::PutAgain, idle, Some(earlier)) => {
                 (idle.filter(|_| dice.random()).unwrap_or(new), vec![earlier])
@@ -100,7 +107,12 @@ impl<W: World> Story<'_, W> {
         let versions: Vec<_> = contents.into_iter().map(Version::new).collect();
         let attempts = join_all(versions.iter().map(|version| {
             self.ledger.begin_put(&id, version);
-            self.world.put(id.clone(), version.content.clone(), durability)
+            let put = if kind == Kind::Stream {
+                W::put_stream
+            } else {
+                W::put
+            };
+            put(self.world, id.clone(), version.content.clone(), durability)
         }));
         self.clients.history.extend(versions.clone());
         self.clients
@@ -165,6 +177,39 @@ impl<W: World> Story<'_, W> {
             }) => Ok(()),
             Err(error) => Err(error),
         }
+    }
+
+    /// Copies or moves a file. If the outcome is unknown, nothing is promised about the ids that may have changed.
+    async fn copy(&mut self, kind: Kind, source: String, new: String, dice: &mut Dice) -> bool {
+        let versions = self.ledger.files[&source].clone();
+        let others = self.ledger.files.keys().filter(|id| {
+            **id != source && self.clients.busy[*id] <= Instant::now() && !self.stranded.contains(*id)
+        });
+        let mut target = others
+            .choose(dice)
+            .filter(|_| dice.random_ratio(1, 3))
+            .cloned()
+            .unwrap_or(new);
+        if kind == Kind::Expire {
+            target.insert(0, 'x');
+            self.order(
+                &["policies"],
+                json!({"prefix": "x", "expire_after": format!("{}s", (self.beat * 4).as_secs() + 1)}),
+            )
+            .await;
+        }
+        self.note(format!("{kind:?} {source} to {target}"));
+        self.ledger
+            .files
+            .retain(|id, _| *id != target && (*id != source || kind != Kind::Move));
+        let is_done = self.order(&["compositions"], json!({"file_id": target, "sources": [{"file_id": source}], "remove_sources": kind == Kind::Move})).await;
+        let until = Instant::now() + self.beat * 3;
+        self.clients.busy.insert(source, until);
+        if kind != Kind::Expire {
+            self.clients.busy.insert(target.clone(), until);
+            self.ledger.files.extend(is_done.then_some((target, versions)));
+        }
+        is_done
     }
 
     /// Returns false if no version can be restored.

@@ -62,6 +62,8 @@ pub trait World {
     }
     /// Stores a file in chunks of [`CHUNK`] bytes.
     fn put(&self, id: String, content: Bytes, durability: usize) -> Work<()>;
+    /// Like [`Self::put`], as a stream.
+    fn put_stream(&self, id: String, content: Bytes, durability: usize) -> Work<()>;
     /// Reads a file.
     fn get(&self, id: String) -> Work<Vec<u8>>;
     /// Restarts the coordinators with another replication factor.

@@ -98,6 +98,14 @@ pub enum Kind {
     Delete,
     /// A deleted or replaced file is restored
     Undelete,
+    /// A file gets another id
+    Move,
+    /// A file is copied, perhaps over another one
+    Copy,
+    /// A file of unknown length is stored in segments
+    Stream,
+    /// A file is copied to where it expires
+    Expire,
     /// Earlier content is stored again
     PutAgain,
     /// A new file shares chunks with another one

@@ -90,6 +90,8 @@ fn sequences_produce_every_response_and_rejection() {
         "TooFewCopies",
         "UploadBegun",
         "WrongSize",
+        "VersionNotFound",
+        "CannotCompose",
     ];
     let mut runner = TestRunner::deterministic();
     let mut seen: BTreeSet<String> = BTreeSet::new();

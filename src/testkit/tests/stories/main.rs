@@ -4,6 +4,7 @@
 
 mod conformance;
 mod dishonest;
+mod files;
 mod health;
 mod random;
 mod scene;

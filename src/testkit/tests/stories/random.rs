@@ -100,6 +100,7 @@ fn random_stories_that_once_failed_keep_all_properties() {
     let mut kinds = Kind::all();
     kinds.retain(|kind| {
         !matches!(kind, Kind::Undelete | Kind::ChangePolicy | Kind::Examine)
+            && !(Kind::Move..=Kind::Expire).contains(kind)
             && !(Kind::HungDisk..=Kind::SmallNode).contains(kind)
             && !(Kind::Partition..=Kind::FullNetwork).contains(kind)
     });

@@ -47,8 +47,11 @@ fn is_supported(operation: Operation, place: Place<'_>, name: &str) -> bool {
             "RegisterFile" | "RegisterFiles" | "DeleteFile",
             Place::Header,
             "if-match" | "if-none-match"
-        ) | ("RegisterFile" | "RestoreFile", Place::Body(""), "replaces")
-            | ("RegisterFiles", Place::Body("files"), "replaces")
+        ) | (
+            "RegisterFile" | "RestoreFile" | "ComposeFile",
+            Place::Body(""),
+            "replaces"
+        ) | ("RegisterFiles", Place::Body("files"), "replaces")
             | (
                 "BeginUploads" | "CommitUploads",
                 Place::Body("uploads"),

@@ -9,6 +9,7 @@ pub(super) mod chunks;
 pub(super) mod cluster;
 pub(super) mod deletions;
 pub(super) mod files;
+pub(super) mod folders;
 mod lists;
 pub(super) mod network;
 pub(super) mod node_states;

@@ -1,4 +1,4 @@
-//! Routes for uploads and deleted files.
+//! Routes for uploads, deleted files and compositions.
 
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -6,7 +6,8 @@ use utoipa_axum::{router::OpenApiRouter, routes};
 use zephyrfs_core::id::Stage;
 use zephyrfs_proto::coordinator::{
     AbortUploadRequest, BeginUploadsRequest, BeginUploadsResponse, CommitUploadsRequest,
-    CommitUploadsResponse, DeletedFile, RestoreFileRequest, RestoreFileResponse, UploadLimits, UploadSummary,
+    CommitUploadsResponse, ComposeFileRequest, ComposeFileResponse, DeletedFile, RestoreFileRequest,
+    RestoreFileResponse, UploadLimits, UploadSummary,
 };
 use zephyrfs_service::{FileListQuery, FileResults};
 
@@ -30,6 +31,7 @@ pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
         .routes(routes!(abort))
         .routes(routes!(list_deleted))
         .routes(routes!(restore))
+        .routes(routes!(compose))
 }
 
 fn respond_to_files<T, B: Convert<FileResults<T>>>(results: FileResults<T>) -> JsonResponse<B> {
@@ -196,4 +198,28 @@ async fn restore(
 ) -> ApiResult<RestoreFileResponse> {
     let restored = state.service.files.restore_file(body, context).await;
     respond_or_reject(StatusCode::OK, restored, RestoreFileResponse::convert)
+}
+
+/// Copy, move or join files
+///
+/// The change is atomic, and transfers no content. A file that it replaces or moves leaves a deleted version.
+#[utoipa::path(
+    post, path = "/api/v1/compositions", operation_id = "compose_file", tag = "files",
+    params(IdempotencyParams),
+    request_body = ComposeFileRequest,
+    responses(
+        (status = 200, description = "The target has the content of the sources.", body = ComposeFileResponse),
+        (status = 404, description = "A source is unknown.", body = ComposeFileResponse),
+        (status = 409, description = "A chunk has too few copies, or the cluster's data version is too old.", body = ComposeFileResponse),
+        (status = 412, description = "A source or the target has another hash.", body = ErrorBody),
+        (status = 507, description = "The file would exceed a quota.", body = ComposeFileResponse),
+    ),
+)]
+async fn compose(
+    State(state): State<RestState>,
+    WriteContext(context): WriteContext,
+    JsonBody(body): JsonBody<ComposeFileRequest>,
+) -> ApiResult<ComposeFileResponse> {
+    let composed = state.service.files.compose_file(body, context).await;
+    respond_or_reject(StatusCode::OK, composed, ComposeFileResponse::convert)
 }

@@ -116,9 +116,9 @@ impl Content {
         Ok(hash.await?.filter(is_exact))
     }
 
-    pub(super) fn id_check(&self) -> IdCheck {
+    pub(super) fn id_check(&self, is_whole: bool) -> IdCheck {
         IdCheck {
-            expected: self.id_hash,
+            expected: self.id_hash.filter(|_| is_whole),
             blake3: Hasher::new(),
             sha256: Some(Context::new(&SHA256)),
         }
@@ -137,9 +137,9 @@ impl Content {
         // SHA-256 is rare and slower.
         run(IdCheck {
             sha256: None,
-            ..self.id_check()
+            ..self.id_check(true)
         })
-        .or_else(|_| run(self.id_check()))
+        .or_else(|_| run(self.id_check(true)))
     }
 }
 

@@ -68,6 +68,7 @@ impl Destination {
             return Ok(Self::base(to, false));
         }
         let name = if name.is_empty() { id } else { name };
+        let name = name.rsplit('/').next().unwrap_or(name);
         let found = Self::below(to, name, is_escaped).filter(|found| found.below.len() == 1);
         let found = found.ok_or_else(|| TransferError::UnnamedFile(to.to_owned()))?;
         // Then the user has typed the name.
@@ -350,6 +351,9 @@ mod tests {
             ("", "", "i", true),
             ("new/", "i", "new/i", true),
             ("new", "../n", "new", true),
+            ("", "../n", "n", false),
+            ("", "/etc/passwd", "passwd", false),
+            ("", "a/i", "i", true),
         ] {
             let found = of_file(to, name).unwrap();
             assert_eq!(
@@ -357,7 +361,7 @@ mod tests {
                 (folder.path().join(path), may_replace)
             );
         }
-        for name in ["../n", "/etc/passwd", "a/b", ".."] {
+        for name in ["..", "a/..", "a/"] {
             assert!(of_file("", name).is_err(), "{name}");
         }
     }

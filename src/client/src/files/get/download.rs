@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::{self, Write as _};
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -172,21 +173,37 @@ impl Downloads {
         file.set_len(content.size).map_err(failed)
     }
 
-    /// Passes the content to `write` in order. The last part is held back unless the whole content is right.
+    /// Passes a range to `write` in order. If that is the whole content, its last part is held back unless the id matches.
     pub(super) async fn read_in_order<W: Future<Output = Result<(), TransferError>>>(
         &self,
         content: &Content,
+        range: Range<u64>,
         mut write: impl FnMut(Vec<u8>) -> W,
     ) -> Result<(), TransferError> {
-        let largest = content.chunks.iter().map(|chunk| chunk.size).fold(1, u64::max);
+        let first = content
+            .chunks
+            .partition_point(|chunk| chunk.offset + chunk.size <= range.start);
+        let count =
+            content.chunks[first..].partition_point(|chunk| chunk.offset < range.end && !range.is_empty());
+        let touched = &content.chunks[first..first + count];
+        let largest = touched.iter().map(|chunk| chunk.size).fold(1, u64::max);
         let ahead = ((AHEAD / 2 / largest) as usize).clamp(1, CHUNKS);
-        let mut chunks = stream::iter(&content.chunks)
+        let mut chunks = stream::iter(touched)
             .map(|chunk| self.fetch_for_stream(chunk))
             .buffered(ahead)
             .boxed();
-        let (mut check, mut left) = (content.id_check(), content.size);
-        while let Some((mut bytes, spool, size)) = chunks.try_next().await? {
-            let mut done = 0;
+        let mut left = range.end - range.start;
+        let mut check = content.id_check(left == content.size);
+        for chunk in touched {
+            let (mut bytes, spool) = chunks.try_next().await?.ok_or(TransferError::Aborted)?;
+            let (mut done, size) = (
+                range.start.saturating_sub(chunk.offset),
+                chunk.size.min(range.end - chunk.offset),
+            );
+            if spool.is_none() {
+                bytes.truncate(size as usize);
+                bytes.drain(..done as usize);
+            }
             while done < size {
                 if let Some(spool) = spool.clone() {
                     let length = (size - done).min(IN_MEMORY.into());
@@ -207,13 +224,10 @@ impl Downloads {
         check.finish()
     }
 
-    /// Returns the content of a chunk or a temporary file with it, and its size.
-    async fn fetch_for_stream(
-        &self,
-        chunk: &Chunk,
-    ) -> Result<(Vec<u8>, Option<Arc<File>>, u64), TransferError> {
+    /// Returns the content of a chunk or a temporary file with it.
+    async fn fetch_for_stream(&self, chunk: &Chunk) -> Result<(Vec<u8>, Option<Arc<File>>), TransferError> {
         if chunk.size <= AHEAD {
-            return Ok((self.fetch(chunk, None).await?, None, chunk.size));
+            return Ok((self.fetch(chunk, None).await?, None));
         }
         let file = Arc::new(tempfile::tempfile().map_err(no_spool)?);
         file.set_len(chunk.size).map_err(no_spool)?;
@@ -225,7 +239,7 @@ impl Downloads {
             is_spool: true,
         };
         self.fetch(chunk, Some(place)).await?;
-        Ok((Vec::new(), Some(file), chunk.size))
+        Ok((Vec::new(), Some(file)))
     }
 
     /// Writes to a pipe or device.
@@ -236,7 +250,7 @@ impl Downloads {
             let written = blocking(move || (&*file).write_all(&bytes));
             async move { written.await?.map_err(|error| cannot_write(path, error)) }
         };
-        self.read_in_order(content, write).await?;
+        self.read_in_order(content, 0..content.size, write).await?;
         // A block device reports write errors only now. Pipes and most other devices cannot be synced.
         let is_disk = file
             .metadata()

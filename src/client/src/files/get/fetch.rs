@@ -138,13 +138,13 @@ impl Downloads {
         let (id, place) = (&chunk.info.chunk_id, vec![(&node.id, &node.address)]);
         let error = match self
             .transfer
-            .tickets(ChunkOperation::Read, (&chunk.file_id, ""), id, place)
+            .tickets(ChunkOperation::Read, (&chunk.file_id, &self.upload_id), id, place)
             .await
         {
             Ok(tickets) => return Ok(tickets.client(&node.id)),
             Err(error) => error,
         };
-        // With a prefix, there are only tickets for the current content.
+        // With a prefix, there are only tickets for the versions that are kept.
         if error.is_forbidden() {
             self.check_current(chunk).await?;
         }
@@ -154,7 +154,9 @@ impl Downloads {
     /// Fails if the file no longer has the chunk, which explains why that cannot be read. Without an answer, the caller's error stands.
     async fn check_current(&self, chunk: &Chunk) -> Result<(), TransferError> {
         let id = &chunk.info.chunk_id;
-        if let Ok(file) = self.transfer.file(&chunk.file_id).await
+        if self.moment.is_none()
+            && self.upload_id.is_empty()
+            && let Ok(file) = self.transfer.file(&chunk.file_id).await
             && !file.is_some_and(|file| file.chunks.iter().any(|current| current.chunk_id == *id))
         {
             return Err(TransferError::NotFound(format!(

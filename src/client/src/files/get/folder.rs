@@ -11,9 +11,10 @@ use super::destination::Destination;
 use super::durable_names::Parents;
 use super::listed::{LOOKUPS, ListedFile};
 use super::{Downloads, ReadFiles, partial};
-use crate::TransferError;
 use crate::files::attributes::Kind;
 use crate::files::folders::{all_below, prefix_of};
+use crate::files::listing;
+use crate::{Moment, TransferError};
 
 /// Failures with the ids of their entries.
 type Failures = Vec<(String, TransferError)>;
@@ -50,15 +51,24 @@ impl Target {
 }
 
 impl Downloads {
+    pub(super) async fn read_folder(&mut self, folder: &str, to: &Path) -> Result<ReadFiles, TransferError> {
+        let entries = self.list(folder).await?;
+        self.write_folder(folder, entries, to).await
+    }
+
     /// Links come after all files, so that nothing is written through them. Folders get their attributes last, because each new
     /// entry changes their time, and their mode may forbid it.
-    pub(super) async fn read_folder(&self, folder: &str, to: &Path) -> Result<ReadFiles, TransferError> {
-        let Entries {
+    async fn write_folder(
+        &self,
+        folder: &str,
+        Entries {
             files,
             folders,
             links,
             size,
-        } = self.list(folder).await?;
+        }: Entries,
+        to: &Path,
+    ) -> Result<ReadFiles, TransferError> {
         if Destination::base(to, false).stdout().is_some() {
             return Err(TransferError::Invalid(format!(
                 "{folder} is a folder, and cannot be written to the standard output"
@@ -149,7 +159,7 @@ impl Downloads {
                 Err(error) => failed = Some((chunk_id, error)),
             }
         }
-        let current = self.transfer.file(id).await?;
+        let current = self.file(id).await?;
         let current = current.filter(|file| Kind::of(file.attributes.as_ref()) == Kind::File);
         let current =
             current.ok_or_else(|| TransferError::NotFound(format!("{id} was deleted in the meantime")))?;
@@ -159,9 +169,9 @@ impl Downloads {
         }
     }
 
-    async fn list(&self, folder: &str) -> Result<Entries, TransferError> {
+    async fn list(&mut self, folder: &str) -> Result<Entries, TransferError> {
         let mut entries = Entries::default();
-        let add = |mut entry: FileSummary| {
+        let mut add = |mut entry: FileSummary| {
             entries.size = entries.size.saturating_add(entry.file_size.unsigned_abs());
             match (Kind::of(entry.attributes.as_ref()), entry.attributes.take()) {
                 (Kind::Folder, Some(attributes)) => entries.folders.push((entry.file_id, attributes)),
@@ -170,10 +180,25 @@ impl Downloads {
             }
             true
         };
-        self.transfer.visit(all_below(&prefix_of(folder)), add).await?;
+        if let Some(moment) = &mut self.moment {
+            let page = self
+                .transfer
+                .browse(listing::entries(&prefix_of(folder), Some(moment))?, |file, _| {
+                    add(file);
+                })
+                .await?;
+            *moment = Moment::pinned(&page.at).unwrap_or_else(|| moment.clone());
+        } else {
+            self.transfer.visit(all_below(&prefix_of(folder)), add).await?;
+        }
         if entries.files.is_empty() && entries.folders.is_empty() && entries.links.is_empty() {
             return Err(TransferError::NotFound(format!(
-                "there is no file or folder {folder}"
+                "there is no file or folder {folder}{}",
+                if self.moment.is_some() {
+                    " at that moment"
+                } else {
+                    ""
+                }
             )));
         }
         Ok(entries)

@@ -11,21 +11,23 @@ mod marks;
 mod partial;
 mod place;
 mod received;
+mod stored_file;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use futures::future;
+use zephyrfs_proto::coordinator::FileRecord;
 use zephyrfs_runtime::panics::blocking;
 use zephyrfs_runtime::shared_syncs::Batches;
 
 use super::attributes::Kind;
-use super::{Files, Transfer, TransferError, no_file};
-use content::Content;
+use super::history::is_gone;
+use super::{Files, Moment, Transfer, TransferError};
 use destination::Destination;
 use durable_names::Parents;
 pub(super) use partial::is_partial;
 use received::ReceivedFile;
+pub use stored_file::StoredFile;
 
 /// Options for reading files.
 #[derive(Debug, Clone, Copy, Default)]
@@ -54,6 +56,10 @@ pub struct ReadFiles {
 struct Downloads {
     transfer: Transfer,
     options: GetOptions,
+    /// `None` for the current files.
+    moment: Option<Moment>,
+    /// The upload that the chunks belong to; usually empty.
+    upload_id: String,
     batches: Arc<Batches<ReceivedFile>>,
 }
 
@@ -63,9 +69,41 @@ impl Files {
     /// # Errors
     /// Any [`TransferError`]; for a folder `Incomplete`, after all files were tried.
     pub async fn get(&self, id: &str, to: &Path, options: &GetOptions) -> Result<ReadFiles, TransferError> {
-        let downloads = Downloads::new(self, *options);
+        Self::download(Downloads::new(self, *options, None), id, to).await
+    }
+
+    /// Like [`Self::get`], for an earlier version or moment. Nothing is restored.
+    ///
+    /// # Errors
+    /// As [`Self::get`]; `Client` if the history does not reach back that far.
+    pub async fn get_at(
+        &self,
+        id: &str,
+        moment: &Moment,
+        to: &Path,
+        options: &GetOptions,
+    ) -> Result<ReadFiles, TransferError> {
+        Self::download(Downloads::new(self, *options, Some(moment.clone())), id, to).await
+    }
+
+    async fn download(mut downloads: Downloads, id: &str, to: &Path) -> Result<ReadFiles, TransferError> {
+        let options = downloads.options;
         let is_hash = blake3::Hash::from_hex(id).is_ok() && !options.opaque_id;
-        let found = downloads.transfer.file(id).await?;
+        let found = match downloads.file(id).await {
+            // A folder's policy does not cover a file with its name.
+            Err(error) if is_gone(&error) && !is_hash => {
+                return match downloads.read_folder(id, to).await {
+                    Err(TransferError::NotFound(_)) => Err(error),
+                    read => read,
+                };
+            }
+            Ok(None) if matches!(downloads.moment, Some(Moment::Version(_))) => {
+                return Err(TransferError::NotFound(format!(
+                    "there is no such version of {id}"
+                )));
+            }
+            found => found?,
+        };
         let Some(file) = found.filter(|file| !is_hash || Kind::of(file.attributes.as_ref()) == Kind::File)
         else {
             // Anybody could store a folder or a link under the hash of a file that is gone, and nothing in it could be checked.
@@ -119,28 +157,21 @@ impl Files {
     /// # Errors
     /// `NotFound`, `ChunkUnavailable`, `IdMismatch`, `Unsupported` or `Client`.
     pub async fn get_bytes(&self, id: &str) -> Result<Vec<u8>, TransferError> {
-        let downloads = Downloads::new(self, GetOptions::default());
-        let file = downloads.transfer.file(id).await?.ok_or_else(|| no_file(id))?;
-        if Kind::of(file.attributes.as_ref()) != Kind::File {
-            return Err(TransferError::Unsupported(format!(
-                "{id} is a folder or a link, and has no content"
-            )));
-        }
-        let content = Content::of(file, false)?;
-        downloads.transfer.start(content.size);
         let mut bytes = Vec::new();
-        let append = |chunk: Vec<u8>| {
-            bytes.extend(chunk);
-            future::ok(())
-        };
-        downloads.read_in_order(&content, append).await?;
+        self.open(id, None).await?.read(.., &mut bytes).await?;
         Ok(bytes)
     }
 }
 
 impl Downloads {
-    fn new(files: &Files, options: GetOptions) -> Self {
+    async fn file(&self, id: &str) -> Result<Option<FileRecord>, TransferError> {
+        Ok(self.transfer.file_at(id, self.moment.as_ref()).await?)
+    }
+
+    fn new(files: &Files, options: GetOptions, moment: Option<Moment>) -> Self {
         Self {
+            moment,
+            upload_id: String::new(),
             transfer: Transfer::new(files),
             options,
             batches: Arc::default(),

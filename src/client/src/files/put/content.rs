@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use std::io::{self, Seek as _};
 use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _, stream};
@@ -20,7 +20,7 @@ use crate::files::names::escape;
 use crate::{MAX_CHUNK, TransferError};
 
 /// Size of the chunks of most files.
-const CHUNK_SIZE: u64 = 4 << 20;
+pub(super) const CHUNK_SIZE: u64 = 4 << 20;
 
 /// Chunks grow up to each size while a file has more of them than the number. Programs before 0.12 read only the first size.
 /// With the second number, a file fits in a gRPC message.
@@ -42,6 +42,10 @@ pub(super) struct HashedFile {
     pub(super) chunks: Arc<[Chunk]>,
     /// Receipts of nodes, by the position of the chunk.
     pub(super) receipts: Arc<Mutex<BTreeMap<usize, String>>>,
+    /// Sets its upload apart from equal ones.
+    pub(super) nonce: OnceLock<String>,
+    /// The stored file has this content and is healthy, so the nodes need not check it.
+    pub(super) is_stored: bool,
 }
 
 /// Returns the size of the chunks of a file. `chosen` is that of the user.
@@ -115,7 +119,7 @@ impl HashedFile {
                 let content = if *kind == Kind::Folder {
                     split(&[])?
                 } else {
-                    chunking::read(&path, chunk_size, |_, _| {})?
+                    chunking::read_known((&path, &metadata), chunk_size, true, |_, _| {})?
                 };
                 (content, Some(kind.attributes(&metadata, String::new())))
             }
@@ -127,6 +131,8 @@ impl HashedFile {
         });
         Ok(Self {
             receipts: Arc::default(),
+            nonce: OnceLock::new(),
+            is_stored: false,
             id: id.unwrap_or_else(|| hash.clone()),
             name: name.unwrap_or_default(),
             size: content.size,
@@ -136,6 +142,18 @@ impl HashedFile {
             hash,
             attributes,
         })
+    }
+
+    /// Returns what the coordinator lists as `content_id`.
+    pub(super) fn content_id(&self) -> String {
+        if let [only] = &*self.chunks {
+            return only.hash.to_string();
+        }
+        let mut hasher = blake3::Hasher::new();
+        for chunk in self.chunks.iter() {
+            hasher.update(chunk.hash.to_hex().as_bytes()).update(b"\n");
+        }
+        format!("chunks-{}", hasher.finalize())
     }
 
     pub(super) fn kind(&self) -> Kind {

@@ -1,5 +1,8 @@
 //! Patterns of paths that are neither stored nor deleted.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use glob::{MatchOptions, Pattern};
 
 use crate::TransferError;
@@ -13,10 +16,16 @@ const OPTIONS: MatchOptions = MatchOptions {
 /// Patterns as in rsync: `*.tmp` and `build/cache` match at any depth, `/notes` only at the top, and `cache/` only folders. `**`
 /// stands for any number of folders. Everything in an excluded folder is excluded too.
 #[derive(Debug, Clone, Default)]
-pub struct Exclusions(Vec<Rule>);
+pub struct Exclusions {
+    rules: Arc<[Rule]>,
+    /// Name of the stored folder, which patterns may begin with.
+    root: Option<String>,
+}
 
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 struct Rule {
+    text: String,
+    has_matched: AtomicBool,
     pattern: Pattern,
     only_folders: bool,
 }
@@ -28,7 +37,12 @@ impl Exclusions {
     /// `Invalid`.
     pub fn new(patterns: impl IntoIterator<Item: AsRef<str>>) -> Result<Self, TransferError> {
         let parse = |text: &str| {
-            let path = text.trim_end_matches('/');
+            let rule = text.strip_prefix("- ").unwrap_or(text);
+            let rule = rule
+                .strip_suffix("***")
+                .filter(|folder| folder.ends_with('/'))
+                .unwrap_or(rule);
+            let path = rule.trim_end_matches('/');
             let anchored = match path.strip_prefix('/').or(path.strip_prefix("./")) {
                 Some(path) => path.to_owned(),
                 None => format!("**/{path}"),
@@ -41,14 +55,44 @@ impl Exclusions {
             Ok(Rule {
                 pattern: Pattern::new(&to_glob(&anchored).map_err(invalid)?)
                     .map_err(|error| invalid(error.msg))?,
-                only_folders: text.ends_with('/'),
+                only_folders: rule.ends_with('/'),
+                text: text.to_owned(),
+                has_matched: AtomicBool::new(false),
             })
         };
         patterns
             .into_iter()
             .map(|text| parse(text.as_ref()))
             .collect::<Result<_, _>>()
-            .map(Self)
+            .map(|rules| Self { rules, root: None })
+    }
+
+    /// Returns the patterns for a folder with this name. In rsync, its name is part of the paths.
+    pub(super) fn below(&self, root: Option<String>) -> Self {
+        Self {
+            rules: Arc::clone(&self.rules),
+            root,
+        }
+    }
+
+    /// Returns true if a pattern would match any name in a folder with this one.
+    pub(super) fn empties(&self, root: &str) -> bool {
+        self.rules
+            .iter()
+            .any(|rule| !rule.only_folders && rule.pattern.matches_with(&format!("{root}/\0"), OPTIONS))
+    }
+
+    /// Returns the patterns that have matched nothing so far and may be misspelled. Plain names and `*.tmp` often match nothing.
+    pub fn unused(&self) -> impl Iterator<Item = &str> {
+        let unused = self
+            .rules
+            .iter()
+            .filter(|rule| !rule.has_matched.load(Ordering::Relaxed))
+            .map(|rule| rule.text.as_str());
+        unused.filter(|text| {
+            text.trim_end_matches('/')
+                .contains(['/', ' ', ',', '{', '\\', '\'', '"', '!'])
+        })
     }
 
     /// Returns true if a path is excluded. It is relative to the stored folder, and ends with a slash if it is a folder.
@@ -56,8 +100,19 @@ impl Exclusions {
         let folders = path.match_indices('/').map(|(slash, _)| (&path[..slash], true));
         let file = (!path.ends_with('/') && !path.is_empty()).then_some((path, false));
         folders.chain(file).any(|(path, is_folder)| {
-            let mut rules = self.0.iter().filter(|rule| is_folder || !rule.only_folders);
-            rules.any(|rule| rule.pattern.matches_with(path, OPTIONS))
+            let matches = |rule: &&Rule| {
+                (is_folder || !rule.only_folders)
+                    && (rule.pattern.matches_with(path, OPTIONS)
+                        || self.root.as_ref().is_some_and(|root| {
+                            rule.pattern.matches_with(&format!("{root}/{path}"), OPTIONS)
+                        }))
+            };
+            self.rules
+                .iter()
+                .filter(matches)
+                .inspect(|rule| rule.has_matched.store(true, Ordering::Relaxed))
+                .count()
+                > 0
         })
     }
 }
@@ -128,5 +183,22 @@ mod tests {
                 .iter()
                 .all(|pattern| Exclusions::new([pattern]).is_err())
         );
+    }
+
+    #[test]
+    fn pattern_may_begin_with_the_name_of_the_folder_and_is_reported_if_it_misses() {
+        let all = Exclusions::new([
+            "p/keys/",
+            "/p/keys",
+            "*/keys",
+            "- keys",
+            "keys/***",
+            "*.tmp",
+            "/home/p/keys",
+        ])
+        .unwrap();
+        let below = all.below(Some("p".to_owned()));
+        assert!(below.contains("keys/a") && !below.contains("main.c"));
+        assert_eq!(Vec::from_iter(all.unused()), ["/home/p/keys"]);
     }
 }

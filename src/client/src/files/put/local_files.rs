@@ -48,11 +48,25 @@ impl LocalFile {
 /// A folder that the user has named.
 #[derive(Debug)]
 pub(super) struct LocalFolder {
+    pub(super) path: PathBuf,
     /// Start of the ids in it.
     pub(super) prefix: String,
     pub(super) exclusions: Exclusions,
     /// Ids of the entries that cannot be stored.
     pub(super) skipped: Vec<String>,
+}
+
+impl LocalFolder {
+    /// Returns true if a mirror must keep a stored entry that it has not found here.
+    pub(super) fn spares(&self, id: &str) -> bool {
+        let is_skipped = |other: &String| {
+            id.strip_prefix(other.trim_end_matches('/'))
+                .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+        };
+        self.exclusions
+            .contains(id.get(self.prefix.len()..).unwrap_or_default())
+            || self.skipped.iter().any(is_skipped)
+    }
 }
 
 /// Local files and folders.
@@ -145,9 +159,16 @@ impl LocalFiles {
                 Source::FileSystem(Kind::File),
             ));
         }
+        // A pattern for all of the folder, such as `data/**`, is meant for an inner one with the same name.
+        let root = path
+            .file_name()
+            .map(escape)
+            .filter(|root| !path.as_os_str().as_encoded_bytes().ends_with(b"/") && !exclusions.empties(root));
+        let exclusions = &exclusions.below(root);
         let mut folder = LocalFolder {
             prefix: prefix_of(&id.map_or_else(|| own_name(path), |id| Ok(id.to_owned()))?),
             exclusions: exclusions.clone(),
+            path: path.to_owned(),
             skipped: Vec::new(),
         };
         let mut found = Self::single(
@@ -196,6 +217,8 @@ impl LocalFiles {
                 }
                 Err(error) => {
                     let failed = error.path().unwrap_or(path).to_owned();
+                    let name = escape(failed.strip_prefix(path).unwrap_or(&failed).as_os_str());
+                    folder.skipped.push(format!("{}{name}", folder.prefix));
                     let cause = error
                         .into_io_error()
                         .unwrap_or_else(|| io::Error::other("the folder contains itself"));

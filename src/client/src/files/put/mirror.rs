@@ -1,42 +1,125 @@
 //! Compares local folders with the stored ones.
 
-use std::collections::{BTreeMap, BTreeSet};
+use zephyrfs_proto::coordinator::{FileAttributes, FileSummary, FolderEntry};
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Bound;
 
+use super::StoreOptions;
+use super::content::HashedFile;
 use super::local_files::LocalFiles;
 use crate::TransferError;
+use crate::files::attributes::Kind;
 use crate::files::clashes::{self, Taken};
 use crate::files::folders::{Entry, all_below};
+use crate::files::listing::entries;
 use crate::files::transfer::Transfer;
 
-/// Returns the stored entries that the local folders lack, unless they are excluded.
+/// The stored side of the local folders.
+#[derive(Default)]
+pub(super) struct Comparison {
+    /// Entries that a mirror deletes.
+    pub(super) extra: Vec<Entry>,
+    /// Entries that exist on both sides and have all their copies.
+    pub(super) healthy: HashMap<String, Healthy>,
+}
+
+/// A stored entry that needs no upload if the local one is equal.
+pub(super) struct Healthy {
+    content: blake3::Hash,
+    attributes: Option<FileAttributes>,
+    expires: bool,
+}
+
+fn digest(content_id: &str, hash: &str) -> blake3::Hash {
+    blake3::Hasher::new()
+        .update(content_id.as_bytes())
+        .update(hash.as_bytes())
+        .finalize()
+}
+
+impl Healthy {
+    pub(super) fn has_content_of(&self, file: &HashedFile) -> bool {
+        self.content == digest(&file.content_id(), &file.hash)
+    }
+
+    /// Returns true if a write of equal content has an effect. A file that expires gets a new age.
+    pub(super) fn needs_write(&self, file: &HashedFile) -> bool {
+        self.expires || self.attributes != file.attributes
+    }
+}
+
+/// Passes the entries below a prefix to `visit`. Older coordinators do not tell their health.
+async fn visit_stored(
+    transfer: &Transfer,
+    prefix: &str,
+    mut visit: impl FnMut(FileSummary, FolderEntry),
+) -> Result<(), TransferError> {
+    let mut last = String::new();
+    let note = |file: FileSummary, entry| {
+        last.clone_from(&file.file_id);
+        visit(file, entry);
+    };
+    match transfer
+        .browse(entries(prefix, None)?.query("with_copies", "true"), note)
+        .await
+    {
+        Err(error) if error.is_unknown_route() => {}
+        listed => return Ok(listed.map(drop)?),
+    }
+    let rest = |file: FileSummary| {
+        if file.file_id > last {
+            visit(file, FolderEntry::default());
+        }
+        true
+    };
+    Ok(transfer.visit(all_below(prefix), rest).await?)
+}
+
+pub(super) fn count_files(entries: &[Entry]) -> usize {
+    entries.iter().filter(|entry| entry.kind != Kind::Folder).count()
+}
+
+/// Reads the stored folders.
 ///
-/// Local entries that clash with a stored one are turned into failures. With `mirror`, stored ones that are about to be deleted
+/// Local entries that clash with a stored one are turned into failures. In a mirror, stored ones that are about to be deleted
 /// do not count.
 pub(super) async fn compare(
     transfer: &Transfer,
     local: &mut LocalFiles,
-    mirror: bool,
-) -> Result<Vec<Entry>, TransferError> {
+    options: &StoreOptions,
+) -> Result<Comparison, TransferError> {
     if local.has_literal_id {
-        return Ok(Vec::new());
+        return Ok(Comparison::default());
     }
     let (mut extra, mut staying) = (Vec::new(), Taken::around(transfer, named_ids(local)).await?);
     let ids: BTreeSet<&str> = local.files.iter().filter_map(|file| file.id.as_deref()).collect();
+    let mut healthy = HashMap::new();
     for folder in &local.folders {
         let (id, before) = (folder.prefix.trim_end_matches('/'), extra.len());
-        let sort = |file| {
-            let entry = Entry::of(file);
-            let below = entry.id.get(folder.prefix.len()..).unwrap_or_default();
-            if ids.contains(entry.id.as_str()) {
-            } else if mirror && !folder.exclusions.contains(below) && !folder.skipped.contains(&entry.id) {
-                extra.push(entry);
+        let mut stored = 0;
+        let sort = |file: FileSummary, entry: FolderEntry| {
+            stored += usize::from(Kind::of(file.attributes.as_ref()) != Kind::Folder);
+            if ids.contains(file.file_id.as_str()) {
+                let needed = options.durability.filter(|_| file.chunk_count > 0).unwrap_or(1);
+                if !options.verify && entry.safe_copies as usize >= needed {
+                    let content = digest(&entry.content_id, &file.file_hash);
+                    healthy.insert(
+                        file.file_id,
+                        Healthy {
+                            content,
+                            attributes: file.attributes,
+                            expires: entry.expires_at > 0,
+                        },
+                    );
+                }
+            } else if options.mirror && !folder.spares(&file.file_id) {
+                extra.push(Entry::of(file));
             } else {
-                staying.0.insert(entry.id);
+                staying.0.insert(file.file_id);
             }
-            true
         };
-        transfer.visit(all_below(&folder.prefix), sort).await?;
+        visit_stored(transfer, &folder.prefix, sort).await?;
         let after = ids.range::<str, _>((Bound::Excluded(folder.prefix.as_str()), Bound::Unbounded));
         // A new disk has this folder.
         let is_empty = after
@@ -46,6 +129,16 @@ pub(super) async fn compare(
             return Err(TransferError::Invalid(format!(
                 "the local folder for {id} is empty, as if its disk were not mounted; to empty the stored one, delete it"
             )));
+        }
+        let doomed = count_files(&extra[before..]);
+        if doomed > stored / 2
+            && !options.dry_run
+            && options.max_delete.is_none()
+            && !(transfer.files.confirm)(id, doomed, stored)
+        {
+            return Err(TransferError::Rejected(
+                "the deletion was not confirmed, so nothing was changed".to_owned(),
+            ));
         }
     }
     // A folder with a spared file keeps its mode.
@@ -70,7 +163,7 @@ pub(super) async fn compare(
             .into_iter()
             .map(|(other, path)| (path, clashes::refusal(&other))),
     );
-    Ok(extra)
+    Ok(Comparison { extra, healthy })
 }
 
 /// Returns the ids of the paths that the user has named.

@@ -8,8 +8,13 @@ mod local_files;
 mod mirror;
 mod protocol;
 mod registration;
+mod segments;
+mod streams;
 mod upload;
 
+use std::collections::{BTreeMap, HashMap};
+use std::io::ErrorKind;
+use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -30,10 +35,14 @@ use content::HashedFile;
 pub use exclusions::Exclusions;
 pub use local_files::LocalFiles;
 use local_files::{LocalFile, Source};
+use mirror::{Comparison, Healthy};
 use protocol::{Commit, Plan, RETRY_DELAY};
+pub(super) use protocol::{limits, require_compositions};
 
-/// Files that are hashed at the same time.
+/// Groups of files that are hashed at the same time.
 const HASHED: usize = 4;
+/// Files and bytes in a group. A change of threads costs as much as hashing a small file.
+const GROUP: (usize, u64) = (64, 1 << 20);
 
 /// Files that wait between two steps. Those that wait are begun or committed together.
 const BATCH: usize = 128;
@@ -98,12 +107,27 @@ pub struct StoreOptions {
     pub mirror: bool,
     /// Change nothing, and report what would happen.
     pub dry_run: bool,
+    /// Refuse a mirror that would delete more files and links than this.
+    pub max_delete: Option<usize>,
+    /// Let the nodes read their copies of unchanged files in a folder, even if the coordinator lists them as healthy.
+    pub verify: bool,
+    /// Media type of the files.
+    pub content_type: Option<String>,
+    /// Values to store with each file.
+    pub metadata: BTreeMap<String, String>,
+}
+
+impl StoreOptions {
+    fn has_metadata(&self) -> bool {
+        self.content_type.is_some() || !self.metadata.is_empty()
+    }
 }
 
 /// State that the uploads of one call share.
 struct Uploads {
     transfer: Transfer,
     limits: UploadLimits,
+    options: StoreOptions,
     /// The cluster is new enough.
     has_uploads: bool,
     /// Durability; 0 for the default.
@@ -167,21 +191,24 @@ impl Files {
         mut local: LocalFiles,
         options: &StoreOptions,
     ) -> Result<Report, TransferError> {
-        if options.durability == Some(0) || !matches!(options.chunk_size, None | Some(1..=MAX_CHUNK)) {
-            let rule = "the durability must be at least 1, and the chunk size 1 byte to 1 GiB";
-            return Err(TransferError::Invalid(rule.to_owned()));
-        }
-        let transfer = Transfer::new(self);
-        let limits = protocol::limits(&transfer, None).await?;
-        let extra = mirror::compare(&transfer, &mut local, options.mirror).await?;
+        let mut uploads = Uploads::new(self, options, None).await?;
+        let Comparison { extra, healthy } = mirror::compare(&uploads.transfer, &mut local, options).await?;
         let mut report = Report {
             failures: local.failures,
             ..Report::default()
         };
+        let doomed = mirror::count_files(&extra);
+        if let Some(max) = options.max_delete.filter(|max| doomed > *max) {
+            let refusal = format!("the mirror would delete {doomed} files, more than the limit of {max}");
+            if !options.dry_run {
+                return Err(TransferError::Rejected(refusal + "; nothing was changed"));
+            }
+            report.notices.push(refusal);
+        }
         for path in local.skipped {
             report.add(path.display().to_string(), 0, Outcome::Skipped);
         }
-        if limits.is_none() {
+        if !uploads.has_uploads {
             let notice = "the cluster is not upgraded yet: links, empty folders, times and modes are not stored, and replaced files cannot be restored";
             report.notices.push(notice.to_owned());
             for link in local.files.iter().filter(|file| file.kind() == Kind::Link) {
@@ -189,21 +216,23 @@ impl Files {
             }
             local.files.retain(|file| file.kind() == Kind::File);
         }
-        transfer.start(local.files.iter().map(|file| file.size).sum());
-        let uploads = Uploads {
-            transfer,
-            has_uploads: limits.is_some(),
-            limits: limits.unwrap_or(registration::LIMITS),
-            copies: options
-                .durability
-                .map_or(0, |copies| u32::try_from(copies).unwrap_or(u32::MAX)),
-            sent: AtomicU64::new(0),
-            report: Mutex::new(report),
-        };
-        uploads.store(local.files, options).await;
+        uploads
+            .transfer
+            .start(local.files.iter().map(|file| file.size).sum());
+        uploads.report = Mutex::new(report);
+        uploads.store(local.files, &healthy).await;
         let mut report = uploads.report.into_inner();
         report.sent = uploads.sent.load(Ordering::Relaxed);
-        if report.failures.is_empty() {
+        // Its stored version stays, and says nothing about the other files.
+        let has_vanished = |(path, error): &(String, TransferError)| {
+            matches!(error, TransferError::Io { source, .. } if source.kind() == ErrorKind::NotFound)
+                && local.folders.iter().any(|folder| {
+                    Path::new(path)
+                        .parent()
+                        .is_some_and(|parent| parent.starts_with(&folder.path))
+                })
+        };
+        if report.failures.iter().all(has_vanished) {
             uploads
                 .transfer
                 .delete_all(extra, options.dry_run, &mut report)
@@ -218,18 +247,54 @@ impl Files {
 }
 
 impl Uploads {
+    /// With an id, the limits include its quota.
+    async fn new(files: &Files, options: &StoreOptions, id: Option<&str>) -> Result<Self, TransferError> {
+        if options.durability == Some(0) || !matches!(options.chunk_size, None | Some(1..=MAX_CHUNK)) {
+            let rule = "the durability must be at least 1, and the chunk size 1 byte to 1 GiB";
+            return Err(TransferError::Invalid(rule.to_owned()));
+        }
+        let transfer = Transfer::new(files);
+        let limits = limits(&transfer, id).await?;
+        if options.has_metadata() {
+            require_compositions(limits.as_ref(), "content types and metadata")?;
+        }
+        Ok(Self {
+            transfer,
+            options: options.clone(),
+            has_uploads: limits.is_some(),
+            limits: limits.unwrap_or(registration::LIMITS),
+            copies: options
+                .durability
+                .map_or(0, |copies| u32::try_from(copies).unwrap_or(u32::MAX)),
+            sent: AtomicU64::new(0),
+            report: Mutex::default(),
+        })
+    }
+
     /// The steps are joined by channels. In a chain of streams, a step would not be polled while the next one is busy, and its
     /// requests would time out.
-    async fn store(&self, files: Vec<LocalFile>, options: &StoreOptions) {
+    async fn store(&self, files: Vec<LocalFile>, healthy: &HashMap<String, Healthy>) {
+        let options = &self.options;
         let (hashed, to_begin) = mpsc::channel(BATCH);
         let hashing = async move {
             let hashed = &hashed;
-            let hash = |file| async move {
-                if let Some(file) = self.hash(file, options.chunk_size).await {
-                    pass_on(hashed, file).await;
+            let hash = |group| async move {
+                for mut file in self.hash(group).await {
+                    let stored = healthy
+                        .get(&file.id)
+                        .filter(|stored| stored.has_content_of(&file));
+                    file.is_stored = stored.is_some();
+                    if stored.is_none_or(|stored| stored.needs_write(&file)) || options.has_metadata() {
+                        pass_on(hashed, file).await;
+                    } else {
+                        self.transfer.advance(file.size);
+                        self.record(file, Ok(Outcome::Unchanged));
+                    }
                 }
             };
-            stream::iter(files).for_each_concurrent(HASHED, hash).await;
+            stream::iter(groups(files))
+                .for_each_concurrent(HASHED, hash)
+                .await;
         };
         if options.dry_run || !self.has_uploads {
             tokio::join!(biased; hashing, self.store_singly(to_begin, options.dry_run));
@@ -253,45 +318,60 @@ impl Uploads {
             .await;
     }
 
-    /// Returns `None` after a failure.
-    async fn hash(&self, file: LocalFile, chunk_size: Option<u64>) -> Option<HashedFile> {
-        let path = file.path.clone();
-        let hashing = async {
-            let (length, max) = (
-                file.id.as_ref().map_or(0, String::len),
-                self.limits.max_file_id_length,
-            );
-            if length as u64 > max.unsigned_abs() {
-                return Err(TransferError::Rejected(format!(
-                    "its id would have {length} bytes, but the limit is {max}"
-                )));
-            }
-            if !self.has_uploads
-                && matches!(file.source, Source::FileSystem(_))
-                && file.id.as_deref().is_some_and(|id| unescape(id) != id)
-            {
-                return Err(TransferError::Rejected(
-                    "its name cannot be stored until the cluster is upgraded".to_owned(),
-                ));
-            }
-            let mut limits = self.limits;
-            if file.size >= LARGE_FILE && self.has_uploads && file.id.is_some() {
-                limits = protocol::limits(&self.transfer, file.id.as_deref())
-                    .await?
-                    .unwrap_or(limits);
-            }
-            let chunk_size = content::chunk_size_for(&file, chunk_size, &limits)?;
-            blocking(move || HashedFile::read(file, chunk_size)).await?
+    /// Returns the files that could be read, and records the failures of the others.
+    async fn hash(&self, files: Vec<LocalFile>) -> Vec<HashedFile> {
+        let (mut paths, mut sized) = (Vec::new(), Vec::new());
+        for file in files {
+            paths.push(file.path.clone());
+            sized.push((self.chunk_size(&file).await, file));
+        }
+        let read = move || {
+            Vec::from_iter(
+                sized
+                    .into_iter()
+                    .map(|(size, file)| HashedFile::read(file, size?)),
+            )
         };
-        let result = hashing.await;
-        result
-            .map_err(|error| {
-                self.report
+        let (mut results, mut hashed) = (blocking(read).await.into_iter().flatten(), Vec::new());
+        for path in paths {
+            match results.next().unwrap_or(Err(TransferError::Aborted)) {
+                Ok(file) => hashed.push(file),
+                Err(error) => self
+                    .report
                     .lock()
                     .failures
-                    .push((path.display().to_string(), error))
-            })
-            .ok()
+                    .push((path.display().to_string(), error)),
+            }
+        }
+        hashed
+    }
+
+    /// Returns the size of the chunks of a file, unless the coordinator would refuse it.
+    async fn chunk_size(&self, file: &LocalFile) -> Result<u64, TransferError> {
+        let (length, max) = (
+            file.id.as_ref().map_or(0, String::len),
+            self.limits.max_file_id_length,
+        );
+        if length as u64 > max.unsigned_abs() {
+            return Err(TransferError::Rejected(format!(
+                "its id would have {length} bytes, but the limit is {max}"
+            )));
+        }
+        if !self.has_uploads
+            && matches!(file.source, Source::FileSystem(_))
+            && file.id.as_deref().is_some_and(|id| unescape(id) != id)
+        {
+            return Err(TransferError::Rejected(
+                "its name cannot be stored until the cluster is upgraded".to_owned(),
+            ));
+        }
+        let mut limits = self.limits;
+        if file.size >= LARGE_FILE && self.has_uploads && file.id.is_some() {
+            limits = protocol::limits(&self.transfer, file.id.as_deref())
+                .await?
+                .unwrap_or(limits);
+        }
+        content::chunk_size_for(file, self.options.chunk_size, &limits)
     }
 
     /// Returns what an upload would do.
@@ -309,6 +389,15 @@ impl Uploads {
         })
     }
 
+    fn avoided(&self) -> Vec<String> {
+        self.transfer
+            .suspects
+            .all()
+            .into_iter()
+            .map(|(id, _)| id)
+            .collect()
+    }
+
     async fn begin_all(
         &self,
         mut hashed: mpsc::Receiver<HashedFile>,
@@ -317,13 +406,7 @@ impl Uploads {
         let mut waiting = Vec::new();
         while !waiting.is_empty() || hashed.recv_many(&mut waiting, BATCH).await > 0 {
             let files: Vec<HashedFile> = waiting.drain(..self.fitting(waiting.iter())).collect();
-            let avoid: Vec<String> = self
-                .transfer
-                .suspects
-                .all()
-                .into_iter()
-                .map(|(id, _)| id)
-                .collect();
+            let avoid = self.avoided();
             let plans = self.begin(&files.iter().collect::<Vec<_>>(), &avoid).await;
             for (file, plan) in files.into_iter().zip(plans) {
                 match plan {
@@ -343,10 +426,10 @@ impl Uploads {
         let send = |(file, plan): (HashedFile, Plan)| async move {
             let upload_id = plan.upload_id.clone();
             match self.send_file(&file, plan).await {
-                Ok(()) => pass_on(sent, (file, upload_id)).await,
+                Ok(upload_id) => pass_on(sent, (file, upload_id)).await,
                 Err(error) => {
                     if matches!(error, TransferError::Rejected(_) | TransferError::Changed { .. }) {
-                        self.abort(&file, upload_id).await;
+                        self.abort(&file.id, upload_id).await;
                     }
                     self.record(file, Err(error));
                 }
@@ -374,7 +457,7 @@ impl Uploads {
                     result,
                     Err(TransferError::Rejected(_) | TransferError::Changed { .. })
                 ) {
-                    self.abort(&file, upload_id).await;
+                    self.abort(&file.id, upload_id).await;
                 }
                 if may_be_stored {
                     result = result.map_err(TransferError::after_unknown_outcome);
@@ -397,34 +480,39 @@ impl Uploads {
         loop {
             match commit? {
                 Commit::Done(outcome) => return Ok(outcome),
-                Commit::Lacking(reason) if attempts == COMMITS => {
+                Commit::Lacking(reason) | Commit::Ended(reason) if attempts == COMMITS => {
                     return Err(TransferError::Rejected(format!(
                         "{reason}; check for draining or failing nodes, then store the file again"
                     )));
                 }
                 Commit::Lacking(_) if attempts > 0 => sleep(RETRY_DELAY).await,
                 Commit::Lacking(_) => {}
+                Commit::Ended(_) => self.set_apart(file),
             }
             attempts += 1;
-            let plan = self.begin_alone(file, &[]).await?;
-            let lacking = plan
-                .chunks
-                .iter()
-                .filter(|chunk| chunk.stored.len() < plan.copies);
-            for node in lacking.flat_map(|chunk| &chunk.assigned) {
-                self.transfer.suspects.blame(
-                    node,
-                    format!("{node}: it has not reported its copy to the coordinator"),
-                );
-            }
-            let upload_id = plan.upload_id.clone();
-            self.send_file(file, plan).await?;
+            let upload_id = self.send_again(file).await?;
             commit = self
                 .commit(&[(file, &upload_id)])
                 .await
                 .pop()
                 .ok_or(TransferError::Aborted)?;
         }
+    }
+
+    /// Sends the copies that a commit has lacked. Returns the id of the upload.
+    async fn send_again(&self, file: &HashedFile) -> Result<String, TransferError> {
+        let plan = self.begin_alone(file, &[]).await?;
+        let lacking = plan
+            .chunks
+            .iter()
+            .filter(|chunk| chunk.stored.len() < plan.copies);
+        for node in lacking.flat_map(|chunk| &chunk.assigned) {
+            self.transfer.suspects.blame(
+                node,
+                format!("{node}: it has not reported its copy to the coordinator"),
+            );
+        }
+        self.send_file(file, plan).await
     }
 
     fn record(&self, file: HashedFile, result: Result<Outcome, TransferError>) {
@@ -442,6 +530,21 @@ impl Uploads {
             Err(error) => report.failures.push((file.path.display().to_string(), error)),
         }
     }
+}
+
+fn groups(files: Vec<LocalFile>) -> impl Iterator<Item = Vec<LocalFile>> {
+    let mut files = files.into_iter().peekable();
+    std::iter::from_fn(move || {
+        let mut group = vec![files.next()?];
+        let mut size = group[0].size;
+        while group.len() < GROUP.0
+            && let Some(file) = files.next_if(|file| size.saturating_add(file.size) <= GROUP.1)
+        {
+            size += file.size;
+            group.push(file);
+        }
+        Some(group)
+    })
 }
 
 async fn pass_on<T>(next: &mpsc::Sender<T>, item: T) {

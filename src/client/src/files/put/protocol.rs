@@ -14,8 +14,9 @@ use super::Uploads;
 use super::content::HashedFile;
 use crate::calls::post;
 use crate::files::Outcome;
+use crate::files::attributes::Kind;
 use crate::files::transfer::Transfer;
-use crate::{ApiResponse, ClientError, Request, RetrySafety, StatusCode, TransferError};
+use crate::{ApiResponse, ClientError, IdempotencyKey, Request, RetrySafety, StatusCode, TransferError};
 
 pub(super) const RETRY_DELAY: Duration = Duration::from_millis(500);
 
@@ -44,7 +45,7 @@ pub(super) struct Plan {
 }
 
 /// Returns the limits of uploads, optionally for one file; `None` if the cluster has no uploads yet.
-pub(super) async fn limits(
+pub(in crate::files) async fn limits(
     transfer: &Transfer,
     id: Option<&str>,
 ) -> Result<Option<UploadLimits>, ClientError> {
@@ -64,7 +65,20 @@ pub(super) async fn limits(
     }
 }
 
-fn receipts_of(file: &HashedFile) -> Vec<String> {
+/// Refuses a feature unless the cluster has compositions and metadata.
+pub(in crate::files) fn require_compositions(
+    limits: Option<&UploadLimits>,
+    feature: &str,
+) -> Result<(), TransferError> {
+    if limits.is_some_and(|limits| limits.can_compose) {
+        return Ok(());
+    }
+    Err(TransferError::Rejected(format!(
+        "{feature} need data version 15; `coordinator cluster status` shows when the cluster upgrades"
+    )))
+}
+
+pub(super) fn receipts_of(file: &HashedFile) -> Vec<String> {
     let receipts = file.receipts.lock();
     let count = receipts.last_key_value().map_or(0, |(last, _)| last + 1);
     (0..count)
@@ -76,6 +90,8 @@ fn receipts_of(file: &HashedFile) -> Vec<String> {
 pub(super) enum Commit {
     Done(Outcome),
     Lacking(String),
+    /// An equal upload was committed, or this one was aborted.
+    Ended(String),
 }
 
 impl Uploads {
@@ -84,13 +100,20 @@ impl Uploads {
         let max_bytes =
             REQUEST_BYTES.min((self.limits.max_chunks.unsigned_abs() as usize).saturating_mul(CHUNK_BYTES));
         let mut bytes = 0;
+        let metadata: usize = self
+            .options
+            .metadata
+            .iter()
+            .map(|(name, value)| name.len() + value.len() + 3)
+            .sum();
         let fits = |file: &&HashedFile| {
             let target = file
                 .attributes
                 .as_ref()
                 .map_or(0, |attributes| attributes.link_target.len());
-            bytes +=
-                FILE_BYTES + 2 * (file.id.len() + file.name.len() + target) + file.chunks.len() * CHUNK_BYTES;
+            bytes += FILE_BYTES
+                + 2 * (file.id.len() + file.name.len() + target + metadata)
+                + file.chunks.len() * CHUNK_BYTES;
             bytes <= max_bytes
         };
         files
@@ -148,7 +171,14 @@ impl Uploads {
             .unwrap_or(Err(TransferError::Aborted))
     }
 
+    /// Gives a file an upload of its own, which no equal one can end, and no later call can resume.
+    pub(super) fn set_apart(&self, file: &HashedFile) {
+        file.nonce
+            .get_or_init(|| IdempotencyKey::draw(&self.transfer.files.random).to_string());
+    }
+
     fn describe(&self, file: &HashedFile) -> NewUpload {
+        let described = Some(&self.options).filter(|_| file.kind() == Kind::File);
         let chunks = file.chunks.iter().map(|chunk| UploadChunk {
             hash: chunk.hash.to_string(),
             size: chunk.size.cast_signed(),
@@ -160,6 +190,14 @@ impl Uploads {
             file_hash: file.hash.clone(),
             chunks: chunks.collect(),
             attributes: file.attributes.clone(),
+            content_type: described
+                .and_then(|options| options.content_type.clone())
+                .unwrap_or_default(),
+            metadata: described
+                .into_iter()
+                .flat_map(|options| options.metadata.clone())
+                .collect(),
+            nonce: file.nonce.get().cloned().unwrap_or_default(),
             copies: self.copies,
             replaces: None,
         }
@@ -187,12 +225,8 @@ impl Uploads {
             let results = response.read::<CommitUploadsResponse>()?.results.into_iter();
             let commits = results.map(|result| match result.refusal {
                 None => Ok(Commit::Done(Outcome::named(&result.outcome))),
-                Some(refusal)
-                    if matches!(
-                        refusal.error.as_str(),
-                        "too few copies" | "upload not found" | "receipt missing"
-                    ) =>
-                {
+                Some(refusal) if refusal.error == "upload not found" => Ok(Commit::Ended(refusal.details)),
+                Some(refusal) if matches!(refusal.error.as_str(), "too few copies" | "receipt missing") => {
                     Ok(Commit::Lacking(refusal.details))
                 }
                 Some(refusal) => Err(refusal),
@@ -203,9 +237,9 @@ impl Uploads {
     }
 
     /// Ends an upload that was refused, or whose file has changed. If that fails, it expires.
-    pub(super) async fn abort(&self, file: &HashedFile, upload_id: String) {
+    pub(super) async fn abort(&self, file_id: &str, upload_id: String) {
         let body = AbortUploadRequest {
-            file_id: file.id.clone(),
+            file_id: file_id.to_owned(),
             upload_id,
         };
         let aborting = async {
@@ -214,7 +248,7 @@ impl Uploads {
                 .await
         };
         if let Err(error) = aborting.await {
-            tracing::debug!(%error, file_id = file.id, "Cannot abort an upload");
+            tracing::debug!(%error, file_id, "Cannot abort an upload");
         }
     }
 

@@ -25,6 +25,7 @@ pub(super) const LIMITS: UploadLimits = UploadLimits {
     max_chunk_size: 32 << 20,
     max_chunks: 1 << 20,
     max_files: 1,
+    can_compose: false,
     max_file_id_length: i64::MAX,
     timeout_seconds: u32::MAX as i64,
 };

@@ -66,8 +66,8 @@ enum Retry {
 }
 
 impl Uploads {
-    /// Stores the chunks of a file. Equal ones are sent once.
-    pub(super) async fn send_file(&self, file: &HashedFile, mut plan: Plan) -> Result<(), TransferError> {
+    /// Stores the chunks of a file. Equal ones are sent once. Returns the id of the upload, which may be a new one.
+    pub(super) async fn send_file(&self, file: &HashedFile, mut plan: Plan) -> Result<String, TransferError> {
         let mut seen = HashSet::new();
         let (mut lacking, repeated): (BTreeSet<usize>, BTreeSet<usize>) =
             (0..file.chunks.len()).partition(|at| seen.insert(file.chunks[*at].hash));
@@ -97,6 +97,7 @@ impl Uploads {
                     if error.is_forbidden() && self.has_uploads && restarts < MAX_RESTARTS =>
                 {
                     restarts += 1;
+                    self.set_apart(file);
                     plan = self.begin_alone(file, &[]).await?;
                     continue;
                 }
@@ -141,7 +142,7 @@ impl Uploads {
                 self.complete_plan(plan, &avoid).await?
             };
         }
-        Ok(())
+        Ok(plan.upload_id)
     }
 
     fn too_few(
@@ -205,6 +206,9 @@ impl Uploads {
         let Some(targets) = round.plan.chunks.get(at) else {
             return Ok(0);
         };
+        if round.file.is_stored && !targets.needs_receipt && targets.stored.len() >= round.plan.copies {
+            return Ok(targets.stored.len());
+        }
         let _slot = self.transfer.window.slot().await?;
         round.may_improve.fetch_or(targets.is_waiting, Ordering::Relaxed);
         let is_usable = |id: &str| {

@@ -195,6 +195,7 @@ impl Converter {
         }
         let row = FileRow {
             provenance: zephyrfs_core::row::Provenance::default(),
+            metadata: None,
             name: file.file_name,
             size: size(file.file_size)?,
             hash: ContentHash::from(file.file_hash.as_str()),

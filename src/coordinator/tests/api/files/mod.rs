@@ -52,6 +52,7 @@ async fn file_is_registered_read_and_deleted(transport: Transport) {
     let expected = json!({
         "file_id": "f", "file_name": "f.bin", "file_size": 2_000, "file_hash": "hash of f",
         "owner_node_id": "owner", "created_at": 1_700_000_000, "last_accessed": 1_700_000_000,
+        "written_at": 1_700_000_000, "content_type": "", "metadata": {},
         "attributes": null, "chunks": [first, info["chunks"][1]],
     });
     assert_eq!(*info, expected);

@@ -125,6 +125,7 @@ async fn request_body_examples_are_valid_requests() {
         // The ids of uploads and versions are made up.
         ("/api/v1/uploads/abort", "post", "", 404),
         ("/api/v1/deleted-files/restore", "post", "", 404),
+        ("/api/v1/compositions", "post", "", 404),
         ("/api/v1/policies", "post", "", 200),
         ("/api/v1/nodes/{id}/maintenance", "post", "node-1", 200),
         // No other node can store the copies of this one.
@@ -193,7 +194,7 @@ async fn common_parameters_and_headers_are_described() {
             }
         }
     }
-    assert_eq!(reads, 25);
+    assert_eq!(reads, 27);
 }
 
 #[tokio::test(flavor = "multi_thread")]

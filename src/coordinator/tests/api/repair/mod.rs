@@ -242,8 +242,9 @@ async fn chunk_explanation_describes_copies_and_delays() {
     );
     let keep_none = json!({"prefix": "", "keep_deleted": "0s"});
     assert_eq!(replica.post("/api/v1/policies", keep_none).await.status, 200);
-    assert_eq!(replica.delete("/api/v1/files/f").await.status, 200);
-    let released = replica.get("/api/v1/why/chunk/c").await.body;
+    replica.register_file("g", &["d"]).await;
+    assert_eq!(replica.delete("/api/v1/files/g").await.status, 200);
+    let released = replica.get("/api/v1/why/chunk/d").await.body;
     assert!(
         text(&released["summary"]).contains("no file contains it: its copies are deleted after"),
         "{released}"

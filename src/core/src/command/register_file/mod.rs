@@ -81,12 +81,12 @@ impl RegisterFile {
                 self.register(id, known, None, listed, view, context)
             }
             Some(same) if self.can_be_uploaded(view, context) || !self.author.may_change(same) => {
-                Ok(self.register_again(same, view))
+                Ok(self.register_again(same, view, context))
             }
             // All nodes are gone and no client has uploaded the file anywhere: choose other nodes, if there are any.
             Some(same) => {
                 let placed = self.register(id, known, Some(same), listed, view, context);
-                placed.or_else(|_| Ok(self.register_again(same, view)))
+                placed.or_else(|_| Ok(self.register_again(same, view, context)))
             }
         }
     }
@@ -142,7 +142,8 @@ impl RegisterFile {
                 mutations.push(Mutation::PutChunk(plan.id.clone(), row));
             }
         }
-        let file = FileRow {
+        let mut file = FileRow {
+            metadata: same.and_then(|known| known.metadata.clone()),
             name: self.name.clone(),
             size: self.size,
             hash: self.hash.clone(),
@@ -156,6 +157,9 @@ impl RegisterFile {
                 |known| known.provenance.clone(),
             ),
         };
+        if context.records_history() && same.is_none() {
+            file.provenance.named_since = known.map(FileRow::named_since);
+        }
         if context.requires_proof() {
             release::begin_after_upload(
                 id,
@@ -199,8 +203,7 @@ impl RegisterFile {
         Provenance {
             is_unproven: self.author != Author::Trusted && !self.chunks.is_empty(),
             sizes: sizes.map(|plan| (plan.id.clone(), plan.size)).collect(),
-            is_restored: false,
-            replaces: None,
+            ..Provenance::default()
         }
     }
 
@@ -263,7 +266,7 @@ impl RegisterFile {
     }
 
     /// Returns the response for a file that is already registered. Updates its name and owner.
-    fn register_again(&self, known: &FileRow, view: &View) -> Effects {
+    fn register_again(&self, known: &FileRow, view: &View, context: &Context) -> Effects {
         let placements = self
             .chunks
             .iter()
@@ -272,11 +275,15 @@ impl RegisterFile {
                 Some(replicas::placement(plan, chunk, view))
             })
             .collect();
-        let renamed = FileRow {
+        let mut renamed = FileRow {
             name: self.name.clone(),
             owner: self.owner.clone(),
             ..known.clone()
         };
+        // Elsewhere a repeated registration writes nothing: nodes send all their files at each start.
+        if view.policies.expire_after(&self.file).is_some() {
+            renamed.provenance.rewritten_at = Some(context.now);
+        }
         let mutations = if renamed == *known || !self.author.may_change(known) {
             Vec::new()
         } else {

@@ -12,7 +12,8 @@ use crate::id::{NodeId, RequestId, Stage};
 use crate::rejection::Rejection;
 use crate::response::{Response, UploadTargets};
 use crate::row::{
-    AppliedPolicies, Attributes, ChunkCopy, ChunkRow, CopyState, FileRow, NodeRow, Provenance, TaskReason,
+    AppliedPolicies, Attributes, ChunkCopy, ChunkRow, CopyState, FileRow, Metadata, NodeRow, Provenance,
+    TaskReason,
 };
 use crate::units::ByteSize;
 use crate::view::{ReadSet, View};
@@ -30,6 +31,9 @@ pub struct BeginUpload {
     /// As [`PromoteFile::copies`].
     #[serde(default, rename = "copies@13")]
     pub copies: u32,
+    /// Metadata of the file.
+    #[serde(default, rename = "metadata@15")]
+    pub metadata: Option<Box<Metadata>>,
 }
 
 impl BeginUpload {
@@ -92,6 +96,7 @@ impl BeginUpload {
             chunks: listed.into(),
             attributes: self.attributes.clone().map(Box::new),
             policies: AppliedPolicies::default(),
+            metadata: self.metadata.clone(),
             provenance: Provenance {
                 replaces: command.replaces.clone().filter(|_| context.checks_uploads()),
                 ..command.provenance(view, context)
@@ -229,6 +234,7 @@ mod tests {
             unreachable!()
         };
         let command = BeginUpload {
+            metadata: None,
             registration,
             attributes: None,
             avoid: Vec::new(),

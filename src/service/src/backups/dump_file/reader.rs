@@ -288,6 +288,7 @@ mod tests {
     fn rows() -> [Row; 3] {
         let file = FileRow {
             provenance: zephyrfs_core::row::Provenance::default(),
+            metadata: None,
 
             name: "a name of some length".to_owned(),
             size: ByteSize::new(1),

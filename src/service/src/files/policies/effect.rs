@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use zephyrfs_core::ReadSet;
 use zephyrfs_core::engine::Freshness;
-use zephyrfs_core::id::{ChunkId, FileId, Stage};
-use zephyrfs_core::row::{ChunkRow, CopyState, FileRow, Policies};
-use zephyrfs_core::units::ByteSize;
+use zephyrfs_core::id::{ChunkId, FileId};
+use zephyrfs_core::retention::Retention;
+use zephyrfs_core::row::{ChunkRow, CopyState, FileRow};
+use zephyrfs_core::units::{ByteSize, Timestamp};
+use zephyrfs_core::{ReadSet, View};
 
 use crate::base::{ServiceError, has_passed};
 use crate::files::Files;
@@ -23,8 +24,14 @@ pub struct PolicyEffect {
     pub to_copy: ByteSize,
     /// Size of the copies that nodes would delete.
     pub to_delete: ByteSize,
-    /// Number of deleted versions that would expire at once.
+    /// Number of deleted versions whose retention would be cut short, to `ends_at` or earlier.
     pub expiring_files: u64,
+    /// The same for current files.
+    pub expiring_current_files: u64,
+    /// Time until which the change can be taken back.
+    pub ends_at: Timestamp,
+    /// Versions are not spared until then.
+    pub ends_versions_at_once: bool,
     /// All files were examined.
     pub is_complete: bool,
 }
@@ -115,31 +122,37 @@ impl Files {
     pub(super) async fn estimate(
         &self,
         prefix: &str,
-        (old, new): (&Policies, &mut Policies),
+        (old, new): (&View, &mut View),
         freshness: Freshness,
         until: Instant,
     ) -> Result<PolicyEffect, ServiceError> {
         self.base.refresh_cluster_state().await?;
         let (lifetimes, now) = (self.lifetimes(), self.base.now());
+        let row = new.policies.0.get(prefix);
+        let reprieve = row.and_then(|row| row.version_reprieve.or(row.file_reprieve));
+        let ends_at = reprieve.map_or(now, |reprieve| now.plus(reprieve.lasts));
         let mut estimate = Estimate {
-            effect: PolicyEffect::default(),
+            effect: PolicyEffect {
+                ends_at,
+                ends_versions_at_once: row.is_some_and(|row| row.version_reprieve.is_none()),
+                ..PolicyEffect::default()
+            },
             factor: self.base.settings().replication_factor as usize,
             shared: BTreeMap::new(),
         };
-        for stage in Stage::ALL {
-            let mut scan = self.base.scan_files((stage, prefix), freshness, None);
+        for (stage, prefix) in super::places(prefix) {
+            let mut scan = self.base.scan_files((stage, &prefix), freshness, None);
             while let Some(mut page) = scan.next_page().await? {
                 for (id, row) in &page {
-                    let applied = new.applied_to(id);
-                    new.count(&row.policies, row.size, -1);
-                    new.count(&applied, row.size, 1);
+                    let applied = new.policies.applied_to(id);
+                    new.policies.count(&row.policies, row.size, -1);
+                    new.policies.count(&applied, row.size, 1);
                 }
                 let expires = |id: &FileId, row: &FileRow| {
-                    stage == Stage::Deleted
-                        && lifetimes.end(id, row, new) <= now
-                        && now < lifetimes.end(id, row, old)
+                    let [old, new] = [old, &*new].map(|rules| Retention::new(rules, lifetimes).end(id, row));
+                    new.is_some_and(|new| new <= ends_at && old.is_none_or(|old| old > new.max(now)))
                 };
-                page.retain(|(id, row)| row.policies.copies != new.copies(id) || expires(id, row));
+                page.retain(|(id, row)| row.policies.copies != new.policies.copies(id) || expires(id, row));
                 for files in batches(page) {
                     if has_passed(Some(until)) || estimate.shared.len() >= MAX_SHARED {
                         return Ok(estimate.finish(false));
@@ -154,8 +167,10 @@ impl Files {
                         .await?
                         .value;
                     for (id, row) in &view.files {
-                        let (copies, expires) = ((row.policies.copies, new.copies(id)), expires(id, row));
-                        estimate.effect.expiring_files += u64::from(expires);
+                        let (copies, expires) =
+                            ((row.policies.copies, new.policies.copies(id)), expires(id, row));
+                        estimate.effect.expiring_files += u64::from(expires && !id.is_current());
+                        estimate.effect.expiring_current_files += u64::from(expires && id.is_current());
                         for chunk in row
                             .distinct_chunks()
                             .filter_map(|chunk| view.chunks.get_key_value(&chunk.id))

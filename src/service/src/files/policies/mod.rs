@@ -4,12 +4,14 @@ mod effect;
 
 use std::time::{Duration, Instant};
 
-use zephyrfs_core::Command;
-use zephyrfs_core::command::{ApplyPolicies, ChangePolicy};
+use zephyrfs_core::command::ApplyPolicies;
+use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::Stage;
+use zephyrfs_core::retention::Retention;
 use zephyrfs_core::row::{Policies, PolicySettings};
 use zephyrfs_core::units::ByteSize;
+use zephyrfs_core::{Command, View};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::clock;
 
@@ -42,6 +44,8 @@ pub struct ChangedPolicy {
     pub policy: Option<PolicyDetails>,
     /// What the change would do, in a dry run.
     pub effect: Option<PolicyEffect>,
+    /// What the change does, if it was made and shortens a lifetime.
+    pub consequence: Option<PolicyEffect>,
 }
 
 fn details(policies: &Policies, prefix: &str) -> Option<PolicyDetails> {
@@ -52,6 +56,14 @@ fn details(policies: &Policies, prefix: &str) -> Option<PolicyDetails> {
         usage: policies.usage(prefix),
         is_pending: row.pending.is_some(),
     })
+}
+
+/// Returns where the files of a policy are.
+fn places(prefix: &str) -> Vec<(Stage, String)> {
+    Policies::spellings(prefix)
+        .into_iter()
+        .flat_map(|prefix| Stage::ALL.map(|stage| (stage, prefix.clone())))
+        .collect()
 }
 
 impl Files {
@@ -86,21 +98,51 @@ impl Files {
         context: RequestContext,
     ) -> Result<At<ChangedPolicy>, ServiceError> {
         let (deadline, is_dry_run) = (context.deadline, request.dry_run);
-        let change = validate::policy_change(
+        let mut change = validate::policy_change(
             &self.base.limits,
             self.base.settings().max_nodes_per_chunk,
             request,
         )?;
-        self.require_stages()?;
-        let prefix = change.prefix.clone();
-        if is_dry_run {
-            return self.try_policy(&change, deadline).await;
+        self.require(Version::STAGES)?;
+        if change.expire_after.flatten().is_some() {
+            self.require(Version::HISTORY)?;
+        } else if !self.base.has_version(Version::HISTORY) {
+            change.expire_after = None;
         }
         let idempotency = self.base.idempotency(&context, || {
             Fingerprinter::of("change_policy")
                 .text(&format!("{change:?}"))
                 .finish()
         })?;
+        let old = self.rules(Freshness::default(), deadline).await?;
+        let prefix = old.value.policies.spelling_of(&change.prefix);
+        change.prefix.clone_from(&prefix);
+        let new = change.changed(self.base.ids.request(), &old.value, &self.base.rules_context());
+        if is_dry_run {
+            let new = new.map_err(|rejection| ServiceError::Rejected {
+                rejection,
+                index: old.index,
+            })?;
+            return self
+                .try_policy(&prefix, &old, new, time_left(deadline) * 3 / 4)
+                .await;
+        }
+        let is_shorter = |new: &View| {
+            Stage::ALL.into_iter().any(|stage| {
+                let lifetime = Retention::stored(new).lifetime(stage, &prefix);
+                lifetime.get() == 0 || lifetime < Retention::stored(&old.value).lifetime(stage, &prefix)
+            })
+        };
+        // The command reports a rejection, or repeats its earlier result.
+        let consequence = match new.ok().filter(is_shorter) {
+            Some(new) => {
+                self.try_policy(&prefix, &old, new, APPLY_TIME.min(time_left(deadline) / 4))
+                    .await?
+                    .value
+                    .effect
+            }
+            None => None,
+        };
         let At { index, .. } = self
             .base
             .propose(Command::ChangePolicy(change), idempotency, deadline)
@@ -121,6 +163,7 @@ impl Files {
         let value = ChangedPolicy {
             policy: details(&policies.value, &prefix),
             effect: None,
+            consequence,
         };
         Ok(At {
             index: policies.index,
@@ -130,26 +173,31 @@ impl Files {
 
     async fn try_policy(
         &self,
-        change: &ChangePolicy,
-        deadline: Option<Instant>,
+        prefix: &str,
+        old: &At<View>,
+        mut new: View,
+        time: Duration,
     ) -> Result<At<ChangedPolicy>, ServiceError> {
-        let At { index, value: old } = self.base.policies(Freshness::default(), deadline).await?;
-        let row = change.changed(self.base.ids.request(), &old);
-        let row = row.map_err(|rejection| ServiceError::Rejected { rejection, index })?;
-        let mut new = old.clone();
-        new.0.insert(change.prefix.clone(), row);
-        let until = clock::now() + time_left(deadline) * 3 / 4;
         let effect = self
-            .estimate(&change.prefix, (&old, &mut new), local_at(index), until)
+            .estimate(
+                prefix,
+                (&old.value, &mut new),
+                local_at(old.index),
+                clock::now() + time,
+            )
             .await?;
-        let value = ChangedPolicy {
-            policy: details(&new, &change.prefix).map(|policy| PolicyDetails {
-                is_pending: false,
-                ..policy
-            }),
-            effect: Some(effect),
-        };
-        Ok(At { index, value })
+        let policy = details(&new.policies, prefix).map(|policy| PolicyDetails {
+            is_pending: false,
+            ..policy
+        });
+        Ok(At {
+            index: old.index,
+            value: ChangedPolicy {
+                policy,
+                effect: Some(effect),
+                consequence: None,
+            },
+        })
     }
 
     /// Applies pending changes of policies; with `all`, also checks the files of the others. Returns the settings of all.
@@ -177,10 +225,10 @@ impl Files {
             self.base
                 .propose_internal(Command::ApplyPolicies(ApplyPolicies { files, finished }))
         };
-        for stage in Stage::ALL {
+        for (stage, prefix) in places(prefix) {
             let mut scan = self
                 .base
-                .scan_files((stage, prefix), local_at(policies.index), until);
+                .scan_files((stage, &prefix), local_at(policies.index), until);
             while let Some(mut page) = scan.next_page().await? {
                 page.retain(|(id, row)| row.policies != policies.value.applied_to(id));
                 for files in batches(page) {

@@ -1,21 +1,25 @@
 //! Validation of uploads and policies.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
 use zephyrfs_core::command::ChangePolicy;
-use zephyrfs_core::row::{Attributes, CHUNKS_HTTP, FileKind};
+use zephyrfs_core::row::{Attributes, CHUNKS_HTTP, FileKind, Metadata};
 use zephyrfs_core::units::{ByteSize, Millis};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::duration;
 
 use super::{ValidFile, file};
-use crate::base::validate::{byte_size, free_text, id, invalid, plain_text};
+use crate::base::validate::{at_most, byte_size, free_text, id, invalid, plain_text};
 use crate::base::{ChunkDescription, Limits, ServiceError};
 use crate::files::request::FileRegistration;
 
 /// Room for a path of 4,096 bytes that are all escaped.
 const MAX_LINK_TARGET: usize = 20 << 10;
 
+const MAX_CONTENT_TYPE: usize = 256;
+const MAX_VALUES: usize = 64;
+const MAX_METADATA_BYTES: usize = 4_096;
 /// Longest retention of deleted files.
 const MAX_KEEP: Duration = Duration::from_hours(36_500 * 24);
 
@@ -138,6 +142,39 @@ fn attributes(attributes: wire::FileAttributes, has_content: bool) -> Result<Att
     })
 }
 
+/// Validates the metadata of a file. It must fit in HTTP headers.
+pub(crate) fn metadata(
+    content_type: String,
+    values: HashMap<String, String>,
+) -> Result<Option<Box<Metadata>>, ServiceError> {
+    let mut metadata = Metadata {
+        content_type: plain_text("content_type", content_type, MAX_CONTENT_TYPE)?,
+        ..Metadata::default()
+    };
+    at_most("metadata", "values", values.len(), MAX_VALUES)?;
+    at_most(
+        "metadata",
+        "bytes",
+        values.iter().map(|(name, value)| name.len() + value.len()).sum(),
+        MAX_METADATA_BYTES,
+    )?;
+    for (name, value) in values {
+        if name.is_empty()
+            || !name
+                .bytes()
+                .all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_' | b'.'))
+        {
+            return invalid(
+                "metadata",
+                "names must consist of lowercase letters, digits, `-`, `_` and `.`",
+            );
+        }
+        let value = plain_text(format_args!("metadata.{name}"), value, MAX_METADATA_BYTES)?;
+        metadata.values.insert(name, value);
+    }
+    Ok((metadata != Metadata::default()).then(|| Box::new(metadata)))
+}
+
 /// Validates a change of a policy.
 pub(crate) fn policy_change(
     limits: &Limits,
@@ -150,14 +187,27 @@ pub(crate) fn policy_change(
         keep_deleted,
         quota,
         dry_run: _,
+        expire_after,
     } = change;
-    if requested.is_none() && keep_deleted.is_none() && quota.is_none() {
-        return invalid("body", "must have at least one of copies, keep_deleted and quota");
+    if requested.is_none() && keep_deleted.is_none() && quota.is_none() && expire_after.is_none() {
+        return invalid(
+            "body",
+            "must have at least one of copies, keep_deleted, expire_after and quota",
+        );
     }
     let span = |text: String| match duration::parse(&text).filter(|span| *span <= MAX_KEEP) {
         None if !text.is_empty() => invalid(
             "keep_deleted",
             "must be a duration of at most 36500d, such as 30d or 0s",
+        ),
+        span => Ok(span.map(Millis::from)),
+    };
+    let age = |text: String| match duration::parse(&text)
+        .filter(|span| (Duration::from_secs(1)..=MAX_KEEP).contains(span))
+    {
+        None if !text.is_empty() => invalid(
+            "expire_after",
+            "must be a duration from 1s to 36500d, such as 90d",
         ),
         span => Ok(span.map(Millis::from)),
     };
@@ -171,6 +221,7 @@ pub(crate) fn policy_change(
         prefix: plain_text("prefix", prefix, limits.for_files().max_id_length)?,
         copies: requested.map(|copies| Some(copies).filter(|copies| *copies > 0)),
         keep_deleted: keep_deleted.map(span).transpose()?,
+        expire_after: expire_after.map(age).transpose()?,
         quota: quota.map(|quota| Some(quota).filter(|quota| *quota > ByteSize::ZERO)),
     })
 }

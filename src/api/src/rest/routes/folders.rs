@@ -1,0 +1,114 @@
+//! Routes for folders and the history of files. Older servers would ignore a moment as a parameter of their routes.
+
+use axum::extract::State;
+use axum::http::StatusCode;
+use utoipa_axum::{router::OpenApiRouter, routes};
+use zephyrfs_proto::coordinator::{
+    GetFileInfoResponse, GetFileVersionRequest, ListFolderRequest, ListFolderResponse,
+};
+use zephyrfs_service::{Limits, PageQuery};
+
+use super::lists::StagedPageParams;
+use crate::convert::Convert;
+use crate::rest::api_error::ApiError;
+use crate::rest::dto::{ErrorBody, FileId, FilePrefix};
+use crate::rest::request::{FreshnessParams, FromQuery, Query, QueryPairs, ReadContext};
+use crate::rest::response::{ApiResult, respond, respond_or_reject};
+use crate::rest::state::RestState;
+use crate::saturate::to_i32;
+
+pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
+    OpenApiRouter::default()
+        .routes(routes!(list))
+        .routes(routes!(version))
+}
+
+impl FromQuery for ListFolderRequest {
+    fn from_query(pairs: &QueryPairs<'_>, limits: &Limits) -> Result<Self, ApiError> {
+        let (page, text) = (PageQuery::from_query(pairs, limits)?, |name| {
+            pairs.one(name).map(Option::unwrap_or_default)
+        });
+        Ok(Self {
+            limit: to_i32(page.limit),
+            page_token: page.token,
+            prefix: text("prefix")?,
+            delimiter: text("delimiter")?,
+            start_after: text("start_after")?,
+            at: text("at")?,
+            exact: pairs.flag("exact")?,
+            with_sizes: pairs.flag("with_sizes")?,
+            with_copies: pairs.flag("with_copies")?,
+            with_later: pairs.flag("with_later")?,
+        })
+    }
+}
+
+/// List a folder, as it is or as it was
+#[utoipa::path(
+    get, path = "/api/v1/folder", operation_id = "list_folder", tag = "files",
+    params(
+        ("prefix" = Option<FilePrefix>, Query, description = "File id prefix"),
+        ("delimiter" = Option<FilePrefix>, Query, description = "Usually `/`. Ids that have it after the prefix are grouped into folders."),
+        ("start_after" = Option<FilePrefix>, Query, description = "List only entries and folders that sort after this text."),
+        ("at" = Option<String>, Query, description = "A moment in the past: a time in RFC 3339, or an age such as `10m`"),
+        ("exact" = Option<bool>, Query, description = "The prefix is the whole id of one file."),
+        ("with_sizes" = Option<bool>, Query, description = "Add up the files of each folder. This reads all of them."),
+        ("with_copies" = Option<bool>, Query, description = "Fill in `safe_copies`."),
+        ("with_later" = Option<bool>, Query, description = "For a file without a version of that moment, list the next one. Incomplete history is then no error."),
+        StagedPageParams, FreshnessParams,
+    ),
+    responses(
+        (status = 200, description = "A page of the folder", body = ListFolderResponse),
+        (status = 409, description = "The cluster's data version has no history yet.", body = ErrorBody),
+        (status = 410, description = "The history does not reach back to the moment.", body = ErrorBody),
+    ),
+)]
+async fn list(
+    State(state): State<RestState>,
+    Query(request): Query<ListFolderRequest>,
+    ReadContext(context): ReadContext,
+) -> ApiResult<ListFolderResponse> {
+    respond(
+        state.service.files.list_folder(request, context).await,
+        Convert::convert,
+    )
+}
+
+impl FromQuery for GetFileVersionRequest {
+    fn from_query(pairs: &QueryPairs<'_>, _: &Limits) -> Result<Self, ApiError> {
+        let text = |name| pairs.one(name).map(Option::unwrap_or_default);
+        Ok(Self {
+            file_id: text("id")?,
+            version: text("version")?,
+            at: text("at")?,
+        })
+    }
+}
+
+/// Get an earlier version of a file with its chunks
+#[utoipa::path(
+    get, path = "/api/v1/file-version", operation_id = "get_file_version", tag = "files",
+    params(
+        ("id" = FileId, Query, description = "Id of the file"),
+        ("version" = Option<String>, Query, description = "From a list. Give either this or `at`."),
+        ("at" = Option<String>, Query, description = "A time in RFC 3339, or an age such as `10m`"),
+        FreshnessParams,
+    ),
+    responses(
+        (status = 200, description = "The version with its chunks", body = GetFileInfoResponse),
+        (status = 404, description = "The version is unknown, or the file did not exist then.", body = GetFileInfoResponse),
+        (status = 409, description = "The cluster's data version has no history yet.", body = GetFileInfoResponse),
+        (status = 410, description = "The history does not reach back to the moment.", body = ErrorBody),
+    ),
+)]
+async fn version(
+    State(state): State<RestState>,
+    Query(request): Query<GetFileVersionRequest>,
+    ReadContext(context): ReadContext,
+) -> ApiResult<GetFileInfoResponse> {
+    respond_or_reject(
+        StatusCode::OK,
+        state.service.files.file_version(request, context).await,
+        Convert::convert,
+    )
+}

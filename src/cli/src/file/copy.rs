@@ -1,0 +1,47 @@
+//! `coordinator file copy` and `file move`.
+
+use clap::Args;
+use zephyrfs_client::CopyOptions;
+
+use super::report;
+use super::transfer::stored_path;
+use crate::exit::CliError;
+use crate::session::Session;
+use crate::values;
+
+/// Options of both commands.
+#[derive(Debug, Args)]
+pub(crate) struct CopyArgs {
+    /// Id of a file or folder
+    #[arg(value_parser = values::id)]
+    pub(super) source: String,
+    /// Its new id. If only this ends with a slash, such as archive/, the source keeps its name in that folder
+    #[arg(value_parser = |text: &str| stored_path(text).map(|_| text.to_owned()))]
+    target: String,
+    /// The source may be a folder; repeat the command to complete an interrupted one
+    #[arg(short, long)]
+    recursive: bool,
+    /// Replace existing files; they can be restored for a while
+    #[arg(long)]
+    overwrite: bool,
+    /// Change nothing, and show what would happen
+    #[arg(long)]
+    dry_run: bool,
+}
+
+pub(super) async fn run(args: CopyArgs, moves: bool, session: &mut Session<'_>) -> Result<(), CliError> {
+    let (files, mut options) = (session.files()?, CopyOptions::default());
+    (options.recursive, options.overwrite, options.dry_run) = (args.recursive, args.overwrite, args.dry_run);
+    // Only an id that is stored with a leading slash keeps one.
+    let target = args
+        .target
+        .strip_prefix('/')
+        .filter(|_| !args.source.starts_with('/'))
+        .unwrap_or(&args.target);
+    let (wording, report) = if moves {
+        (report::MOVE, files.rename(&args.source, target, &options).await?)
+    } else {
+        (report::COPY, files.copy(&args.source, target, &options).await?)
+    };
+    report::print(session, wording, &args.target, args.dry_run, report)
+}

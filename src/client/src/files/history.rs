@@ -1,0 +1,265 @@
+//! Returns a file or a folder to an earlier moment.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use futures::{StreamExt as _, stream};
+use zephyrfs_proto::coordinator::{ComposeFileRequest, FileRecord, FileSource, GetFileInfoResponse};
+
+use super::attributes::Kind;
+use super::clashes::{self, Taken};
+use super::folders::{Entry, REQUESTS, prefix_of};
+use super::listing::{Version, Versions};
+use super::{Outcome, Report, RestoreOptions, Transfer, TransferError};
+use crate::{ClientError, Request, StatusCode};
+
+/// The last time that RFC 3339 can express.
+const LAST_TIME: Duration = Duration::from_secs(253_402_300_799);
+const MAX_AGE: Duration = Duration::from_hours(36_500 * 24);
+
+/// A point in the history of files.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Moment {
+    /// A time of the cluster.
+    Time(SystemTime),
+    /// This long before now, by the clock of the cluster.
+    Ago(Duration),
+    /// A version of a single file, from the list of deleted files.
+    Version(String),
+}
+
+impl Moment {
+    pub(super) fn add_to<'r>(&self, request: Request<'r>) -> Request<'r> {
+        match self {
+            Self::Time(time) => request.query(
+                "at",
+                humantime::format_rfc3339_millis((*time).clamp(UNIX_EPOCH, UNIX_EPOCH + LAST_TIME))
+                    .to_string(),
+            ),
+            Self::Ago(age) => request.query("at", format!("{}ms", MAX_AGE.min(*age).as_millis())),
+            Self::Version(version) => request.query("version", version),
+        }
+    }
+
+    /// Reads the time that a coordinator has made of a moment. Further requests need it, because an age would drift.
+    pub(super) fn pinned(text: &str) -> Option<Self> {
+        humantime::parse_rfc3339(text).ok().map(Self::Time)
+    }
+}
+
+pub(super) fn is_gone(error: &TransferError) -> bool {
+    matches!(error, TransferError::Client(error) if error.status() == Some(StatusCode::GONE))
+}
+
+/// The steps from the current files to those of a moment.
+#[derive(Default)]
+struct Rollback {
+    restores: Vec<(String, Version)>,
+    deletions: Vec<Entry>,
+    /// Restores that need the names or the quota of the deleted files.
+    waiting: Vec<(String, Version)>,
+    report: Report,
+}
+
+impl Rollback {
+    /// `taken` has the ids above the restored ones.
+    fn plan(then: Versions, now: &Versions, mut taken: Taken, (overwrite, delete): (bool, bool)) -> Self {
+        let (mut plan, mut leaving) = (Self::default(), Taken::default());
+        for (id, current) in now {
+            if delete && !then.contains_key(id) {
+                leaving.0.insert(id.clone());
+                plan.deletions.push(current.entry(id.clone()));
+            } else {
+                taken.0.insert(id.clone());
+            }
+        }
+        // Of two names that clash, the older one is meant.
+        let mut then = Vec::from_iter(then);
+        then.sort_by_key(|(_, version)| version.since);
+        for (id, version) in then {
+            match (now.get(&id), taken.in_way_of(&id)) {
+(Some(_), _) if version.kind == Kind::Folder => {}
+(Some(_), _) if version.follows_gap && overwrite => plan.report.failures.push((id, TransferError::Rejected(
+"its version of that moment has expired; `coordinator file list --deleted` shows the later ones".to_owned()))),
+(Some(current), _) if current.has_content_of(&version) => plan.report.add(id, version.size, Outcome::Unchanged),
+(Some(_), _) | (None, Some(_)) if !overwrite => plan.report.record(vec![(version.entry(id), Ok(Outcome::Skipped))]),
+(None, Some(other)) => plan.report.failures.push((id, clashes::refusal(&other))),
+_ if version.token.is_empty() => plan.report.failures.push((id, TransferError::Rejected("it has changed in the meantime; repeat the command".to_owned()))),
+_ => {
+taken.0.insert(id.clone());
+if leaving.in_way_of(&id).is_some() { plan.waiting.push((id, version)); } else { plan.restores.push((id, version)); }
+}
+}
+        }
+        plan
+    }
+}
+
+impl Transfer {
+    /// Returns a file as it is, or as it was; `None` if there is none.
+    pub(super) async fn file_at(
+        &self,
+        id: &str,
+        moment: Option<&Moment>,
+    ) -> Result<Option<FileRecord>, ClientError> {
+        let Some(moment) = moment else {
+            return self.file(id).await;
+        };
+        match self
+            .ask(&moment.add_to(Request::get(["file-version"]).query("id", id)))
+            .await
+        {
+            Err(error) if error.status() == Some(StatusCode::NOT_FOUND) && !error.is_unknown_route() => {
+                Ok(None)
+            }
+            response => Ok(response?.read::<GetFileInfoResponse>()?.file_info),
+        }
+    }
+
+    /// Returns the file and the folder with an id at a moment, and the start of their history if that is later.
+    async fn past(
+        &self,
+        id: &str,
+        moment: &Moment,
+        with_later: bool,
+    ) -> Result<(Versions, String), TransferError> {
+        let (mut found, folder) = self.versions((id, true), Some(moment), with_later).await?;
+        match self
+            .versions(
+                (id, false),
+                Some(Moment::pinned(&folder.at).as_ref().unwrap_or(moment)),
+                with_later,
+            )
+            .await
+        {
+            // A folder's policy does not cover a file with its name.
+            Err(error) if is_gone(&error) && !found.is_empty() => {}
+            file => found.extend(file?.0),
+        }
+        found.retain(|_, version| !version.passed_through);
+        Ok((found, folder.history_start))
+    }
+
+    /// Restores a file or a folder. Without `options.at`, a file that has no version of the moment gets its next one.
+    pub(super) async fn roll_back(
+        &self,
+        id: &str,
+        moment: &Moment,
+        options: &RestoreOptions,
+    ) -> Result<Report, TransferError> {
+        let is_exact = options.at.is_some();
+        let (then, history_start) = self.past(id, moment, !is_exact).await?;
+        let mut now = self.versions((id, true), None, false).await?.0;
+        now.extend(self.versions((id, false), None, false).await?.0);
+        let notice = (!history_start.is_empty()).then(|| format!("versions from before {history_start} are not kept, so files may be missing or have later content"));
+        let (delete, is_single) = (
+            is_exact && options.delete,
+            then.get(id).is_some_and(|version| version.kind != Kind::Folder),
+        );
+        if is_exact && then.is_empty() && (!delete || now.is_empty()) {
+            return Err(TransferError::NotFound(format!(
+                "there was no file or folder {id} at that moment"
+            )));
+        }
+        if !is_exact
+            && then
+                .values()
+                .all(|version| version.token.is_empty() && !version.follows_gap)
+        {
+            let notice = notice.map(|notice| format!("; {notice}")).unwrap_or_default();
+            return Err(TransferError::NotFound(format!(
+                "there is no such deleted version of a file or folder {id}{notice}"
+            )));
+        }
+        let later = now
+            .iter()
+            .filter(|(id, version)| version.kind != Kind::Folder && !then.contains_key(*id))
+            .count();
+        let mut above = Taken::around(self, vec![prefix_of(id)]).await?;
+        above.0.retain(|other| !now.contains_key(other));
+        let mut plan = Rollback::plan(
+            then,
+            &now,
+            above,
+            (is_exact || is_single || options.overwrite, delete),
+        );
+        plan.report.notices.extend(notice);
+        if is_exact && !delete && later > 0 {
+            plan.report.notices.push(format!(
+                "files that were added later stay: {later}; --delete removes them"
+            ));
+        }
+        Ok(self.carry_out(plan, &now, options.dry_run).await.sorted())
+    }
+
+    async fn carry_out(
+        &self,
+        Rollback {
+            restores,
+            deletions,
+            mut waiting,
+            mut report,
+        }: Rollback,
+        now: &Versions,
+        dry_run: bool,
+    ) -> Report {
+        let restore = |(id, version): (String, Version)| async move {
+            let current = now.get(&id);
+            let request = ComposeFileRequest {
+                file_id: id.clone(),
+                sources: vec![FileSource {
+                    file_id: id.clone(),
+                    version: version.token.clone(),
+                    ..FileSource::default()
+                }],
+                // A file without a hash cannot be named in a condition.
+                replaces: current.map_or(Some(String::new()), |current| {
+                    Some(current.hash.clone()).filter(|hash| !hash.is_empty())
+                }),
+                ..ComposeFileRequest::default()
+            };
+            let result = if dry_run {
+                Ok(current.map_or(Outcome::New, |_| Outcome::Replaced))
+            } else {
+                self.compose(&request).await
+            };
+            (id, version, result)
+        };
+        let restore_all = |files: Vec<_>| {
+            stream::iter(files)
+                .map(restore)
+                .buffer_unordered(REQUESTS)
+                .collect::<Vec<_>>()
+        };
+        for (id, version, result) in restore_all(restores).await {
+            match result {
+                Err(error) if error.status() == Some(StatusCode::INSUFFICIENT_STORAGE) => {
+                    waiting.push((id, version))
+                }
+                result => report.record(vec![(version.entry(id), result)]),
+            }
+        }
+        // A later file may be the only readable copy of one that has failed.
+        if !report.failures.is_empty() && !deletions.is_empty() {
+            report
+                .notices
+                .push("nothing was deleted, because some files failed".to_owned());
+            report.failures.extend(waiting.into_iter().map(|(id, _)| {
+                (
+                    id,
+                    TransferError::Rejected("a later file takes its name or its quota".to_owned()),
+                )
+            }));
+            return report;
+        }
+        self.delete_all(deletions, dry_run, &mut report).await;
+        report.record(
+            restore_all(waiting)
+                .await
+                .into_iter()
+                .map(|(id, version, result)| (version.entry(id), result))
+                .collect(),
+        );
+        report
+    }
+}

@@ -1,0 +1,240 @@
+//! Undeletes files by their latest versions. Without a history, as in older clusters, it also approximates a moment.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, SystemTime};
+
+use futures::{StreamExt as _, stream};
+use zephyrfs_proto::coordinator::{DeletedFile, FileSummary, RestoreFileRequest, RestoreFileResponse};
+
+use super::attributes::Kind;
+use super::clashes::{self, Taken};
+use super::folders::{Entry, REQUESTS, all_below, prefix_of};
+use super::{Files, Moment, Outcome, Report, Transfer, TransferError};
+use crate::calls::post;
+use crate::{ClientError, Request, StatusCode};
+
+/// Options for restoring deleted and replaced files.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct RestoreOptions {
+    /// Version of a single file; by default the latest one.
+    pub version: Option<String>,
+    /// Undo the deletions and replacements since this time, as far as their versions are left.
+    pub since: Option<SystemTime>,
+    /// Like `since`, by the clock of the cluster.
+    pub within: Option<Duration>,
+    /// Produce the files of this moment, or fail. It implies `overwrite`.
+    pub at: Option<Moment>,
+    /// With `at`, delete the files that did not exist then.
+    pub delete: bool,
+    /// In a folder, also replace files that exist.
+    pub overwrite: bool,
+    /// Change nothing, and report what would happen.
+    pub dry_run: bool,
+}
+
+impl Files {
+    /// Restores a deleted or replaced file, or those of a folder. What a restored file replaces can be restored in turn. For a
+    /// folder, or with `since`, repeating the call does not undo it.
+    ///
+    /// # Errors
+    /// `NotFound` or `Client`. The report has the failures of single files.
+    pub async fn restore(&self, id: &str, options: &RestoreOptions) -> Result<Report, TransferError> {
+        let transfer = &Transfer::new(self);
+        let mut options = options.clone();
+        match (
+            options.at.clone(),
+            options
+                .within
+                .map(Moment::Ago)
+                .or(options.since.map(Moment::Time)),
+        ) {
+            (Some(Moment::Version(version)), _) => options.version = Some(version),
+            (Some(moment), _) => return transfer.roll_back(id, &moment, &options).await,
+            (None, Some(moment)) if options.version.is_none() => {
+                match transfer.roll_back(id, &moment, &options).await {
+                    Err(TransferError::Client(error))
+                        if error.is_unknown_route() || error.status() == Some(StatusCode::CONFLICT) =>
+                    {
+                        options.since = options
+                            .within
+                            .map(|span| {
+                                SystemTime::now()
+                                    .checked_sub(span)
+                                    .unwrap_or(SystemTime::UNIX_EPOCH)
+                            })
+                            .or(options.since);
+                    }
+                    report => return report,
+                }
+            }
+            (None, _) => {}
+        }
+        Self::undelete(transfer, id, &options).await
+    }
+
+    async fn undelete(
+        transfer: &Transfer,
+        id: &str,
+        options: &RestoreOptions,
+    ) -> Result<Report, TransferError> {
+        let mut versions = transfer.choose_versions(id, options).await?;
+        let is_single = versions
+            .first()
+            .is_some_and(|first| first.entry.id == id && first.entry.kind != Kind::Folder);
+        versions
+            .retain(|version| (version.entry.id == id && version.entry.kind != Kind::Folder) == is_single);
+        versions.retain(|version| is_single || !version.is_moved);
+        if versions.is_empty() {
+            return Err(TransferError::NotFound(format!(
+                "there is no such deleted version of a file or folder {id}"
+            )));
+        }
+        let root = if is_single { id.to_owned() } else { prefix_of(id) };
+        let mut created = BTreeMap::new();
+        let note = |file: FileSummary| {
+            let current = (created_at(&file), file.is_restored);
+            created.insert(file.file_id, current);
+            !is_single
+        };
+        transfer.visit(all_below(&root), note).await?;
+        let mut taken = Taken::around(transfer, vec![root]).await?;
+        taken.0.extend(created.keys().cloned());
+
+        let (mut report, mut results, mut due) = (Report::default(), Vec::new(), Vec::new());
+        for version in versions {
+            match created.get(&version.entry.id) {
+                Some(current)
+                    if version.is_undone_by(*current, options) && (!is_single || options.since.is_some()) =>
+                {
+                    results.push((version.entry, Ok(Outcome::Unchanged)));
+                }
+                Some(_) if !is_single && !options.overwrite => {
+                    results.push((version.entry, Ok(Outcome::Skipped)))
+                }
+                Some(_) => due.push((version, Outcome::Replaced)),
+                None => match taken.in_way_of(&version.entry.id) {
+                    None => {
+                        taken.0.insert(version.entry.id.clone());
+                        due.push((version, Outcome::New));
+                    }
+                    Some(other) if is_single => return Err(clashes::refusal(&other)),
+                    Some(_) if !options.overwrite => results.push((version.entry, Ok(Outcome::Skipped))),
+                    Some(other) => report.failures.push((version.entry.id, clashes::refusal(&other))),
+                },
+            }
+        }
+        let restore = |(Version { token, entry, .. }, expected): (Version, Outcome)| async move {
+            let outcome = if options.dry_run {
+                Ok(expected)
+            } else {
+                transfer
+                    .restore(&entry.id, token, is_single || options.overwrite)
+                    .await
+            };
+            (entry, outcome)
+        };
+        report.record(results);
+        report.record(
+            stream::iter(due)
+                .map(restore)
+                .buffer_unordered(REQUESTS)
+                .collect()
+                .await,
+        );
+        Ok(report.sorted())
+    }
+}
+
+/// A deleted version of an entry.
+struct Version {
+    token: String,
+    /// In Unix milliseconds.
+    created_at: i64,
+    /// In Unix seconds, like `since`.
+    deleted_at: i64,
+    is_moved: bool,
+    entry: Entry,
+}
+
+impl Version {
+    /// Compares it with a version that has ended earlier. With `since`, the one that existed then is best, or else the oldest.
+    /// That need not be the first to end: it may have been restored, and replaced again.
+    fn is_better_than(&self, earlier: Option<&Self>, since: Option<i64>) -> bool {
+        since.is_none_or(|since| {
+            self.deleted_at >= since
+                && earlier.is_none_or(|earlier| {
+                    earlier.created_at / 1_000 >= since && self.created_at < earlier.created_at
+                })
+        })
+    }
+
+    /// Returns true if the current file is the result of an earlier restore, and this version is no better. Only a restore makes a
+    /// file older than its versions. A time may reach further back than that restore did.
+    const fn is_undone_by(&self, (created_at, is_restored): (i64, bool), options: &RestoreOptions) -> bool {
+        created_at < self.created_at || is_restored && options.since.is_none()
+    }
+}
+
+/// Returns the time of creation in Unix milliseconds. Older coordinators tell only seconds.
+fn created_at(file: &FileSummary) -> i64 {
+    file.created_at_millis.max(file.created_at.saturating_mul(1_000))
+}
+
+impl Transfer {
+    /// Returns one version of each entry with this id or below it. Where they clash, the first one is meant.
+    async fn choose_versions(&self, id: &str, options: &RestoreOptions) -> Result<Vec<Version>, ClientError> {
+        let since = options.since.map(|since| {
+            since
+                .duration_since(SystemTime::UNIX_EPOCH)
+                .unwrap_or_default()
+                .as_secs()
+        });
+        let since = since.map(u64::cast_signed);
+        let (mut chosen, prefix) = (BTreeMap::<String, Version>::new(), prefix_of(id));
+        let choose = |deleted: DeletedFile| {
+            let file = deleted.file.unwrap_or_default();
+            let version = Version {
+                token: deleted.version,
+                is_moved: deleted.is_moved,
+                created_at: created_at(&file),
+                deleted_at: deleted.deleted_at,
+                entry: Entry::of(file),
+            };
+            let is_meant = match &options.version {
+                Some(wanted) => version.entry.id == id && version.token == *wanted,
+                None => version.entry.id == id || version.entry.id.starts_with(&prefix),
+            };
+            if is_meant && version.is_better_than(chosen.get(&version.entry.id), since) {
+                chosen.insert(version.entry.id.clone(), version);
+            }
+            true
+        };
+        self.visit(Request::get(["deleted-files"]).query("prefix", id), choose)
+            .await?;
+        let mut versions: Vec<Version> = chosen.into_values().collect();
+        versions.sort_by(|one, other| one.token.cmp(&other.token));
+        if since.is_none() {
+            versions.reverse();
+        }
+        Ok(versions)
+    }
+
+    async fn restore(&self, id: &str, version: String, may_replace: bool) -> Result<Outcome, ClientError> {
+        let request = RestoreFileRequest {
+            file_id: id.to_owned(),
+            version,
+            replaces: (!may_replace).then(String::new),
+        };
+        match self
+            .ask(&post(&["deleted-files", "restore"], &request, self.new_key())?)
+            .await
+        {
+            Err(ClientError::Rejected {
+                status: StatusCode::PRECONDITION_FAILED,
+                ..
+            }) => Ok(Outcome::Skipped),
+            response => Ok(Outcome::named(&response?.read::<RestoreFileResponse>()?.outcome)),
+        }
+    }
+}

@@ -1,0 +1,286 @@
+//! Makes a file of chunks that are already stored: commits, restores, copies, moves and joins.
+
+mod checks;
+#[cfg(test)]
+mod tests;
+
+use serde::{Deserialize, Serialize};
+
+use super::Author;
+use super::draft::{Draft, is_kept};
+use super::register_file::check_replaced;
+use crate::context::Context;
+use crate::effects::Effects;
+use crate::id::{ContentHash, FileId, RequestId, Stage};
+use crate::rejection::Rejection;
+use crate::response::{FileOutcome, Response};
+use crate::row::{Fate, FileChunk, FileKind, FileRow, Metadata, Provenance};
+use crate::units::{ByteSize, Millis};
+use crate::view::{ReadSet, View};
+pub use checks::confirmed_copies;
+
+/// Joins the content of files in any stage. A file that the result replaces becomes a deleted version.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ComposeFile {
+    /// In the order of their content. The first one supplies the attributes and the metadata.
+    pub sources: Vec<Source>,
+    /// A current file or a [part](FileId::part).
+    pub target: FileId,
+    /// Uploads end, and current files are moved. Deleted versions always stay, because they are history.
+    pub removes_sources: bool,
+    /// Hash of the result. By default that of a single source, or else [`FileRow::content_id`].
+    pub hash: Option<ContentHash>,
+    /// Replaces the metadata.
+    pub metadata: Option<Option<Box<Metadata>>>,
+    /// As [`super::PromoteFile::copies`].
+    pub copies: u32,
+    /// As [`super::RegisterFile::replaces`].
+    pub replaces: Option<ContentHash>,
+    /// As [`super::DeleteFile::keep_for`].
+    pub keep_for: Millis,
+    /// The caller.
+    pub author: Author,
+}
+
+/// A source of a composition.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Source {
+    /// A file in any stage.
+    pub file: FileId,
+    /// Hash that it must have.
+    pub hash: Option<ContentHash>,
+    /// Number of chunks and size that it may have. The proposer has checked their sums.
+    pub bounds: Option<(u32, ByteSize)>,
+    /// The caller may read all chunks of this upload, even if another one began it.
+    pub is_proven: bool,
+}
+
+impl Source {
+    /// Returns a source without conditions.
+    pub const fn new(file: FileId) -> Self {
+        Self {
+            file,
+            hash: None,
+            bounds: None,
+            is_proven: false,
+        }
+    }
+
+    /// Returns true for an upload whose chunks a client has only named so far.
+    pub fn is_fresh(&self) -> bool {
+        self.file.stage() == Stage::Upload && !self.file.is_part()
+    }
+
+    fn row<'v>(&self, view: &'v View, context: &Context) -> Result<&'v FileRow, Rejection> {
+        let row = view
+            .files
+            .get(&self.file)
+            .ok_or_else(|| Rejection::missing(&self.file))?;
+        if self
+            .hash
+            .as_ref()
+            .is_some_and(|hash| !context.is_same_hash(hash, &row.hash))
+            || self
+                .bounds
+                .is_some_and(|(chunks, size)| row.chunks.len() > chunks as usize || row.size > size)
+        {
+            return Err(Rejection::FileChanged {
+                file: self.file.public(),
+                hash: Some(row.hash.clone()),
+            });
+        }
+        Ok(row)
+    }
+}
+
+impl ComposeFile {
+    /// Maximum number of sources. Each costs a lookup for every shared chunk; more are joined through parts.
+    pub const MAX_SOURCES: usize = 32;
+
+    /// Returns a copy without conditions.
+    pub const fn new(sources: Vec<Source>, target: FileId, keep_for: Millis) -> Self {
+        Self {
+            sources,
+            target,
+            removes_sources: false,
+            hash: None,
+            metadata: None,
+            copies: 0,
+            replaces: None,
+            keep_for,
+            author: Author::Trusted,
+        }
+    }
+
+    /// Returns the rows that the command needs.
+    pub fn reads(&self) -> ReadSet {
+        let sources = self.sources.iter().map(|source| {
+            (
+                source.file.clone(),
+                source.bounds.map_or(usize::MAX, |(chunks, _)| chunks as usize),
+            )
+        });
+        let file_chunks: Vec<_> = sources.chain([(self.target.clone(), usize::MAX)]).collect();
+        ReadSet {
+            sharers: Some(file_chunks.iter().map(|(file, _)| file.clone()).collect()),
+            file_chunks,
+            copy_nodes: true,
+            policies: true,
+            ..ReadSet::default()
+        }
+    }
+
+    /// Returns true if a version becomes current again.
+    pub fn is_restore(&self) -> bool {
+        matches!(&self.sources[..], [only] if only.file.stage() == Stage::Deleted && only.file.public() == self.target)
+    }
+
+    pub(super) fn decide(&self, id: RequestId, view: &View, context: &Context) -> Result<Effects, Rejection> {
+        let rows = self
+            .sources
+            .iter()
+            .map(|source| source.row(view, context))
+            .collect::<Result<Vec<_>, _>>()?;
+        let (target, known) = (&self.target, view.files.get(&self.target));
+        self.check(&rows, view, context)?;
+        let mut row = self.joined(&rows)?;
+        let same = known.filter(|known| known.has_same_content(&row) && known.kind() == row.kind());
+        let outcome = match (known, same) {
+            (None, _) => FileOutcome::New,
+            (_, None) => FileOutcome::Replaced,
+            (_, Some(same)) if same.attributes == row.attributes && same.metadata == row.metadata => {
+                FileOutcome::Unchanged
+            }
+            _ => FileOutcome::Updated,
+        };
+        let mut draft = Draft::new(view, context);
+        if target.is_current() {
+            self.date(&mut row, known, same, context);
+            if let Some(old) =
+                known.filter(|old| same.is_none() && is_kept(target, old, self.keep_for, (view, context)))
+            {
+                draft.keep_version(id, target, old);
+            }
+        } else {
+            row.created_at = context.now;
+            row.provenance.replaces = rows.iter().find_map(|row| row.provenance.replaces.clone());
+        }
+        // First, so that each chunk of the sources has an heir.
+        draft.put_file(target, row);
+        self.end_sources(id, &mut draft, context);
+        if let Some(old) = known {
+            draft.release(target, old, context.now);
+        }
+        draft.finish(Response::FilePromoted { outcome })
+    }
+
+    fn check(&self, rows: &[&FileRow], view: &View, context: &Context) -> Result<(), Rejection> {
+        let (file, known) = (self.target.public(), view.files.get(&self.target));
+        let moves_file = self.removes_sources && self.sources.iter().any(|source| source.file.is_current());
+        if !self.target.is_current() && (moves_file || !self.target.is_part()) {
+            return Err(self.refusal("a file can only be moved to a file"));
+        }
+        if rows.len() > 1 && rows.iter().any(|row| *row.kind() != FileKind::Regular) {
+            return Err(self.refusal("folders and links have no content to join"));
+        }
+        for (source, row) in self.sources.iter().zip(rows) {
+            self.author.check(&source.file, Some(row))?;
+        }
+        self.author.check(&file, known)?;
+        let inherited = rows
+            .iter()
+            .filter(|_| self.target.is_current())
+            .map(|row| &row.provenance.replaces);
+        for condition in [&self.replaces].into_iter().chain(inherited) {
+            check_replaced(&file, condition.as_ref(), known, context)?;
+        }
+        self.check_copies(view, context)?;
+        let mut fresh = self
+            .sources
+            .iter()
+            .zip(rows)
+            .filter(|(source, _)| source.is_fresh() && context.checks_uploads());
+        fresh.try_for_each(|(_, row)| checks::check_sizes(&file, row, view))
+    }
+
+    fn refusal(&self, reason: &str) -> Rejection {
+        Rejection::CannotCompose {
+            file: self.target.public(),
+            reason: reason.to_owned(),
+        }
+    }
+
+    /// Returns the new row, without its history.
+    fn joined(&self, rows: &[&FileRow]) -> Result<FileRow, Rejection> {
+        let mut row = FileRow::clone(rows.first().ok_or_else(|| self.refusal("there is no source"))?);
+        row.provenance =
+            Provenance {
+                is_unproven: self.sources.iter().zip(rows).any(|(source, row)| {
+                    row.provenance.is_unproven && !(source.is_proven && source.is_fresh())
+                }),
+                sizes: rows.iter().flat_map(|row| row.provenance.sizes.clone()).collect(),
+                ..Provenance::default()
+            };
+        if rows.len() > 1 {
+            let chunks = rows.iter().flat_map(|row| row.chunks.iter()).zip(0..);
+            row.chunks = chunks
+                .map(|(chunk, index)| FileChunk {
+                    id: chunk.id.clone(),
+                    index,
+                })
+                .collect();
+            row.size = rows
+                .iter()
+                .map(|row| row.size)
+                .fold(ByteSize::ZERO, ByteSize::plus);
+            row.hash = row.content_id().into();
+        }
+        let id = self.target.parts().0;
+        if self.sources.iter().any(|source| source.file.parts().0 != id) {
+            id.trim_end_matches('/')
+                .rsplit('/')
+                .next()
+                .unwrap_or(id)
+                .clone_into(&mut row.name);
+            // The owner could replace the file, wherever it is now.
+            row.owner = None;
+        }
+        Ok(FileRow {
+            hash: self.hash.clone().unwrap_or(row.hash),
+            metadata: self.metadata.clone().unwrap_or(row.metadata),
+            ..row
+        })
+    }
+
+    /// Gives a current file its times. `same` is the `known` file if its content stays.
+    fn date(&self, row: &mut FileRow, known: Option<&FileRow>, same: Option<&FileRow>, context: &Context) {
+        // A restored file keeps its creation time, which tells a repeated restore that nothing is left to undo.
+        if !self.is_restore() {
+            row.created_at = same.map_or(context.now, |same| same.created_at);
+        }
+        let provenance = &mut row.provenance;
+        provenance.is_restored = self.is_restore() && context.records_provenance()
+            || same.is_some_and(|same| same.provenance.is_restored);
+        if context.records_history() {
+            provenance.restored_at = Some(same.map_or(context.now, FileRow::current_since))
+                .filter(|since| *since != row.created_at);
+            provenance.rewritten_at = same.map(|_| context.now);
+            provenance.named_since = known.map(FileRow::named_since);
+        }
+    }
+
+    fn end_sources(&self, id: RequestId, draft: &mut Draft<'_>, context: &Context) {
+        for Source { file, .. } in self.sources.iter().filter(|source| source.file != self.target) {
+            match file.stage() {
+                Stage::Deleted if context.records_history() => {
+                    if let Some(version) = draft.view.files.get_mut(file).filter(|_| self.is_restore()) {
+                        version.provenance.fate = Fate::Restored;
+                    }
+                }
+                _ if !self.removes_sources => {}
+                Stage::Current => draft.retire(id, file, self.keep_for, Fate::Moved),
+                Stage::Upload | Stage::Deleted => draft.delete_file(file, context.now),
+            }
+        }
+    }
+}

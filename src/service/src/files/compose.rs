@@ -1,0 +1,192 @@
+//! Copies, moves and joins files without transferring their content.
+
+use zephyrfs_core::command::{ComposeFile, Source};
+use zephyrfs_core::encoding::Version;
+use zephyrfs_core::engine::At;
+use zephyrfs_core::id::{ContentHash, FileId, Stage};
+use zephyrfs_core::row::{Fingerprint, Metadata};
+use zephyrfs_core::units::ByteSize;
+use zephyrfs_core::{Command, FileOutcome, Response};
+use zephyrfs_proto::coordinator as wire;
+
+use super::{Files, validate};
+use crate::base::validate::{at_most, byte_size, id, invalid, optional_id, plain_text};
+use crate::base::{Fingerprinter, RequestContext, ServiceError, unexpected_response};
+
+const MAX_PART_NAME: usize = 100;
+/// Sources whose rows are read at the same time. Each can be large.
+const SOURCES_AT_ONCE: usize = 4;
+
+impl Files {
+    /// Makes a file, or a part of one, of stored content.
+    ///
+    /// # Errors
+    /// [`ServiceError`]; `Rejected` if a source is missing or a condition fails, `Unsupported` before data version 15.
+    pub async fn compose_file(
+        &self,
+        mut request: wire::ComposeFileRequest,
+        context: RequestContext,
+    ) -> Result<At<FileOutcome>, ServiceError> {
+        self.require(Version::HISTORY)?;
+        self.base.refresh_cluster_state().await?;
+        let receipts: Vec<_> = request
+            .sources
+            .iter_mut()
+            .map(|source| std::mem::take(&mut source.receipts))
+            .collect();
+        let mut command = self.composition(request)?;
+        let idempotency = self.base.idempotency(&context, || fingerprint_of(&command))?;
+        self.access.authorize(&mut command, receipts, &context).await?;
+        if command.sources.len() > 1 {
+            self.bound(&mut command.sources, &context).await?;
+        }
+        let (target, is_restore) = (command.target.clone(), command.is_restore());
+        let moved: Vec<FileId> = command
+            .sources
+            .iter()
+            .map(|source| source.file.clone())
+            .filter(|file| command.removes_sources && file.is_current() && *file != target)
+            .collect();
+        let result_of = |done: &At<Response>| match done.value {
+            Response::FilePromoted {
+                outcome: FileOutcome::Replaced,
+            } if target.is_current() => Some("replaced"),
+            _ => is_restore.then_some("restored"),
+        };
+        let composing = context.scope.audit(
+            &target,
+            self.base
+                .propose(Command::ComposeFile(command), idempotency, context.deadline),
+            result_of,
+        );
+        match context
+            .scope
+            .audit_all(&moved, composing, |_| Some("moved"))
+            .await?
+        {
+            At {
+                index,
+                value: Response::FilePromoted { outcome },
+            } => Ok(At {
+                index,
+                value: outcome,
+            }),
+            _ => Err(unexpected_response("compose_file")),
+        }
+    }
+
+    fn composition(&self, request: wire::ComposeFileRequest) -> Result<ComposeFile, ServiceError> {
+        let wire::ComposeFileRequest {
+            file_id,
+            sources,
+            remove_sources,
+            part,
+            replaces,
+            file_hash,
+            copies,
+            content_type,
+            metadata,
+            clear_metadata,
+        } = request;
+        let limits = &self.base.limits;
+        let file: FileId = id(&limits.for_files(), "file_id", file_id)?;
+        at_most("sources", "sources", sources.len(), ComposeFile::MAX_SOURCES)?;
+        let hash = |field, text: Option<String>| {
+            text.map(|text| plain_text(field, text, limits.max_id_length).map(ContentHash::from))
+                .transpose()
+        };
+        let source = |(at, source): (usize, wire::FileSource)| {
+            let file = match (source.version.is_empty(), source.upload_id.is_empty()) {
+                (true, true) => id(
+                    &limits.for_files(),
+                    format_args!("sources[{at}].file_id"),
+                    source.file_id,
+                )?,
+                (false, true) => self.staged_id(source.file_id, Stage::Deleted, source.version)?,
+                (true, false) if source.file_id == file.as_str() => {
+                    self.staged_id(source.file_id, Stage::Upload, source.upload_id)?
+                }
+                _ => {
+                    return invalid(
+                        format_args!("sources[{at}].upload_id"),
+                        "must be an upload of the target, and have no version",
+                    );
+                }
+            };
+            Ok(Source {
+                hash: hash("sources.file_hash", source.file_hash)?,
+                ..Source::new(file)
+            })
+        };
+        let sources = sources
+            .into_iter()
+            .enumerate()
+            .map(source)
+            .collect::<Result<_, ServiceError>>()?;
+        let (part, metadata) = (
+            plain_text("part", part, MAX_PART_NAME)?,
+            validate::metadata(content_type, metadata)?,
+        );
+        let target = if part.is_empty() { file } else { file.part(&part) };
+        Ok(ComposeFile {
+            removes_sources: remove_sources,
+            hash: optional_id(limits, "file_hash", file_hash)?,
+            metadata: (clear_metadata || metadata.is_some()).then_some(metadata),
+            copies: validate::copies(self.base.settings().max_nodes_per_chunk, copies)?,
+            replaces: hash("replaces", replaces)?,
+            ..ComposeFile::new(sources, target, self.keep_for())
+        })
+    }
+
+    /// Checks the limits of a file before the command loads the chunks of all sources.
+    async fn bound(&self, sources: &mut [Source], context: &RequestContext) -> Result<(), ServiceError> {
+        let (mut chunks, mut size) = (0, ByteSize::ZERO);
+        for group in sources.chunks_mut(SOURCES_AT_ONCE) {
+            let ids: Vec<_> = group.iter().map(|source| &source.file).collect();
+            let view = self.base.view_of_files(&ids, context).await?.value;
+            for source in group {
+                // The command reports a missing source, or repeats its earlier result.
+                let own = view
+                    .files
+                    .get(&source.file)
+                    .map_or((0, ByteSize::ZERO), |row| (row.chunks.len(), row.size));
+                (chunks, size) = (chunks + own.0, size.plus(own.1));
+                source.bounds = Some((u32::try_from(own.0).unwrap_or(u32::MAX), own.1));
+            }
+            at_most("sources", "chunks", chunks, self.base.limits.max_chunks_per_file)?;
+        }
+        byte_size("sources", size.to_wire(), self.base.limits.max_file_size).map(drop)
+    }
+}
+
+pub(super) fn with_metadata(digest: Fingerprinter, metadata: Option<&Metadata>) -> Fingerprinter {
+    digest.list(
+        metadata.as_slice(),
+        |digest, Metadata { content_type, values }| {
+            digest
+                .text(content_type)
+                .list(&Vec::from_iter(values), |digest, (name, value)| {
+                    digest.text(name).text(value)
+                })
+        },
+    )
+}
+
+fn fingerprint_of(command: &ComposeFile) -> Fingerprint {
+    let hash = |digest: Fingerprinter, hash: &ContentHash| digest.text(hash.as_str());
+    Fingerprinter::of("compose_file")
+        .text(command.target.as_str())
+        .list(&command.sources, |digest, source| {
+            digest
+                .text(source.file.as_str())
+                .list(source.hash.as_slice(), hash)
+        })
+        .number(command.removes_sources.into())
+        .number(command.copies.into())
+        .list(command.hash.as_slice(), hash)
+        .list(command.replaces.as_slice(), hash)
+        .list(command.metadata.as_slice(), |digest, metadata| {
+            with_metadata(digest, metadata.as_deref())
+        })
+        .finish()
+}

@@ -1,0 +1,342 @@
+//! Lists a folder as it is or was. Subfolders are skipped with a seek, or added up.
+
+use std::time::Duration;
+
+use zephyrfs_core::command::{PAGE, PromoteFile, confirmed_copies};
+use zephyrfs_core::engine::At;
+use zephyrfs_core::id::FileId;
+use zephyrfs_core::repair::Condition;
+use zephyrfs_core::retention::Retention;
+use zephyrfs_core::row::{FileChunk, FileKind, FileRow};
+use zephyrfs_core::units::Timestamp;
+use zephyrfs_core::{ReadSet, View};
+use zephyrfs_proto::coordinator as wire;
+use zephyrfs_runtime::clock;
+
+use super::Files;
+use super::history::{Selection, gone};
+use crate::base::validate::{id, invalid, page_size, plain_text};
+use crate::base::{
+    RequestContext, ServiceError, decode_token_pair, encode_token_pair, has_passed, local_at, time_left,
+};
+
+/// A page ends with the file that reaches this number of chunks, or after this time.
+const MAX_CHUNKS: usize = 20_000;
+const MAX_TIME: Duration = Duration::from_secs(1);
+/// Rows that are read after a seek. The next subfolder may be skipped too.
+const ROWS_AFTER_SEEK: usize = 16;
+
+/// A page of a folder.
+#[derive(Debug, Default)]
+pub struct FolderPage {
+    /// Entries by id.
+    pub items: Vec<FolderEntry>,
+    /// Subfolders by prefix.
+    pub folders: Vec<wire::Subfolder>,
+    /// Token of the next page.
+    pub next_page_token: Option<String>,
+    /// The requested moment.
+    pub at: Option<Timestamp>,
+    /// Start of the complete history, if that is later.
+    pub history_start: Option<Timestamp>,
+}
+
+/// A version of a file. See [`wire::FolderEntry`].
+#[derive(Debug)]
+#[expect(missing_docs, reason = "the message explains the fields")]
+pub struct FolderEntry {
+    pub id: FileId,
+    pub file: FileRow,
+    pub expires_at: Option<Timestamp>,
+    pub safe_copies: u32,
+    pub is_later: bool,
+    pub follows_gap: bool,
+}
+
+/// A page that is being filled.
+struct Lister<'r> {
+    request: &'r wire::ListFolderRequest,
+    limit: usize,
+    page: FolderPage,
+    chunks: usize,
+    /// The last id that was dealt with.
+    cursor: Option<FileId>,
+    /// A subfolder whose further files do not matter.
+    finished: Option<String>,
+}
+
+impl Lister<'_> {
+    fn folder_of<'i>(&self, id: &'i str) -> Option<&'i str> {
+        let wire::ListFolderRequest {
+            prefix, delimiter, ..
+        } = self.request;
+        let at = id
+            .strip_prefix(prefix)?
+            .find(delimiter)
+            .filter(|_| !delimiter.is_empty())?;
+        Some(&id[..prefix.len() + at + delimiter.len()])
+    }
+
+    /// Returns the id after which to read, if the cursor is in a finished subfolder.
+    fn seek(&self) -> Option<FileId> {
+        let (cursor, folder) = (self.cursor.as_ref()?, self.finished.as_ref()?);
+        cursor
+            .as_str()
+            .starts_with(folder)
+            .then(|| FileId::from(format!("{folder}{}", char::MAX)).max(cursor.clone()))
+    }
+
+    /// Returns false if the page has no room for the file.
+    fn add(&mut self, id: FileId, file: FileRow) -> Result<bool, ServiceError> {
+        let (name, at) = (id.public(), self.page.at);
+        let is_later = at.is_some_and(|at| at < file.current_since());
+        let follows_gap = is_later && at >= Some(file.named_since());
+        if follows_gap && !self.request.with_later {
+            return Err(gone(name.as_str(), file.current_since()));
+        }
+        let folder = self.folder_of(name.as_str());
+        let (items, folders) = (&mut self.page.items, &mut self.page.folders);
+        let is_full = items.len() + folders.len() >= self.limit || self.chunks >= MAX_CHUNKS;
+        let files = i64::from(self.request.with_sizes && *file.kind() != FileKind::Folder);
+        let size = files * file.size.to_wire();
+        match (folder, folders.last_mut()) {
+            _ if is_later && !self.request.with_later => {}
+            (Some(_), _) if folder == self.finished.as_deref() => {}
+            (Some(folder), Some(last)) if last.prefix == folder => {
+                (last.files, last.size) = (last.files + files, last.size.saturating_add(size))
+            }
+            _ if is_full => return Ok(false),
+            (Some(folder), _) => {
+                folders.push(wire::Subfolder {
+                    prefix: folder.to_owned(),
+                    files,
+                    size,
+                });
+                self.finished = (!self.request.with_sizes).then(|| folder.to_owned());
+            }
+            (None, _) => {
+                self.chunks += file.chunks.len();
+                items.push(FolderEntry {
+                    id,
+                    file,
+                    expires_at: None,
+                    safe_copies: 0,
+                    is_later,
+                    follows_gap,
+                });
+            }
+        }
+        self.cursor = Some(name);
+        Ok(true)
+    }
+
+    /// The token keeps the moment, so that an age means the same on all pages.
+    fn token(&self) -> Option<String> {
+        let state = format!(
+            "{} {}",
+            self.page.at.unwrap_or_default().as_millis(),
+            self.seek().is_some()
+        );
+        Some(encode_token_pair(self.cursor.as_ref()?.as_str(), &state))
+    }
+}
+
+impl Files {
+    /// Returns a page of a folder.
+    ///
+    /// # Errors
+    /// [`ServiceError`]; for a moment, `HistoryGone`, or `Unsupported` before data version 15.
+    pub async fn list_folder(
+        &self,
+        request: wire::ListFolderRequest,
+        mut context: RequestContext,
+    ) -> Result<At<FolderPage>, ServiceError> {
+        let _turn = self.base.search_turn(&context).await?;
+        // Also brings this replica's time up to date.
+        let index = self
+            .base
+            .view(
+                "the folder",
+                ReadSet::default(),
+                context.freshness,
+                context.deadline,
+            )
+            .await?
+            .index;
+        context.freshness = local_at(index);
+        let mut lister = self.lister(&request)?;
+        let only: Option<FileId> = request
+            .exact
+            .then(|| id(&self.base.limits.for_files(), "prefix", request.prefix.clone()))
+            .transpose()?;
+        if let Some(file) = &only {
+            match self.check_lookup(file, &context) {
+                Err(ServiceError::Rejected { .. }) => {
+                    return Ok(At {
+                        index,
+                        value: lister.page,
+                    });
+                }
+                checked => checked?,
+            }
+        }
+        let filled = self
+            .fill(
+                &mut lister,
+                only.as_ref()
+                    .map_or(Selection::Below(&request.prefix), Selection::Only),
+                &context,
+            )
+            .await;
+        // Afterwards, because versions may have expired while they were read.
+        let rules = self.rules(context.freshness, context.deadline).await?.value;
+        let (mut page, retention, now) = (lister.page, Retention::stored(&rules), self.base.now());
+        if let Some(at) = page.at {
+            let start_of = |prefix| {
+                if request.exact {
+                    (retention.history_start(prefix, now), prefix)
+                } else {
+                    retention.history_start_below(prefix, now)
+                }
+            };
+            match context
+                .scope
+                .narrow(&request.prefix)?
+                .into_iter()
+                .map(start_of)
+                .max()
+                .filter(|(start, _)| at < *start)
+            {
+                Some((start, prefix)) if !request.with_later => return Err(gone(prefix, start)),
+                start => page.history_start = start.map(|(start, _)| start),
+            }
+        }
+        page.next_page_token = filled?;
+        for entry in &mut page.items {
+            entry.expires_at = retention.end(&entry.id, &entry.file);
+        }
+        if request.with_copies && !page.items.is_empty() && !self.base.is_restoring(rules.cluster.as_ref()) {
+            self.count_copies(&mut page.items, &rules, &context).await?;
+        }
+        Ok(At { index, value: page })
+    }
+
+    fn lister<'r>(&self, request: &'r wire::ListFolderRequest) -> Result<Lister<'r>, ServiceError> {
+        let limits = self.base.limits.for_files();
+        for (field, text) in [
+            ("prefix", &request.prefix),
+            ("delimiter", &request.delimiter),
+            ("start_after", &request.start_after),
+        ] {
+            plain_text(field, text.clone(), limits.max_id_length)?;
+        }
+        let mut at = (!request.at.is_empty())
+            .then(|| self.moment(&request.at))
+            .transpose()?;
+        let (mut cursor, mut is_finished) = (
+            (!request.start_after.is_empty()).then(|| FileId::from(request.start_after.as_str())),
+            true,
+        );
+        if let Some((after, state)) = decode_token_pair::<FileId, String>(&limits, &request.page_token)? {
+            let Some((Ok(millis), Ok(flag))) = state
+                .split_once(' ')
+                .map(|(millis, flag)| (millis.parse(), flag.parse()))
+            else {
+                return invalid("page_token", "belongs to another list");
+            };
+            (cursor, is_finished, at) = (Some(after), flag, at.map(|_| Timestamp::from_millis(millis)));
+        }
+        let limit = page_size(&limits, request.limit.into())?;
+        let mut lister = Lister {
+            request,
+            limit,
+            page: FolderPage {
+                at,
+                ..FolderPage::default()
+            },
+            chunks: 0,
+            cursor,
+            finished: None,
+        };
+        lister.finished = lister
+            .cursor
+            .as_ref()
+            .filter(|_| is_finished)
+            .and_then(|cursor| lister.folder_of(cursor.as_str()))
+            .map(str::to_owned);
+        Ok(lister)
+    }
+
+    /// Returns the token of the next page.
+    async fn fill(
+        &self,
+        lister: &mut Lister<'_>,
+        selection: Selection<'_>,
+        context: &RequestContext,
+    ) -> Result<Option<String>, ServiceError> {
+        let until = clock::now() + MAX_TIME.min(time_left(context.deadline) / 2);
+        let mut rows = (lister.limit + 1).max(ROWS_AFTER_SEEK);
+        loop {
+            let from = lister.seek().map_or_else(
+                || (lister.cursor.clone(), rows),
+                |after| (Some(after), ROWS_AFTER_SEEK),
+            );
+            rows = (from.1 * 2).min(PAGE);
+            let page = self.versions_at(lister.page.at, selection, from, context).await?;
+            for (id, file) in page.items {
+                if !lister.add(id, file)? {
+                    return Ok(lister.token());
+                }
+            }
+            lister.cursor = page.next;
+            if lister.cursor.is_none() || has_passed(Some(until)) {
+                return Ok(lister.token());
+            }
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// Fills in the copies of the files that another upload could not improve.
+    async fn count_copies(
+        &self,
+        entries: &mut [FolderEntry],
+        rules: &View,
+        context: &RequestContext,
+    ) -> Result<(), ServiceError> {
+        let mut reads = ReadSet {
+            copy_nodes: true,
+            ..ReadSet::default()
+        };
+        for entry in &*entries {
+            reads
+                .chunks
+                .extend(entry.file.chunks.iter().map(|chunk| chunk.id.clone()));
+        }
+        let nodes = self.placement.cached_node_map(context.deadline).await?;
+        let view = self
+            .base
+            .view("the files' chunks", reads, context.freshness, context.deadline)
+            .await?
+            .value;
+        let (factor, now) = (
+            self.base.settings().replication_factor as usize,
+            self.base.rules_context(),
+        );
+        let copies_of = |chunk: &FileChunk| {
+            let healthy = view
+                .chunks
+                .get(&chunk.id)
+                .filter(|row| Condition::of(row, &*nodes, factor) == Condition::Healthy);
+            healthy.map_or(0, |row| confirmed_copies(row, &view, &now))
+        };
+        for entry in entries
+            .iter_mut()
+            .filter(|entry| !entry.file.provenance.is_unproven)
+        {
+            let needed = PromoteFile::copies_for(0, rules.policies.copies(&entry.id));
+            let copies = entry.file.chunks.iter().map(copies_of).min().unwrap_or(needed);
+            entry.safe_copies = if copies < needed { 0 } else { copies };
+        }
+        Ok(())
+    }
+}

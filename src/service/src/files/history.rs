@@ -1,0 +1,180 @@
+//! Files as they were at a moment.
+
+use std::collections::BTreeMap;
+
+use chrono::{DateTime, SecondsFormat};
+use zephyrfs_core::Rejection;
+use zephyrfs_core::encoding::Version;
+use zephyrfs_core::engine::{At, Page};
+use zephyrfs_core::id::{FileId, Stage};
+use zephyrfs_core::retention::rank_at;
+use zephyrfs_core::row::FileRow;
+use zephyrfs_core::units::{Millis, Timestamp};
+use zephyrfs_proto::coordinator as wire;
+use zephyrfs_runtime::duration;
+
+use super::{FileDetails, Files};
+use crate::base::validate::{id, invalid};
+use crate::base::{RequestContext, ServiceError};
+
+/// A client's clock may be this far ahead. Beyond that, its time zone is probably wrong.
+const MAX_AHEAD: Millis = Millis::from_seconds(60);
+/// Lookups of a file that is replaced during each.
+const ATTEMPTS: usize = 5;
+
+/// The files that a list is about.
+#[derive(Clone, Copy)]
+pub(super) enum Selection<'s> {
+    Below(&'s str),
+    Only(&'s FileId),
+}
+
+fn to_text(time: Timestamp) -> String {
+    DateTime::from_timestamp_millis(time.as_millis().cast_signed())
+        .unwrap_or_default()
+        .to_rfc3339_opts(SecondsFormat::Millis, true)
+}
+
+pub(super) fn gone(prefix: &str, earliest: Timestamp) -> ServiceError {
+    ServiceError::HistoryGone {
+        prefix: prefix.to_owned(),
+        earliest: to_text(earliest),
+    }
+}
+
+impl Files {
+    /// Parses a time or an age. An age counts from the time of the cluster, so the client's clock does not matter.
+    pub(super) fn moment(&self, text: &str) -> Result<Timestamp, ServiceError> {
+        self.require(Version::HISTORY)?;
+        let now = self.base.now();
+        let time = DateTime::parse_from_rfc3339(text.trim())
+            .map(|time| Timestamp::from_millis(time.timestamp_millis().try_into().unwrap_or(0)));
+        match time
+            .ok()
+            .or_else(|| Some(now.minus(duration::parse(text)?.into())))
+        {
+            Some(moment) if moment <= now.plus(MAX_AHEAD) => Ok(moment),
+            Some(moment) => invalid(
+                "at",
+                format!(
+                    "{} is in the future; the time of the cluster is {}",
+                    to_text(moment),
+                    to_text(now)
+                ),
+            ),
+            None => invalid(
+                "at",
+                "must be a time such as 2030-01-31T12:00:00Z, or an age such as 10m",
+            ),
+        }
+    }
+
+    /// Returns a version of a file with its chunks.
+    ///
+    /// # Errors
+    /// [`ServiceError`]; `Rejected` if there is no such version, `HistoryGone` if that is unknown.
+    pub async fn file_version(
+        &self,
+        request: wire::GetFileVersionRequest,
+        context: RequestContext,
+    ) -> Result<At<FileDetails>, ServiceError> {
+        let wire::GetFileVersionRequest { file_id, version, at } = request;
+        if version.is_empty() == at.is_empty() {
+            return invalid("version", "give either this or `at`");
+        }
+        let file: FileId = id(&self.base.limits.for_files(), "file_id", file_id)?;
+        self.check_lookup(&file, &context)?;
+        if at.is_empty() {
+            return self
+                .details(self.staged_id(file.into(), Stage::Deleted, version)?, &context)
+                .await;
+        }
+        let request = wire::ListFolderRequest {
+            prefix: file.to_string(),
+            exact: true,
+            at: to_text(self.moment(&at)?),
+            ..Default::default()
+        };
+        for _ in 0..ATTEMPTS {
+            let At {
+                index,
+                value: mut page,
+            } = self.list_folder(request.clone(), context.clone()).await?;
+            let entry = page.items.pop().ok_or_else(|| ServiceError::Rejected {
+                rejection: Rejection::missing(&file),
+                index,
+            })?;
+            match self.details(entry.id, &context).await {
+                Ok(found) if !found.value.file.has_same_content(&entry.file) => {}
+                Err(ServiceError::Rejected { .. }) => {}
+                found => return found,
+            }
+        }
+        Err(ServiceError::Unavailable {
+            reason: format!("file {file} keeps changing; retry"),
+        })
+    }
+
+    /// Returns for each file after an id the version that [ranks](rank_at) first. The cursor is an id that clients know.
+    pub(super) async fn versions_at(
+        &self,
+        moment: Option<Timestamp>,
+        selection: Selection<'_>,
+        (after, limit): (Option<FileId>, usize),
+        context: &RequestContext,
+    ) -> Result<Page<FileId, FileRow>, ServiceError> {
+        // Current files first: one that is replaced between the two reads is then seen twice, instead of never.
+        let (current, prefix) = match selection {
+            Selection::Below(prefix) => (
+                self.visible_files((Stage::Current, prefix), after.clone(), limit, context)
+                    .await?
+                    .value,
+                prefix.to_owned(),
+            ),
+            Selection::Only(file) => {
+                let view = self.base.view_of_files(&[file], context).await?.value;
+                (
+                    Page {
+                        items: view.files.into_iter().collect(),
+                        next: None,
+                    },
+                    file.staged_prefix(),
+                )
+            }
+        };
+        let Some(moment) = moment else { return Ok(current) };
+        let mut chosen = BTreeMap::<FileId, (_, (FileId, FileRow))>::new();
+        let mut offer = |(id, row): (FileId, FileRow)| {
+            let name = id.public();
+            if let Some(rank) = rank_at(moment, &id, &row)
+                .filter(|rank| chosen.get(&name).is_none_or(|(best, _)| rank < best))
+            {
+                chosen.insert(name, (rank, (id, row)));
+            }
+        };
+        current.items.into_iter().for_each(&mut offer);
+        let (mut last, mut cursor) = (current.next, after.map(|after| after.after_versions()));
+        loop {
+            let page = self
+                .visible_files((Stage::Deleted, &prefix), cursor, limit, context)
+                .await?
+                .value;
+            page.items.into_iter().for_each(&mut offer);
+            // Further pages only complete the last file of the first one.
+            let Some(next) = page
+                .next
+                .filter(|next| last.as_ref().is_none_or(|last| next.public() <= *last))
+            else {
+                break;
+            };
+            (last, cursor) = (Some(next.public()), Some(next));
+        }
+        let complete = chosen
+            .into_iter()
+            .take_while(|(name, _)| last.as_ref().is_none_or(|last| name <= last));
+        Ok(Page {
+            items: complete.map(|(_, (_, version))| version).collect(),
+            next: last.filter(|_| matches!(selection, Selection::Below(_))),
+        })
+    }
+}

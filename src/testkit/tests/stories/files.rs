@@ -1,0 +1,295 @@
+//! History, moves, streams and expiry through the SDK, in virtual time.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::future::join_all;
+use rand::seq::IndexedRandom as _;
+use rand::{RngExt as _, SeedableRng as _};
+use serde_json::json;
+use tokio::io::{AsyncWriteExt as _, duplex};
+use tokio::time::{Instant, sleep};
+use zephyrfs_client::{
+    CopyOptions, Files, ListOptions, Moment, PutOptions, RestoreOptions, StoreOptions, TransferError,
+};
+use zephyrfs_testkit::simulation::in_virtual_time;
+use zephyrfs_testkit::story::{CHUNK, Dice, Kind, World as _};
+
+use crate::scene::{MINUTE, Scene};
+
+/// Longer than a request takes.
+const PAUSE: Duration = Duration::from_secs(1);
+/// Some sort between a folder and its name, and one is the start of another.
+const NAMES: [&str; 7] = ["d/a", "d/a.b", "d/ab", "d/s-", "d/s/a", "d/s/b", "d/t/a"];
+
+/// The length of each file, which determines its content.
+type Model = BTreeMap<String, usize>;
+
+async fn put(files: &Files, id: &str, length: usize) {
+    files
+        .put_bytes(id, vec![7; length].into(), &PutOptions::default())
+        .await
+        .unwrap();
+}
+
+async fn mark() -> Instant {
+    sleep(PAUSE).await;
+    let now = Instant::now();
+    sleep(PAUSE).await;
+    now
+}
+
+fn ago(moment: Instant) -> Option<Moment> {
+    Some(Moment::Ago(moment.elapsed()))
+}
+
+/// Lists the sizes, with many small requests.
+async fn listed(files: &Files, moment: Instant, recursive: bool) -> Result<Model, TransferError> {
+    let (mut found, mut options) = (Model::new(), ListOptions::default());
+    loop {
+        (options.at, options.recursive) = (ago(moment), recursive);
+        let page = files.list_with("d/", 3, &options).await?;
+        found.extend(
+            page.files
+                .iter()
+                .map(|file| (file.file_id.clone(), file.file_size as usize)),
+        );
+        found.extend(
+            page.folders
+                .iter()
+                .map(|folder| (folder.prefix.clone(), folder.size as usize)),
+        );
+        let Some(last) = page.last().filter(|_| page.is_truncated) else {
+            return Ok(found);
+        };
+        last.clone_into(&mut options.start_after);
+    }
+}
+
+async fn change(files: &Files, model: &mut Model, past: &[(Instant, Model)], dice: &mut Dice) {
+    let [one, other] = [(); 2].map(|()| (*NAMES.choose(dice).unwrap()).to_owned());
+    let (mut copying, mut restoring) = (CopyOptions::default(), RestoreOptions::default());
+    copying.overwrite = true;
+    let report = match (
+        dice.random_range(0..7),
+        model.get(&one).copied(),
+        past.choose(dice),
+    ) {
+        (0, Some(_), _) => {
+            model.remove(&one);
+            return files.delete(&one).await.unwrap();
+        }
+        (1 | 2, Some(length), _) => {
+            model.remove(&one);
+            model.insert(other.clone(), length);
+            files.rename(&one, &other, &copying).await
+        }
+        (3, Some(length), _) => {
+            model.insert(other.clone(), length);
+            files.copy(&one, &other, &copying).await
+        }
+        (4, _, Some((moment, then))) if !then.is_empty() => {
+            (restoring.at, restoring.delete) = (ago(*moment), dice.random());
+            model.retain(|_, _| !restoring.delete);
+            model.extend(then.clone());
+            files.restore("d", &restoring).await
+        }
+        _ => {
+            model.insert(one.clone(), dice.random_range(0..12));
+            return put(files, &one, model[&one]).await;
+        }
+    };
+    assert!(
+        report.as_ref().is_ok_and(|report| report.failures.is_empty()),
+        "{report:?}"
+    );
+}
+
+#[test]
+fn every_earlier_moment_matches_a_model() {
+    for seed in 0..4 {
+        in_virtual_time(async {
+            let scene = Scene::of(3, 3, false).await;
+            scene
+                .post(&["policies"], json!({"prefix": "d/", "keep_deleted": "30d"}))
+                .await;
+            let (files, mut dice) = (scene.world.files(), Dice::seed_from_u64(seed));
+            let (mut model, mut past) = (Model::new(), Vec::new());
+            for _ in 0..70 {
+                change(&files, &mut model, &past, &mut dice).await;
+                past.push((mark().await, model.clone()));
+            }
+            for (step, (moment, then)) in past.into_iter().enumerate() {
+                let mut level = Model::new();
+                for (id, length) in &then {
+                    *level
+                        .entry(id.split_inclusive('/').take(2).collect())
+                        .or_default() += length;
+                }
+                assert_eq!(
+                    listed(&files, moment, true).await.unwrap(),
+                    then,
+                    "seed {seed}, step {step}"
+                );
+                assert_eq!(
+                    listed(&files, moment, false).await.unwrap(),
+                    level,
+                    "seed {seed}, step {step}"
+                );
+                let id = *NAMES.choose(&mut dice).unwrap();
+                match files.open(id, ago(moment)).await {
+                    Err(TransferError::NotFound(_)) => {
+                        assert!(!then.contains_key(id), "seed {seed}, step {step}")
+                    }
+                    file => assert_eq!(
+                        file.unwrap().read(.., &mut Vec::new()).await.unwrap(),
+                        then[id] as u64
+                    ),
+                }
+            }
+        });
+    }
+}
+
+#[test]
+fn expired_history_is_an_error_but_what_is_left_can_be_undeleted() {
+    in_virtual_time(async {
+        let scene = Scene::of(3, 3, false).await;
+        let files = scene.world.files();
+        for id in ["d/damaged", "d/deleted"] {
+            put(&files, id, 1).await;
+        }
+        let moment = mark().await;
+        put(&files, "d/damaged", 2).await;
+        sleep(MINUTE * 3).await;
+        put(&files, "d/damaged", 3).await;
+        files.delete("d/deleted").await.unwrap();
+        assert!(
+            listed(&files, moment, true)
+                .await
+                .unwrap_err()
+                .to_string()
+                .contains("the earliest moment is")
+        );
+        let mut options = RestoreOptions::default();
+        (options.within, options.overwrite) = (Some(moment.elapsed()), true);
+        let report = files.restore("d", &options).await.unwrap();
+        assert_eq!(
+            (report.failures[0].0.as_str(), report.notices.len()),
+            ("d/damaged", 1)
+        );
+        assert_eq!(
+            Vec::from_iter(listed(&files, mark().await, true).await.unwrap().into_values()),
+            [3, 1]
+        );
+    });
+}
+
+#[test]
+fn expired_file_can_be_restored_and_a_new_expiry_spares_older_files() {
+    in_virtual_time(async {
+        let scene = Scene::of(3, 3, false).await;
+        let files = scene.world.files();
+        put(&files, "d/old", 1).await;
+        for (dry_run, field) in [(true, "effect"), (false, "consequence")] {
+            let answer = scene
+                .post(
+                    &["policies"],
+                    json!({"prefix": "/d/", "expire_after": "2m", "dry_run": dry_run}),
+                )
+                .await;
+            assert_eq!(answer[field]["expiring_current_files"], 1, "{answer}");
+        }
+        put(&files, "d/new", 2).await;
+        for _ in 0..2 {
+            for (seconds, count) in [(110, 2), (20, 1)] {
+                sleep(Duration::from_secs(seconds)).await;
+                assert_eq!(files.list("d/", 9).await.unwrap().files.len(), count);
+            }
+            files.restore("d", &RestoreOptions::default()).await.unwrap();
+        }
+        assert_eq!(files.get_bytes("d/new").await.unwrap(), [7, 7]);
+    });
+}
+
+fn small_chunks() -> StoreOptions {
+    let mut options = StoreOptions::default();
+    options.chunk_size = Some(CHUNK as u64);
+    options
+}
+
+#[test]
+fn slow_stream_outlasts_the_upload_timeout_and_a_node_and_any_range_can_be_read() {
+    in_virtual_time(async {
+        let mut scene = Scene::of(4, 2, false).await;
+        // The client must replace the lost copies itself.
+        scene.post(&["repair", "pause"], json!({})).await;
+        let content: Vec<u8> = (0..CHUNK * 20 + 5).map(|_| scene.dice.random()).collect();
+        let (files, mut options, (mut writer, reader)) = (scene.world.files(), small_chunks(), duplex(CHUNK));
+        options.metadata.insert("camera".into(), "7".into());
+        let writing = async {
+            writer.write_all(&content).await.unwrap();
+            sleep(MINUTE).await;
+            scene.suffer(Kind::DeadNode, scene.holder(), 5).await;
+            assert!(files.list("", 9).await.unwrap().files.is_empty());
+            drop(writer);
+        };
+        let report = tokio::join!(files.put_stream("s", reader, &options), writing)
+            .0
+            .unwrap();
+        assert!(
+            report.failures.is_empty() && report.sent > 2 * content.len() as u64,
+            "{report:?}"
+        );
+        assert_eq!(scene.get(&["uploads"]).await["items"], json!([]));
+        let file = files.open("s", None).await.unwrap();
+        assert_eq!(file.record().metadata["camera"], "7");
+        for (start, end) in [
+            (0, 0),
+            (0, 1),
+            (5, 5),
+            (CHUNK, 2 * CHUNK),
+            (CHUNK - 1, 3 * CHUNK + 1),
+            (0, usize::MAX),
+            (20 * CHUNK + 4, 99 * CHUNK),
+            (50 * CHUNK, 99 * CHUNK),
+        ] {
+            let mut read = Vec::new();
+            file.read(start as u64..end as u64, &mut read).await.unwrap();
+            assert!(
+                read.iter().eq(content.iter().take(end).skip(start)),
+                "{start}..{end}"
+            );
+        }
+    });
+}
+
+#[test]
+fn endless_stream_stops_at_its_quota_and_leaves_nothing() {
+    in_virtual_time(async {
+        let scene = Scene::of(3, 3, false).await;
+        scene
+            .post(&["policies"], json!({"prefix": "", "quota": 20 * CHUNK}))
+            .await;
+        let report = scene
+            .world
+            .files()
+            .put_stream("s", tokio::io::repeat(1), &small_chunks())
+            .await
+            .unwrap();
+        assert!(report.failures[0].1.to_string().contains("quota"));
+        for list in ["uploads", "files"] {
+            assert_eq!(scene.get(&[list]).await["items"], json!([]));
+        }
+    });
+}
+
+#[test]
+fn equal_concurrent_uploads_all_succeed() {
+    in_virtual_time(async {
+        let scene = Scene::of(3, 3, false).await;
+        let results = join_all((0..32).map(|_| scene.world.put("f".into(), "equal".into(), 2))).await;
+        assert!(results.iter().all(Result::is_ok), "{results:?}");
+        assert_eq!(scene.get(&["uploads"]).await["items"], json!([]));
+    });
+}
