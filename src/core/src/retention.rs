@@ -128,7 +128,13 @@ impl<'v> Retention<'v> {
                 start.plus(lifetime)
             }
         };
-        let spared = reprieves.into_iter().filter(|reprieve| start <= reprieve.since);
+        // Renewing a file must not end its reprieve.
+        let began = if file.is_current() {
+            row.current_since()
+        } else {
+            start
+        };
+        let spared = reprieves.into_iter().filter(|reprieve| began <= reprieve.since);
         Some(
             spared
                 .map(|reprieve| end(reprieve.lifetime).min(self.after(reprieve.since, reprieve.lasts)))

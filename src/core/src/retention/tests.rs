@@ -173,3 +173,13 @@ fn history_ends_only_where_versions_are_gone() {
     files.after(10);
     assert_eq!((files.view().policies.0.len(), files.start("d/")), (0, deleted));
 }
+
+#[test]
+fn renewed_file_keeps_its_reprieve() {
+    let mut files = Files::new(Version::NEWEST);
+    files.put("d/f");
+    files.set(None, Some(6));
+    files.put("d/f");
+    assert_eq!(files.after(59), [Stage::Current]);
+    assert_eq!(files.after(2), [Stage::Deleted]);
+}
