@@ -32,6 +32,8 @@ database:
 grpc:
   # GRPC_PORT, --grpc-port
   port: 8080
+  # Addresses at which storage nodes reach the replicas, for invitations (GRPC_PUBLIC_ADDRESSES).
+  # public_addresses: [coordinator-1.example:8080]
   # IP address to listen on. Default: all IPv4 and IPv6 addresses. The other ports have the same setting.
   # listen_address: 127.0.0.1
   # A connection of this age is closed once its requests finish. The client reconnects, possibly to a new replica.
@@ -156,6 +158,10 @@ tls:
   # peer_key_file: /etc/zephyrfs/peer.key
   # Trusted CA certificates for verifying other replicas, storage nodes and clients (TLS_CA_FILE).
   # ca_file: /etc/zephyrfs/ca.crt
+  # CA of the storage nodes that join with an invitation (TLS_NODE_CA_FILE, TLS_NODE_CA_KEY_FILE), and the lifetime of their certificates.
+  # node_ca_file: /etc/zephyrfs/node-ca.crt
+  # node_ca_key_file: /etc/zephyrfs/node-ca.key
+  node_cert_validity: 90d
 
 # Client authentication and authorization, see docs/security.md.
 auth:

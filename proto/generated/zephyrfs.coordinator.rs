@@ -1723,6 +1723,100 @@ pub struct ReportChunksResponse {
     #[prost(bool, tag = "4")]
     pub recorded_removals: bool,
 }
+/// An invitation to create.
+#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[schema(examples(json!({"valid_for":"1d", "uses":3, "zone":"berlin"})))]
+#[serde(deny_unknown_fields)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CreateInvitationRequest {
+    /// Time until it expires, from `1s` to `366d`. Default: `7d`.
+    #[prost(string, tag = "1")]
+    #[serde(default)]
+    pub valid_for: ::prost::alloc::string::String,
+    /// Number of nodes that may join. Default (0): one.
+    #[prost(uint32, tag = "2")]
+    #[serde(default)]
+    pub uses: u32,
+    /// Zone of these nodes. Empty: they choose.
+    #[prost(string, tag = "3")]
+    #[serde(default)]
+    pub zone: ::prost::alloc::string::String,
+    /// Admit only the node with this id, even if it exists. Its earlier access ends when it joins.
+    #[prost(string, tag = "4")]
+    #[serde(default)]
+    pub node_id: ::prost::alloc::string::String,
+}
+/// A new invitation.
+#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CreateInvitationResponse {
+    /// Id in the list of tokens.
+    #[prost(string, tag = "1")]
+    #[serde(default)]
+    #[schema(required)]
+    pub id: ::prost::alloc::string::String,
+    /// The secret.
+    #[prost(string, tag = "2")]
+    #[serde(default)]
+    #[schema(required)]
+    pub token: ::prost::alloc::string::String,
+    /// The setting `grpc.public_addresses`.
+    #[prost(string, repeated, tag = "3")]
+    #[serde(default)]
+    #[schema(required)]
+    pub addresses: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The setting `grpc.port`.
+    #[prost(uint32, tag = "4")]
+    #[serde(default)]
+    #[schema(required)]
+    pub grpc_port: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JoinNodeRequest {
+    #[prost(string, tag = "1")]
+    pub node_id: ::prost::alloc::string::String,
+    /// The token that the node will use: `zfs_`, the first 16 hex digits of the BLAKE3 hash of its id, `_`, and 32 random hex digits.
+    #[prost(string, tag = "2")]
+    pub token: ::prost::alloc::string::String,
+    /// SubjectPublicKeyInfo in DER.
+    #[prost(bytes = "vec", tag = "3")]
+    pub public_key: ::prost::alloc::vec::Vec<u8>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RenewCertificateRequest {
+    /// As in JoinNodeRequest.
+    #[prost(bytes = "vec", tag = "1")]
+    pub public_key: ::prost::alloc::vec::Vec<u8>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NodeCertificate {
+    /// In PEM format.
+    #[prost(string, tag = "1")]
+    pub certificate: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub valid_for_seconds: u64,
+    /// Certificates of the cluster's CAs in DER.
+    #[prost(bytes = "vec", repeated, tag = "3")]
+    pub authorities: ::prost::alloc::vec::Vec<::prost::alloc::vec::Vec<u8>>,
+    /// IP address that the request came from.
+    #[prost(string, tag = "4")]
+    pub seen_ip: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckAddressRequest {
+    /// `host:port`.
+    #[prost(string, tag = "1")]
+    pub address: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckAddressResponse {
+    /// A server at that address has shown the caller's certificate.
+    #[prost(bool, tag = "1")]
+    pub is_reachable: bool,
+    /// IP address that the request came from.
+    #[prost(string, tag = "2")]
+    pub seen_ip: ::prost::alloc::string::String,
+}
 /// Tickets to issue.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
 #[schema(
@@ -1789,6 +1883,16 @@ pub struct IssueTicketsResponse {
     #[serde(default)]
     #[schema(required)]
     pub expires_at: i64,
+    /// In the order of the request. A node that has joined with an invitation must show a certificate for this name, whatever its host. Empty for others.
+    #[prost(string, repeated, tag = "3")]
+    #[serde(default)]
+    #[schema(required)]
+    pub server_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Roots of these certificates in PEM format. Trust them for nothing else.
+    #[prost(string, tag = "4")]
+    #[serde(default)]
+    #[schema(required)]
+    pub node_ca: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CheckTicketRequest {
@@ -2695,6 +2799,11 @@ pub struct SetPolicyRequest {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[serde(default)]
     pub expire_after: ::core::option::Option<::prost::alloc::string::String>,
+    /// `required` refuses new content that its client has not encrypted, `optional` accepts it. Empty clears the setting.
+    #[prost(string, optional, tag = "7")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
+    pub encryption: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RemovePolicyRequest {
@@ -2822,6 +2931,11 @@ pub struct FilePolicy {
     #[serde(default)]
     #[schema(required)]
     pub expire_after: ::prost::alloc::string::String,
+    /// `required` or `optional`. Empty if it is not set.
+    #[prost(string, tag = "9")]
+    #[serde(default)]
+    #[schema(required)]
+    pub encryption: ::prost::alloc::string::String,
 }
 /// Generated client implementations.
 pub mod coordinator_service_client {
@@ -4567,6 +4681,126 @@ pub mod coordinator_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Creates the secret of an invitation for storage nodes. It is revoked like a token.
+        pub async fn create_invitation(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CreateInvitationRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CreateInvitationResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/zephyrfs.coordinator.CoordinatorService/CreateInvitation",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "zephyrfs.coordinator.CoordinatorService",
+                        "CreateInvitation",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Admits a node. The secret of the invitation is the caller's token. Repeating the call uses it only once.
+        pub async fn join_node(
+            &mut self,
+            request: impl tonic::IntoRequest<super::JoinNodeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::NodeCertificate>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/zephyrfs.coordinator.CoordinatorService/JoinNode",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "zephyrfs.coordinator.CoordinatorService",
+                        "JoinNode",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Issues a new certificate to a node that has joined.
+        pub async fn renew_certificate(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RenewCertificateRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::NodeCertificate>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/zephyrfs.coordinator.CoordinatorService/RenewCertificate",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "zephyrfs.coordinator.CoordinatorService",
+                        "RenewCertificate",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Tells a node that has joined whether the coordinator finds it at an address.
+        pub async fn check_address(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CheckAddressRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckAddressResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/zephyrfs.coordinator.CoordinatorService/CheckAddress",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "zephyrfs.coordinator.CoordinatorService",
+                        "CheckAddress",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// Like FindChunkLocations, for up to 1,000 chunks at one point in time.
         pub async fn find_chunks(
             &mut self,
@@ -5079,6 +5313,32 @@ pub mod coordinator_service_server {
             request: tonic::Request<super::IssueTicketsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::IssueTicketsResponse>,
+            tonic::Status,
+        >;
+        /// Creates the secret of an invitation for storage nodes. It is revoked like a token.
+        async fn create_invitation(
+            &self,
+            request: tonic::Request<super::CreateInvitationRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CreateInvitationResponse>,
+            tonic::Status,
+        >;
+        /// Admits a node. The secret of the invitation is the caller's token. Repeating the call uses it only once.
+        async fn join_node(
+            &self,
+            request: tonic::Request<super::JoinNodeRequest>,
+        ) -> std::result::Result<tonic::Response<super::NodeCertificate>, tonic::Status>;
+        /// Issues a new certificate to a node that has joined.
+        async fn renew_certificate(
+            &self,
+            request: tonic::Request<super::RenewCertificateRequest>,
+        ) -> std::result::Result<tonic::Response<super::NodeCertificate>, tonic::Status>;
+        /// Tells a node that has joined whether the coordinator finds it at an address.
+        async fn check_address(
+            &self,
+            request: tonic::Request<super::CheckAddressRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckAddressResponse>,
             tonic::Status,
         >;
         /// Like FindChunkLocations, for up to 1,000 chunks at one point in time.
@@ -7700,6 +7960,195 @@ pub mod coordinator_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = IssueTicketsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/zephyrfs.coordinator.CoordinatorService/CreateInvitation" => {
+                    #[allow(non_camel_case_types)]
+                    struct CreateInvitationSvc<T: CoordinatorService>(pub Arc<T>);
+                    impl<
+                        T: CoordinatorService,
+                    > tonic::server::UnaryService<super::CreateInvitationRequest>
+                    for CreateInvitationSvc<T> {
+                        type Response = super::CreateInvitationResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CreateInvitationRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as CoordinatorService>::create_invitation(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CreateInvitationSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/zephyrfs.coordinator.CoordinatorService/JoinNode" => {
+                    #[allow(non_camel_case_types)]
+                    struct JoinNodeSvc<T: CoordinatorService>(pub Arc<T>);
+                    impl<
+                        T: CoordinatorService,
+                    > tonic::server::UnaryService<super::JoinNodeRequest>
+                    for JoinNodeSvc<T> {
+                        type Response = super::NodeCertificate;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::JoinNodeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as CoordinatorService>::join_node(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = JoinNodeSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/zephyrfs.coordinator.CoordinatorService/RenewCertificate" => {
+                    #[allow(non_camel_case_types)]
+                    struct RenewCertificateSvc<T: CoordinatorService>(pub Arc<T>);
+                    impl<
+                        T: CoordinatorService,
+                    > tonic::server::UnaryService<super::RenewCertificateRequest>
+                    for RenewCertificateSvc<T> {
+                        type Response = super::NodeCertificate;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RenewCertificateRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as CoordinatorService>::renew_certificate(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RenewCertificateSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/zephyrfs.coordinator.CoordinatorService/CheckAddress" => {
+                    #[allow(non_camel_case_types)]
+                    struct CheckAddressSvc<T: CoordinatorService>(pub Arc<T>);
+                    impl<
+                        T: CoordinatorService,
+                    > tonic::server::UnaryService<super::CheckAddressRequest>
+                    for CheckAddressSvc<T> {
+                        type Response = super::CheckAddressResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CheckAddressRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as CoordinatorService>::check_address(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CheckAddressSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

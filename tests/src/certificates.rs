@@ -41,12 +41,20 @@ impl TestAuthority {
     /// # Panics
     /// If a file cannot be written.
     pub fn issue(&self, name: &str, role: &'static str) {
+        self.issue_for(name, role, DAY);
+    }
+
+    /// Like [`Self::issue`], for another time than a day.
+    ///
+    /// # Panics
+    /// If a file cannot be written.
+    pub fn issue_for(&self, name: &str, role: &'static str, valid_for: Duration) {
         let authority = Authority::from_pem(&self.authority.certificate, &self.authority.key).unwrap();
         let request = Request {
             name: name.to_owned(),
             role: role.to_owned(),
             hosts: vec!["localhost".to_owned(), "127.0.0.1".to_owned()],
-            valid_for: DAY,
+            valid_for,
         };
         let Issued { certificate, key } = authority.issue(&request).unwrap();
         fs::write(self.path(&format!("{name}.key")), key).unwrap();

@@ -91,6 +91,23 @@ impl TestNode {
         Self::launch(DataDirectory::External(path.to_owned()), LaunchOptions::default()).await
     }
 
+    /// Starts a coordinator with the ports and the other settings of the `config.yaml` in a folder.
+    pub async fn start_in(folder: &Path, environment: &[(&str, &str)], arguments: &[&str]) -> Self {
+        let launch = LaunchOptions {
+            wrapper: "env -u DATA_PATH -u GRPC_PORT -u HTTP_PORT -u METRICS_PORT"
+                .split(' ')
+                .map(str::to_owned)
+                .collect(),
+            environment: environment
+                .iter()
+                .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
+                .collect(),
+            arguments: arguments.iter().map(|argument| (*argument).to_owned()).collect(),
+            ..LaunchOptions::default()
+        };
+        Self::launch(DataDirectory::External(folder.to_owned()), launch).await
+    }
+
     async fn launch(data: DataDirectory, launch: LaunchOptions) -> Self {
         let mut process = Process::start(data.path(), &launch);
         let endpoints = process.ready().await;

@@ -144,6 +144,14 @@ impl TestStore {
         self.ready().await;
     }
 
+    /// Changes an argument for the next start.
+    pub fn replace_argument(&mut self, old: &str, new: &str) {
+        self.arguments
+            .iter_mut()
+            .filter(|argument| *argument == old)
+            .for_each(|argument| new.clone_into(argument));
+    }
+
     /// Starts the node again without waiting for it.
     pub fn launch(&mut self) {
         self.process = spawn(&[], &self.arguments);

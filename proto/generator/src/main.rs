@@ -12,7 +12,11 @@ const JSON_MARKER: &str = "JSON";
 const REQUEST_MARKER: &str = "JSON request";
 
 /// Examples of request bodies, for the OpenAPI description.
-const EXAMPLES: [(&str, &str); 8] = [
+const EXAMPLES: [(&str, &str); 9] = [
+    (
+        "CreateInvitationRequest",
+        r#"{"valid_for": "1d", "uses": 3, "zone": "berlin"}"#,
+    ),
     (
         "ComposeFileRequest",
         r#"{"file_id": "docs/new.txt", "sources": [{"file_id": "docs/note.txt"}], "remove_sources": true, "replaces": ""}"#,
@@ -80,12 +84,14 @@ fn main() -> Result<(), Box<dyn Error>> {
     let peer = protox::compile(["zephyrfs/peer.proto"], ["."])?;
     let mut builder = tonic_prost_build::configure()
         .emit_rerun_if_changed(false)
-        // Older servers refuse unknown fields here.
-        .field_attribute(
-            ".zephyrfs.coordinator.SetPolicyRequest.expire_after",
-            r#"#[serde(skip_serializing_if = "Option::is_none")]"#,
-        )
         .out_dir(out);
+    // Older servers refuse unknown fields here.
+    for field in ["expire_after", "encryption"] {
+        builder = builder.field_attribute(
+            format!(".zephyrfs.coordinator.SetPolicyRequest.{field}"),
+            r#"#[serde(skip_serializing_if = "Option::is_none")]"#,
+        );
+    }
     let file = public
         .file
         .last_mut()
@@ -117,6 +123,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             "ChunkOnNode",
             "ComposeFileRequest",
             "FileSource",
+            "CreateInvitationRequest",
         ]
         .contains(&message.name())
         {

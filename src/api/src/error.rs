@@ -205,6 +205,14 @@ const fn rejected(rejection: &Rejection) -> ErrorStatus {
         Rejection::TooFewCopies { .. } => {
             domain_error(Code::FailedPrecondition, StatusCode::CONFLICT, "too few copies")
         }
+        Rejection::NotEncrypted { .. } => domain_error(
+            Code::FailedPrecondition,
+            StatusCode::CONFLICT,
+            "encryption required",
+        ),
+        Rejection::CannotJoin { .. } => {
+            failure(Code::FailedPrecondition, StatusCode::CONFLICT, "cannot join")
+        }
         Rejection::WrongSize { .. } => {
             domain_error(Code::FailedPrecondition, StatusCode::CONFLICT, "wrong size")
         }

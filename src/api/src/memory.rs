@@ -1,6 +1,7 @@
 //! The memory for the bodies of requests and responses of one API.
 //!
 //! As it fills, large reads are refused first, then large requests, and small ones last. So slow readers stop neither writes nor heartbeats.
+//! A party that uses little gets a reserve beyond each of these limits, so that another one cannot lock it out.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -24,6 +25,8 @@ pub(crate) fn max_entries(length: u64) -> u64 {
     MIN_ENTRY_LIMIT.max(length / BYTES_PER_ENTRY)
 }
 
+const PARTIES: usize = 4_093;
+
 /// There is no memory for a body now.
 #[derive(Debug, thiserror::Error)]
 #[error("too many large requests or responses are in progress; nothing was changed, retry later")]
@@ -34,6 +37,9 @@ pub(crate) struct Exhausted;
 pub(crate) struct BodyMemory {
     limit: usize,
     used: Arc<AtomicUsize>,
+    /// Bytes by a hash of the party. A fixed table needs no lock, and a collision only costs the reserve.
+    by_party: Arc<[AtomicUsize; PARTIES]>,
+    party: usize,
 }
 
 impl BodyMemory {
@@ -41,6 +47,29 @@ impl BodyMemory {
         Self {
             limit,
             used: Arc::default(),
+            by_party: Arc::new([const { AtomicUsize::new(0) }; PARTIES]),
+            party: 0,
+        }
+    }
+
+    /// Returns the same memory, for the requests of a [party](zephyrfs_service::Scope::party).
+    pub(crate) fn of(&self, party: u64) -> Self {
+        Self {
+            party: party as usize % PARTIES,
+            ..self.clone()
+        }
+    }
+
+    fn own(&self) -> &AtomicUsize {
+        &self.by_party[self.party]
+    }
+
+    /// Returns the bytes by which the party may exceed a limit.
+    fn reserve(&self) -> usize {
+        if self.own().load(Ordering::Relaxed) < self.limit / 8 {
+            self.limit / 8
+        } else {
+            0
         }
     }
 
@@ -65,7 +94,9 @@ impl BodyMemory {
         let may_refuse = is_read && bytes.len() > SMALL_BODY;
         // Slow readers of files and lists must not hide the list of problems, which grows during a mass failure.
         let eighths = if bytes.len() <= self.limit / 256 { 5 } else { 4 };
-        reservation.add_if(bytes.len(), |used| !may_refuse || used < self.limit / 8 * eighths)?;
+        reservation.add_if(bytes.len(), |used| {
+            !may_refuse || used < self.limit / 8 * eighths + self.reserve()
+        })?;
         Ok(Bytes::from_owner(HeldBytes {
             bytes,
             _reservation: reservation,
@@ -85,17 +116,23 @@ impl Reservation {
     pub(crate) fn grow(&self, bytes: usize) -> Result<(), Exhausted> {
         let limit = self.memory.limit;
         let is_small = self.bytes.load(Ordering::Relaxed).saturating_add(bytes) <= SMALL_BODY;
-        let limit = if is_small {
-            limit.saturating_add(limit / 4)
+        // Anonymous callers are one party, and must not lock out each other's heartbeats.
+        let is_greedy = self.memory.party != 0 && self.memory.own().load(Ordering::Relaxed) > limit;
+        let reserve = if is_small && !is_greedy {
+            limit / 4
+        } else if bytes <= limit {
+            self.memory.reserve()
         } else {
-            limit
+            0
         };
+        let limit = limit.saturating_add(reserve);
         self.add_if(bytes, |used| used.saturating_add(bytes) <= limit)
     }
 
     pub(crate) fn shrink(&self, bytes: usize) {
         self.bytes.fetch_sub(bytes, Ordering::Relaxed);
         self.memory.used.fetch_sub(bytes, Ordering::Relaxed);
+        self.memory.own().fetch_sub(bytes, Ordering::Relaxed);
     }
 
     fn add_if(&self, bytes: usize, has_room: impl Fn(usize) -> bool) -> Result<(), Exhausted> {
@@ -106,15 +143,14 @@ impl Reservation {
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, add);
         added.map_err(|_| Exhausted)?;
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
+        self.memory.own().fetch_add(bytes, Ordering::Relaxed);
         Ok(())
     }
 }
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        self.memory
-            .used
-            .fetch_sub(*self.bytes.get_mut(), Ordering::Relaxed);
+        self.shrink(self.bytes.load(Ordering::Relaxed));
     }
 }
 
@@ -164,5 +200,13 @@ mod tests {
         };
         let (large, medium) = (fill(1 << 20), fill(64 << 10));
         assert_eq!((large.len(), medium.len()), (8, 32));
+    }
+
+    #[test]
+    fn party_that_takes_all_memory_does_not_lock_out_another() {
+        let memory = BodyMemory::new(64 << 20);
+        let [greedy, other] = [1, 2].map(|party| memory.of(party).reservation());
+        greedy.grow(64 << 20).unwrap();
+        assert!(greedy.grow(1).is_err() && other.grow(4 << 20).is_ok());
     }
 }

@@ -1,8 +1,7 @@
 //! `coordinator cert`: creates the certificates of a cluster, so that it needs no other authority, and revokes them.
 
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::fs::{self};
+use std::io::{self};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -10,7 +9,7 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use zephyrfs_client::RetrySafety;
 use zephyrfs_proto::rest::{RevokeCertificateRequest, Success};
-use zephyrfs_tls::{Authority, Grant, Issued, REPLICA, Request, Role, TlsError};
+use zephyrfs_tls::{Authority, Grant, Issued, REPLICA, Request, Role, TlsError, write_whole};
 
 use crate::arguments::ClientArgs;
 use crate::display;
@@ -20,6 +19,8 @@ use crate::session::Session;
 use crate::values;
 
 const AUTHORITY: &str = "ca";
+const NODE_AUTHORITY: &str = "node-ca";
+pub(crate) const NODE_AUTHORITY_NAME: &str = "ZephyrFS joined nodes";
 
 /// Create certificates for TLS: first an authority, then one certificate for each replica, storage node and client
 ///
@@ -42,6 +43,12 @@ enum Subject {
         #[arg(long, default_value = "ZephyrFS")]
         name: String,
         /// Validity period; replace all certificates before it ends
+        #[arg(long, value_name = "DURATION", default_value = "3650d", value_parser = values::validity)]
+        valid_for: Duration,
+    },
+    /// Create the separate CA of the nodes that join with an invitation. Every replica needs both of its files
+    NodeCa {
+        /// Validity period
         #[arg(long, value_name = "DURATION", default_value = "3650d", value_parser = values::validity)]
         valid_for: Duration,
     },
@@ -172,6 +179,11 @@ async fn revoke(
 fn create(dir: &Path, subject: Subject, output: &mut Output<'_>) -> Result<(), CliError> {
     let (name, issued, replace) = match subject {
         Subject::Ca { name, valid_for } => (AUTHORITY.to_owned(), Authority::create(&name, valid_for), false),
+        Subject::NodeCa { valid_for } => (
+            NODE_AUTHORITY.to_owned(),
+            Authority::create(NODE_AUTHORITY_NAME, valid_for),
+            false,
+        ),
         Subject::Replica { name, options } => issue(dir, name, options, |old| same_role(old, REPLICA))?,
         Subject::Node { name, options } => {
             issue(dir, name, options, |old| same_role(old, Role::Node.as_str()))?
@@ -191,7 +203,7 @@ fn create(dir: &Path, subject: Subject, output: &mut Output<'_>) -> Result<(), C
     let files = [("crt", certificate, 0o644), ("key", key, 0o600)]
         .map(|(kind, content, mode)| (dir.join(format!("{name}.{kind}")), content, mode));
     if !replace && let Some((existing, ..)) = files.iter().find(|(path, ..)| path.exists()) {
-        let advice = if name == AUTHORITY {
+        let advice = if name == AUTHORITY || name == NODE_AUTHORITY {
             "certificates issued by the existing CA would become invalid; move it away, or choose another --dir"
         } else {
             "use --replace to renew it"
@@ -257,7 +269,7 @@ fn issue(
     options: IssueArgs,
     role: impl FnOnce(Option<&str>) -> Result<String, CliError>,
 ) -> Result<Named, CliError> {
-    if name == AUTHORITY || name.contains('/') {
+    if name == AUTHORITY || name == NODE_AUTHORITY || name.contains('/') {
         return Err(CliError::Rejected(format!(
             "`{name}` cannot be used as a file name here"
         )));
@@ -304,24 +316,6 @@ fn issue(
     Ok((name, issued, replace))
 }
 
-/// Writes a file under another name first, so that a program that reads it sees it whole.
-fn write_whole(path: &Path, content: &str, mode: u32) -> io::Result<()> {
-    let new = path.with_added_extension("new");
-    // A file that an interrupted command left may have other permissions.
-    match fs::remove_file(&new) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        Ok(()) | Err(_) => {}
-    }
-    let mut file: File = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(mode)
-        .open(&new)?;
-    file.write_all(content.as_bytes())?;
-    file.sync_all()?;
-    fs::rename(&new, path)
-}
-
-fn cannot_write(path: &Path, error: &io::Error) -> CliError {
+pub(crate) fn cannot_write(path: &Path, error: &io::Error) -> CliError {
     CliError::Local(format!("cannot write {}: {error}", path.display()))
 }

@@ -16,6 +16,8 @@ mod drain;
 pub mod exit;
 mod file;
 mod fsck;
+mod invite;
+mod key;
 mod list;
 mod node;
 pub mod output;
@@ -42,7 +44,7 @@ use exit::CliError;
 use file::FileCommand;
 use fsck::FsckCommand;
 use node::NodeCommand;
-use output::Streams;
+use output::{Output, Streams};
 use policy::PolicyCommand;
 use repair::RepairCommand;
 use session::Session;
@@ -72,6 +74,7 @@ pub enum Command {
     Watch(WatchCommand),
     Cert(CertCommand),
     Token(TokenCommand),
+    Key(key::KeyCommand),
 }
 
 impl Command {
@@ -172,6 +175,7 @@ async fn execute(command: Command, streams: Streams<'_>) -> Result<(), CliError>
             let mut session = Session::new(&command.client, streams)?;
             command.run(&mut session).await
         }
+        Command::Key(command) => key::run(command, &mut Output::new(streams, None)),
         Command::Cert(command) => cert::run(command, streams).await,
     }
 }

@@ -17,7 +17,7 @@ use crate::session::Session;
 use crate::table::{self, Align};
 use crate::values;
 
-/// List storage nodes, drain them, or announce maintenance
+/// List and invite storage nodes, drain them, or announce maintenance
 #[derive(Debug, Args)]
 pub(crate) struct NodeCommand {
     #[command(flatten)]
@@ -36,6 +36,8 @@ pub(crate) enum NodeAction {
         #[command(flatten)]
         list: ListArgs,
     },
+    /// Print an invitation, with which a volunteer starts `store --join`
+    Invite(crate::invite::InviteArgs),
     /// Show a node
     Show {
         /// Node id
@@ -156,6 +158,7 @@ impl NodeAction {
                 let filter = status.map(|status| ("status", status.as_str().to_owned()));
                 list::print(session, &["nodes"], filter, list, render_list).await
             }
+            Self::Invite(args) => crate::invite::run(args, session).await,
             Self::Show { id } => session.show(&["nodes", &id], |node| render_node(&node)).await,
             Self::Drain { id, drain, write } => begin_drain(session, &id, "drain", drain, write).await,
             Self::Decommission { id, drain, write } => {

@@ -46,6 +46,9 @@ pub(crate) enum PolicyAction {
         /// Delete files this long after their last write, move, copy or restore, such as 90d; they can be restored like deleted ones
         #[arg(long, value_name = "DURATION", value_parser = lifetime, group = "settings")]
         expire_after: Option<String>,
+        /// Refuse new files that their client has not encrypted
+        #[arg(long, value_parser = ["required", "optional", DEFAULT], group = "settings")]
+        encryption: Option<String>,
         /// Maximum size of the files, without their copies and deleted versions
         #[arg(long, value_name = "SIZE", value_parser = quota, group = "settings")]
         quota: Option<i64>,
@@ -126,6 +129,7 @@ impl PolicyAction {
                 copies,
                 keep_deleted,
                 expire_after,
+                encryption,
                 quota,
             } => {
                 if !prefix.is_empty() && !prefix.ends_with('/') {
@@ -137,11 +141,16 @@ impl PolicyAction {
                 if expire_after.is_some() {
                     session.require_version(15, "--expire-after").await?;
                 }
+                if encryption.is_some() {
+                    session.require_version(15, "--encryption").await?;
+                }
+                let encryption = encryption.map(|rule| rule.replace(DEFAULT, ""));
                 let body = SetPolicyRequest {
                     prefix,
                     copies,
                     keep_deleted,
                     expire_after,
+                    encryption,
                     quota,
                     dry_run,
                 };
@@ -222,6 +231,7 @@ fn render_list(policies: Vec<FilePolicy>) -> String {
         ("FILES", Align::Right),
         ("STATE", Align::Left),
         ("EXPIRE AFTER", Align::Right),
+        ("ENCRYPTION", Align::Left),
     ];
     let state = |policy: &FilePolicy| match policy.quota {
         _ if policy.is_pending => "being applied",
@@ -242,6 +252,7 @@ fn render_list(policies: Vec<FilePolicy>) -> String {
             policy.files.to_string(),
             state(&policy).to_owned(),
             display::text(&policy.expire_after),
+            display::text(&policy.encryption),
         ]
     };
     table::rows(&header, policies.into_iter().map(row))

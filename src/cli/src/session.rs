@@ -6,14 +6,15 @@ use std::time::Duration;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use zephyrfs_client::{
-    ApiResponse, Client, CredentialArgs, Credentials, Files, NodeClient, Request, RetrySafety, Stream,
+    ApiResponse, Client, Credentials, Files, NodeClient, Request, RetrySafety, Stream, TransferError,
 };
 use zephyrfs_proto::rest::ClusterStatus;
 
 use crate::arguments::{ClientArgs, USER_AGENT};
-use crate::display::escaped;
+use crate::display;
 use crate::exit::CliError;
 use crate::output::{Output, Streams};
+use display::escaped;
 
 /// Maximum time to wait for a response.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -21,7 +22,7 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Client and output of one command.
 pub struct Session<'w> {
     client: Arc<Client>,
-    credentials: CredentialArgs,
+    pub(crate) args: ClientArgs,
     /// Timeout of a request.
     timeout: Duration,
     /// Timeout that the user has set.
@@ -38,7 +39,7 @@ impl<'w> Session<'w> {
     pub fn new(args: &ClientArgs, streams: Streams<'w>) -> Result<Self, CliError> {
         Ok(Self {
             client: Arc::new(args.connect()?),
-            credentials: args.credentials.clone(),
+            args: args.clone(),
             timeout: args.timeout.unwrap_or(DEFAULT_TIMEOUT),
             chosen_timeout: args.timeout,
             output: Output::new(streams, args.output),
@@ -51,6 +52,7 @@ impl<'w> Session<'w> {
     /// `Local` if a file with credentials cannot be used.
     pub fn files(&self) -> Result<Files, CliError> {
         let Credentials { files, token } = self
+            .args
             .credentials
             .read()
             .map_err(|error| CliError::Local(error.to_string()))?;
@@ -84,11 +86,41 @@ impl<'w> Session<'w> {
     }
 
     /// Replaces a path by the id that it [means](Files::resolve).
-    pub(crate) async fn resolve(&self, path: &mut String) -> Result<(), CliError> {
+    pub(crate) async fn resolve(&mut self, path: &mut String) -> Result<(), CliError> {
         if path.starts_with('/') {
             *path = self.catalogue()?.resolve(path).await?;
         }
+        self.has_twin(path, path).await.map(drop)
+    }
+
+    /// Like [`Self::resolve`], for a destination. If both spellings are in use, it is the one without the slash.
+    pub(crate) async fn resolve_target(&mut self, path: &mut String) -> Result<(), CliError> {
+        if let Some(bare) = path.strip_prefix('/')
+            && (bare.is_empty()
+                || self.catalogue()?.resolve(path).await? == bare
+                || self.has_twin(path, bare).await?)
+        {
+            path.remove(0);
+        }
         Ok(())
+    }
+
+    /// Warns if an id with a leading slash also exists without one.
+    pub(crate) async fn has_twin(&mut self, id: &str, meant: &str) -> Result<bool, CliError> {
+        let Some(bare) = id
+            .strip_prefix('/')
+            .filter(|bare| !matches!(*bare, "" | "." | ".."))
+        else {
+            return Ok(false);
+        };
+        let exists = match self.catalogue()?.exists(bare).await {
+            Err(TransferError::Client(error)) if error.is_forbidden() => false,
+            exists => exists?,
+        };
+        if exists {
+            self.output.note(&display::escaped(&format!("{id} and {bare} are different ids, and both are in use; this command uses only {meant}. `coordinator file move` can join them")));
+        }
+        Ok(exists)
     }
 
     /// Returns the maximum time for a command that waits, if the user has set one. From now on it no longer applies to

@@ -94,6 +94,13 @@ impl fmt::Display for Endpoint {
 }
 
 impl Endpoints {
+    /// Returns the host of each endpoint.
+    pub fn hosts(&self) -> impl Iterator<Item = String> {
+        self.0
+            .iter()
+            .filter_map(|endpoint| endpoint.resource(&[], &[]).host_str().map(str::to_owned))
+    }
+
     pub(crate) fn as_slice(&self) -> &[Endpoint] {
         &self.0
     }

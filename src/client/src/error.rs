@@ -49,7 +49,8 @@ pub enum ClientError {
 }
 
 impl ClientError {
-    pub(crate) fn is_forbidden(&self) -> bool {
+    /// Returns true if the credentials do not permit the request.
+    pub fn is_forbidden(&self) -> bool {
         self.status() == Some(StatusCode::FORBIDDEN)
     }
 
@@ -61,7 +62,7 @@ impl ClientError {
     }
 
     /// Returns true if the coordinator is too old to have the route.
-    pub(crate) fn is_unknown_route(&self) -> bool {
+    pub fn is_unknown_route(&self) -> bool {
         matches!(self, Self::Rejected { status: StatusCode::NOT_FOUND, reason, .. } if reason.contains("there is no resource at"))
     }
 

@@ -47,5 +47,6 @@ pub use reqwest::{StatusCode, Url};
 pub use response::ApiResponse;
 pub use stream::Stream;
 pub use transport::{Transport, TransportError};
+pub use zephyrfs_cipher::{CipherError, EncryptionKey};
 pub use zephyrfs_proto::rest;
 pub use zephyrfs_tls::{ClientFiles, CredentialArgs, Credentials, TlsError, Token};

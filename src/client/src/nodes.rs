@@ -1,17 +1,20 @@
 //! Chunks on storage nodes. Callers choose another node if a request fails.
 
+use std::collections::HashMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE};
 use reqwest::redirect::Policy;
 use reqwest::{Body, Method, RequestBuilder, Response, StatusCode, Url};
 use tokio::time::{Instant, sleep, timeout};
+use zephyrfs_proto::coordinator::IssueTicketsResponse;
 use zephyrfs_runtime::text::ends_in_folder;
-use zephyrfs_tls::{ClientFiles, Token};
+use zephyrfs_tls::{ClientConfig, ClientFiles, Token, for_joined_node};
 
 use crate::error::ClientError;
 use crate::stall::{Stalls, Watch};
@@ -41,6 +44,8 @@ const MIN_UPLOAD_RATE: u64 = 8 << 10;
 /// Minimum rate at which a node reads or syncs a chunk, in bytes per second.
 const MIN_DISK_RATE: u64 = 8 << 20;
 
+/// Joined nodes whose connections are kept.
+const MAX_JOINED: usize = 1_024;
 /// Part of an error message that is shown.
 const MAX_REASON: usize = 300;
 
@@ -52,6 +57,26 @@ pub struct NodeClient {
     pass: Pass,
     timeout: Duration,
     stalls: Arc<Stalls>,
+    joined: Arc<Mutex<JoinedNodes>>,
+}
+
+/// Clients by the name in a node's certificate. They share no connections, because two nodes may claim one address.
+#[derive(Debug, Default)]
+struct JoinedNodes {
+    roots: String,
+    clients: HashMap<String, reqwest::Client>,
+}
+
+fn http_client(user_agent: &str, tls: ClientConfig) -> Result<reqwest::Client, ClientError> {
+    reqwest::Client::builder()
+        .tls_backend_preconfigured(tls)
+        .no_proxy()
+        .redirect(Policy::none())
+        .connect_timeout(CONNECT_TIMEOUT)
+        .dns_resolver(Resolver(CONNECT_TIMEOUT))
+        .user_agent(user_agent)
+        .build()
+        .map_err(ClientError::HttpClient)
 }
 
 /// What the client shows to a node.
@@ -133,15 +158,7 @@ impl NodeClient {
         token: Option<Token>,
     ) -> Result<Self, ClientError> {
         let build = |files: &ClientFiles| {
-            reqwest::Client::builder()
-                .tls_backend_preconfigured(files.config("http/1.1").map_err(ClientError::Tls)?)
-                .no_proxy()
-                .redirect(Policy::none())
-                .connect_timeout(CONNECT_TIMEOUT)
-                .dns_resolver(Resolver(CONNECT_TIMEOUT))
-                .user_agent(user_agent)
-                .build()
-                .map_err(ClientError::HttpClient)
+            http_client(user_agent, files.config("http/1.1").map_err(ClientError::Tls)?)
         };
         let client = build(&ClientFiles {
             ca: files.ca.clone(),
@@ -156,6 +173,7 @@ impl NodeClient {
             pass: Pass::Legacy { certified, token },
             timeout: STALL_TIMEOUT,
             stalls: Arc::default(),
+            joined: Arc::default(),
         })
     }
 
@@ -179,6 +197,7 @@ impl NodeClient {
             },
             timeout: STALL_TIMEOUT,
             stalls: Arc::default(),
+            joined: Arc::default(),
         })
     }
 
@@ -193,6 +212,40 @@ impl NodeClient {
     pub fn with_ticket(&self, ticket: &str) -> Self {
         let pass = ticket.parse().map_or_else(|_| self.pass.clone(), Pass::Ticket);
         Self { pass, ..self.clone() }
+    }
+
+    /// Like [`Self::with_ticket`], for the ticket at a position of a response. This also reaches nodes that have joined with an invitation.
+    ///
+    /// # Errors
+    /// If the response has no usable CA for such a node.
+    pub fn with_issued(&self, issued: &IssueTicketsResponse, position: usize) -> Result<Self, ClientError> {
+        let mut client = self.with_ticket(issued.tickets.get(position).map_or("", String::as_str));
+        let Some(name) = issued.server_names.get(position).filter(|name| !name.is_empty()) else {
+            return Ok(client);
+        };
+        let mut joined = self.joined.lock();
+        if joined.roots != issued.node_ca || joined.clients.len() >= MAX_JOINED {
+            *joined = JoinedNodes {
+                roots: issued.node_ca.clone(),
+                clients: HashMap::new(),
+            };
+        }
+        client.http.client = match joined.clients.get(name) {
+            Some(known) => known.clone(),
+            None => http_client(
+                env!("CARGO_PKG_NAME"),
+                for_joined_node(&issued.node_ca, name).map_err(ClientError::Tls)?,
+            )?,
+        };
+        joined.clients.insert(name.clone(), client.http.client.clone());
+        // A volunteer must not get credentials that are valid at other nodes.
+        if matches!(client.pass, Pass::Legacy { .. }) {
+            client.pass = Pass::Legacy {
+                certified: None,
+                token: None,
+            };
+        }
+        Ok(client)
     }
 
     /// Returns true if requests to an address are encrypted. Only those carry a ticket.

@@ -250,6 +250,22 @@ pub enum Rejection {
         /// The rule, in words.
         reason: String,
     },
+    /// A policy forbids plain content.
+    #[error("the policy of {prefix:?} requires encryption; store the file with --encryption-key")]
+    #[serde(rename = "NotEncrypted@15")]
+    NotEncrypted {
+        /// Prefix of the policy.
+        prefix: String,
+    },
+    /// An invitation cannot admit a node.
+    #[error("node {node} cannot join: {reason}")]
+    #[serde(rename = "CannotJoin@15")]
+    CannotJoin {
+        /// Requested id.
+        node: NodeId,
+        /// The rule and the next step, in words.
+        reason: String,
+    },
 }
 
 impl Rejection {

@@ -21,7 +21,7 @@ mod service;
 mod watch;
 
 pub use access::{
-    Access, CreatedToken, NewToken, Permit, Tickets, TokenDetails, TokenText, Verdict, id_in_token,
+    Access, CreatedToken, Joining, NewToken, Permit, Tickets, TokenDetails, TokenText, Verdict, id_in_token,
     is_own_token,
 };
 pub use backups::dump_file;

@@ -51,7 +51,7 @@ impl Service {
         let repair = Repairer::new(&base, &placement, &nodes);
         let drains = Drains::new(&base, &placement, &repair);
         let health = Health::new(
-            &base, &watch, &placement, &copies, &nodes, &files, &repair, &drains,
+            &base, &access, &watch, &placement, &copies, &nodes, &files, &repair, &drains,
         );
         let backups = Backups::new(&base, &repair, backups.into());
         let cluster = Cluster::new(&base, &access, &nodes, &repair);

@@ -19,8 +19,11 @@ use zephyrfs_tls::CredentialArgs;
 #[command(name = "store", version)]
 pub(crate) struct Args {
     /// gRPC address of a coordinator, such as http://localhost:8080; can be repeated
-    #[arg(long, env = "STORE_COORDINATOR", value_name = "URL", value_parser = coordinator, value_delimiter = ',', required = true)]
+    #[arg(long, env = "STORE_COORDINATOR", value_name = "URL", value_parser = coordinator, value_delimiter = ',', required_unless_present = "join")]
     pub(crate) coordinator: Vec<Uri>,
+    /// Invitation from `coordinator node invite`. It replaces --coordinator and all credentials; keep it for later starts
+    #[arg(long, env = "STORE_JOIN", value_name = "INVITATION", hide_env_values = true)]
+    pub(crate) join: Option<String>,
     /// Directory for chunks; repeat it for each disk
     #[arg(
         long,
@@ -33,10 +36,10 @@ pub(crate) struct Args {
     /// Address to listen on [default: port 9000 on all IPv4 and IPv6 addresses]
     #[arg(long, env = "STORE_LISTEN", value_name = "ADDRESS")]
     pub(crate) listen: Option<SocketAddr>,
-    /// Host and port at which clients and other nodes reach this one [default: the host name, or the --listen address]
+    /// Host and port at which clients and other nodes reach this one [default: the host name, or the --listen address; with --join, the IP address that the coordinator sees]
     #[arg(long, env = "STORE_ADVERTISE", value_name = "HOST:PORT", value_parser = address)]
     pub(crate) advertise: Option<String>,
-    /// Id of the node [default: a random id, stored on its disks]
+    /// Id of the node [default: that on its disks, or in its certificate, or else a random one]
     #[arg(long, env = "STORE_ID", value_name = "ID")]
     pub(crate) id: Option<String>,
     /// Region of the node; copies of a chunk are spread over regions, zones, racks and hosts
@@ -99,11 +102,23 @@ pub(crate) enum Request {
 /// # Errors
 /// Invalid arguments, `--help` and `--version`.
 pub(crate) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Request, clap::Error> {
-    let matches = command().try_get_matches_from(arguments).map_err(name_variable)?;
+    let matches = command()
+        .try_get_matches_from(arguments)
+        .map_err(name_variable)
+        .map_err(hide_invitation)?;
     if matches.subcommand_name().is_some() {
         HelpFiles::from_arg_matches(&matches).map(Request::Help)
     } else {
         Args::from_arg_matches(&matches).map(|args| Request::Run(Box::new(args)))
+    }
+}
+
+/// Errors quote a misplaced argument, and end up in logs.
+fn hide_invitation(error: clap::Error) -> clap::Error {
+    if error.use_stderr() && error.to_string().contains("zfi1_") {
+        command().error(error.kind(), "write the invitation after --join")
+    } else {
+        error
     }
 }
 

@@ -22,6 +22,8 @@ pub(crate) enum StartError {
     #[error(transparent)]
     Node(#[from] NodeError),
     #[error(transparent)]
+    Join(#[from] crate::join::JoinError),
+    #[error(transparent)]
     Tls(#[from] TlsError),
     #[error(transparent)]
     Links(#[from] LinksError),

@@ -11,6 +11,7 @@ mod chunk_id;
 mod disk;
 mod disks;
 mod error;
+mod join;
 mod metrics;
 mod node;
 #[cfg(test)]
@@ -19,6 +20,7 @@ mod tests;
 use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
+use std::pin::pin;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,16 +28,19 @@ use std::time::Duration;
 use axum::Router;
 use axum::http::Uri;
 use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use zephyrfs_client::agent::{Links, SharedLinks};
 use zephyrfs_client::{NodeClient, Transport};
 use zephyrfs_runtime::Random;
-use zephyrfs_runtime::panics::supervise;
+use zephyrfs_runtime::panics::{blocking, supervise};
 use zephyrfs_server::http::{self, ServerOptions};
 use zephyrfs_server::listen;
 use zephyrfs_server::logging::{self, Log};
+use zephyrfs_tls::joined::EXPIRY_CAPABILITY;
 use zephyrfs_tls::{
-    Acceptor, Certificates, Credentials, NewFiles, Port, Subject, TICKETS_CAPABILITY, TlsFiles, Usage,
+    Acceptor, Certificates, Credentials, NewFiles, Port, Role, Subject, TICKET_SIZES_CAPABILITY,
+    TICKETS_CAPABILITY, TlsFiles, Usage,
 };
 
 use api::Gate;
@@ -45,8 +50,9 @@ pub use disk::{FileSystem, Lock, OpenFile, Space};
 use disks::Disks;
 pub use error::Error;
 use error::StartError;
+use join::Joined;
 use metrics::Metrics;
-use node::{Node, Registration, keep_up, take_part};
+use node::{Node, Profile, Registration, keep_up, take_part};
 
 const USER_AGENT: &str = concat!("store/", env!("CARGO_PKG_VERSION"));
 
@@ -117,6 +123,9 @@ async fn beside<T>(work: impl Future<Output = T>, background: impl Future<Output
     }
 }
 
+/// A node, and the means to change what it registers.
+type Handle = (Arc<Node>, watch::Sender<Profile>);
+
 /// Returns a node, its HTTP API, its background work, and the job that confirms chunks.
 fn assemble(
     settings: Settings,
@@ -127,7 +136,7 @@ fn assemble(
     reports_load: bool,
 ) -> Result<
     (
-        Arc<Node>,
+        Handle,
         Router,
         impl Future<Output = StartError> + use<>,
         impl Future<Output = ()> + use<>,
@@ -143,9 +152,12 @@ fn assemble(
         random,
     )?;
     let (node, confirming) = Node::new(disks, links, Metrics::new()?);
-    let registration = Registration {
+    let (changes, profile) = watch::channel(Profile {
         address: settings.address,
         capabilities: settings.capabilities,
+    });
+    let registration = Registration {
+        profile,
         heartbeat: settings.heartbeat,
         reports_load,
     };
@@ -159,7 +171,7 @@ fn assemble(
         .await;
         error.into()
     };
-    Ok((assembled, app, Box::pin(working), confirming))
+    Ok(((assembled, changes), app, Box::pin(working), confirming))
 }
 
 /// Runs the storage node until a signal stops it.
@@ -218,32 +230,42 @@ fn connection_limit() -> usize {
     (descriptors.saturating_sub(RESERVED_DESCRIPTORS) / 2).clamp(MIN_CONNECTIONS, MAX_CONNECTIONS)
 }
 
-async fn run(args: Args) -> Result<(), StartError> {
+async fn run(mut args: Args) -> Result<(), StartError> {
     let signals = [SignalKind::terminate(), SignalKind::interrupt()].map(signal);
     let [mut terminate, mut interrupt] = match signals {
         [Ok(terminate), Ok(interrupt)] => [terminate, interrupt],
         [Err(error), _] | [_, Err(error)] => return Err(StartError::Runtime(error)),
     };
-    let credentials = args.credentials.read()?;
-    let certificates = certificates(&credentials)?;
-    let access = access(&args, &credentials)?;
+    let mut signalled = pin!(async {
+        tokio::select! { _ = terminate.recv() => {} _ = interrupt.recv() => {} }
+    });
     let address = args.listen.unwrap_or(DEFAULT_ADDRESS);
     let listener = listen(args.listen.map(|address| address.ip()), address.port());
     let listener = listener.map_err(|source| StartError::Listen { address, source })?;
     let listening = listener.local_addr().unwrap_or(address);
+    let (credentials, joined) = tokio::select! {
+        identified = Box::pin(identify(&mut args)) => identified?,
+        () = &mut signalled => return Ok(()),
+    };
+    let certificates = certificates(&credentials)?;
+    let access = access(&args, &credentials)?;
+    let url = own_url(&args, listening, certificates.is_some());
+    let fallback = (args.advertise.is_none() && listening.ip().is_unspecified()).then(|| url.clone());
+    let seen = fallback
+        .as_ref()
+        .and_then(|_| join::url_of(joined.as_ref()?.seen_ip(), listening.port()));
     if access == Access::Everybody {
         tracing::warn!(address = %listening, "Anyone who can reach this address can read and store chunks; use --cert-file, --key-file and --ca-file to change that");
     }
     let files: Arc<dyn FileSystem> = Arc::new(LocalFileSystem);
     let links = SharedLinks::new(Links::new(USER_AGENT, &args.coordinator, &credentials)?);
     let settings = Settings {
-        // An empty variable means no id.
-        id: args.id.clone().filter(|id| !id.is_empty()),
+        id: args.id.clone(),
         data: args.data.clone(),
         max_size: args.max_size,
         scrub: args.scrub,
         disk_timeout: args.disk_timeout,
-        address: own_url(&args, listening, certificates.is_some()),
+        address: seen.unwrap_or(url),
         capabilities: capabilities(&args),
         heartbeat: args.heartbeat,
     };
@@ -258,10 +280,19 @@ async fn run(args: Args) -> Result<(), StartError> {
         ..ServerOptions::named("chunks")
     };
     let stop = CancellationToken::new();
-    let (node, app, working, confirming) =
+    let ((node, profile), app, working, confirming) =
         assemble(settings, &files, links.clone(), Random::default(), access, true)?;
     // Uploads need confirmations while the node stops.
     tokio::spawn(confirming);
+    if let Some((joined, certificates)) = joined.zip(certificates.clone()) {
+        tokio::spawn(joined.keep_renewed(certificates));
+        tokio::spawn(join::follow_address(
+            links.clone(),
+            profile.clone(),
+            listening.port(),
+            fallback,
+        ));
+    }
     let app = api::complete_changes(app, options.max_connections);
     let serving = http::serve(listener, app, options, stop.clone());
     tracing::info!(address = %listening, "Storage node ready");
@@ -270,7 +301,7 @@ async fn run(args: Args) -> Result<(), StartError> {
         match certificates {
             Some(certificates) => {
                 supervise("certificates", || {
-                    renew(&certificates, &args, &credentials, &links)
+                    renew(&certificates, &args, &credentials, &links, &profile)
                 })
                 .await
             }
@@ -280,8 +311,7 @@ async fn run(args: Args) -> Result<(), StartError> {
     let stopping = async {
         let ended = tokio::select! {
             biased;
-            _ = terminate.recv() => Ok(()),
-            _ = interrupt.recv() => Ok(()),
+            () = signalled => Ok(()),
             error = beside(working, renewal) => Err(error),
         };
         tracing::info!("Storage node stopping");
@@ -290,6 +320,36 @@ async fn run(args: Args) -> Result<(), StartError> {
         ended
     };
     tokio::join!(serving, stopping).1
+}
+
+/// Reads the credentials or joins, and completes the id and the coordinators.
+async fn identify(args: &mut Args) -> Result<(Credentials, Option<Joined>), StartError> {
+    // An empty variable means no id.
+    args.id.take_if(|id| id.is_empty());
+    if let Some(invitation) = &args.join {
+        let joined = Joined::start(invitation, args, id_on_disks(args).await).await?;
+        (args.id, args.coordinator) = (Some(joined.id().to_owned()), joined.coordinators.clone());
+        return Ok((joined.credentials(), Some(joined)));
+    }
+    let credentials = args.credentials.read()?;
+    if let (None, None, Some((certificate, _))) = (&args.id, &credentials.token, &credentials.files.identity)
+        && let Ok(subject) = Subject::in_file(certificate)
+        && subject.has_role(Role::Node.as_str())
+    {
+        args.id = Some(id_on_disks(args).await.unwrap_or(subject.name));
+    }
+    Ok((credentials, None))
+}
+
+async fn id_on_disks(args: &Args) -> Option<String> {
+    for root in args.data.clone() {
+        if let Ok(Ok(Some(id))) =
+            tokio::time::timeout(args.disk_timeout, blocking(move || disk::node_id_on(&root))).await
+        {
+            return Some(id);
+        }
+    }
+    None
 }
 
 /// Returns who may use the chunks. A node with credentials belongs to a protected cluster, so it must not be open by default.
@@ -340,16 +400,44 @@ fn certificates(credentials: &Credentials) -> Result<Option<Certificates>, Start
     })?))
 }
 
-/// Uses new certificates when their files change.
-async fn renew(certificates: &Certificates, args: &Args, credentials: &Credentials, links: &SharedLinks) {
+/// Uses new certificates when their files change, and reports those that expire.
+async fn renew(
+    certificates: &Certificates,
+    args: &Args,
+    credentials: &Credentials,
+    links: &SharedLinks,
+    profile: &watch::Sender<Profile>,
+) {
+    let check_host = || {
+        let url = profile.borrow().address.parse::<Uri>().unwrap_or_default();
+        if let Some(host) = url
+            .host()
+            .filter(|host| args.join.is_none() && !certificates.is_for(host))
+        {
+            tracing::warn!(
+                host,
+                "The certificate does not name the advertised host, so clients will refuse it; correct --advertise, or renew it with --host"
+            );
+        }
+    };
+    check_host();
     let mut ticks = tokio::time::interval(CERTIFICATE_INTERVAL);
     loop {
         ticks.tick().await;
+        let warning = certificates.expiry().warning();
+        profile.send_modify(|Profile { capabilities, .. }| {
+            let known = capabilities.remove(EXPIRY_CAPABILITY);
+            if warning.is_some() && warning != known {
+                tracing::warn!(warning, "A certificate expires soon, or has expired");
+            }
+            capabilities.extend(warning.map(|warning| (EXPIRY_CAPABILITY.to_owned(), warning)));
+        });
         match certificates.reload() {
             NewFiles::Unchanged => {}
             NewFiles::InUse => match Links::new(USER_AGENT, &args.coordinator, credentials) {
                 Ok(renewed) => {
                     links.replace(renewed);
+                    check_host();
                     tracing::info!("New certificates are in use");
                 }
                 Err(error) => tracing::warn!(%error, "New certificates cannot be used for requests"),
@@ -381,6 +469,7 @@ fn capabilities(args: &Args) -> HashMap<String, String> {
         ("host", Some(host)),
         ("chunks-http", Some("1".to_owned())),
         (TICKETS_CAPABILITY, Some("1".to_owned())),
+        (TICKET_SIZES_CAPABILITY, Some("1".to_owned())),
     ];
     let named = domains
         .into_iter()

@@ -12,7 +12,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::{ClientConfig, ServerConfig};
 
 use crate::error::TlsError;
-use crate::files::{Contents, TlsFiles};
+use crate::files::{Contents, TlsFiles, Usage};
 use crate::loaded::{Loaded, Port, Validity};
 use crate::revocation::Revoked;
 
@@ -90,7 +90,27 @@ pub enum NewFiles {
     Unusable(TlsError),
 }
 
+fn warn_about(loaded: &Loaded, files: &TlsFiles) {
+    if let Some(reason) = &loaded.objection {
+        tracing::warn!(%reason, file = %files.certificate.display(), "The certificate of this process does not verify with its CA file, so coordinators may refuse it");
+    }
+}
+
+impl Expiry {
+    /// Says which certificate should have been replaced by now, if any.
+    pub fn warning(&self) -> Option<String> {
+        self.certificate
+            .warning("certificate")
+            .or_else(|| self.ca?.warning("CA"))
+    }
+}
+
 impl Certificates {
+    /// Returns true if clients accept the certificate for a host.
+    pub fn is_for(&self, host: &str) -> bool {
+        self.current().is_for(host)
+    }
+
     /// Loads certificates. An expired one is accepted, so that a replica can start again.
     ///
     /// # Errors
@@ -99,6 +119,7 @@ impl Certificates {
         let contents = files.read()?;
         let revoked = Revoked::default();
         let loaded = Loaded::new(&files, &contents, &revoked)?;
+        warn_about(&loaded, &files);
         Ok(Self(Arc::new(Shared {
             files,
             used: Mutex::new(contents),
@@ -131,8 +152,29 @@ impl Certificates {
                     path: files.certificate.clone(),
                 })
             }
+            // A new list of authorities always applies, because it may withdraw trust.
+            Ok(Loaded {
+                objection: Some(reason),
+                ..
+            }) if files.usage == Usage::Replica
+                && used.ca == contents.ca
+                && current.read().objection.is_none() =>
+            {
+                let path = files
+                    .peer
+                    .as_ref()
+                    .map_or(&files.certificate, |(path, _)| path)
+                    .clone();
+                NewFiles::Unusable(TlsError::Certificate {
+                    path,
+                    reason: format!(
+                        "other replicas would refuse it ({reason}); add its CA to every tls.ca_file first"
+                    ),
+                })
+            }
             Ok(loaded) => {
                 *used = contents;
+                warn_about(&loaded, files);
                 *current.write() = Arc::new(loaded);
                 generation.fetch_add(1, Ordering::AcqRel);
                 NewFiles::InUse

@@ -14,6 +14,8 @@ const PREFIX: &str = "zfc_";
 
 /// Capability of storage nodes that accept these tickets.
 pub const TICKETS_CAPABILITY: &str = "tickets";
+/// Capability of those that also accept a size after the signature, as `.BYTES`.
+pub const TICKET_SIZES_CAPABILITY: &str = "ticket-sizes";
 
 /// What a client does with a chunk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -64,6 +66,8 @@ pub struct ChunkTicket<'t> {
     pub head: TicketHead<'t>,
     /// The text of the head.
     pub shared: &'t str,
+    /// Bytes that its holder may store.
+    pub size: Option<u64>,
     signature: &'t str,
 }
 
@@ -71,6 +75,10 @@ impl<'t> ChunkTicket<'t> {
     /// Parses a ticket; `None` if the text is none.
     pub fn parse(text: &'t str) -> Option<Self> {
         let (shared, signature) = text.split_once('.')?;
+        let (signature, size) = match signature.split_once('.') {
+            Some((signature, size)) => (signature, Some(size.parse().ok()?)),
+            None => (signature, None),
+        };
         let mut parts = shared.strip_prefix(PREFIX)?.splitn(4, '_');
         let head = TicketHead {
             key: parts.next()?,
@@ -82,12 +90,17 @@ impl<'t> ChunkTicket<'t> {
             head,
             shared,
             signature,
+            size,
         })
     }
 
     /// Returns true if the key issued the ticket for this chunk on this node.
     pub fn is_for(&self, public_key: &[u8], node: &str, chunk: &str) -> bool {
-        verify(public_key, [self.shared, node, chunk], self.signature)
+        verify(
+            public_key,
+            [&sized(self.shared, self.size), node, chunk],
+            self.signature,
+        )
     }
 }
 
@@ -149,9 +162,13 @@ impl TicketKey {
         operation: ChunkOperation,
         expires_at: u64,
         (node, chunk): (&str, &str),
+        size: Option<u64>,
     ) -> String {
         let shared = format!("{PREFIX}{}_{holder}_{}_{expires_at}", self.id, operation.as_str());
-        format!("{shared}.{}", self.sign([&shared, node, chunk]))
+        sized(
+            &format!("{shared}.{}", self.sign([&sized(&shared, size), node, chunk])),
+            size,
+        )
     }
 
     /// Issues a receipt.
@@ -162,6 +179,10 @@ impl TicketKey {
     fn sign(&self, parts: [&str; 3]) -> String {
         URL_SAFE_NO_PAD.encode(self.pair.sign(message(parts).as_bytes()))
     }
+}
+
+fn sized(text: &str, size: Option<u64>) -> String {
+    size.map_or_else(|| text.to_owned(), |size| format!("{text}.{size}"))
 }
 
 /// Ids contain no control characters.
@@ -185,7 +206,7 @@ mod tests {
             TicketKey::new(&[1; 32]).unwrap(),
             TicketKey::new(&[2; 32]).unwrap(),
         );
-        let text = key.ticket("t1", ChunkOperation::Read, 100, ("n", "c"));
+        let text = key.ticket("t1", ChunkOperation::Read, 100, ("n", "c"), None);
         let is_valid = |text: &str, key: &TicketKey, node, chunk| {
             ChunkTicket::parse(text).is_some_and(|ticket| ticket.is_for(&key.public(), node, chunk))
         };

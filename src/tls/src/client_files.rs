@@ -40,7 +40,7 @@ impl ClientFiles {
             };
             builder()?
                 .dangerous()
-                .with_custom_certificate_verifier(Arc::new(ServerVerifier::new(Some(current))))
+                .with_custom_certificate_verifier(Arc::new(ServerVerifier::new(Trust::File(current))))
         } else {
             let mut roots = RootCertStore::empty();
             // Some systems have certificates that cannot be used. The others suffice.
@@ -112,9 +112,33 @@ fn builder() -> Result<ConfigBuilder<ClientConfig, WantsVerifier>, TlsError> {
 /// # Errors
 /// [`TlsError::Setup`].
 pub fn unverified() -> Result<ClientConfig, TlsError> {
-    let verifier = Arc::new(ServerVerifier::new(None));
+    let verifier = Arc::new(ServerVerifier::new(Trust::All));
     let builder = builder()?.dangerous().with_custom_certificate_verifier(verifier);
     Ok(builder.with_no_client_auth())
+}
+
+/// Returns a configuration that accepts only the certificate with this name, at any address. `roots` is in PEM format.
+///
+/// # Errors
+/// If the roots or the name are invalid.
+pub fn for_joined_node(roots: &str, name: &str) -> Result<ClientConfig, TlsError> {
+    let own = ServerName::try_from(name.to_owned()).map_err(|_| TlsError::Host(name.to_owned()))?;
+    let trust = Trust::One(
+        Authorities::of(Path::new("tls.node_ca_file of the coordinator"), roots.into())?,
+        own,
+    );
+    Ok(builder()?
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(ServerVerifier::new(trust)))
+        .with_no_client_auth())
+}
+
+/// The servers that a client accepts.
+#[derive(Debug)]
+enum Trust {
+    All,
+    File(CurrentAuthorities),
+    One(Authorities, ServerName<'static>),
 }
 
 /// The authorities that are in a file at the time of a handshake.
@@ -167,13 +191,12 @@ impl CurrentAuthorities {
 
 #[derive(Debug)]
 struct ServerVerifier {
-    /// `None` trusts every server.
-    authorities: Option<CurrentAuthorities>,
+    authorities: Trust,
     provider: CryptoProvider,
 }
 
 impl ServerVerifier {
-    fn new(authorities: Option<CurrentAuthorities>) -> Self {
+    fn new(authorities: Trust) -> Self {
         Self {
             authorities,
             provider: ring::default_provider(),
@@ -191,12 +214,15 @@ impl ServerCertVerifier for ServerVerifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
         match &self.authorities {
-            Some(authorities) => {
+            Trust::One(roots, own) => roots
+                .verifier
+                .verify_server_cert(certificate, others, own, ocsp, now),
+            Trust::File(authorities) => {
                 authorities
                     .verifier()
                     .verify_server_cert(certificate, others, name, ocsp, now)
             }
-            None => Ok(ServerCertVerified::assertion()),
+            Trust::All => Ok(ServerCertVerified::assertion()),
         }
     }
 

@@ -1,7 +1,8 @@
 //! Files with certificates and keys.
 
-use std::fs::File;
-use std::io::{self, Read as _};
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, Read as _, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use rustls::pki_types::pem::PemObject as _;
@@ -126,4 +127,26 @@ fn missing(path: &Path, content: &[u8], expected: &'static str) -> TlsError {
         expected,
         hint,
     }
+}
+
+/// Writes a file under another name first, so that a program that reads it sees it whole.
+///
+/// # Errors
+/// Those of the file system.
+pub fn write_whole(path: &Path, content: &str, mode: u32) -> io::Result<()> {
+    let new = path.with_added_extension("new");
+    // A file that an interrupted command left may have other permissions.
+    match fs::remove_file(&new) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+        Ok(()) | Err(_) => {}
+    }
+    let mut file: File = OpenOptions::new()
+        .write(true)
+        .create_new(true)
+        .mode(mode)
+        .open(&new)?;
+    file.write_all(content.as_bytes())?;
+    file.sync_all()?;
+    fs::rename(&new, path)?;
+    File::open(std::path::absolute(path)?.with_file_name(""))?.sync_all()
 }

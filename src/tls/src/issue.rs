@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
-    KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
+    KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SubjectPublicKeyInfo,
 };
 use rustls::RootCertStore;
 use rustls::crypto::ring::default_provider;
@@ -143,6 +143,37 @@ impl Authority {
         Ok(issued)
     }
 
+    /// Checks that the key belongs to the certificate.
+    pub(crate) fn check(&self) -> Result<(), TlsError> {
+        self.issue(&Request {
+            name: "check".to_owned(),
+            role: String::new(),
+            hosts: Vec::new(),
+            valid_for: CLOCK_TOLERANCE,
+        })
+        .map(drop)
+    }
+
+    /// Issues a certificate without a role for the key of another process. It cannot identify a client.
+    pub(crate) fn issue_for_server(
+        &self,
+        name: String,
+        public_key: &[u8],
+        valid_for: Duration,
+    ) -> Result<String, TlsError> {
+        let (mut params, now) = (CertificateParams::new([name])?, OffsetDateTime::now_utc());
+        params.distinguished_name = distinguished_name("ZephyrFS storage node", None);
+        params.use_authority_key_identifier_extension = true;
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+        // A short certificate must not look nearly expired from the start.
+        (params.not_before, params.not_after) =
+            (now - (CLOCK_TOLERANCE * 24).min(valid_for / 4), now + valid_for);
+        Ok(params
+            .signed_by(&SubjectPublicKeyInfo::from_der(public_key)?, &self.issuer)?
+            .pem())
+    }
+
     /// Checks a new certificate as a server would.
     fn verify(&self, certificate: &CertificateDer<'_>) -> Result<(), Box<dyn Error>> {
         let mut roots = RootCertStore::empty();
@@ -199,6 +230,6 @@ fn distinguished_name(name: &str, role: Option<&str>) -> DistinguishedName {
 }
 
 /// Handshakes with keys of this kind are several times faster than with others.
-fn new_key() -> Result<KeyPair, rcgen::Error> {
+pub(crate) fn new_key() -> Result<KeyPair, rcgen::Error> {
     KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
 }

@@ -19,7 +19,9 @@ mod error;
 mod failure_log;
 mod failures;
 mod files;
+mod invitation;
 mod issue;
+pub mod joined;
 mod loaded;
 mod revocation;
 mod role;
@@ -32,14 +34,17 @@ mod token;
 
 pub use accept::{Acceptor, ServerStream};
 pub use certificates::{Certificates, Expiry, NewFiles};
-pub use chunk_ticket::{ChunkOperation, ChunkTicket, Receipt, TICKETS_CAPABILITY, TicketHead, TicketKey};
-pub use client_files::{ClientFiles, unverified};
+pub use chunk_ticket::{
+    ChunkOperation, ChunkTicket, Receipt, TICKET_SIZES_CAPABILITY, TICKETS_CAPABILITY, TicketHead, TicketKey,
+};
+pub use client_files::{ClientFiles, for_joined_node, unverified};
 pub use client_info::ClientInfo;
 pub use connect::{Connector, PeerStream};
 pub use credential_args::{CredentialArgs, Credentials};
 pub use error::TlsError;
 pub use failures::Failures;
-pub use files::{TlsFiles, Usage};
+pub use files::{TlsFiles, Usage, write_whole};
+pub use invitation::{InvalidInvitation, Invitation, read_certificates, to_pem};
 pub use issue::{Authority, Issued, Request};
 pub use loaded::{Port, Validity};
 pub use role::{Extent, Grant, Permission, Role};

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use rustls::crypto::ring;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
-use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
+use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use x509_parser::parse_x509_certificate;
 
@@ -17,7 +17,7 @@ use crate::revocation::{Revoked, RevokingVerifier};
 use crate::subject::{REPLICA, Subject};
 
 /// Longest time before the end of a certificate at which it should have been replaced.
-const MAX_NOTICE: Duration = Duration::from_hours(14 * 24);
+const MAX_NOTICE: Duration = Duration::from_hours(28 * 24);
 
 /// A port of the coordinator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,6 +41,9 @@ pub(crate) struct Loaded {
     /// Validity of the certificate and of the authority that expire first.
     pub(crate) certificate: Validity,
     pub(crate) ca: Option<Validity>,
+    /// Why others that trust the same authorities would refuse this process as their client.
+    pub(crate) objection: Option<rustls::Error>,
+    served: CertificateDer<'static>,
 }
 
 /// A certificate of this process with its key.
@@ -54,8 +57,18 @@ struct Identity<'f> {
 impl<'f> Identity<'f> {
     fn new(paths: (&'f Path, &'f Path), (certificate, key): (&[u8], &[u8])) -> Result<Self, TlsError> {
         let chain = certificates(paths.0, certificate)?;
+        // A chain may end with an expired certificate that no client needs.
+        let is_current = |other: &&CertificateDer<'_>| {
+            Validity::of(paths.0, std::slice::from_ref(other))
+                .is_ok_and(|validity| validity.end > SystemTime::now())
+        };
+        let in_use: Vec<_> = chain[..1]
+            .iter()
+            .chain(chain[1..].iter().filter(is_current))
+            .cloned()
+            .collect();
         Ok(Self {
-            validity: Validity::of(paths.0, &chain[..1])?,
+            validity: Validity::of(paths.0, &in_use)?,
             key: private_key(paths.1, key)?,
             paths,
             chain,
@@ -155,6 +168,14 @@ impl Loaded {
                 .map(|authorities| peer.client(authorities))
                 .transpose()?,
             verifier: optional.cloned(),
+            served: public.chain[0].clone(),
+            objection: optional
+                .filter(|_| files.usage != Usage::Server)
+                .and_then(|verifier| {
+                    verifier
+                        .verify_client_cert(&peer.chain[0], &peer.chain[1..], UnixTime::now())
+                        .err()
+                }),
             certificate: std::cmp::min_by_key(public.validity, peer.validity, |validity| validity.end),
             ca: authorities.map(|authorities| authorities.validity),
         })
@@ -168,6 +189,15 @@ impl Loaded {
         verifier
             .verify_client_cert(certificate, others, UnixTime::now())
             .map(drop)
+    }
+
+    pub(crate) fn is_for(&self, host: &str) -> bool {
+        let parsed = ParsedCertificate::try_from(&self.served)
+            .ok()
+            .zip(ServerName::try_from(host.trim_matches(['[', ']'])).ok());
+        parsed.is_some_and(|(certificate, name)| {
+            rustls::client::verify_server_name(&certificate, &name).is_ok()
+        })
     }
 
     pub(crate) fn server(&self, port: Port) -> Option<Arc<ServerConfig>> {
@@ -230,12 +260,22 @@ impl Authorities {
 pub struct Validity {
     /// End of the validity.
     pub end: SystemTime,
-    /// Time at which the certificate should have been replaced: two weeks before the end, or less if it is valid for a
+    /// Time at which the certificate should have been replaced: four weeks before the end, or less if it is valid for a
     /// short time.
     pub renew_by: SystemTime,
 }
 
 impl Validity {
+    /// Says when the certificate of this kind ends, if it should have been replaced by now.
+    pub fn warning(&self, kind: &str) -> Option<String> {
+        (self.renew_by <= SystemTime::now()).then(|| {
+            format!(
+                "{kind} valid until {}",
+                ::time::OffsetDateTime::from(self.end).date()
+            )
+        })
+    }
+
     /// Returns the validity of the certificate that expires first.
     pub(crate) fn of(path: &Path, certificates: &[CertificateDer<'_>]) -> Result<Self, TlsError> {
         let mut first = Self {

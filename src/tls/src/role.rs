@@ -21,6 +21,12 @@ pub enum Role {
     Node,
     /// Do everything
     Operator,
+    /// Only store chunks, as a node that has joined with an invitation
+    #[value(skip)]
+    JoinedNode,
+    /// Only join
+    #[value(skip)]
+    Invitation,
 }
 
 /// A role, and the files that it applies to. Certificates and providers write it as `client` or `client:photos/,docs/`.
@@ -40,6 +46,12 @@ pub enum Permission {
     Nothing,
     /// Reads what concerns no file, or only the files that the client may see.
     Read,
+    /// Looks up storage nodes or a chunk, or asks for tickets.
+    UseNodes,
+    /// Reads the state of the copies of a chunk, and of all nodes.
+    ExplainChunks,
+    /// Redeems an invitation.
+    Join,
     /// Reads what may concern any file.
     ReadAll,
     /// Registers files.
@@ -70,7 +82,8 @@ impl Permission {
     /// Returns the lowest role with the permission.
     pub const fn lowest_role(self) -> Role {
         match self {
-            Self::Nothing | Self::Read | Self::ReadAll => Role::Viewer,
+            Self::Nothing | Self::UseNodes | Self::ExplainChunks | Self::Read | Self::ReadAll => Role::Viewer,
+            Self::Join => Role::Invitation,
             Self::RegisterFiles | Self::DeleteFiles => Role::Client,
             Self::ActForNode => Role::Node,
             Self::Operate => Role::Operator,
@@ -93,6 +106,8 @@ impl Role {
             Self::Client => "client",
             Self::Node => "node",
             Self::Operator => "operator",
+            Self::JoinedNode => "joined node",
+            Self::Invitation => "invitation",
         }
     }
 
@@ -105,10 +120,17 @@ impl Role {
     pub const fn extent(self, permission: Permission) -> Option<Extent> {
         match (self, permission) {
             (Self::Operator, _)
-            | (_, Permission::Nothing | Permission::Read | Permission::ReadAll)
+            | (_, Permission::Nothing)
+            | (
+                Self::Viewer | Self::Client | Self::Node,
+                Permission::Read | Permission::ReadAll | Permission::UseNodes | Permission::ExplainChunks,
+            )
+            | (Self::JoinedNode, Permission::UseNodes | Permission::ExplainChunks)
+            | (Self::Invitation, Permission::Join)
             | (Self::Client, Permission::RegisterFiles | Permission::DeleteFiles) => Some(Extent::All),
-            (Self::Node, Permission::RegisterFiles | Permission::ActForNode) => Some(Extent::OwnNode),
-            (Self::Viewer | Self::Client | Self::Node, _) => None,
+            (Self::Node, Permission::RegisterFiles | Permission::ActForNode)
+            | (Self::JoinedNode, Permission::ActForNode) => Some(Extent::OwnNode),
+            (Self::Viewer | Self::Client | Self::Node | Self::JoinedNode | Self::Invitation, _) => None,
         }
     }
 }
@@ -141,7 +163,8 @@ impl Grant {
 
     /// Returns the extent of a permission; `None` if the grant does not include it.
     pub fn extent(&self, permission: Permission) -> Option<Extent> {
-        let is_beyond = permission == Permission::ReadAll && !self.prefixes.is_empty();
+        let is_beyond = matches!(permission, Permission::ReadAll | Permission::ExplainChunks)
+            && !self.prefixes.is_empty();
         self.role.extent(permission).filter(|_| !is_beyond)
     }
 }

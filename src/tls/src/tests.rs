@@ -328,10 +328,10 @@ fn files_of_other_editors_are_read() {
 }
 
 #[test]
-fn renewal_is_due_two_weeks_before_the_end_or_in_the_last_quarter() {
+fn renewal_is_due_four_weeks_before_the_end_or_in_the_last_quarter() {
     let files = Files::new("replica");
     let now = OffsetDateTime::now_utc();
-    for (days, notice) in [(400, 14), (8, 2)] {
+    for (days, notice) in [(400, 28), (8, 2)] {
         files.issue_between("replica", "localhost", now, now + days * DAY);
         let validity = files.load().expiry().certificate;
         assert_eq!(

@@ -95,7 +95,8 @@ impl fmt::Display for Release {
 }
 
 /// Fields that were added to answers since the first release. Existing clients ignore them.
-const ADDED_FIELDS: [&str; 17] = [
+const ADDED_FIELDS: [&str; 18] = [
+    "encryption",
     "content_type",
     "expire_after",
     "is_moved",

@@ -9,5 +9,6 @@ mod roles;
 mod storage_nodes;
 mod targets;
 mod tokens;
+mod volunteers;
 
 pub(crate) use roles::start as start_protected;

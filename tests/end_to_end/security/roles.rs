@@ -71,6 +71,8 @@ fn permitted(operation: &str) -> &'static [&'static str] {
         | "ReportInventory"
         | "ReportChunks"
         | "CheckTicket"
+        | "RenewCertificate"
+        | "CheckAddress"
         | "UpdateChunkLocations" => &["n1", "operator"],
         "ListTokens" => &["operator"],
         "GetNetworkStatus" | "GetNetworkStats" | "GetDrainStatus" | "GetRepairStatus" | "GetDeletions"

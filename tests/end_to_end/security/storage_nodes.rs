@@ -3,7 +3,7 @@
 use std::fs;
 
 use serde_json::json;
-use zephyrfs_tests::{run_to_end, until};
+use zephyrfs_tests::{TestStore, run_to_end, until};
 use zephyrfs_tls::Token;
 
 use super::network::{Network, file, hash, is_private};
@@ -250,5 +250,70 @@ async fn node_without_a_task_gets_no_ticket_for_a_chunk_that_it_holds() {
             Err(403)
         );
     }
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn team_cannot_send_more_than_it_declares_and_a_node_cannot_use_its_quota() {
+    let network = Network::start(1, &["auth.legacy_node_access=false"]).await;
+    let (team, chunk) = (network.token("team", "client", &["team/"]).await, hash("content"));
+    assert_eq!(
+        network
+            .run("operator", &["policy", "set", "team/", "--quota", "100"])
+            .await
+            .code,
+        Some(0)
+    );
+    for (id, expected) in [("team/x", 403), ("own", 201)] {
+        assert_eq!(
+            network
+                .send("n1", "POST", "/files/register", &file(id, &hash("x"), 1))
+                .await
+                .0,
+            expected
+        );
+    }
+    assert_eq!(
+        network
+            .send(&team, "POST", "/files/register", &file("team/f", &chunk, 1))
+            .await
+            .0,
+        201
+    );
+    let ticket = network
+        .ticket(&team, "write", "team/f", (&chunk, "s0"))
+        .await
+        .unwrap();
+    let url = format!("{}/chunks/{chunk}", network.stores[0].address());
+    let response = network
+        .request(&ticket, "PUT", &url)
+        .body("content")
+        .send()
+        .await
+        .unwrap();
+    assert!(response.status() == 403 && network.stores[0].chunks().is_empty());
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_takes_its_id_from_its_certificate_whose_expiry_is_a_problem() {
+    let mut network = Network::start(0, &[]).await;
+    // Certificates are backdated, so most of its life is over.
+    network
+        .authority
+        .issue_for("brief", "node", std::time::Duration::from_secs(70));
+    let [certificate, key, ca] = ["brief.crt", "brief.key", "ca.crt"].map(|name| network.path_of(name));
+    network.stores.push(
+        TestStore::start(
+            &[network.grpc_url()],
+            &["--cert-file", &certificate, "--key-file", &key, "--ca-file", &ca],
+        )
+        .await,
+    );
+    until("the status warns", async || {
+        let status = network.run("operator", &["status"]).await.stdout;
+        (status.contains("certificates_expire") && status.contains("node brief")).then_some(())
+    })
+    .await;
     network.end().await;
 }

@@ -199,3 +199,26 @@ async fn json_names_every_failure() {
     assert_eq!(report["failures"].as_array().unwrap().len(), 25);
     network.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn leading_slash_means_one_folder_or_causes_a_warning() {
+    let network = StorageNetwork::start(2).await;
+    network.create("dump", 10);
+    network.ask("file put @dump --id /db/dump").await;
+    let new = network.create("dump", 11);
+    network.ask("file put @dump --to /db/").await;
+    assert!(network.get("/db/dump").await == new);
+    network.ask("file put @dump --to db/").await;
+    for command in [
+        "file get /db --to @out",
+        "file put @dump --to /db/",
+        "file put @dump --id /db/dump",
+    ] {
+        let ended = network.try_command(command).await;
+        assert!(
+            ended.code == Some(0) && ended.stderr.contains("both are in use"),
+            "{ended:?}"
+        );
+    }
+    network.end().await;
+}

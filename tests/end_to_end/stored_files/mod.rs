@@ -4,6 +4,7 @@ mod chaos;
 mod daily_use;
 mod disks;
 mod downloads;
+mod encryption;
 mod history;
 mod nodes;
 mod released_client;

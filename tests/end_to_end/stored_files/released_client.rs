@@ -20,14 +20,17 @@ async fn exchange_files(release: &str) {
     let program = PathBuf::from(std::env::var_os("RELEASED_DIR").unwrap())
         .join(release)
         .join("coordinator");
-    let released = async |arguments: &[&str]| {
+    let run = async |arguments: &[&str]| {
         let mut command = Command::new(&program);
         command.arg("file").args(arguments).current_dir(network.path(""));
-        let ended = command
+        command
             .env("COORDINATOR_ENDPOINT", network.rest().base())
             .output()
             .await
-            .unwrap();
+            .unwrap()
+    };
+    let released = async |arguments: &[&str]| {
+        let ended = run(arguments).await;
         assert!(ended.status.success(), "{ended:?}");
     };
     fs::create_dir_all(network.path("d/empty")).unwrap();
@@ -52,5 +55,17 @@ async fn exchange_files(release: &str) {
             && network.read("e/copied") == streamed
             && network.read("e/moved") == content
     );
+
+    network.create_key("key").await;
+    network
+        .ask("file put @long --id secret --encryption-key @key")
+        .await;
+    for to in ["secret", "-"] {
+        let ended = run(&["get", "secret", "--to", to]).await;
+        assert!(
+            !ended.status.success() && ended.stdout.is_empty() && !network.path("secret").exists(),
+            "{ended:?}"
+        );
+    }
     network.end().await;
 }

@@ -55,6 +55,10 @@ impl Origin {
 }
 
 impl Caller for Origin {
+    fn address(&self) -> Option<IpAddr> {
+        self.address
+    }
+
     fn identity(&self) -> Option<&Identity> {
         self.identity.as_deref()
     }

@@ -1,7 +1,8 @@
 //! Permission that each operation needs. Routes of the REST API have the operation id of the RPC that does the same.
 
 use zephyrfs_tls::Permission::{
-    self, ActForNode, DeleteFiles, Nothing, Operate, Read, ReadAll, RegisterFiles,
+    self, ActForNode, DeleteFiles, ExplainChunks, Join, Nothing, Operate, Read, ReadAll, RegisterFiles,
+    UseNodes,
 };
 
 /// An operation of the API.
@@ -25,9 +26,9 @@ static OPERATIONS: &[Operation] = &[
     operation("FindChunkLocations", Read),
     operation("FindChunks", Read),
     operation("ListFiles", Read),
-    operation("GetNode", Read),
-    operation("ListNodes", Read),
-    operation("GetChunk", Read),
+    operation("GetNode", UseNodes),
+    operation("ListNodes", UseNodes),
+    operation("GetChunk", UseNodes),
     operation("Watch", Read),
     operation("GetClusterStatus", Read),
     operation("Why", Read),
@@ -39,11 +40,11 @@ static OPERATIONS: &[Operation] = &[
     operation("ListFolder", Read),
     operation("GetFileVersion", Read),
     operation("ListPolicies", Read),
-    operation("IssueTickets", Read),
+    operation("IssueTickets", UseNodes),
 
     operation("GetNetworkStatus", ReadAll),
     operation("GetNetworkStats", ReadAll),
-    operation("ExplainChunk", ReadAll),
+    operation("ExplainChunk", ExplainChunks),
     operation("ListTasks", ReadAll),
     operation("GetDrainStatus", ReadAll),
     operation("GetRepairStatus", ReadAll),
@@ -71,6 +72,9 @@ static OPERATIONS: &[Operation] = &[
     operation("UpdateChunkLocations", ActForNode),
     operation("ReportChunks", ActForNode),
     operation("CheckTicket", ActForNode),
+    operation("RenewCertificate", ActForNode),
+    operation("CheckAddress", ActForNode),
+    operation("JoinNode", Join),
 
     operation("DrainNode", Operate),
     operation("DecommissionNode", Operate),
@@ -92,6 +96,7 @@ static OPERATIONS: &[Operation] = &[
     operation("ApplySettings", Operate),
     operation("BackupDatabase", Operate),
     operation("CreateToken", Operate),
+    operation("CreateInvitation", Operate),
     operation("ListTokens", Operate),
     operation("RevokeToken", Operate),
     operation("RevokeCertificate", Operate),
@@ -124,7 +129,7 @@ impl Operation {
 
     /// Returns true if each call is written to the audit log.
     pub(super) fn is_administrative(self) -> bool {
-        self.permission == Operate || self.name == "UnregisterNode"
+        matches!(self.permission, Operate | Join) || self.name == "UnregisterNode"
     }
 
     /// Returns true if a call can last much longer than a token.
@@ -134,7 +139,7 @@ impl Operation {
 
     /// Returns true if a call changes nothing.
     pub(crate) const fn is_read(self) -> bool {
-        matches!(self.permission, Read | ReadAll)
+        matches!(self.permission, Read | ReadAll | UseNodes | ExplainChunks)
     }
 
     /// Returns all operations.

@@ -79,6 +79,7 @@ fields!(policy: PolicyDetails => {
     copies: policy.settings.copies,
     keep_deleted: policy.settings.keep_deleted.map(to_text),
     expire_after: policy.settings.expire_after.map(to_text),
+    encryption: policy.settings.requires_encryption.map(|is_required| if is_required { "required" } else { "optional" }),
     quota: policy.settings.quota,
     files: policy.usage.0,
     used_bytes: policy.usage.1,
@@ -93,6 +94,7 @@ pub(crate) const fn policy_removal(prefix: String, dry_run: bool) -> wire::SetPo
         copies: Some(0),
         keep_deleted: Some(String::new()),
         quota: Some(0),
+        encryption: Some(String::new()),
         expire_after: Some(String::new()),
         dry_run,
     }

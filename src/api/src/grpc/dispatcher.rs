@@ -239,7 +239,10 @@ impl Parts {
         };
         request.extensions_mut().insert(deadlines.service);
         request.extensions_mut().insert(deadlines.client);
-        let request_memory = RequestMemory::new(&self.body_memory);
+        let body_memory = self
+            .body_memory
+            .of(request.extensions().get().map_or(0, service::Scope::party));
+        let request_memory = RequestMemory::new(&body_memory);
         let request = inflate(
             request,
             &request_memory,
@@ -253,7 +256,7 @@ impl Parts {
         );
         let (service, timeout) = (Arc::clone(&self.service), self.message_timeout);
         let is_unary = is_coordinator_path(uri.path()) && !operation.is_stream();
-        let body_memory = is_unary.then(|| self.body_memory.clone());
+        let body_memory = is_unary.then_some(body_memory);
         let future =
             self.dispatch(request.map(|body| schemas.check(uri, memory.track_body(body), timeout, None)));
         async move {
@@ -289,7 +292,10 @@ impl Parts {
             Ok(None) => {}
             Err(field) => return self.reject(&request, status(ServiceError::Invalid(field))),
         }
-        let request_memory = RequestMemory::new(&self.body_memory);
+        let body_memory = self
+            .body_memory
+            .of(request.extensions().get().map_or(0, service::Scope::party));
+        let request_memory = RequestMemory::new(&body_memory);
         let messages = request_memory.track_messages();
         let mut request = inflate(
             request,

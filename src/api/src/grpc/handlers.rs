@@ -653,6 +653,49 @@ impl CoordinatorService for Handlers {
         )
     }
 
+    async fn create_invitation(
+        &self,
+        request: Request<wire::CreateInvitationRequest>,
+    ) -> RpcResult<wire::CreateInvitationResponse> {
+        let (context, message) = accept(request)?;
+        respond(self.service.access.create_invitation(message, context).await)
+    }
+
+    async fn join_node(&self, request: Request<wire::JoinNodeRequest>) -> RpcResult<wire::NodeCertificate> {
+        let (context, message) = accept(request)?;
+        self.service
+            .access
+            .join(message, context)
+            .await
+            .map(Response::new)
+            .map_err(status)
+    }
+
+    async fn renew_certificate(
+        &self,
+        request: Request<wire::RenewCertificateRequest>,
+    ) -> RpcResult<wire::NodeCertificate> {
+        let (context, wire::RenewCertificateRequest { public_key }) = accept(request)?;
+        self.service
+            .access
+            .renew_certificate(&public_key, &context)
+            .map(Response::new)
+            .map_err(status)
+    }
+
+    async fn check_address(
+        &self,
+        request: Request<wire::CheckAddressRequest>,
+    ) -> RpcResult<wire::CheckAddressResponse> {
+        let (context, wire::CheckAddressRequest { address }) = accept(request)?;
+        self.service
+            .access
+            .check_address(address, context)
+            .await
+            .map(Response::new)
+            .map_err(status)
+    }
+
     async fn set_policy(
         &self,
         request: Request<wire::SetPolicyRequest>,

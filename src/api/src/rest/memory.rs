@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use http_body::Body as _;
-use zephyrfs_service::ServiceError;
+use zephyrfs_service::{Scope, ServiceError};
 
 use super::api_error::ApiError;
 use crate::auth::Operation;
@@ -32,6 +32,7 @@ pub(super) async fn count_memory(
 ) -> Response {
     let operation = request.extensions().get::<Operation>();
     let is_read = request.method().is_safe() || operation.is_some_and(|operation| operation.is_read());
+    let memory = memory.of(request.extensions().get().map_or(0, Scope::party));
     let reservation = Arc::new(memory.reservation());
     request.extensions_mut().insert(Arc::clone(&reservation));
     let response = next.run(request).await;

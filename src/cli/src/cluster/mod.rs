@@ -1,5 +1,6 @@
 //! `coordinator cluster`: shows and changes the replicas of the coordinator.
 
+mod init;
 mod status;
 mod watch;
 
@@ -7,6 +8,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use serde_json::json;
+use zephyrfs_client::CredentialArgs;
 use zephyrfs_client::RetrySafety;
 use zephyrfs_proto::rest::Success;
 
@@ -29,6 +31,8 @@ pub(crate) struct ClusterCommand {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ClusterAction {
+    /// Write the certificates and the configuration of a new protected cluster, and credentials for its operator
+    Init(init::InitArgs),
     /// Show the replicas, the leader, and how many replicas may fail
     Status {
         /// Refresh the status until interrupted, even while no replica responds
@@ -66,6 +70,10 @@ impl ClusterCommand {
     /// Returns the client options. `--watch` shortens the timeout, so that an outage is visible soon.
     pub(crate) fn client(&self) -> ClientArgs {
         let mut client = self.client.clone();
+        if matches!(self.action, ClusterAction::Init(_)) {
+            // The environment may name the files that it is about to write.
+            client.credentials = CredentialArgs::default();
+        }
         if matches!(self.action, ClusterAction::Status { watch: true, .. }) {
             client.timeout = Some(
                 client
@@ -87,6 +95,7 @@ impl ClusterAction {
     pub(crate) async fn run(self, session: &mut Session<'_>) -> Result<(), CliError> {
         let retry_safety = RetrySafety::Unsafe;
         match self {
+            Self::Init(args) => init::run(&args, &mut session.output),
             Self::Status { watch: false, .. } => session.show(&["cluster"], |status| render(&status)).await,
             Self::Status {
                 watch: true,

@@ -16,7 +16,7 @@ pub(crate) struct CopyArgs {
     #[arg(value_parser = values::id)]
     pub(super) source: String,
     /// Its new id. If only this ends with a slash, such as archive/, the source keeps its name in that folder
-    #[arg(value_parser = |text: &str| stored_path(text).map(|_| text.to_owned()))]
+    #[arg(value_parser = stored_path)]
     target: String,
     /// The source may be a folder; repeat the command to complete an interrupted one
     #[arg(short, long)]
@@ -32,16 +32,15 @@ pub(crate) struct CopyArgs {
 pub(super) async fn run(args: CopyArgs, moves: bool, session: &mut Session<'_>) -> Result<(), CliError> {
     let (files, mut options) = (session.files()?, CopyOptions::default());
     (options.recursive, options.overwrite, options.dry_run) = (args.recursive, args.overwrite, args.dry_run);
-    // Only an id that is stored with a leading slash keeps one.
-    let target = args
-        .target
-        .strip_prefix('/')
-        .filter(|_| !args.source.starts_with('/'))
-        .unwrap_or(&args.target);
+    let mut target = args.target.clone();
+    // An id that is stored with a leading slash can keep one.
+    if !args.source.starts_with('/') {
+        session.resolve_target(&mut target).await?;
+    }
     let (wording, report) = if moves {
-        (report::MOVE, files.rename(&args.source, target, &options).await?)
+        (report::MOVE, files.rename(&args.source, &target, &options).await?)
     } else {
-        (report::COPY, files.copy(&args.source, target, &options).await?)
+        (report::COPY, files.copy(&args.source, &target, &options).await?)
     };
     report::print(session, wording, &args.target, args.dry_run, report)
 }

@@ -73,9 +73,9 @@ pub(crate) enum FileAction {
         /// File id
         #[arg(value_parser = values::id)]
         id: String,
-        /// Id of the upload, from `file list --uploads`
+        /// Id of the upload, from `file list --uploads` [default: all of this file]
         #[arg(value_parser = values::id)]
-        upload: String,
+        upload: Option<String>,
     },
 }
 
@@ -142,7 +142,18 @@ impl FileAction {
             Self::Show { id } => session.show(&["files", &id], render_file).await,
             Self::List(args) => list::run(args, session).await,
             Self::Restore(args) => restore(args, session).await,
-            Self::Abort { id, upload } => {
+            Self::Abort { id, upload: None } => {
+                let aborted = session.catalogue()?.abort_uploads(&id).await?;
+                session
+                    .output
+                    .result(&serde_json::json!({"aborted": aborted}), |_| {
+                        format!("Aborted uploads: {aborted}\n")
+                    })
+            }
+            Self::Abort {
+                id,
+                upload: Some(upload),
+            } => {
                 let request = AbortUploadRequest {
                     file_id: id,
                     upload_id: upload,
@@ -205,7 +216,11 @@ async fn restore(args: RestoreArgs, session: &mut Session<'_>) -> Result<(), Cli
         &args.id
     };
     (options.version, options.overwrite, options.dry_run) = (args.version, args.overwrite, args.dry_run);
-    let mut report = session.catalogue()?.restore(id, &options).await?;
+    let mut report = session
+        .catalogue()?
+        .with_confirmation(transfer::confirm_deletion)
+        .restore(id, &options)
+        .await?;
     if report.with(Outcome::Skipped).next().is_some() {
         report.notices.push(
             "files whose names are in use were skipped; add --overwrite to restore their earlier content. Where a file has become a folder or vice versa, delete the current one first"

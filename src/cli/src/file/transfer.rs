@@ -15,6 +15,7 @@ use zephyrfs_client::{
 
 use super::report;
 use crate::exit::CliError;
+use crate::key::KeyArgs;
 use crate::session::Session;
 use crate::{display, values};
 
@@ -45,6 +46,11 @@ pub(crate) struct PutArgs {
     /// Have the nodes read their copies of unchanged files, even in a folder that is healthy
     #[arg(long)]
     verify: bool,
+    #[command(flatten)]
+    keys: KeyArgs,
+    /// Without a key, also replace encrypted files
+    #[arg(long)]
+    allow_unencrypted: bool,
     /// Media type to store with each file, such as image/png
     #[arg(long, value_name = "TYPE")]
     content_type: Option<String>,
@@ -70,7 +76,7 @@ pub(super) fn stored_path(text: &str) -> Result<String, String> {
     if text != "/" && names.any(|name| matches!(name, "" | "." | "..")) {
         return Err("its names must not be empty, `.` or `..`".to_owned());
     }
-    values::prefix(path)
+    values::prefix(path).map(|_| text.to_owned())
 }
 
 fn named_value(text: &str) -> Result<(String, String), String> {
@@ -106,6 +112,11 @@ pub(crate) struct GetArgs {
     /// Do not treat an id of 64 hex digits as the content hash
     #[arg(long)]
     opaque_id: bool,
+    #[command(flatten)]
+    keys: KeyArgs,
+    /// With a key, also read files that are not encrypted
+    #[arg(long)]
+    allow_unencrypted: bool,
 }
 
 /// Result of `file get`.
@@ -116,7 +127,14 @@ struct Written {
     size: u64,
 }
 
-pub(super) async fn put(args: PutArgs, session: &mut Session<'_>) -> Result<(), CliError> {
+pub(super) async fn put(mut args: PutArgs, session: &mut Session<'_>) -> Result<(), CliError> {
+    if let Some(to) = &mut args.to {
+        session.resolve_target(to).await?;
+    }
+    if let Some(id) = &args.id {
+        session.has_twin(id, id).await?;
+    }
+
     let exclusions = Exclusions::new(&args.exclude)?;
     let streamed = args
         .id
@@ -144,6 +162,7 @@ pub(super) async fn put(args: PutArgs, session: &mut Session<'_>) -> Result<(), 
     options.durability = args.durability.map(usize::from);
     options.chunk_size = args.chunk_size.map(|size| size.as_u64());
     (options.mirror, options.dry_run) = (args.delete, args.dry_run);
+    options.keep_encrypted = !args.allow_unencrypted;
     (options.max_delete, options.verify) = (args.max_delete, args.verify);
     (options.content_type, options.metadata) = (args.content_type, args.metadata.into_iter().collect());
     let store = async |files: Files| {
@@ -167,7 +186,7 @@ pub(super) async fn put(args: PutArgs, session: &mut Session<'_>) -> Result<(), 
             .put_stream(id, tokio::fs::File::from_std(input.into()), &options)
             .await
     };
-    let mut report = with_bar(session, store).await??;
+    let mut report = with_bar(session, &args.keys, store).await??;
     let id = match (&args.paths[..], &folders[..], &report.changes[..]) {
         ([_], [folder], _) => folder.clone(),
         ([_], [], [file]) => file.id.clone(),
@@ -209,7 +228,7 @@ pub(super) async fn put(args: PutArgs, session: &mut Session<'_>) -> Result<(), 
 }
 
 /// Asks on a terminal. Scripts go ahead, unless they set a limit.
-fn confirm_deletion(folder: &str, doomed: usize, stored: usize) -> bool {
+pub(super) fn confirm_deletion(folder: &str, doomed: usize, stored: usize) -> bool {
     if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
         return true;
     }
@@ -303,7 +322,11 @@ pub(super) async fn get(args: GetArgs, session: &mut Session<'_>) -> Result<(), 
         Some(moment) => files.get_at(&args.id, &moment, to, &options).await,
         None => files.get(&args.id, to, &options).await,
     };
-    let read = match with_bar(session, read).await? {
+    let read = match with_bar(session, &args.keys, async |files| {
+        read(files.with_unencrypted(args.allow_unencrypted)).await
+    })
+    .await?
+    {
         Err(TransferError::Incomplete { total, failures }) => {
             report::print_failures(session, &failures)?;
             return report::fail(session, failures, total, "written");
@@ -334,8 +357,12 @@ pub(super) async fn get(args: GetArgs, session: &mut Session<'_>) -> Result<(), 
 }
 
 /// Runs a transfer with a progress bar.
-async fn with_bar<T>(session: &Session<'_>, transfer: impl AsyncFnOnce(Files) -> T) -> Result<T, CliError> {
-    let (files, bar) = (session.files()?, transfer_bar());
+async fn with_bar<T>(
+    session: &Session<'_>,
+    keys: &KeyArgs,
+    transfer: impl AsyncFnOnce(Files) -> T,
+) -> Result<T, CliError> {
+    let (files, bar) = (session.files()?.with_encryption(keys.read()?), transfer_bar());
     let result = transfer(files.with_progress(show_on(bar.clone()))).await;
     bar.finish_and_clear();
     Ok(result)
@@ -394,6 +421,9 @@ impl From<TransferError> for CliError {
                 advice: "check the result with `coordinator file list` before you repeat the command"
                     .to_owned(),
             },
+            E::Client(error) if error.is_unknown_route() => {
+                Self::Rejected(format!("{text}; upgrade the coordinator to use this command"))
+            }
             E::Client(error) => error.into(),
             E::NotFound(_) => Self::NotFound(text),
             E::Rejected(_)

@@ -89,9 +89,13 @@ impl Links {
             client.issue_tickets(request).await
         });
         match issued.await {
-            Ok(issued) => Ok(self
+            Ok(issued) => self
                 .nodes
-                .with_ticket(issued.tickets.first().map_or("", String::as_str))),
+                .with_issued(&issued, 0)
+                .map_err(|error| NodeError::Unreachable {
+                    address: source.address.clone(),
+                    reason: error.to_string(),
+                }),
             // An older coordinator takes an unknown RPC for one of operators.
             Err(error)
                 if error.code() == Code::Unimplemented

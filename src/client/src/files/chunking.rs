@@ -11,6 +11,7 @@ use std::path::Path;
 use std::time::SystemTime;
 
 use blake3::{Hash, Hasher};
+use zephyrfs_cipher::{EncryptionKey, FRAME};
 
 use super::TransferError;
 
@@ -55,13 +56,13 @@ pub fn read(
     progress: impl FnMut(u64, u64),
 ) -> Result<ChunkedFile, TransferError> {
     let metadata = fs::metadata(path).map_err(|source| cannot_read(path, source))?;
-    read_known((path, &metadata), chunk_size, false, progress)
+    read_known((path, &metadata), (chunk_size, None), false, progress)
 }
 
 /// Like [`read`], for a file that was just looked up. With `may_grow`, what is appended in the meantime is left out.
 pub(super) fn read_known(
     (path, metadata): (&Path, &Metadata),
-    chunk_size: u64,
+    (chunk_size, key): Cut<'_>,
     may_grow: bool,
     mut progress: impl FnMut(u64, u64),
 ) -> Result<ChunkedFile, TransferError> {
@@ -73,7 +74,7 @@ pub(super) fn read_known(
     require_regular(path, &before)?;
     let chunk_size = checked_chunk_size(path, before.len(), chunk_size)?;
     let limited = (&mut file).take(before.len());
-    let content = split(limited, chunk_size, |read| progress(read, before.len())).map_err(unreadable)?;
+    let content = cut(limited, (chunk_size, key), |read| progress(read, before.len())).map_err(unreadable)?;
     // The files of some file systems are longer than they claim.
     let excess = file.read(&mut [0]).map_err(unreadable)? as u64;
     let after = file.metadata().map_err(unreadable)?;
@@ -83,7 +84,7 @@ pub(super) fn read_known(
     if may_grow && content.size == before.len() {
         // Only a second pass can tell appending from other changes.
         file.rewind().map_err(unreadable)?;
-        let again = split((&mut file).take(content.size), chunk_size, |_| {}).map_err(unreadable)?;
+        let again = cut((&mut file).take(content.size), (chunk_size, key), |_| {}).map_err(unreadable)?;
         if again == content && file.metadata().map_err(unreadable)?.len() > content.size {
             return Ok(content);
         }
@@ -100,10 +101,10 @@ pub(super) fn of_reader(
     name: &Path,
     content: impl Read,
     size: u64,
-    chunk_size: u64,
+    (chunk_size, key): Cut<'_>,
 ) -> Result<ChunkedFile, TransferError> {
     let chunk_size = checked_chunk_size(name, size, chunk_size)?;
-    split(content, chunk_size, |_| {}).map_err(|error| cannot_read(name, error))
+    cut(content, (chunk_size, key), |_| {}).map_err(|error| cannot_read(name, error))
 }
 
 pub(super) fn cannot_read(path: &Path, error: io::Error) -> TransferError {
@@ -147,6 +148,45 @@ fn difference(before: &Metadata, after: &Metadata, read: u64) -> Option<String> 
         Some("it was modified".to_owned())
     } else {
         None
+    }
+}
+
+/// Bytes of content in each chunk, and the key that encrypts it.
+pub(super) type Cut<'k> = (u64, Option<&'k EncryptionKey>);
+
+/// With a key, describes the encrypted chunks, and leaves the hash of the whole at zero.
+fn cut(
+    mut reader: impl Read,
+    (chunk_size, key): Cut<'_>,
+    progress: impl FnMut(u64),
+) -> io::Result<ChunkedFile> {
+    let Some(key) = key else {
+        return split(reader, chunk_size, progress);
+    };
+    let (mut file, mut frame) = (
+        ChunkedFile {
+            size: 0,
+            hash: [0; 32].into(),
+            chunks: Vec::new(),
+        },
+        Vec::new(),
+    );
+    loop {
+        let (mut hasher, mut chunk) = (Hasher::new(), (&mut reader).take(chunk_size));
+        loop {
+            frame.clear();
+            file.size += (&mut chunk).take(FRAME as u64).read_to_end(&mut frame)? as u64;
+            hasher.update(&key.encrypt(&frame).map_err(io::Error::other)?);
+            if frame.len() < FRAME {
+                break;
+            }
+        }
+        let (hash, size) = (hasher.finalize(), hasher.count());
+        file.chunks
+            .extend((size > 0).then_some(Chunk { id: hash, hash, size }));
+        if chunk.limit() > 0 {
+            return Ok(file);
+        }
     }
 }
 
@@ -382,7 +422,12 @@ mod tests {
             let log = tempfile::NamedTempFile::new().unwrap();
             log.as_file().write_all_at(b"line", 0).unwrap();
             let write = |_, _| log.as_file().write_all_at(b"more", offset).unwrap();
-            let read = super::read_known((log.path(), &log.as_file().metadata().unwrap()), 100, true, write);
+            let read = super::read_known(
+                (log.path(), &log.as_file().metadata().unwrap()),
+                (100, None),
+                true,
+                write,
+            );
             assert_eq!(
                 read.ok().map(|content| content.hash),
                 is_appended.then(|| blake3::hash(b"line"))

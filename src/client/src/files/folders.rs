@@ -2,10 +2,11 @@
 
 use futures::{StreamExt as _, stream};
 use serde::de::IgnoredAny;
-use zephyrfs_proto::coordinator::FileSummary;
+use zephyrfs_proto::coordinator::{AbortUploadRequest, FileSummary, UploadSummary};
 
 use super::attributes::Kind;
 use super::{Files, Outcome, Report, Transfer, TransferError};
+use crate::calls::post;
 use crate::{ClientError, Request};
 
 /// Requests that run at the same time.
@@ -41,6 +42,33 @@ pub(super) fn all_below(prefix: &str) -> Request<'static> {
 }
 
 impl Files {
+    /// Aborts all unfinished uploads of a file, and returns their number.
+    ///
+    /// # Errors
+    /// `Client`.
+    pub async fn abort_uploads(&self, id: &str) -> Result<usize, TransferError> {
+        let (transfer, mut found) = (Transfer::new(self), Vec::new());
+        let note = |UploadSummary { file, upload_id, .. }| {
+            found.extend(
+                file.filter(|file| file.file_id == id)
+                    .map(|file| AbortUploadRequest {
+                        file_id: file.file_id,
+                        upload_id,
+                    }),
+            );
+            true
+        };
+        transfer
+            .visit(Request::get(["uploads"]).query("prefix", id), note)
+            .await?;
+        for body in &found {
+            transfer
+                .ask(&post(&["uploads", "abort"], body, transfer.new_key())?)
+                .await?;
+        }
+        Ok(found.len())
+    }
+
     /// Deletes a folder with everything in it, and a file with this id.
     ///
     /// # Errors
@@ -71,7 +99,27 @@ impl Files {
     }
 }
 
+pub(super) fn count_files(entries: &[Entry]) -> usize {
+    entries.iter().filter(|entry| entry.kind != Kind::Folder).count()
+}
+
 impl Transfer {
+    /// Asks before most of the `stored` files of a folder are deleted.
+    pub(super) fn confirm_deletion(
+        &self,
+        folder: &str,
+        doomed: &[Entry],
+        stored: usize,
+    ) -> Result<(), TransferError> {
+        let doomed = count_files(doomed);
+        if doomed > stored / 2 && !(self.files.confirm)(folder, doomed, stored) {
+            return Err(TransferError::Rejected(
+                "the deletion was not confirmed, so nothing was changed".to_owned(),
+            ));
+        }
+        Ok(())
+    }
+
     /// Deletes entries. Those that are gone already count as deleted.
     pub(super) async fn delete_all(&self, entries: Vec<Entry>, dry_run: bool, report: &mut Report) {
         let deleting = stream::iter(entries).map(|entry| async move {

@@ -183,6 +183,15 @@ impl Transfer {
             above,
             (is_exact || is_single || options.overwrite, delete),
         );
+        if !options.dry_run {
+            self.confirm_deletion(
+                id,
+                &plan.deletions,
+                now.values()
+                    .filter(|version| version.kind != Kind::Folder)
+                    .count(),
+            )?;
+        }
         plan.report.notices.extend(notice);
         if is_exact && !delete && later > 0 {
             plan.report.notices.push(format!(

@@ -165,7 +165,8 @@ impl Files {
         Ok(listing)
     }
 
-    /// Returns the id that a user means by a path. A leading slash is dropped, unless something is stored under that spelling.
+    /// Returns the id that a user means by a path. A leading slash is dropped, unless something is stored under that spelling, or the caller
+    /// may use only that one.
     ///
     /// # Errors
     /// `Client`.
@@ -188,11 +189,33 @@ impl Files {
                 })
                 .await
             {
-                Err(error) if error.is_forbidden() || error.is_unknown_route() => break,
+                Err(error) if error.is_forbidden() || error.is_unknown_route() => {
+                    return Ok(if is_used { path } else { bare }.to_owned());
+                }
                 listed => listed?,
             }
         }
-        Ok(if is_used { path } else { bare }.to_owned())
+        let is_meant = is_used
+            || matches!(self.exists(bare).await, Err(TransferError::Client(error)) if error.is_forbidden());
+        Ok(if is_meant { path } else { bare }.to_owned())
+    }
+
+    /// Returns true if a file or a folder has this id.
+    ///
+    /// # Errors
+    /// `Client`.
+    pub async fn exists(&self, id: &str) -> Result<bool, TransferError> {
+        let (transfer, mut is_folder) = (Transfer::new(self), false);
+        transfer
+            .visit_by(all_below(&prefix_of(id)), 1, |_: IgnoredAny| {
+                is_folder = true;
+                false
+            })
+            .await?;
+        match transfer.file(id).await {
+            Err(error) if error.is_forbidden() => Ok(is_folder),
+            file => Ok(is_folder || file?.is_some()),
+        }
     }
 }
 

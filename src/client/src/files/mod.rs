@@ -8,6 +8,7 @@ mod error;
 mod folders;
 mod get;
 mod history;
+mod keys;
 mod listing;
 mod names;
 mod put;
@@ -52,6 +53,7 @@ pub struct Files {
     timeout: Duration,
     progress: Arc<dyn Fn(u64, u64) + Send + Sync>,
     confirm: Arc<Confirmation>,
+    keys: keys::Keys,
 }
 
 impl Files {
@@ -62,6 +64,7 @@ impl Files {
             nodes: Arc::new(nodes),
             random: Random::default(),
             timeout: TIMEOUT,
+            keys: keys::Keys::default(),
             progress: Arc::new(|_, _| {}),
             confirm: Arc::new(|_, _, _| true),
         }
@@ -88,7 +91,7 @@ impl Files {
         }
     }
 
-    /// Asks `confirm` before a mirror deletes most of a folder. It gets the folder, the number of files to delete, and the number of all.
+    /// Asks `confirm` before a mirror or a restore deletes most of a folder. It gets the folder, the number of files to delete, and the number of all.
     #[must_use]
     pub fn with_confirmation(
         self,

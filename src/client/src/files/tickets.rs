@@ -24,7 +24,7 @@ pub(super) struct TicketQueue {
 struct Wanted {
     operation: ChunkOperation,
     places: Vec<ChunkOnNode>,
-    reply: oneshot::Sender<Result<Vec<String>, ClientError>>,
+    reply: oneshot::Sender<Result<Vec<NodeClient>, ClientError>>,
 }
 
 impl TicketQueue {
@@ -45,14 +45,13 @@ impl TicketQueue {
 /// Tickets for one chunk, by the id of the node.
 pub(super) struct Tickets<'t> {
     nodes: &'t NodeClient,
-    by_node: HashMap<String, String>,
+    by_node: HashMap<String, NodeClient>,
 }
 
 impl Tickets<'_> {
     /// Returns the client for requests to a node.
     pub(super) fn client(&self, node: &str) -> NodeClient {
-        self.nodes
-            .with_ticket(self.by_node.get(node).map_or("", String::as_str))
+        self.by_node.get(node).unwrap_or(self.nodes).clone()
     }
 }
 
@@ -94,7 +93,7 @@ impl Transfer {
         &self,
         operation: ChunkOperation,
         places: &[ChunkOnNode],
-    ) -> Result<Vec<String>, ClientError> {
+    ) -> Result<Vec<NodeClient>, ClientError> {
         let (queue, (reply, mut answer)) = (&self.ticket_queue, oneshot::channel());
         queue.waiting.lock().push(Wanted {
             operation,
@@ -133,7 +132,7 @@ impl Transfer {
         &self,
         operation: ChunkOperation,
         chunks: Vec<ChunkOnNode>,
-    ) -> Result<Vec<String>, ClientError> {
+    ) -> Result<Vec<NodeClient>, ClientError> {
         let body = IssueTicketsRequest {
             operation: operation.as_str().to_owned(),
             chunks,
@@ -143,6 +142,9 @@ impl Transfer {
         let issued: Option<IssueTicketsResponse> = self
             .look_up(&post(&["tickets"], &body, RetrySafety::ReadOnly)?)
             .await?;
-        Ok(issued.unwrap_or_default().tickets)
+        let issued = issued.unwrap_or_default();
+        (0..issued.tickets.len())
+            .map(|at| self.files.nodes.with_issued(&issued, at))
+            .collect()
     }
 }

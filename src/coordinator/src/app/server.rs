@@ -168,7 +168,8 @@ pub(super) async fn run(config: &Config, mut signals: StopSignals) -> Result<(),
         let follow = || async {
             tokio::join!(
                 checked.clone().refresh_keys(),
-                following.follow_revocations(&state)
+                following.follow_revocations(&state),
+                following.follow_certificates(&state)
             );
         };
         stop.run_until_cancelled(panics::supervise("credentials", follow))

@@ -5,10 +5,12 @@ use std::time::{Duration, SystemTime};
 
 use tokio_util::sync::CancellationToken;
 use zephyrfs_api::metrics::CertificateMetrics;
-use zephyrfs_runtime::panics;
-use zephyrfs_service::Service;
+use zephyrfs_runtime::{Throttle, clock, panics};
+use zephyrfs_service::{Joining, Service};
+use zephyrfs_tls::joined::NodeAuthority;
 use zephyrfs_tls::{
-    Acceptor, Certificates, Connector, Expiry, Failures, NewFiles, Port, TlsFiles, Usage, Validity,
+    Acceptor, Certificates, Connector, Expiry, Failures, NewFiles, Port, TlsError, TlsFiles, Usage, Validity,
+    read_certificates,
 };
 
 use super::error::AppError;
@@ -35,6 +37,7 @@ pub(super) struct Tls {
     accepts_plain: bool,
     health: bool,
     failures: Arc<Failures>,
+    config: Arc<Config>,
 }
 
 impl Tls {
@@ -57,8 +60,10 @@ impl Tls {
             }
             _ => None,
         };
+        read_joining(config)?;
         Ok(Self {
             certificates,
+            config: Arc::new(config.clone()),
             accepts_plain: tls.mode != TlsMode::Required,
             health: config.health.tls,
             failures: Arc::new(Failures::at_most(MAX_FAILURES).except(config.http.trusted_proxies.clone())),
@@ -104,7 +109,36 @@ impl Tls {
         }
     }
 
-    /// Repeats that for ever.
+    /// Keeps the CA of joined nodes and the warnings about certificates current, for ever.
+    pub(super) async fn follow_certificates(&self, service: &Service) {
+        let (mut node_ca, log_throttle) = (None::<Validity>, Throttle::new(Duration::from_mins(10)));
+        while let Some(certificates) = &self.certificates {
+            match read_joining(&self.config) {
+                Ok(Some(joining)) => {
+                    node_ca = Some(joining.authority.validity);
+                    service.access.set_joining(joining);
+                }
+                Err(error) if log_throttle.allows(clock::now()) => {
+                    tracing::warn!(%error, "The new CA of joined nodes cannot be used; the previous one stays in use")
+                }
+                Ok(None) | Err(_) => {}
+            }
+            let warning = certificates
+                .expiry()
+                .warning()
+                .or_else(|| node_ca?.warning("CA of joined nodes"));
+            if let Err(error) = service
+                .access
+                .report_expiry(&self.config.cluster.name, warning)
+                .await
+            {
+                tracing::debug!(%error, "Cannot share the expiry of certificates");
+            }
+            tokio::time::sleep(CHECK_INTERVAL).await;
+        }
+    }
+
+    /// Updates the revocations for ever.
     pub(super) async fn follow_revocations(&self, service: &Service) {
         loop {
             tokio::time::sleep(REVOCATION_INTERVAL).await;
@@ -150,6 +184,25 @@ impl Tls {
             }
         }
     }
+}
+
+fn read_joining(Config { tls, grpc, .. }: &Config) -> Result<Option<Joining>, TlsError> {
+    let Some((certificate, key)) = tls.node_ca_file.as_ref().zip(tls.node_ca_key_file.as_ref()) else {
+        return Ok(None);
+    };
+    let trusted = tls
+        .ca_file
+        .as_deref()
+        .map(read_certificates)
+        .transpose()?
+        .unwrap_or_default();
+    Ok(Some(Joining {
+        authority: NodeAuthority::load(certificate, key, &trusted)?,
+        valid_for: tls.node_cert_validity,
+        trusted,
+        addresses: grpc.public_addresses.iter().map(ToString::to_string).collect(),
+        port: grpc.port,
+    }))
 }
 
 fn warn_before_end(Expiry { certificate, ca }: Expiry, warned_at: &mut Option<SystemTime>) {

@@ -108,6 +108,18 @@ pub(crate) fn check(config: &Config, effective: &EffectiveSettings) -> Result<()
             "needs",
             "tls.peer_cert_file",
         ),
+        (
+            tls.node_ca_file.is_none() || tls.node_ca_key_file.is_some(),
+            "tls.node_ca_file",
+            "needs",
+            "tls.node_ca_key_file",
+        ),
+        (
+            tls.node_ca_key_file.is_none() || tls.node_ca_file.is_some(),
+            "tls.node_ca_key_file",
+            "needs",
+            "tls.node_ca_file",
+        ),
         (!health.tls || !is_plain, "health.tls", "needs", "tls.mode"),
         (
             auth.mode != AuthMode::Enforce || tls.mode == TlsMode::Required,

@@ -132,6 +132,8 @@ section! {
     pub(crate) struct Grpc("grpc") {
         /// port of the gRPC API; 0 picks a free port (for tests)
         port: u16 = default("8080", Kind::Port).env("GRPC_PORT").flag("grpc-port"),
+        /// comma-separated `host:port` at which storage nodes reach the replicas, for invitations
+        public_addresses: Vec<HostPort> = optional(Kind::Addresses).env("GRPC_PUBLIC_ADDRESSES"),
         /// IP address on which the gRPC API listens
         listen_address: Option<IpAddr> = optional(Kind::IpAddress).derived("all addresses"),
         /// age at which a gRPC connection is closed once its requests finish, so that clients spread over new replicas
@@ -267,6 +269,12 @@ section! {
         /// trusted CA certificates for verifying other replicas, storage nodes and clients
         // Always set if TLS is used between replicas.
         ca_file: Option<PathBuf> = optional(Kind::Path).env("TLS_CA_FILE"),
+        /// CA certificate for storage nodes that join with an invitation, followed by earlier ones; the same on all replicas
+        node_ca_file: Option<PathBuf> = optional(Kind::Path).env("TLS_NODE_CA_FILE"),
+        /// private key of that CA
+        node_ca_key_file: Option<PathBuf> = optional(Kind::Path).env("TLS_NODE_CA_KEY_FILE"),
+        /// lifetime of the certificates of joined nodes; they renew them daily, or after a third of it
+        node_cert_validity: Duration = default("90d", duration(ms(10_000), YEARS)),
     }
 }
 

@@ -49,19 +49,111 @@ pub enum TokenChange {
         /// Id of the new node.
         node: NodeId,
     },
+    /// Creates the token of a node with an invitation. The id of the token follows from that of the node, so a node has only one.
+    #[serde(rename = "Join@15")]
+    Join {
+        /// Id of the invitation.
+        invitation: String,
+        /// Id of the node.
+        node: NodeId,
+        /// Digest of the secret that the node has chosen.
+        digest: Fingerprint,
+    },
 }
 
 impl ChangeToken {
     pub(super) fn reads(&self) -> ReadSet {
+        let mut tokens = vec![self.token.clone()];
         let node = match &self.change {
+            TokenChange::Join { invitation, node, .. } => {
+                tokens.push(invitation.clone());
+                Some(node.clone())
+            }
             TokenChange::Assign { node } => Some(node.clone()),
             TokenChange::Create { .. } | TokenChange::Revoke => None,
         };
         ReadSet {
-            tokens: vec![self.token.clone()],
+            tokens,
             nodes: node.into_iter().collect(),
             ..ReadSet::default()
         }
+    }
+
+    fn join(
+        &self,
+        id: &str,
+        (node, digest): (&NodeId, Fingerprint),
+        view: &View,
+        context: &Context,
+    ) -> Result<Effects, Rejection> {
+        let refuse = |reason: &str| {
+            Err(Rejection::CannotJoin {
+                node: node.clone(),
+                reason: reason.to_owned(),
+            })
+        };
+        let known = view.tokens.get(&self.token);
+        let Some(
+            invitation @ TokenRow {
+                kind: TokenKind::Invitation { uses, zone },
+                ..
+            },
+        ) = view.tokens.get(id).filter(|row| !row.is_expired(context.now))
+        else {
+            return refuse("the invitation has expired or was revoked; ask for a new one");
+        };
+        let is_own = |row: &TokenRow| row.node.as_ref() == Some(node);
+        if known.is_some_and(|row| is_own(row) && row.digest == digest) {
+            return Ok(Effects::answer(Response::TokenChanged));
+        }
+        let Some(uses) = uses.checked_sub(1) else {
+            return refuse(
+                "the invitation is used up; check that the node's disks are mounted, or ask for a new one, with --node if it has joined before",
+            );
+        };
+        let is_taken = if is_own(invitation) {
+            known.is_some_and(|row| !is_own(row))
+        } else {
+            invitation.node.is_some() || known.is_some() || view.nodes.contains_key(node)
+        };
+        if is_taken {
+            return refuse("its id is taken, or its access was revoked; ask for an invitation with --node");
+        }
+        // A revoked token is gone, so any zone without a region may have been imposed.
+        let earlier_zone = || {
+            view.nodes
+                .get(node)
+                .filter(|row| !row.capabilities.contains_key("region"))?
+                .capabilities
+                .get("zone")
+                .cloned()
+        };
+        let token = TokenRow {
+            name: node.to_string(),
+            role: "joined node".to_owned(),
+            digest,
+            created_at: context.now,
+            expires_at: None,
+            node: Some(node.clone()),
+            kind: TokenKind::JoinedNode {
+                zone: zone.clone().or_else(earlier_zone),
+            },
+            ..invitation.clone()
+        };
+        let rest = TokenRow {
+            kind: TokenKind::Invitation {
+                uses,
+                zone: zone.clone(),
+            },
+            ..invitation.clone()
+        };
+        Ok(Effects {
+            mutations: vec![
+                Mutation::PutToken(self.token.clone(), token),
+                Mutation::PutToken(id.to_owned(), rest),
+            ],
+            response: Response::TokenChanged,
+        })
     }
 
     pub(super) fn decide(&self, view: &View, context: &Context) -> Result<Effects, Rejection> {
@@ -88,10 +180,15 @@ impl ChangeToken {
                     expires_at: valid_for.map(|valid_for| context.now.plus(valid_for)),
                     node: node.clone(),
                     prefixes: prefixes.clone(),
-                    kind: *kind,
+                    kind: kind.clone(),
                     assigned_at: None,
                 },
             ),
+            TokenChange::Join {
+                invitation,
+                node,
+                digest,
+            } => return self.join(invitation, (node, *digest), view, context),
             TokenChange::Revoke => {
                 known.ok_or_else(unknown)?;
                 Mutation::DeleteToken(self.token.clone())

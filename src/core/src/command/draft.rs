@@ -8,7 +8,7 @@ use super::copies::may_exist_unconfirmed;
 use super::release;
 use crate::context::Context;
 use crate::effects::{Effects, Mutation};
-use crate::id::{ChunkId, FileId, RequestId};
+use crate::id::{ChunkId, FileId, RequestId, Stage};
 use crate::rejection::Rejection;
 use crate::response::Response;
 use crate::row::{AppliedPolicies, ChunkRow, Fate, FileChunk, FileRow};
@@ -131,6 +131,16 @@ impl<'v> Draft<'v> {
             }
         }
         for id in &changed {
+            // Older content can still be restored.
+            let is_new = |row: &&FileRow| {
+                id.stage() != Stage::Deleted
+                    && !id.is_part()
+                    && !row.provenance.is_restored
+                    && before.files.get(id).is_none_or(|old| !old.has_same_content(row))
+            };
+            if let Some(row) = self.view.files.get(id).filter(is_new) {
+                before.policies.check_encryption(id, row)?;
+            }
             self.check_quota(id, &changed)?;
             self.apply_policies(id);
         }

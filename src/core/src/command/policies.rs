@@ -30,6 +30,9 @@ pub struct ChangePolicy {
     /// See [`PolicySettings::expire_after`].
     #[serde(default, rename = "expire_after@15")]
     pub expire_after: Option<Option<Millis>>,
+    /// See [`PolicySettings::requires_encryption`].
+    #[serde(default, rename = "requires_encryption@15")]
+    pub requires_encryption: Option<Option<bool>>,
 }
 
 impl ChangePolicy {
@@ -54,6 +57,7 @@ impl ChangePolicy {
             keep_deleted: self.keep_deleted.unwrap_or(old.keep_deleted),
             quota: self.quota.unwrap_or(old.quota),
             expire_after: self.expire_after.unwrap_or(old.expire_after),
+            requires_encryption: self.requires_encryption.unwrap_or(old.requires_encryption),
         };
         if row.is_removed() && known.is_none_or(PolicyRow::is_removed) {
             let prefix = self.prefix.clone();

@@ -177,3 +177,21 @@ impl FileRow {
             .map(|entry| entry.index)
     }
 }
+
+/// Returns true if a file with this hash says that its client has encrypted it.
+pub fn is_encrypted(hash: &str) -> bool {
+    hash.starts_with("enc1-")
+}
+
+/// Returns the bytes of content in a chunk of a file with this hash. Encryption adds 16 to each frame of 1 MiB.
+pub fn content_size(hash: &str, chunk: ByteSize) -> ByteSize {
+    let frames = if is_encrypted(hash) {
+        chunk.get().div_ceil((1 << 20) + 16)
+    } else {
+        0
+    };
+    // No chunk is free of charge.
+    chunk
+        .minus(ByteSize::new(frames * 16))
+        .max(chunk.min(ByteSize::new(1)))
+}

@@ -30,7 +30,9 @@ pub use cluster::{ClusterRow, DataSettings, RepairControl};
 pub use contact::Contact;
 pub use disk::{DiskEvidence, DiskState};
 pub use drain::{AfterDrain, Drain};
-pub use file::{Attributes, Fate, FileChunk, FileKind, FileRow, Metadata, Provenance};
+pub use file::{
+    Attributes, Fate, FileChunk, FileKind, FileRow, Metadata, Provenance, content_size, is_encrypted,
+};
 pub use history::History;
 pub use node::{
     CHUNKS_HTTP, DISK_FAULT, DesiredState, INCARNATION, NodeRow, ObservedState, READ_ONLY, VERIFIES,

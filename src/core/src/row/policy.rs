@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::{FileKind, FileRow, is_encrypted};
 use crate::id::{FileId, RequestId};
 use crate::rejection::Rejection;
 use crate::units::{ByteSize, Millis, Timestamp};
@@ -20,6 +21,9 @@ pub struct PolicySettings {
     /// Time after its last write at which a file is deleted.
     #[serde(default, rename = "expire_after@15")]
     pub expire_after: Option<Millis>,
+    /// New content must be encrypted by its client.
+    #[serde(default, rename = "requires_encryption@15")]
+    pub requires_encryption: Option<bool>,
 }
 
 /// A policy. One without settings was removed, and stays until its files and their history follow the other policies.
@@ -154,8 +158,23 @@ impl Policies {
         self.of(file).find_map(|(_, row)| row.settings.expire_after)
     }
 
+    /// Checks that a file may get this content.
+    pub(crate) fn check_encryption(&self, file: &FileId, row: &FileRow) -> Result<(), Rejection> {
+        match self
+            .of(file)
+            .find_map(|(prefix, row)| Some((prefix, row.settings.requires_encryption?)))
+        {
+            Some((prefix, true)) if *row.kind() == FileKind::Regular && !is_encrypted(row.hash.as_str()) => {
+                Err(Rejection::NotEncrypted {
+                    prefix: prefix.clone(),
+                })
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Returns the prefix of the quota that limits a file.
-    pub(crate) fn quota_of<'p>(&'p self, file: &'p FileId) -> Option<&'p String> {
+    pub fn quota_of<'p>(&'p self, file: &'p FileId) -> Option<&'p String> {
         self.of(file)
             .find_map(|(prefix, row)| row.settings.quota.map(|_| prefix))
     }

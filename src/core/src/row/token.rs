@@ -34,7 +34,7 @@ pub struct TokenRow {
 }
 
 /// What a [`TokenRow`] stands for. All kinds are looked up by id, and are removed when they expire.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TokenKind {
     /// A token of a client.
     #[default]
@@ -43,6 +43,23 @@ pub enum TokenKind {
     TicketKey,
     /// A certificate that is no longer accepted.
     RevokedCertificate,
+    /// Lets storage nodes join; with `node`, only that one, even if it exists.
+    #[serde(rename = "Invitation@15")]
+    Invitation {
+        /// Number of nodes that may still join.
+        uses: u32,
+        /// Zone that they must have.
+        zone: Option<String>,
+    },
+    /// The token of a node that has joined with an invitation.
+    #[serde(rename = "JoinedNode@15")]
+    JoinedNode {
+        /// Zone that it must have.
+        zone: Option<String>,
+    },
+    /// A replica's report that a certificate expires soon. `name` has the text.
+    #[serde(rename = "ExpiringCertificate@15")]
+    ExpiringCertificate,
 }
 
 impl TokenRow {

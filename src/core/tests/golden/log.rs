@@ -214,6 +214,7 @@ golden!(commands, "command", Command {
         keep_deleted: Some(None),
         quota: None,
         expire_after: None,
+        requires_encryption: None,
     }),
     Command::ApplyPolicies(_) => Command::ApplyPolicies(ApplyPolicies {
         files: vec![file_id()],
@@ -378,6 +379,8 @@ golden!(rejections, "rejection", Rejection {
         measured: ByteSize::new(2),
     },
     Rejection::CannotCompose { .. } => Rejection::CannotCompose { file: file_id(), reason: "r".into() },
+    Rejection::NotEncrypted { .. } => Rejection::NotEncrypted { prefix: "p".into() },
+    Rejection::CannotJoin { .. } => Rejection::CannotJoin { node: node("n"), reason: "r".into() },
 });
 
 #[test]

@@ -64,7 +64,7 @@ golden!(rows, "row", Row {
         assigned_at: None,
     }),
     Row::Policy(..) => Row::Policy("photos/".to_owned(), PolicyRow {
-        settings: PolicySettings { copies: Some(4), keep_deleted: Some(Millis::new(300)), quota: Some(ByteSize::new(1 << 40)), expire_after: None },
+        settings: PolicySettings { copies: Some(4), keep_deleted: Some(Millis::new(300)), quota: Some(ByteSize::new(1 << 40)), ..PolicySettings::default() },
         id: request(),
         files: 2,
         bytes: 70_000,

@@ -176,6 +176,7 @@ async fn statements_read_few_rows_of_large_tables() {
         copies: Some(Some(3)),
         keep_deleted: None,
         expire_after: None,
+        requires_encryption: None,
         quota: Some(None),
     };
     engine

@@ -7,6 +7,7 @@ use zephyrfs_core::command::{Author, ComposeFile};
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::{ChunkId, FileId, Stage};
 use zephyrfs_core::row::FileRow;
+use zephyrfs_core::units::ByteSize;
 use zephyrfs_runtime::panics;
 use zephyrfs_tls::{ChunkOperation, Permission, Receipt};
 
@@ -48,7 +49,8 @@ impl Access {
         context: &RequestContext,
     ) -> Result<(), ServiceError> {
         command.author = self.author_for(&[&command.target], |_| false, context).await?;
-        self.check_place(&command.target.public(), context).await?;
+        self.check_place((&command.target.public(), ByteSize::new(u64::MAX)), context)
+            .await?;
         for (source, receipts) in command.sources.iter_mut().zip(receipts) {
             let (file, scope) = (&source.file, &context.scope);
             if file.stage() == Stage::Upload {
@@ -71,13 +73,13 @@ impl Access {
     }
 
     /// Checks that a storage node creates no file in a folder of someone else, or with the name of one. Its owner would read the file
-    /// back with the folder, or could no longer store it.
+    /// back with the folder, or could no longer store it. A quota is for nodes only if the first file below it belongs to one.
     pub(crate) async fn check_place(
         &self,
-        file: &FileId,
+        (file, size): (&FileId, ByteSize),
         context: &RequestContext,
     ) -> Result<(), ServiceError> {
-        let author @ Author::Node(..) = context.scope.author() else {
+        let ref author @ Author::Node(ref node, _) = context.scope.author() else {
             return Ok(());
         };
         let id = file.as_str();
@@ -85,6 +87,7 @@ impl Access {
         let above = slashes.flat_map(|(slash, _)| [&id[..slash], &id[..=slash]]);
         let reads = ReadSet {
             files: above.chain([id]).map(FileId::from).collect(),
+            policies: true,
             ..ReadSet::default()
         };
         let view = self
@@ -92,6 +95,26 @@ impl Access {
             .view("the folders", reads, local(), context.deadline)
             .await?
             .value;
+        let grows = view.files.get(file).is_none_or(|row| size > row.size);
+        if let Some(prefix) = view
+            .policies
+            .quota_of(file)
+            .filter(|prefix| grows && !prefix.is_empty())
+        {
+            let first = self
+                .base
+                .files_below((Stage::Current, prefix), None, 1, local(), context.deadline)
+                .await?
+                .value
+                .items
+                .pop();
+            // A node may have chosen its id, so that says nothing about whose prefix it is.
+            if first.is_none_or(|(_, row)| row.owner.is_none()) {
+                context.scope.forbid(format!(
+                    "file {id}: the quota of {prefix:?} is not for storage nodes such as {node}"
+                ))?;
+            }
+        }
         if view.files.contains_key(file) {
             return Ok(());
         }

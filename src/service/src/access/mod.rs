@@ -1,15 +1,20 @@
 //! Credentials, and what they permit.
 
 mod authors;
+mod expiring;
+mod joining;
 mod tickets;
 mod tokens;
 
 use std::sync::Arc;
 
+use parking_lot::RwLock;
+use tokio::sync::Semaphore;
 use zephyrfs_tls::TicketKey;
 
 use crate::base::Base;
 
+pub use joining::Joining;
 pub use tickets::{Permit, Tickets, Verdict};
 pub use tokens::{CreatedToken, NewToken, TokenDetails, TokenText, id_in_token, is_own_token};
 
@@ -18,12 +23,20 @@ pub struct Access {
     base: Arc<Base>,
     /// Signs the tickets of this process. It is never stored.
     ticket_key: Option<TicketKey>,
+    joining: RwLock<Option<Arc<Joining>>>,
+    /// Limits the connections that nodes ask for.
+    probes: Semaphore,
+    /// What the replicas have reported, as this one last read it.
+    expiring: RwLock<Vec<String>>,
 }
 
 impl Access {
     pub(crate) fn new(base: &Arc<Base>) -> Arc<Self> {
         Arc::new(Self {
             base: Arc::clone(base),
+            joining: RwLock::default(),
+            probes: Semaphore::new(joining::MAX_PROBES),
+            expiring: RwLock::default(),
             ticket_key: TicketKey::new(&rand::random())
                 .inspect_err(|error| tracing::error!(%error, "Cannot create a key for tickets"))
                 .ok(),

@@ -6,12 +6,16 @@ use std::time::Duration;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use zephyrfs_core::command::{PAGE, TokenChange};
+use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::{ChunkId, FileId, NodeId, Stage};
 use zephyrfs_core::row::{Fingerprint, TokenKind};
 use zephyrfs_core::{ReadSet, View};
 use zephyrfs_proto::coordinator as wire;
-use zephyrfs_tls::{ChunkOperation, ChunkTicket, TICKETS_CAPABILITY, TicketKey, serial_number};
+use zephyrfs_tls::joined::{JOINED_CAPABILITY, server_name};
+use zephyrfs_tls::{
+    ChunkOperation, ChunkTicket, TICKET_SIZES_CAPABILITY, TICKETS_CAPABILITY, TicketKey, serial_number,
+};
 
 use super::Access;
 use super::authors::readable_chunks;
@@ -37,6 +41,10 @@ pub struct Tickets {
     pub tickets: Vec<String>,
     /// End of their validity in Unix seconds.
     pub expires_at: u64,
+    /// Name in the certificate of each node that has joined; empty for the others.
+    pub server_names: Vec<String>,
+    /// Roots of these certificates.
+    pub node_ca: String,
 }
 
 /// Answer to a storage node that asks about a client.
@@ -97,20 +105,10 @@ impl Access {
             places.push((chunk, node));
         }
         let identity = context.scope.identity();
-        if let Some(identity) = identity {
-            if by_file.is_empty() {
-                by_file.insert(file, Vec::new());
-            }
-            let context = &context;
-            let check = |(file, chunks): (Option<FileId>, Vec<ChunkId>)| async move {
-                self.obstacle(identity, operation, file.as_ref(), &chunks, context)
-                    .await
-            };
-            let mut obstacles = stream::iter(by_file).map(check).buffered(FILES_AT_ONCE).boxed();
-            while let Some(obstacle) = obstacles.try_next().await? {
-                obstacle.map_or(Ok(()), |reason| context.scope.forbid(reason))?;
-            }
+        if by_file.is_empty() {
+            by_file.insert(file, Vec::new());
         }
+        let sizes = self.permit(operation, by_file, &context).await?;
         let key = self.ticket_key.as_ref().ok_or(ServiceError::Internal)?;
         let reads = ReadSet {
             nodes: places.iter().map(|(_, node)| node.clone()).collect(),
@@ -138,6 +136,24 @@ impl Access {
             .and_then(|identity| identity.expires_at)
             .map_or(usual_end, |end| end.min(usual_end));
         let holder = holder_of(identity);
+        let has = |node: &NodeId, capability: &str| {
+            view.nodes
+                .get(node)
+                .is_some_and(|row| row.capabilities.contains_key(capability))
+        };
+        let name = |(_, node): &(ChunkId, NodeId)| {
+            if has(node, JOINED_CAPABILITY) {
+                server_name(node.as_str())
+            } else {
+                String::new()
+            }
+        };
+        let server_names: Vec<_> = places.iter().map(name).collect();
+        let node_ca = if server_names.iter().all(String::is_empty) {
+            String::new()
+        } else {
+            self.joining()?.authority.roots.clone()
+        };
         let ticket = |(chunk, node): &(ChunkId, NodeId)| {
             let is_old = view
                 .nodes
@@ -146,13 +162,84 @@ impl Access {
             if !is_published || is_old && may_use_legacy {
                 return String::new();
             }
-            key.ticket(&holder, operation, expires_at, (node.as_str(), chunk.as_str()))
+            key.ticket(
+                &holder,
+                operation,
+                expires_at,
+                (node.as_str(), chunk.as_str()),
+                sizes
+                    .get(chunk)
+                    .copied()
+                    .filter(|_| has(node, TICKET_SIZES_CAPABILITY)),
+            )
         };
         let tickets = places.iter().map(ticket).collect();
         Ok(At {
             index,
-            value: Tickets { tickets, expires_at },
+            value: Tickets {
+                tickets,
+                expires_at,
+                server_names,
+                node_ca,
+            },
         })
+    }
+
+    /// Checks the permission for chunks, by the file that the caller names. Returns the sizes that it may store, if it has limits.
+    async fn permit(
+        &self,
+        operation: ChunkOperation,
+        by_file: BTreeMap<Option<FileId>, Vec<ChunkId>>,
+        context: &RequestContext,
+    ) -> Result<BTreeMap<ChunkId, u64>, ServiceError> {
+        let Some(identity) = context.scope.identity() else {
+            return Ok(BTreeMap::new());
+        };
+        // Older replicas cannot check such tickets.
+        let is_bound = operation == ChunkOperation::Write
+            && context.scope.is_enforced()
+            && self.base.has_version(Version::SIZES);
+        let check = |(file, chunks): (Option<FileId>, Vec<ChunkId>)| async move {
+            self.obstacle(identity, operation, file.as_ref(), &chunks, context)
+                .await?
+                .map_or(Ok(()), |reason| context.scope.forbid(reason))?;
+            let Some(file) = file.filter(|_| is_bound && identity.reach_for(operation) != Some(Reach::All))
+            else {
+                return Ok(Vec::new());
+            };
+            let reads = ReadSet {
+                files: vec![file.clone()],
+                chunks: chunks.clone(),
+                ..ReadSet::default()
+            };
+            let view = self
+                .base
+                .view("the sizes of the chunks", reads, local(), context.deadline)
+                .await?
+                .value;
+            let ended = || ServiceError::Forbidden {
+                reason: format!("{} has ended", file.describe()),
+            };
+            let sized = |id: ChunkId| {
+                Some((
+                    id.clone(),
+                    view.files.get(&file)?.size_of(&id, view.chunks.get(&id)?).get(),
+                ))
+            };
+            chunks
+                .into_iter()
+                .map(sized)
+                .collect::<Option<Vec<_>>>()
+                .ok_or_else(ended)
+        };
+        Ok(stream::iter(by_file)
+            .map(check)
+            .buffered(FILES_AT_ONCE)
+            .boxed()
+            .try_concat()
+            .await?
+            .into_iter()
+            .collect())
     }
 
     /// Returns the file or upload that the fields with this prefix name.

@@ -88,6 +88,15 @@ impl Access {
         new: NewToken,
         context: RequestContext,
     ) -> Result<At<CreatedToken>, ServiceError> {
+        self.create(new, TokenKind::Token, context).await
+    }
+
+    pub(super) async fn create(
+        &self,
+        new: NewToken,
+        kind: TokenKind,
+        context: RequestContext,
+    ) -> Result<At<CreatedToken>, ServiceError> {
         let NewToken {
             name,
             role,
@@ -115,7 +124,7 @@ impl Access {
             valid_for: valid_for.map(Millis::from),
             node,
             prefixes,
-            kind: TokenKind::Token,
+            kind,
         };
         let index = self.change_token(id.clone(), change, None, &context).await?;
         let text = TokenText(format!("{TOKEN_PREFIX}{id}_{secret}"));
@@ -153,7 +162,7 @@ impl Access {
             items: page
                 .items
                 .into_iter()
-                .filter(|(_, row)| row.kind != TokenKind::TicketKey)
+                .filter(|(_, row)| !matches!(row.kind, TokenKind::TicketKey | TokenKind::ExpiringCertificate))
                 .map(|(id, row)| TokenDetails { id, row })
                 .collect(),
             next_page_token: page.next.as_deref().map(encode_token),
@@ -326,7 +335,7 @@ impl Access {
         Ok(row.map(|row| Identity::of_token(id, row)))
     }
 
-    async fn view_of_token(&self, id: String) -> Result<View, ServiceError> {
+    pub(super) async fn view_of_token(&self, id: String) -> Result<View, ServiceError> {
         let reads = ReadSet {
             tokens: vec![id],
             ..ReadSet::default()
@@ -337,9 +346,12 @@ impl Access {
 
 /// Returns the token of a client, unless it has expired.
 pub(crate) fn valid_token<'v>(view: &'v View, id: &str, now: Timestamp) -> Option<&'v TokenRow> {
-    view.tokens
-        .get(id)
-        .filter(|row| row.kind == TokenKind::Token && !row.is_expired(now))
+    view.tokens.get(id).filter(|row| {
+        matches!(
+            row.kind,
+            TokenKind::Token | TokenKind::Invitation { .. } | TokenKind::JoinedNode { .. }
+        ) && !row.is_expired(now)
+    })
 }
 
 /// Returns the id of the row for a revoked certificate. These sort after all others.
@@ -358,14 +370,14 @@ pub fn id_in_token(token: &str) -> Option<&str> {
 }
 
 /// Returns the id and the secret of a token.
-fn parse(token: &str) -> Option<(&str, &str)> {
+pub(super) fn parse(token: &str) -> Option<(&str, &str)> {
     let (id, secret) = token.strip_prefix(TOKEN_PREFIX)?.split_once('_')?;
     let is_hex =
         |text: &str, digits| text.len() == digits && text.bytes().all(|byte| byte.is_ascii_hexdigit());
     (is_hex(id, ID_DIGITS) && is_hex(secret, SECRET_DIGITS)).then_some((id, secret))
 }
 
-fn digest(secret: &str) -> Fingerprint {
+pub(super) fn digest(secret: &str) -> Fingerprint {
     Fingerprint::from_bytes(secret_digest(secret))
 }
 

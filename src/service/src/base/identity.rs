@@ -2,7 +2,7 @@
 
 use zephyrfs_core::command::Author;
 use zephyrfs_core::id::NodeId;
-use zephyrfs_core::row::TokenRow;
+use zephyrfs_core::row::{TokenKind, TokenRow};
 use zephyrfs_core::units::Timestamp;
 use zephyrfs_tls::{ChunkOperation, Extent, Grant, Permission, Role};
 
@@ -24,7 +24,7 @@ pub struct Identity {
 }
 
 /// What a client has shown.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Credential {
     /// The token with this id.
     Token(String),
@@ -48,6 +48,11 @@ pub enum Reach {
 impl Identity {
     /// Returns the holder of a token.
     pub(crate) fn of_token(id: &str, row: &TokenRow) -> Self {
+        let role = match row.kind {
+            TokenKind::Invitation { .. } => Some(Role::Invitation),
+            TokenKind::JoinedNode { .. } => Some(Role::JoinedNode),
+            _ => Role::named(&row.role),
+        };
         let grant = |role| Grant {
             role,
             prefixes: row.prefixes.clone(),
@@ -55,7 +60,7 @@ impl Identity {
         Self {
             name: row.name.clone(),
             credential: Credential::Token(id.to_owned()),
-            grants: Role::named(&row.role).map(grant).into_iter().collect(),
+            grants: role.map(grant).into_iter().collect(),
             node: row.node.clone(),
             owns_since: row.assigned_at.unwrap_or_default(),
             expires_at: row.expires_at.map(|end| end.as_millis() / 1_000),

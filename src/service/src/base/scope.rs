@@ -1,6 +1,8 @@
 //! The targets that a request may touch. The API has checked its operation before.
 
 use std::fmt;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use zephyrfs_core::Rejection;
@@ -14,6 +16,8 @@ use super::identity::{Identity, Reach};
 pub trait Caller: fmt::Debug + Send + Sync {
     /// Returns who it is, if it has valid credentials.
     fn identity(&self) -> Option<&Identity>;
+    /// Returns its IP address.
+    fn address(&self) -> Option<IpAddr>;
     /// Returns where it has the permission for its operation.
     fn reach(&self) -> &Reach;
     /// Returns true if missing permissions lead to denials.
@@ -38,6 +42,17 @@ impl Scope {
 
     pub(crate) fn identity(&self) -> Option<&Identity> {
         self.0.as_ref()?.identity()
+    }
+
+    pub(crate) fn address(&self) -> Option<IpAddr> {
+        self.0.as_ref()?.address()
+    }
+
+    /// Returns a number for the credentials, by which callers share limits. All anonymous ones have 0.
+    pub fn party(&self) -> u64 {
+        self.identity().map_or(0, |identity| {
+            BuildHasherDefault::<DefaultHasher>::new().hash_one(&identity.credential)
+        })
     }
 
     pub(crate) fn reach(&self) -> &Reach {

@@ -11,6 +11,7 @@ use zephyrfs_core::row::{ChunkRow, CopyState, NodeStatus};
 use zephyrfs_core::units::AppliedIndex;
 use zephyrfs_core::{Command, ReadSet, Rejection, Response, View};
 use zephyrfs_proto::coordinator as wire;
+use zephyrfs_tls::Role;
 
 use super::request::LocationsQuery;
 use super::validate::ValidLocationUpdate;
@@ -214,7 +215,15 @@ impl Copies {
     ) -> Result<At<ChunkDetails>, ServiceError> {
         let id: ChunkId = validate::id(&self.base.limits, "chunk_id", chunk_id)?;
         let At { index, value: view } = self.view_of_chunks(std::slice::from_ref(&id), &context).await?;
-        let chunk = require_chunk(&view, &id, index)?.clone();
+        let mut chunk = require_chunk(&view, &id, index)?.clone();
+        // A joined node learns no names.
+        if context
+            .scope
+            .identity()
+            .is_some_and(|identity| identity.grants == [Role::JoinedNode.into()])
+        {
+            chunk.home = None;
+        }
         let value = ChunkDetails { id, chunk };
         Ok(At { index, value })
     }

@@ -104,7 +104,7 @@ impl Files {
                 && known.chunks.iter().map(|chunk| &chunk.id).eq(ids)
         };
         let author = self.access.author_for(&[&file.id], is_same, &context).await?;
-        self.access.check_place(&file.id, &context).await?;
+        self.access.check_place((&file.id, file.size), &context).await?;
         let idempotency = self.base.idempotency(&context, || fingerprint_of(&file))?;
         let placing = Placing {
             file: &file,

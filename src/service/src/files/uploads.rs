@@ -125,7 +125,7 @@ impl Files {
         let nonce = take(&mut upload.nonce);
         let (mut file, attributes) = validate::upload(&self.base.limits, upload)?;
         let author = self.access.author_for(&[&file.id], |_| false, &context).await?;
-        self.access.check_place(&file.id, &context).await?;
+        self.access.check_place((&file.id, file.size), &context).await?;
         let proven = self.access.proven_chunks(&file.id, &context).await?;
         let upload_id = upload_id(
             &file,

@@ -8,6 +8,7 @@ mod why;
 
 use std::sync::Arc;
 
+use crate::access::Access;
 use crate::base::Base;
 use crate::copies::Copies;
 use crate::drains::Drains;
@@ -26,6 +27,7 @@ pub use why::{ChunkFacts, NodeFacts, TaskCount, Why, WhyCopy};
 /// Problems, the health of files, and explanations. It changes nothing.
 pub struct Health {
     base: Arc<Base>,
+    access: Arc<Access>,
     watch: Arc<Watches>,
     placement: Arc<Placer>,
     copies: Arc<Copies>,
@@ -39,6 +41,7 @@ impl Health {
     #[expect(clippy::too_many_arguments, reason = "it reports on most other components")]
     pub(crate) fn new(
         base: &Arc<Base>,
+        access: &Arc<Access>,
         watch: &Arc<Watches>,
         placement: &Arc<Placer>,
         copies: &Arc<Copies>,
@@ -49,6 +52,7 @@ impl Health {
     ) -> Arc<Self> {
         Arc::new(Self {
             base: Arc::clone(base),
+            access: Arc::clone(access),
             watch: Arc::clone(watch),
             placement: Arc::clone(placement),
             copies: Arc::clone(copies),

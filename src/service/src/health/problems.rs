@@ -6,6 +6,7 @@ use zephyrfs_core::placement::Purpose;
 use zephyrfs_core::repair::{BrokenLink, ChunkCounts, Condition, NodeLiveness, NodeLookup as _};
 use zephyrfs_core::row::{ClusterRow, DiskEvidence, NodeRow, NodeStatus, ObservedState};
 use zephyrfs_core::units::{ByteSize, Millis, Timestamp};
+use zephyrfs_tls::joined::EXPIRY_CAPABILITY;
 
 use super::Health;
 use super::answers::{self, Answers};
@@ -125,6 +126,8 @@ problem_kinds! {
         "Add nodes or disks, or delete files. Each failure domain needs space; see `coordinator node list`.";
     DrainsBlocked, "drains_blocked", Warning, "Too few nodes can take the chunks of draining nodes",
         "Add nodes or space, or run `coordinator node cancel-drain ID`.";
+    CertificatesExpire, "certificates_expire", Warning, "Certificates expire soon, or have expired",
+        "Replace their files; see `coordinator cert --help`. The log of a joined node says why it has not renewed its own.";
     BackupsFailing, "backups_failing", Warning, "Scheduled backups fail",
         "The leader's log shows the reason.";
     NoUpgradeBackup, "no_upgrade_backup", Notice, "The backup before the upgrade of the data version failed",
@@ -248,6 +251,7 @@ impl Health {
         let (store, room, problem) =
             answers::about_uploads(node_map, statistics, status.database_problem.is_some(), &settings);
         found.extend(problem);
+        found.push(self.certificate_problem(node_map));
         // A node that no witness reaches has its own problem.
         let links = node_map.witnesses().broken_links().iter().filter(|link| {
             node_map
@@ -307,6 +311,25 @@ impl Health {
                 tolerance,
                 room,
             },
+        )
+    }
+
+    fn certificate_problem(&self, node_map: &NodeMap) -> Problem {
+        let mut expiring = self.access.expiring_certificates();
+        let needed = node_map
+            .nodes()
+            .filter(|node| !node.row.is_removed() && !node.row.is_drained());
+        expiring.extend(needed.filter_map(|node| {
+            Some(format!(
+                "node {} ({:.60})",
+                node.id,
+                node.row.capabilities.get(EXPIRY_CAPABILITY)?
+            ))
+        }));
+        Problem::new(
+            ProblemKind::CertificatesExpire,
+            expiring.len() as u64,
+            &first_names(&expiring),
         )
     }
 

@@ -206,10 +206,7 @@ impl Feed {
         tokio::select! {
             biased;
             () = self.sender.closed() => Err(FeedEnd::WatcherLeft),
-            () = self.slot.stopping() => {
-                let error = self.interrupted("this replica is stopping".to_owned());
-                Err(FeedEnd::CutOff(CutOff::Stopping, error))
-            }
+            (kind, reason) = self.slot.ending() => Err(FeedEnd::CutOff(kind, self.interrupted(reason.to_owned()))),
             () = deadline => Err(FeedEnd::DeadlinePassed),
             done = future => Ok(done),
         }

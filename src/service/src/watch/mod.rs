@@ -96,7 +96,7 @@ impl Watches {
                 reason: "the deadline passed before the watch started".to_owned(),
             });
         }
-        let slot = self.watchers.acquire()?;
+        let slot = self.watchers.acquire(scope.party())?;
         let after = after.map_or_else(|| self.base.engine.totals().index, AppliedIndex::new);
         // Reports immediately if the requested index is too old.
         let looked = self.base.engine.events(after, 1, Duration::ZERO).await;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::HeaderMap;
-use axum::http::header::AUTHORIZATION;
+use axum::http::header::{AUTHORIZATION, CONTENT_LENGTH, TRANSFER_ENCODING};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use zephyrfs_client::agent::Storage as _;
@@ -98,6 +98,18 @@ impl Gate {
         let operation = operation
             .or(ticket.map(|ticket| ticket.head.operation))
             .unwrap_or(ChunkOperation::Read);
+        let length = || {
+            headers
+                .get(CONTENT_LENGTH)
+                .map_or(Some(0), |length| length.to_str().ok()?.parse().ok())
+        };
+        if let Some(size) = ticket.and_then(|ticket| ticket.size)
+            && (headers.contains_key(TRANSFER_ENCODING) || length().is_none_or(|length: u64| length > size))
+        {
+            return Err(Denied::Forbidden(format!(
+                "the ticket is for a Content-Length of {size} bytes"
+            )));
+        }
         let shown = match (&ticket, text, subject) {
             (Some(ticket), ..) => format!("ticket {}", ticket.shared),
             (_, Some(text), _) if text.starts_with(TOKEN_PREFIX) => return Err(Denied::Unknown),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::error::DiskError;
-use super::file_system::{FileSystem, optional};
+use super::file_system::{FileSystem, LocalFileSystem, optional};
 use super::incoming::Incoming;
 
 const FILE: &str = "store.json";
@@ -93,4 +93,9 @@ impl Identity {
         new.rename(&path)?;
         files.sync_directory(root).map_err(DiskError::at(root))
     }
+}
+
+/// Returns the id of the node that a local disk belongs to. The checks of the disk report why there is none.
+pub(crate) fn node_id_on(root: &Path) -> Option<String> {
+    Some(Identity::read(&LocalFileSystem, root).ok()??.node_id)
 }

@@ -22,3 +22,5 @@ pub(crate) use incoming::Incoming;
 pub(crate) use mount::Mounts;
 pub(crate) use reader::{ChunkReader, PART, RangeReader};
 pub(crate) use watchdog::{MAX_OPERATIONS, TICK};
+
+pub(crate) use identity::node_id_on;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
 use zephyrfs_client::agent::{self, Agent, Heartbeat, Storage as _, send_inventories, until_accepted};
@@ -40,19 +41,26 @@ const DISK_INTERVAL: Duration = Duration::from_millis(200);
 /// What the node tells the coordinator about itself.
 #[derive(Debug, Clone)]
 pub(crate) struct Registration {
-    /// URL for clients and other nodes.
-    pub(crate) address: String,
-    /// Capabilities, with the failure domains.
-    pub(crate) capabilities: HashMap<String, String>,
+    pub(crate) profile: watch::Receiver<Profile>,
     /// Maximum interval between heartbeats.
     pub(crate) heartbeat: Option<Duration>,
     /// Heartbeats include the load of this machine.
     pub(crate) reports_load: bool,
 }
 
-/// The part of a registration that depends on the disks.
+/// The address and the capabilities. A change is registered.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Profile {
+    /// URL for clients and other nodes.
+    pub(crate) address: String,
+    /// Capabilities, with the failure domains.
+    pub(crate) capabilities: HashMap<String, String>,
+}
+
+/// The part of a registration that can change, mostly with the disks.
 #[derive(Default)]
 struct Offer {
+    profile: Profile,
     /// In bytes. With 0, the coordinator goes by the heartbeats.
     capacity: u64,
     mounts: Mounts,
@@ -158,11 +166,10 @@ impl Member {
             return Ok(offer);
         }
         // The id may be on a disk that is not mounted, so any node of this host may be this one.
-        let Registration {
+        let Profile {
             address,
             capabilities,
-            ..
-        } = &self.registration;
+        } = &{ self.registration.profile.borrow().clone() };
         let mut question = wire::ListNodesRequest {
             limit: 500,
             ..Default::default()
@@ -190,9 +197,7 @@ impl Member {
 
     /// Registers the node and returns the id of the cluster.
     async fn send_offer(&self, offer: &Offer, cluster_id: &str) -> Result<String, Status> {
-        let Self {
-            node, registration, ..
-        } = self;
+        let (node, registration) = (&self.node, &offer.profile);
         let mut capabilities = registration.capabilities.clone();
         capabilities.extend(offer.mounts.capabilities());
         capabilities.insert("registration".to_owned(), offer.number.to_string());
@@ -262,6 +267,7 @@ impl agent::Node for Member {
         let offer = &mut session.offer;
         offer.capacity = self.usage().await.map_or(offer.capacity, |usage| usage.capacity);
         offer.mounts = self.node.disks.mounts();
+        offer.profile = self.registration.profile.borrow().clone();
         offer.number = self.offers.fetch_add(1, Ordering::Relaxed);
         offer.disk_fault = self.node.disks.fault();
         session.cluster_id = until_accepted(|| self.send_offer(&session.offer, &session.cluster_id)).await;
@@ -283,6 +289,7 @@ impl agent::Node for Member {
         let (node, offer, usage) = (&self.node, &session.offer, self.usage().await);
         let is_settled = session.registered.elapsed() / CAPACITY_INTERVALS >= *node.heartbeat.borrow();
         if node.disks.mounts() != offer.mounts
+            || *self.registration.profile.borrow() != offer.profile
             || node.disks.fault() != offer.disk_fault
             || (is_settled && usage.is_some_and(|usage| differs(usage.capacity, offer.capacity)))
         {

@@ -28,7 +28,7 @@ use crate::disk::{ChunkReader, DiskError, Finding};
 use crate::disks::{Disks, NewChunk, ReceivedChunk};
 use crate::metrics::Metrics;
 
-pub(crate) use membership::{Registration, announce_stop, take_part};
+pub(crate) use membership::{Profile, Registration, announce_stop, take_part};
 pub(crate) use upkeep::keep_up;
 
 /// Interval between heartbeats if the coordinator names none.

@@ -247,6 +247,7 @@ fn change_policy() -> impl Strategy<Value = Action> {
         Action::Command(Command::ChangePolicy(ChangePolicy {
             prefix,
             copies,
+            requires_encryption: None,
             expire_after,
             keep_deleted,
             quota,

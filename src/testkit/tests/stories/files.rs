@@ -10,7 +10,8 @@ use serde_json::json;
 use tokio::io::{AsyncWriteExt as _, duplex};
 use tokio::time::{Instant, sleep};
 use zephyrfs_client::{
-    CopyOptions, Files, ListOptions, Moment, PutOptions, RestoreOptions, StoreOptions, TransferError,
+    CopyOptions, EncryptionKey, Files, ListOptions, Moment, PutOptions, RestoreOptions, StoreOptions,
+    TransferError,
 };
 use zephyrfs_testkit::simulation::in_virtual_time;
 use zephyrfs_testkit::story::{CHUNK, Dice, Kind, World as _};
@@ -220,12 +221,25 @@ fn small_chunks() -> StoreOptions {
 
 #[test]
 fn slow_stream_outlasts_the_upload_timeout_and_a_node_and_any_range_can_be_read() {
+    stream_slowly(Vec::new());
+}
+
+#[test]
+fn encrypted_stream_is_healed_and_any_range_can_be_read() {
+    stream_slowly(vec![EncryptionKey::generate().unwrap().parse().unwrap()]);
+}
+
+fn stream_slowly(keys: Vec<EncryptionKey>) {
     in_virtual_time(async {
         let mut scene = Scene::of(4, 2, false).await;
         // The client must replace the lost copies itself.
         scene.post(&["repair", "pause"], json!({})).await;
         let content: Vec<u8> = (0..CHUNK * 20 + 5).map(|_| scene.dice.random()).collect();
-        let (files, mut options, (mut writer, reader)) = (scene.world.files(), small_chunks(), duplex(CHUNK));
+        let (files, mut options, (mut writer, reader)) = (
+            scene.world.files().with_encryption(keys),
+            small_chunks(),
+            duplex(CHUNK),
+        );
         options.metadata.insert("camera".into(), "7".into());
         let writing = async {
             writer.write_all(&content).await.unwrap();
@@ -291,5 +305,41 @@ fn equal_concurrent_uploads_all_succeed() {
         let results = join_all((0..32).map(|_| scene.world.put("f".into(), "equal".into(), 2))).await;
         assert!(results.iter().all(Result::is_ok), "{results:?}");
         assert_eq!(scene.get(&["uploads"]).await["items"], json!([]));
+    });
+}
+
+#[test]
+fn parts_of_an_interrupted_stream_are_aborted_together() {
+    in_virtual_time(async {
+        let scene = Scene::of(3, 3, false).await;
+        let (files, (mut writer, reader)) = (scene.world.files(), duplex(CHUNK * 20));
+        writer.write_all(&vec![1; CHUNK * 14]).await.unwrap();
+        assert!(
+            tokio::time::timeout(PAUSE * 5, files.put_stream("st", reader, &small_chunks()))
+                .await
+                .is_err()
+        );
+        assert_eq!(files.abort_uploads("s").await.unwrap(), 0);
+        assert!(files.abort_uploads("st").await.unwrap() > 0);
+        assert_eq!(scene.get(&["uploads"]).await["items"], json!([]));
+    });
+}
+
+#[test]
+fn restore_asks_before_it_deletes_most_of_a_folder() {
+    in_virtual_time(async {
+        let scene = Scene::of(3, 3, false).await;
+        let (files, moment, mut options) = (
+            scene.world.files().with_confirmation(|_, _, _| false),
+            mark().await,
+            RestoreOptions::default(),
+        );
+        put(&files, "d/a", 1).await;
+        (options.at, options.delete) = (ago(moment), true);
+        assert!(matches!(
+            files.restore("d", &options).await,
+            Err(TransferError::Rejected(_))
+        ));
+        assert!(files.exists("d/a").await.unwrap());
     });
 }

@@ -74,7 +74,10 @@ pub(super) fn check_head(operation: Operation, head: &Parts) -> Result<(), ApiEr
     }
     for (name, value) in QueryPairs::new(head.uri.query().unwrap_or_default()).encoded() {
         // It may be meant to limit the access.
-        if matches!(operation.name, "CreateToken" | "IssueTickets") {
+        if matches!(
+            operation.name,
+            "CreateToken" | "CreateInvitation" | "IssueTickets"
+        ) {
             return Err(ApiError::invalid(format!(
                 "{name}: is not a parameter; send all fields in the body"
             )));

@@ -3,7 +3,9 @@
 use axum::extract::State;
 use axum::http::StatusCode;
 use utoipa_axum::{router::OpenApiRouter, routes};
-use zephyrfs_proto::coordinator::{IssueTicketsRequest, IssueTicketsResponse};
+use zephyrfs_proto::coordinator::{
+    CreateInvitationRequest, CreateInvitationResponse, IssueTicketsRequest, IssueTicketsResponse,
+};
 use zephyrfs_service::PageQuery;
 
 use super::lists::PageParams;
@@ -22,6 +24,7 @@ pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
     OpenApiRouter::default()
         .routes(routes!(list, create))
         .routes(routes!(revoke))
+        .routes(routes!(invite))
         .routes(routes!(revoke_certificate))
         .routes(routes!(issue_tickets))
 }
@@ -129,5 +132,27 @@ async fn issue_tickets(
     respond(
         state.service.access.issue_tickets(body, context).await,
         IssueTicketsResponse::convert,
+    )
+}
+
+/// Create an invitation for storage nodes
+///
+/// `coordinator node invite` makes one line of the response and the CA. It is listed and revoked like a token.
+#[utoipa::path(
+    post, path = "/api/v1/invitations", operation_id = "create_invitation", tag = "access",
+    request_body = CreateInvitationRequest,
+    responses(
+        (status = 200, description = "The invitation", body = CreateInvitationResponse),
+        (status = 409, description = "The cluster is not configured for joining, or its data version is too old.", body = ErrorBody),
+    ),
+)]
+async fn invite(
+    State(state): State<RestState>,
+    WriteContext(context): WriteContext,
+    JsonBody(body): JsonBody<CreateInvitationRequest>,
+) -> ApiResult<CreateInvitationResponse> {
+    respond(
+        state.service.access.create_invitation(body, context).await,
+        Convert::convert,
     )
 }

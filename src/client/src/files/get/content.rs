@@ -8,20 +8,24 @@ use std::sync::Arc;
 
 use blake3::{Hash, Hasher};
 use ring::digest::{Context, SHA256};
+use zephyrfs_cipher::{EncryptionKey, FRAME, key_id_of};
 use zephyrfs_proto::coordinator::{ChunkRecord, FileRecord};
 use zephyrfs_runtime::panics::{Panicked, blocking};
 
 use crate::MAX_CHUNK;
 use crate::TransferError;
+use crate::files::keys::{Keys, content_size};
 
 /// Local files are read in parts of this size, in bytes.
-const PART: u64 = 256 << 10;
+const PART: u64 = FRAME as u64;
 
 /// A chunk at its place in the file.
 #[derive(Debug)]
 pub(super) struct Chunk {
     pub(super) file_id: Arc<str>,
     pub(super) info: ChunkRecord,
+    pub(super) key: Option<EncryptionKey>,
+    /// Bytes of content. `info` and `hash` describe the stored bytes.
     pub(super) size: u64,
     pub(super) hash: Hash,
     pub(super) offset: u64,
@@ -45,7 +49,8 @@ pub(super) struct IdCheck {
 }
 
 impl Content {
-    pub(super) fn of(mut file: FileRecord, is_id_opaque: bool) -> Result<Self, TransferError> {
+    pub(super) fn of(mut file: FileRecord, is_id_opaque: bool, keys: &Keys) -> Result<Self, TransferError> {
+        let key = keys.for_reading(&file.file_hash)?;
         let unsupported = |reason: &str| TransferError::Unsupported(reason.to_owned());
         file.chunks.sort_by_key(|chunk| chunk.index);
         let (file_id, mut size, mut chunks) = (Arc::from(file.file_id.as_str()), 0, Vec::new());
@@ -53,7 +58,7 @@ impl Content {
             let hash = Hash::from_hex(&info.hash).map_err(|_| {
                 unsupported("the file was not stored with `file put`, so its content cannot be checked")
             })?;
-            let length = info.size.cast_unsigned();
+            let length = content_size(key, info.size.cast_unsigned());
             if length > MAX_CHUNK {
                 return Err(unsupported(
                     "the file has chunks of more than 1 GiB; read them one by one",
@@ -63,6 +68,7 @@ impl Content {
             size += length;
             chunks.push(Chunk {
                 file_id: Arc::clone(&file_id),
+                key: key.cloned(),
                 info,
                 size: length,
                 hash,
@@ -74,6 +80,24 @@ impl Content {
                 "the chunks of the file have {size} bytes instead of {}; was it stored with `file put`?",
                 file.file_size
             )));
+        }
+        if let Some(key) = key {
+            // Without a name, the id of an encrypted file is its seal.
+            let seal = if key_id_of(&file.file_id).is_some()
+                && file.file_id.len() == file.file_hash.len()
+                && !is_id_opaque
+            {
+                &file.file_id
+            } else {
+                &file.file_hash
+            };
+            key.check(
+                seal,
+                chunks
+                    .iter()
+                    .map(|chunk| (chunk.hash.into(), chunk.stored_size())),
+            )
+            .map_err(|error| unsupported(&error.to_string()))?;
         }
         let id_hash = Hash::from_hex(&file.file_id).ok().filter(|_| !is_id_opaque);
         Ok(Self {
@@ -144,6 +168,10 @@ impl Content {
 }
 
 impl Chunk {
+    pub(super) const fn stored_size(&self) -> u64 {
+        self.info.size.cast_unsigned()
+    }
+
     /// Returns true if a local file has this chunk at its place.
     pub(super) fn is_in(&self, file: &File) -> bool {
         self.read_from(file, |_, _| {})
@@ -151,10 +179,15 @@ impl Chunk {
 
     /// Like [`Self::is_in`]. Passes each part to `take`, with its offset in the chunk.
     pub(super) fn read_from(&self, file: &File, mut take: impl FnMut(u64, &[u8])) -> bool {
-        let mut hasher = Hasher::new();
+        let (mut hasher, mut done) = (Hasher::new(), 0);
         let read = read_parts(file, self.offset, self.size, |part| {
-            take(hasher.count(), part);
-            hasher.update(part);
+            take(done, part);
+            done += part.len() as u64;
+            // After a failure, the hash differs.
+            match &self.key {
+                Some(key) => hasher.update(&key.encrypt(part).unwrap_or_default()),
+                None => hasher.update(part),
+            };
         });
         read.is_ok() && hasher.finalize() == self.hash
     }

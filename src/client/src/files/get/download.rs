@@ -37,7 +37,11 @@ impl Downloads {
         destination: Destination,
     ) -> Result<(), TransferError> {
         let attributes = file.attributes.take();
-        let content = Arc::new(Content::of(file, self.options.opaque_id)?);
+        let content = Arc::new(Content::of(
+            file,
+            self.options.opaque_id,
+            &self.transfer.files.keys,
+        )?);
         match self
             .write(Arc::clone(&content), attributes.clone(), destination.clone())
             .await

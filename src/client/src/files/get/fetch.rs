@@ -8,6 +8,7 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use rand::seq::SliceRandom as _;
 use tokio::time::{Instant, sleep};
+use zephyrfs_cipher::{EncryptionKey, FRAME, TAG};
 use zephyrfs_proto::coordinator::ChunkDetails;
 use zephyrfs_runtime::panics::blocking;
 use zephyrfs_tls::ChunkOperation;
@@ -15,6 +16,7 @@ use zephyrfs_tls::ChunkOperation;
 use super::Downloads;
 use super::content::Chunk;
 use super::place::Place;
+use crate::files::keys::content_size;
 use crate::files::transfer::{Node, Nodes};
 use crate::files::window::IN_MEMORY;
 use crate::{Download, NodeClient, NodeError, Request, TransferError};
@@ -33,6 +35,11 @@ pub(super) const SMALL_CHUNK: u64 = 16 << 10;
 
 /// Reasons why nodes did not deliver a chunk, by their id.
 type Failures = BTreeMap<String, String>;
+
+/// Returns false if the frames are not authentic.
+fn decrypt(key: Option<&EncryptionKey>, bytes: &mut Vec<u8>) -> bool {
+    key.is_none_or(|key| key.decrypt(bytes).is_ok())
+}
 
 impl Downloads {
     /// Writes the verified content of a chunk to its place. Without one, returns it.
@@ -176,10 +183,11 @@ impl Downloads {
         place: &mut Option<Place>,
     ) -> Result<Result<Vec<u8>, String>, TransferError> {
         let (suspects, expected) = (&self.transfer.suspects, chunk.hash);
+        let size = chunk.stored_size();
         let held = if place.is_some() {
-            chunk.size.min(IN_MEMORY.into())
+            size.min(IN_MEMORY.into())
         } else {
-            chunk.size
+            size
         } as usize;
         let (mut bytes, mut hasher) = (Vec::with_capacity(held), Hasher::new());
         let is_good = loop {
@@ -197,29 +205,39 @@ impl Downloads {
                 }
             };
             let length = bytes.len() + part.as_ref().map_or(0, bytes::Bytes::len);
-            if hasher.count() + length as u64 > chunk.size {
+            if hasher.count() + length as u64 > size {
                 break false;
             }
             let is_last = part.is_none();
-            if is_last && place.is_none() && chunk.size <= SMALL_CHUNK {
-                break length as u64 == chunk.size && blake3::hash(&bytes) == expected;
+            if is_last && place.is_none() && size <= SMALL_CHUNK {
+                break length as u64 == size
+                    && blake3::hash(&bytes) == expected
+                    && decrypt(chunk.key.as_ref(), &mut bytes);
             }
             if is_last || length > held {
-                let mut target = place.take();
+                let (mut target, key) = (place.take(), chunk.key.clone());
                 // Only a large chunk is written before it is verified. Its file is incomplete until then.
                 let write = move || {
-                    let offset = hasher.count();
-                    let is_good = hasher.update(&bytes).finalize() == expected;
-                    if let Some(place) = target.as_mut().filter(|_| is_good || !is_last) {
+                    let offset = content_size(key.as_ref(), hasher.count());
+                    let open_frame = if key.is_none() || is_last {
+                        0
+                    } else {
+                        bytes.len() % (FRAME + TAG)
+                    };
+                    let rest = bytes.split_off(bytes.len() - open_frame);
+                    let is_good = (hasher.update(&bytes).finalize() == expected || !is_last)
+                        && decrypt(key.as_ref(), &mut bytes);
+                    if let Some(place) = target.as_mut().filter(|_| is_good) {
                         place.write(offset, &bytes)?;
                         bytes.clear();
                     }
+                    bytes.extend(rest);
                     Ok::<_, TransferError>((is_good, bytes, hasher, target))
                 };
                 let is_good;
                 (is_good, bytes, hasher, *place) = blocking(write).await??;
-                if is_last {
-                    break is_good && hasher.count() == chunk.size;
+                if is_last || !is_good {
+                    break is_good && hasher.count() == size;
                 }
             }
             bytes.extend_from_slice(&part.unwrap_or_default());

@@ -22,9 +22,9 @@ type Mark = [u8; 32];
 /// Marks a verified file, which has or will get this path.
 pub(super) fn mark_file(file: &File, path: &Path, content: &Content) {
     let part = content.chunks.first().map_or(1, |chunk| chunk.size);
-    let is_regular = (0..)
-        .zip(&content.chunks)
-        .all(|(at, chunk)| chunk.offset == at * part && (1..=part).contains(&chunk.size));
+    let is_regular = (0..).zip(&content.chunks).all(|(at, chunk)| {
+        chunk.key.is_none() && chunk.offset == at * part && (1..=part).contains(&chunk.size)
+    });
     let mark = if is_regular {
         digest(
             &content.id,

@@ -33,7 +33,7 @@ impl Files {
             )));
         }
         Ok(StoredFile {
-            content: Content::of(record.clone(), false)?,
+            content: Content::of(record.clone(), false, &self.keys)?,
             record,
             downloads,
         })
@@ -52,7 +52,7 @@ impl StoredFile {
             ..Downloads::new(files, GetOptions::default(), None)
         };
         Ok(Self {
-            content: Content::of(record.clone(), true)?,
+            content: Content::of(record.clone(), true, &files.keys)?,
             record,
             downloads,
         })

@@ -10,12 +10,14 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _, stream};
 use parking_lot::Mutex;
+use zephyrfs_cipher::{EncryptionKey, FRAME};
 use zephyrfs_proto::coordinator::{FileAttributes, UploadLimits};
 use zephyrfs_runtime::panics::blocking;
 
 use super::local_files::{LocalFile, Source};
 use crate::files::attributes::Kind;
 use crate::files::chunking::{self, Chunk};
+use crate::files::keys::{content_size, file_hash};
 use crate::files::names::escape;
 use crate::{MAX_CHUNK, TransferError};
 
@@ -34,6 +36,7 @@ const PART: u64 = 512 << 10;
 pub(super) struct HashedFile {
     pub(super) path: PathBuf,
     source: Source,
+    key: Option<EncryptionKey>,
     pub(super) id: String,
     pub(super) name: String,
     pub(super) size: u64,
@@ -97,14 +100,17 @@ impl HashedFile {
             size,
         }: LocalFile,
         chunk_size: u64,
+        key: Option<&EncryptionKey>,
     ) -> Result<Self, TransferError> {
+        let key = key.filter(|_| !matches!(source, Source::FileSystem(Kind::Folder | Kind::Link)));
+        let cut = (chunk_size, key);
         let unreadable = |error| chunking::cannot_read(&path, error);
-        let split = |content: &[u8]| chunking::of_reader(&path, content, content.len() as u64, chunk_size);
+        let split = |content: &[u8]| chunking::of_reader(&path, content, content.len() as u64, cut);
         let (content, attributes) = match &source {
             Source::Memory(bytes) => (split(bytes)?, None),
             Source::Spool(file) => {
                 (&**file).rewind().map_err(unreadable)?;
-                (chunking::of_reader(&path, &**file, size, chunk_size)?, None)
+                (chunking::of_reader(&path, &**file, size, cut)?, None)
             }
             Source::FileSystem(kind @ Kind::Link) => {
                 let target = escape(fs::read_link(&path).map_err(unreadable)?.as_os_str());
@@ -119,12 +125,12 @@ impl HashedFile {
                 let content = if *kind == Kind::Folder {
                     split(&[])?
                 } else {
-                    chunking::read_known((&path, &metadata), chunk_size, true, |_, _| {})?
+                    chunking::read_known((&path, &metadata), cut, true, |_, _| {})?
                 };
                 (content, Some(kind.attributes(&metadata, String::new())))
             }
         };
-        let hash = content.hash.to_string();
+        let hash = file_hash(key, content.hash, &content.chunks);
         let name = path.file_name().map(|name| match attributes {
             Some(_) => escape(name),
             None => name.to_string_lossy().into_owned(),
@@ -133,6 +139,7 @@ impl HashedFile {
             receipts: Arc::default(),
             nonce: OnceLock::new(),
             is_stored: false,
+            key: key.cloned(),
             id: id.unwrap_or_else(|| hash.clone()),
             name: name.unwrap_or_default(),
             size: content.size,
@@ -163,36 +170,41 @@ impl HashedFile {
     /// Reads a chunk again, in parts of at most `part` bytes.
     fn parts_of(&self, position: usize, part: u64) -> impl Stream<Item = io::Result<Bytes>> + Send + use<> {
         let (path, source) = (self.path.clone(), self.source.clone());
-        let (start, size) = (position as u64 * self.chunks[0].size, self.chunks[position].size);
+        let key = self.key.clone();
+        let [first, size] = [0, position].map(|at| content_size(key.as_ref(), self.chunks[at].size));
         stream::iter((0..size).step_by(part as usize)).then(move |done| {
-            let (path, source, offset, length) = (
-                path.clone(),
-                source.clone(),
-                start + done,
-                part.min(size - done) as usize,
-            );
+            let (path, source, key) = (path.clone(), source.clone(), key.clone());
+            let (offset, length) = (position as u64 * first + done, part.min(size - done) as usize);
             async move {
-                let file = match source {
-                    Source::Memory(bytes) => {
-                        return Ok(bytes.slice(offset as usize..offset as usize + length));
-                    }
-                    Source::Spool(file) => Some(file),
-                    Source::FileSystem(_) => None,
-                };
-                let mut content = vec![0; length];
+                let is_quick = key.is_none() && matches!(source, Source::Memory(_));
                 let read = move || {
-                    let file = file.map_or_else(|| File::open(path).map(Arc::new), Ok)?;
-                    file.read_exact_at(&mut content, offset)
-                        .map(|()| Bytes::from(content))
+                    let read_from = |file: &File| {
+                        let mut content = vec![0; length];
+                        file.read_exact_at(&mut content, offset)
+                            .map(|()| Bytes::from(content))
+                    };
+                    let content = match source {
+                        Source::Memory(bytes) => bytes.slice(offset as usize..offset as usize + length),
+                        Source::Spool(file) => read_from(&file)?,
+                        Source::FileSystem(_) => read_from(&File::open(path)?)?,
+                    };
+                    match key {
+                        Some(key) => key.encrypt(&content).map(Bytes::from).map_err(io::Error::other),
+                        None => Ok(content),
+                    }
                 };
-                blocking(read).await.map_err(io::Error::other)?
+                if is_quick {
+                    read()
+                } else {
+                    blocking(read).await.map_err(io::Error::other)?
+                }
             }
         })
     }
 
     /// Reads a large chunk again.
     pub(super) fn stream(&self, position: usize) -> impl Stream<Item = io::Result<Bytes>> + Send + use<> {
-        self.parts_of(position, PART)
+        self.parts_of(position, if self.key.is_some() { FRAME as u64 } else { PART })
     }
 
     /// Reads a small chunk again.

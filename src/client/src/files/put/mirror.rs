@@ -1,9 +1,10 @@
 //! Compares local folders with the stored ones.
 
-use zephyrfs_proto::coordinator::{FileAttributes, FileSummary, FolderEntry};
-
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Bound;
+
+use futures::{TryStreamExt as _, stream};
+use zephyrfs_proto::coordinator::{FileAttributes, FileSummary, FolderEntry};
 
 use super::StoreOptions;
 use super::content::HashedFile;
@@ -11,7 +12,8 @@ use super::local_files::LocalFiles;
 use crate::TransferError;
 use crate::files::attributes::Kind;
 use crate::files::clashes::{self, Taken};
-use crate::files::folders::{Entry, all_below};
+use crate::files::folders::{Entry, REQUESTS, all_below};
+use crate::files::keys::require_plain;
 use crate::files::listing::entries;
 use crate::files::transfer::Transfer;
 
@@ -76,10 +78,6 @@ async fn visit_stored(
     Ok(transfer.visit(all_below(prefix), rest).await?)
 }
 
-pub(super) fn count_files(entries: &[Entry]) -> usize {
-    entries.iter().filter(|entry| entry.kind != Kind::Folder).count()
-}
-
 /// Reads the stored folders.
 ///
 /// Local entries that clash with a stored one are turned into failures. In a mirror, stored ones that are about to be deleted
@@ -89,6 +87,16 @@ pub(super) async fn compare(
     local: &mut LocalFiles,
     options: &StoreOptions,
 ) -> Result<Comparison, TransferError> {
+    if options.keep_encrypted {
+        let files = named_ids(local)
+            .into_iter()
+            .filter(|id| !id.ends_with('/'))
+            .map(Ok)
+            .collect::<Vec<_>>();
+        stream::iter(files)
+            .try_for_each_concurrent(REQUESTS, |id| async move { transfer.require_plain(&id).await })
+            .await?;
+    }
     if local.has_literal_id {
         return Ok(Comparison::default());
     }
@@ -97,10 +105,13 @@ pub(super) async fn compare(
     let mut healthy = HashMap::new();
     for folder in &local.folders {
         let (id, before) = (folder.prefix.trim_end_matches('/'), extra.len());
-        let mut stored = 0;
+        let (mut stored, mut plain) = (0, Ok(()));
         let sort = |file: FileSummary, entry: FolderEntry| {
             stored += usize::from(Kind::of(file.attributes.as_ref()) != Kind::Folder);
             if ids.contains(file.file_id.as_str()) {
+                if options.keep_encrypted && plain.is_ok() {
+                    plain = require_plain(&file);
+                }
                 let needed = options.durability.filter(|_| file.chunk_count > 0).unwrap_or(1);
                 if !options.verify && entry.safe_copies as usize >= needed {
                     let content = digest(&entry.content_id, &file.file_hash);
@@ -120,6 +131,7 @@ pub(super) async fn compare(
             }
         };
         visit_stored(transfer, &folder.prefix, sort).await?;
+        plain?;
         let after = ids.range::<str, _>((Bound::Excluded(folder.prefix.as_str()), Bound::Unbounded));
         // A new disk has this folder.
         let is_empty = after
@@ -130,15 +142,8 @@ pub(super) async fn compare(
                 "the local folder for {id} is empty, as if its disk were not mounted; to empty the stored one, delete it"
             )));
         }
-        let doomed = count_files(&extra[before..]);
-        if doomed > stored / 2
-            && !options.dry_run
-            && options.max_delete.is_none()
-            && !(transfer.files.confirm)(id, doomed, stored)
-        {
-            return Err(TransferError::Rejected(
-                "the deletion was not confirmed, so nothing was changed".to_owned(),
-            ));
+        if !options.dry_run && options.max_delete.is_none() {
+            transfer.confirm_deletion(id, &extra[before..], stored)?;
         }
     }
     // A folder with a spared file keeps its mode.

@@ -25,10 +25,13 @@ use serde::Serialize;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_stream::wrappers::ReceiverStream;
+use zephyrfs_cipher::EncryptionKey;
 use zephyrfs_proto::coordinator::UploadLimits;
 use zephyrfs_runtime::panics::blocking;
 
 use super::attributes::Kind;
+use super::folders::count_files;
+use super::keys::content_size;
 use super::names::unescape;
 use super::{Files, MAX_CHUNK, Outcome, Report, Transfer, TransferError};
 use content::HashedFile;
@@ -111,6 +114,8 @@ pub struct StoreOptions {
     pub max_delete: Option<usize>,
     /// Let the nodes read their copies of unchanged files in a folder, even if the coordinator lists them as healthy.
     pub verify: bool,
+    /// Without a key, change nothing if an encrypted file would be replaced.
+    pub keep_encrypted: bool,
     /// Media type of the files.
     pub content_type: Option<String>,
     /// Values to store with each file.
@@ -192,12 +197,13 @@ impl Files {
         options: &StoreOptions,
     ) -> Result<Report, TransferError> {
         let mut uploads = Uploads::new(self, options, None).await?;
-        let Comparison { extra, healthy } = mirror::compare(&uploads.transfer, &mut local, options).await?;
+        let Comparison { extra, healthy } =
+            mirror::compare(&uploads.transfer, &mut local, &uploads.options).await?;
         let mut report = Report {
             failures: local.failures,
             ..Report::default()
         };
-        let doomed = mirror::count_files(&extra);
+        let doomed = count_files(&extra);
         if let Some(max) = options.max_delete.filter(|max| doomed > *max) {
             let refusal = format!("the mirror would delete {doomed} files, more than the limit of {max}");
             if !options.dry_run {
@@ -255,17 +261,25 @@ impl Uploads {
         }
         let transfer = Transfer::new(files);
         let limits = limits(&transfer, id).await?;
+        let (key, mut options) = (files.keys.for_writing(), options.clone());
+        options.keep_encrypted &= key.is_none() && limits.is_some_and(|limits| limits.can_compose);
+        if key.is_some() {
+            require_compositions(limits.as_ref(), "encrypted files")?;
+        }
+        options.chunk_size = options
+            .chunk_size
+            .map(|size| size.min(content_size(key, MAX_CHUNK)));
         if options.has_metadata() {
             require_compositions(limits.as_ref(), "content types and metadata")?;
         }
         Ok(Self {
             transfer,
-            options: options.clone(),
             has_uploads: limits.is_some(),
             limits: limits.unwrap_or(registration::LIMITS),
             copies: options
                 .durability
                 .map_or(0, |copies| u32::try_from(copies).unwrap_or(u32::MAX)),
+            options,
             sent: AtomicU64::new(0),
             report: Mutex::default(),
         })
@@ -325,11 +339,12 @@ impl Uploads {
             paths.push(file.path.clone());
             sized.push((self.chunk_size(&file).await, file));
         }
+        let key = self.key().cloned();
         let read = move || {
             Vec::from_iter(
                 sized
                     .into_iter()
-                    .map(|(size, file)| HashedFile::read(file, size?)),
+                    .map(|(size, file)| HashedFile::read(file, size?, key.as_ref())),
             )
         };
         let (mut results, mut hashed) = (blocking(read).await.into_iter().flatten(), Vec::new());
@@ -387,6 +402,10 @@ impl Uploads {
             Some(known) if self.has_uploads && known.attributes != file.attributes => Outcome::Updated,
             Some(_) => Outcome::Unchanged,
         })
+    }
+
+    fn key(&self) -> Option<&EncryptionKey> {
+        self.transfer.files.keys.for_writing()
     }
 
     fn avoided(&self) -> Vec<String> {
@@ -520,8 +539,9 @@ impl Uploads {
         match result {
             Ok(_) if file.kind() == Kind::Folder => {}
             Ok(outcome) => {
-                report.has_misleading_id |=
-                    blake3::Hash::from_hex(&file.id).is_ok() && !file.id.eq_ignore_ascii_case(&file.hash);
+                report.has_misleading_id |= self.key().is_none()
+                    && blake3::Hash::from_hex(&file.id).is_ok()
+                    && !file.id.eq_ignore_ascii_case(&file.hash);
                 if file.id == file.hash {
                     report.hashed.push((file.path, file.hash));
                 }

@@ -15,8 +15,11 @@ use super::content::HashedFile;
 use crate::calls::post;
 use crate::files::Outcome;
 use crate::files::attributes::Kind;
+use crate::files::keys::content_size;
 use crate::files::transfer::Transfer;
-use crate::{ApiResponse, ClientError, IdempotencyKey, Request, RetrySafety, StatusCode, TransferError};
+use crate::{
+    ApiResponse, ClientError, IdempotencyKey, MAX_CHUNK, Request, RetrySafety, StatusCode, TransferError,
+};
 
 pub(super) const RETRY_DELAY: Duration = Duration::from_millis(500);
 
@@ -61,7 +64,16 @@ pub(in crate::files) async fn limits(
             status: StatusCode::CONFLICT,
             ..
         }) => Ok(None),
-        limits => limits,
+        limits => Ok(limits?.map(|limits: UploadLimits| {
+            let largest = content_size(
+                transfer.files.keys.for_writing(),
+                limits.max_chunk_size.unsigned_abs().min(MAX_CHUNK),
+            );
+            UploadLimits {
+                max_chunk_size: largest.cast_signed(),
+                ..limits
+            }
+        })),
     }
 }
 

@@ -6,9 +6,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
+use zephyrfs_cipher::EncryptionKey;
 use zephyrfs_proto::coordinator::UploadLimits;
 use zephyrfs_runtime::panics::blocking;
 
+use super::Uploads;
 use super::content::{CHUNK_SIZE, HashedFile};
 use super::local_files::{LocalFile, Source};
 use crate::{MAX_CHUNK, TransferError};
@@ -27,16 +29,18 @@ pub(super) struct Segments<'s, R> {
     limits: UploadLimits,
     chunk_size: Option<u64>,
     chunks: u64,
+    key: Option<EncryptionKey>,
     pub(super) hasher: blake3::Hasher,
     pub(super) has_ended: bool,
 }
 
 impl<'s, R: AsyncRead + Unpin> Segments<'s, R> {
-    pub(super) fn new(reader: R, id: &'s str, limits: UploadLimits, chunk_size: Option<u64>) -> Self {
+    pub(super) fn new(reader: R, id: &'s str, uploads: &Uploads, chunk_size: Option<u64>) -> Self {
         Self {
             reader,
             id,
-            limits,
+            limits: uploads.limits,
+            key: uploads.key().cloned(),
             chunk_size,
             chunks: 0,
             hasher: blake3::Hasher::new(),
@@ -65,7 +69,8 @@ impl<'s, R: AsyncRead + Unpin> Segments<'s, R> {
                 "the input has more than {max_chunks} chunks; use larger ones"
             )));
         }
-        blocking(move || HashedFile::read(file, chunk_size)).await?
+        let key = self.key.clone();
+        blocking(move || HashedFile::read(file, chunk_size, key.as_ref())).await?
     }
 
     /// Reads up to `limit` bytes.

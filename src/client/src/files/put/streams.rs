@@ -17,6 +17,7 @@ use super::protocol::{RETRY_DELAY, receipts_of};
 use super::segments::Segments;
 use super::{COMMITS, LocalFiles, StoreOptions, Uploads};
 use crate::files::chunking::Chunk;
+use crate::files::keys::{content_size, file_hash};
 use crate::{ClientError, Files, IdempotencyKey, Outcome, Report, StatusCode, StoredFile, TransferError};
 
 /// Chunks whose copies one request looks up.
@@ -58,7 +59,10 @@ impl Files {
         options: &StoreOptions,
     ) -> Result<Report, TransferError> {
         let uploads = Uploads::new(self, options, Some(id)).await?;
-        let mut segments = Box::new(Segments::new(reader, id, uploads.limits, options.chunk_size));
+        if uploads.options.keep_encrypted {
+            uploads.transfer.require_plain(id).await?;
+        }
+        let mut segments = Box::new(Segments::new(reader, id, &uploads, uploads.options.chunk_size));
         if options.dry_run || !uploads.limits.can_compose {
             let whole = LocalFiles {
                 files: vec![segments.take(u64::MAX).await?],
@@ -205,7 +209,18 @@ impl Stream<'_> {
         let (mut upload_id, mut attempts) = (self.send(segment).await?, 0);
         let outcome = loop {
             let mut request = self.join(&self.parts[first..], &name);
-            request.file_hash = hash.map(|hash| hash.to_string()).unwrap_or_default();
+            request.file_hash = hash
+                .map(|hash| {
+                    file_hash(
+                        uploads.key(),
+                        hash,
+                        self.parts
+                            .iter()
+                            .flat_map(|part| &part.chunks)
+                            .chain(segment.chunks.iter()),
+                    )
+                })
+                .unwrap_or_default();
             request.sources.push(FileSource {
                 receipts: receipts_of(segment),
                 ..self.source(upload_id)
@@ -247,7 +262,10 @@ impl Stream<'_> {
                 // Only its description is used.
                 let mut probe = segment.clone();
                 (probe.size, probe.chunks, probe.nonce) = (
-                    chunks.iter().map(|chunk| chunk.size).sum(),
+                    chunks
+                        .iter()
+                        .map(|chunk| content_size(self.uploads.key(), chunk.size))
+                        .sum(),
                     Arc::from(chunks),
                     OnceLock::new(),
                 );
@@ -287,9 +305,11 @@ async fn read_back(
         stored_at_nodes,
         ..ChunkRecord::default()
     }];
+    let length = content_size(uploads.key(), chunk.size);
     let record = FileRecord {
         file_id: id.to_owned(),
-        file_size: size,
+        file_size: length.cast_signed(),
+        file_hash: file_hash(uploads.key(), chunk.hash, [&chunk]),
         chunks,
         ..FileRecord::default()
     };
@@ -299,6 +319,6 @@ async fn read_back(
         upload_id,
     )?;
     let (mut writer, reader) = duplex(1 << 20);
-    let mut segments = Segments::new(reader, id, uploads.limits, Some(chunk.size));
+    let mut segments = Segments::new(reader, id, uploads, Some(length));
     Ok(futures::try_join!(async move { stored.read(.., &mut writer).await }, segments.next())?.1)
 }

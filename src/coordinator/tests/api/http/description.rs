@@ -134,6 +134,7 @@ async fn request_body_examples_are_valid_requests() {
         ("/api/v1/nodes/{id}/unregister", "post", "node-1", 200),
         ("/api/v1/cluster/resize", "post", "", 409),
         ("/api/v1/cluster/transfer-leader", "post", "", 409),
+        ("/api/v1/invitations", "post", "", 409),
         ("/api/v1/tokens", "post", "", 201),
         ("/api/v1/tickets", "post", "", 200),
         ("/api/v1/certificates/revoke", "post", "", 200),

@@ -8,7 +8,7 @@ use crate::command::copies::{is_confirmed_on, is_leaving, may_exist_unconfirmed}
 use crate::context::Context;
 use crate::id::{ChunkId, FileId, Stage};
 use crate::rejection::Rejection;
-use crate::row::{ChunkRow, CopyState, FileRow, NodeRow};
+use crate::row::{ChunkRow, CopyState, FileRow, NodeRow, content_size};
 use crate::units::ByteSize;
 use crate::view::View;
 
@@ -100,7 +100,7 @@ pub(super) fn check_sizes(file: &FileId, upload: &FileRow, view: &View) -> Resul
     {
         let declared = upload.size_of(id, row);
         check(Some(id), declared, row.measured_size(declared))?;
-        total = total.plus(declared);
+        total = total.plus(content_size(upload.hash.as_str(), declared));
     }
     // Nodes may have corrected the rows of the chunks already.
     check(None, upload.size, total)

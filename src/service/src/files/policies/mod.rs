@@ -104,10 +104,10 @@ impl Files {
             request,
         )?;
         self.require(Version::STAGES)?;
-        if change.expire_after.flatten().is_some() {
+        if change.expire_after.flatten().is_some() || change.requires_encryption.flatten().is_some() {
             self.require(Version::HISTORY)?;
         } else if !self.base.has_version(Version::HISTORY) {
-            change.expire_after = None;
+            (change.expire_after, change.requires_encryption) = (None, None);
         }
         let idempotency = self.base.idempotency(&context, || {
             Fingerprinter::of("change_policy")

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use zephyrfs_core::command::ChangePolicy;
-use zephyrfs_core::row::{Attributes, CHUNKS_HTTP, FileKind, Metadata};
+use zephyrfs_core::row::{Attributes, CHUNKS_HTTP, FileKind, Metadata, content_size};
 use zephyrfs_core::units::{ByteSize, Millis};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::duration;
@@ -61,7 +61,10 @@ pub(crate) fn upload(
     let total: i128 = upload
         .chunks
         .iter()
-        .map(|wire::UploadChunk { size, .. }| i128::from(*size))
+        .map(|wire::UploadChunk { size, .. }| {
+            ByteSize::from_wire(*size).map_or(*size, |size| content_size(&upload.file_hash, size).to_wire())
+        })
+        .map(i128::from)
         .sum();
     if total != i128::from(upload.file_size) {
         return invalid(
@@ -187,12 +190,18 @@ pub(crate) fn policy_change(
         keep_deleted,
         quota,
         dry_run: _,
+        encryption,
         expire_after,
     } = change;
-    if requested.is_none() && keep_deleted.is_none() && quota.is_none() && expire_after.is_none() {
+    if requested.is_none()
+        && keep_deleted.is_none()
+        && quota.is_none()
+        && expire_after.is_none()
+        && encryption.is_none()
+    {
         return invalid(
             "body",
-            "must have at least one of copies, keep_deleted, expire_after and quota",
+            "must have at least one of copies, keep_deleted, expire_after, encryption and quota",
         );
     }
     let span = |text: String| match duration::parse(&text).filter(|span| *span <= MAX_KEEP) {
@@ -222,6 +231,13 @@ pub(crate) fn policy_change(
         copies: requested.map(|copies| Some(copies).filter(|copies| *copies > 0)),
         keep_deleted: keep_deleted.map(span).transpose()?,
         expire_after: expire_after.map(age).transpose()?,
+        requires_encryption: match encryption.as_deref() {
+            None => None,
+            Some("") => Some(None),
+            Some("required") => Some(Some(true)),
+            Some("optional") => Some(Some(false)),
+            Some(_) => return invalid("encryption", "must be required or optional"),
+        },
         quota: quota.map(|quota| Some(quota).filter(|quota| *quota > ByteSize::ZERO)),
     })
 }

@@ -1,0 +1,263 @@
+//! Keys, and the format of encrypted files: AES-SIV on frames, and a MAC of the list of chunks. `docs/encryption.md` specifies it.
+//!
+//! It is deterministic, so uploads can be resumed and compared, and a file that changes between two reads reuses no nonce.
+//! This is a crate of its own so that the generic cipher is optimized in every build.
+//!
+//! Internal: any release may change this crate, except for what `zephyrfs-client` exposes.
+
+use std::fmt;
+use std::str::FromStr;
+use std::sync::Arc;
+
+use aes_siv::KeyInit as _;
+use aes_siv::siv::Aes128Siv;
+use ring::hmac;
+use ring::rand::SystemRandom;
+
+/// Bytes of content in a frame. The last frame of a chunk may have fewer.
+pub const FRAME: usize = 1 << 20;
+/// Bytes that a frame adds.
+pub const TAG: usize = 16;
+/// Start of the hash of an encrypted file.
+pub const SEAL_PREFIX: &str = "enc1-";
+const KEY_PREFIX: &str = "zfk1_";
+const NO_HEADERS: [&[u8]; 0] = [];
+
+/// Returns the stored size of a chunk with this much content.
+pub const fn stored_size(content: u64) -> u64 {
+    content.saturating_add(content.div_ceil(FRAME as u64) * TAG as u64)
+}
+
+/// Reverses [`stored_size`].
+pub const fn content_size(stored: u64) -> u64 {
+    stored.saturating_sub(stored.div_ceil((FRAME + TAG) as u64) * TAG as u64)
+}
+
+/// Returns the id of the key of a file with this hash; `None` if it is not encrypted.
+pub fn key_id_of(file_hash: &str) -> Option<&str> {
+    file_hash.strip_prefix(SEAL_PREFIX)?.split('-').next()
+}
+
+/// A secret with which a client encrypts files. It is never shown.
+#[derive(Clone)]
+pub struct EncryptionKey(Arc<Derived>);
+
+struct Derived {
+    id: String,
+    cipher: [u8; 32],
+    mac: hmac::Key,
+}
+
+/// A problem with a key or with encrypted content. The texts contain no secret.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum CipherError {
+    /// The text is no key, or its checksum is wrong.
+    #[error(
+        "this is no complete encryption key; `coordinator key create` writes one line that starts with zfk1_"
+    )]
+    InvalidKey,
+    /// The system has no random numbers.
+    #[error("the system supplies no random numbers")]
+    NoRandomness,
+    /// The content was not encrypted with the key.
+    #[error("the encrypted content was changed or cut")]
+    Forged,
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+fn from_hex(text: &str) -> Option<Vec<u8>> {
+    (0..text.len())
+        .step_by(2)
+        .map(|at| u8::from_str_radix(text.get(at..at + 2)?, 16).ok())
+        .collect()
+}
+
+impl EncryptionKey {
+    /// Returns the text of a new key.
+    ///
+    /// # Errors
+    /// [`CipherError::NoRandomness`].
+    pub fn generate() -> Result<String, CipherError> {
+        let secret: [u8; 32] = ring::rand::generate(&SystemRandom::new())
+            .map_err(|_| CipherError::NoRandomness)?
+            .expose();
+        Ok(format!(
+            "{KEY_PREFIX}{}_{}",
+            Self::derive(&secret).id(),
+            hex(&secret)
+        ))
+    }
+
+    fn derive(secret: &[u8]) -> Self {
+        // HKDF-Expand for one block.
+        let expand = |label: &str| {
+            hmac::sign(
+                &hmac::Key::new(hmac::HMAC_SHA256, secret),
+                format!("zephyrfs enc1 {label}\u{1}").as_bytes(),
+            )
+        };
+        let mut cipher = [0; 32];
+        cipher.copy_from_slice(expand("cipher").as_ref());
+        Self(Arc::new(Derived {
+            id: hex(&expand("id").as_ref()[..8]),
+            cipher,
+            mac: hmac::Key::new(hmac::HMAC_SHA256, expand("mac").as_ref()),
+        }))
+    }
+
+    /// Returns the id of the key, which is not secret.
+    pub fn id(&self) -> &str {
+        &self.0.id
+    }
+
+    /// Encrypts a chunk, or a part of one that begins with a frame.
+    ///
+    /// # Errors
+    /// None that content can cause.
+    pub fn encrypt(&self, content: &[u8]) -> Result<Vec<u8>, CipherError> {
+        let (mut siv, mut stored) = (
+            Aes128Siv::new(&self.0.cipher.into()),
+            Vec::with_capacity(stored_size(content.len() as u64) as usize),
+        );
+        for frame in content.chunks(FRAME) {
+            let start = stored.len();
+            stored.extend([0; TAG]);
+            stored.extend_from_slice(frame);
+            let (tag, text) = stored[start..].split_at_mut(TAG);
+            tag.copy_from_slice(
+                &siv.encrypt_inout_detached(NO_HEADERS, text.into())
+                    .map_err(|_| CipherError::Forged)?,
+            );
+        }
+        Ok(stored)
+    }
+
+    /// Replaces whole frames by their content.
+    ///
+    /// # Errors
+    /// [`CipherError::Forged`].
+    pub fn decrypt(&self, bytes: &mut Vec<u8>) -> Result<(), CipherError> {
+        let (mut siv, mut length) = (Aes128Siv::new(&self.0.cipher.into()), 0);
+        for start in (0..bytes.len()).step_by(FRAME + TAG) {
+            let end = bytes.len().min(start + FRAME + TAG);
+            let (tag, text) = bytes[start..end]
+                .split_first_chunk_mut::<TAG>()
+                .ok_or(CipherError::Forged)?;
+            siv.decrypt_inout_detached(NO_HEADERS, text.into(), &(*tag).into())
+                .map_err(|_| CipherError::Forged)?;
+            bytes.copy_within(start + TAG..end, length);
+            length += end - start - TAG;
+        }
+        bytes.truncate(length);
+        Ok(())
+    }
+
+    /// Returns the hash of a file whose chunks have these hashes and stored sizes.
+    pub fn seal(&self, chunks: impl IntoIterator<Item = ([u8; 32], u64)>) -> String {
+        format!(
+            "{SEAL_PREFIX}{}-{}",
+            self.id(),
+            hex(hmac::sign(&self.0.mac, &listed(chunks)).as_ref())
+        )
+    }
+
+    /// Checks a [seal](Self::seal).
+    ///
+    /// # Errors
+    /// [`CipherError::Forged`].
+    pub fn check(
+        &self,
+        seal: &str,
+        chunks: impl IntoIterator<Item = ([u8; 32], u64)>,
+    ) -> Result<(), CipherError> {
+        let mac = seal.rsplit('-').next().and_then(from_hex).unwrap_or_default();
+        hmac::verify(&self.0.mac, &listed(chunks), &mac).map_err(|_| CipherError::Forged)
+    }
+}
+
+fn listed(chunks: impl IntoIterator<Item = ([u8; 32], u64)>) -> Vec<u8> {
+    chunks
+        .into_iter()
+        .flat_map(|(hash, size)| hash.into_iter().chain(size.to_be_bytes()))
+        .collect()
+}
+
+impl FromStr for EncryptionKey {
+    type Err = CipherError;
+
+    fn from_str(text: &str) -> Result<Self, CipherError> {
+        let parse = |(id, secret): (&str, &str)| {
+            Some(Self::derive(
+                &from_hex(secret).filter(|secret| secret.len() == 32)?,
+            ))
+            .filter(|key| key.id() == id)
+        };
+        text.trim()
+            .strip_prefix(KEY_PREFIX)
+            .and_then(|rest| rest.split_once('_'))
+            .and_then(parse)
+            .ok_or(CipherError::InvalidKey)
+    }
+}
+
+impl fmt::Debug for EncryptionKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("EncryptionKey").field(&self.id()).finish()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{EncryptionKey, FRAME, content_size, stored_size};
+
+    fn key() -> EncryptionKey {
+        EncryptionKey::generate().unwrap().parse().unwrap()
+    }
+
+    #[test]
+    fn only_intact_frames_open_and_only_with_their_key() {
+        let (key, other) = (key(), key());
+        for length in [1, FRAME - 1, FRAME, FRAME + 1, 2 * FRAME + 20] {
+            let content: Vec<u8> = (0..length).map(|at| (at % 251) as u8).collect();
+            let mut stored = key.encrypt(&content).unwrap();
+            assert_eq!(
+                (stored_size(length as u64), content_size(stored.len() as u64)),
+                (stored.len() as u64, length as u64)
+            );
+            let mut flipped = stored.clone();
+            flipped[length / 2] ^= 1;
+            for mut wrong in [
+                flipped,
+                stored[..stored.len() - 2].to_vec(),
+                other.encrypt(&content).unwrap(),
+            ] {
+                assert!(key.decrypt(&mut wrong).is_err());
+            }
+            key.decrypt(&mut stored).unwrap();
+            assert!(stored == content);
+        }
+    }
+
+    #[test]
+    fn seal_fixes_order_number_and_sizes_of_chunks() {
+        let (key, one, two) = (key(), ([1; 32], 20), ([2; 32], 30));
+        let seal = key.seal([one, two]);
+        key.check(&seal, [one, two]).unwrap();
+        for wrong in [vec![two, one], vec![one], vec![], vec![(one.0, 30), (two.0, 20)]] {
+            assert!(key.check(&seal, wrong).is_err());
+        }
+    }
+
+    #[test]
+    fn mistyped_key_is_refused() {
+        let text = EncryptionKey::generate().unwrap();
+        let cut = &text[..text.len() - 16];
+        for wrong in [cut, &format!("{cut}{:016}", 0), "", "zfk1_ä_ä€"] {
+            assert!(wrong.parse::<EncryptionKey>().is_err());
+        }
+    }
+}

@@ -1,0 +1,273 @@
+//! Invitations, and the nodes that have joined with one.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep_until, timeout_at};
+use zephyrfs_core::command::TokenChange;
+use zephyrfs_core::engine::At;
+use zephyrfs_core::id::NodeId;
+use zephyrfs_core::row::TokenKind;
+use zephyrfs_proto::coordinator as wire;
+use zephyrfs_runtime::duration;
+use zephyrfs_tls::joined::{JOINED_CAPABILITY, NodeAuthority, server_name, token_id_of};
+use zephyrfs_tls::{Connector, Role, for_joined_node};
+
+use super::tokens::{digest, parse};
+use super::{Access, NewToken};
+use crate::base::validate::{id, invalid, optional_id, plain_text};
+use crate::base::{Credential, Identity, RequestContext, ServiceError};
+
+pub(super) const MAX_PROBES: usize = 64;
+const PROBE_TIME: Duration = Duration::from_secs(3);
+const MAX_VALIDITY: Duration = Duration::from_hours(366 * 24);
+const MAX_KEY_BYTES: usize = 2_048;
+
+/// What a replica needs to admit nodes.
+pub struct Joining {
+    /// Issues their certificates.
+    pub authority: NodeAuthority,
+    /// Lifetime of these.
+    pub valid_for: Duration,
+    /// Certificates of the main CAs, in DER.
+    pub trusted: Vec<Vec<u8>>,
+    /// Addresses of the replicas' gRPC API; may be empty.
+    pub addresses: Vec<String>,
+    /// Port of this replica's gRPC API.
+    pub port: u16,
+}
+
+/// Returns the caller and the id of its token, if it has this role.
+fn caller(context: &RequestContext, role: Role) -> Result<(&Identity, &str), ServiceError> {
+    match context
+        .scope
+        .identity()
+        .filter(|identity| identity.grants == [role.into()])
+    {
+        Some(
+            identity @ Identity {
+                credential: Credential::Token(token),
+                ..
+            },
+        ) => Ok((identity, token)),
+        _ => invalid(
+            "authorization",
+            format!(
+                "must be a token with the role `{}`, and auth.mode must not be off",
+                role.as_str()
+            ),
+        ),
+    }
+}
+
+fn seen_ip(context: &RequestContext) -> String {
+    context
+        .scope
+        .address()
+        .map(|ip| ip.to_canonical().to_string())
+        .unwrap_or_default()
+}
+
+impl Access {
+    /// Enables joining, or replaces its certificates.
+    pub fn set_joining(&self, joining: Joining) {
+        *self.joining.write() = Some(Arc::new(joining));
+    }
+
+    /// Another replica may have the files.
+    pub(super) fn joining(&self) -> Result<Arc<Joining>, ServiceError> {
+        self.joining.read().clone().ok_or_else(|| ServiceError::Unavailable {
+reason: "joined nodes need tls.node_ca_file and tls.node_ca_key_file on every replica; `coordinator cert node-ca` creates them".to_owned(),
+})
+    }
+
+    /// Creates an invitation.
+    ///
+    /// # Errors
+    /// [`ServiceError`]; `ClusterRefused` unless the replica is configured for it.
+    pub async fn create_invitation(
+        &self,
+        request: wire::CreateInvitationRequest,
+        context: RequestContext,
+    ) -> Result<At<wire::CreateInvitationResponse>, ServiceError> {
+        let wire::CreateInvitationRequest {
+            valid_for,
+            uses,
+            zone,
+            node_id,
+        } = request;
+        let refuse = |reason: &str| ServiceError::ClusterRefused {
+            reason: reason.to_owned(),
+        };
+        if !context.scope.is_enforced() {
+            return Err(refuse(
+                "invitations need a protected cluster with auth.mode: enforce; see `coordinator cluster init`",
+            ));
+        }
+        let joining = self.joining().map_err(|error| refuse(&error.to_string()))?;
+        let valid_for = duration::parse(if valid_for.is_empty() { "7d" } else { &valid_for })
+            .filter(|span| (Duration::from_secs(1)..=MAX_VALIDITY).contains(span));
+        if valid_for.is_none() {
+            return invalid("valid_for", "must be a duration from 1s to 366d");
+        }
+        let zone = Some(plain_text("zone", zone, self.base.limits.max_capability_length)?)
+            .filter(|zone| !zone.is_empty());
+        let role = Role::Invitation.as_str().to_owned();
+        let new = NewToken {
+            name: role.clone(),
+            role,
+            node_id: optional_id(&self.base.limits, "node_id", node_id)?,
+            valid_for,
+            prefixes: Vec::new(),
+        };
+        let At { index, value } = self
+            .create(
+                new,
+                TokenKind::Invitation {
+                    uses: uses.max(1),
+                    zone,
+                },
+                context,
+            )
+            .await?;
+        Ok(At {
+            index,
+            value: wire::CreateInvitationResponse {
+                token: value.text.reveal().to_owned(),
+                id: value.id,
+                addresses: joining.addresses.clone(),
+                grpc_port: joining.port.into(),
+            },
+        })
+    }
+
+    /// Redeems the caller's invitation.
+    ///
+    /// # Errors
+    /// [`ServiceError`]; `Rejected` if it is used up, or the id is taken.
+    pub async fn join(
+        &self,
+        request: wire::JoinNodeRequest,
+        context: RequestContext,
+    ) -> Result<wire::NodeCertificate, ServiceError> {
+        let invitation = caller(&context, Role::Invitation)?.1.to_owned();
+        let node: NodeId = id(&self.base.limits, "node_id", request.node_id)?;
+        context.scope.describe(format_args!("node {node}"));
+        let Some((token, secret)) =
+            parse(&request.token).filter(|(token, _)| *token == token_id_of(node.as_str()))
+        else {
+            return invalid("token", "must follow from the id of the node");
+        };
+        // First, so that a failure does not use up the invitation.
+        let certificate = self.certify(&node, &request.public_key, &context)?;
+        self.change_token(
+            token.to_owned(),
+            TokenChange::Join {
+                invitation,
+                node,
+                digest: digest(secret),
+            },
+            None,
+            &context,
+        )
+        .await?;
+        Ok(certificate)
+    }
+
+    /// Issues a new certificate to the caller. It needs no write, and no valid earlier one.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    pub fn renew_certificate(
+        &self,
+        public_key: &[u8],
+        context: &RequestContext,
+    ) -> Result<wire::NodeCertificate, ServiceError> {
+        self.certify(&caller(context, Role::JoinedNode)?.0.owner(), public_key, context)
+    }
+
+    fn certify(
+        &self,
+        node: &NodeId,
+        public_key: &[u8],
+        context: &RequestContext,
+    ) -> Result<wire::NodeCertificate, ServiceError> {
+        let joining = self.joining()?;
+        let issued = (public_key.len() <= MAX_KEY_BYTES).then(|| {
+            joining
+                .authority
+                .issue(node.as_str(), public_key, joining.valid_for)
+        });
+        let Some(Ok(certificate)) = issued else {
+            return invalid("public_key", "must be a SubjectPublicKeyInfo in DER");
+        };
+        Ok(wire::NodeCertificate {
+            certificate,
+            valid_for_seconds: joining.valid_for.as_secs(),
+            authorities: joining.trusted.clone(),
+            seen_ip: seen_ip(context),
+        })
+    }
+
+    /// Makes a TLS handshake with the caller at an address.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    pub async fn check_address(
+        &self,
+        address: String,
+        context: RequestContext,
+    ) -> Result<wire::CheckAddressResponse, ServiceError> {
+        let name = server_name(caller(&context, Role::JoinedNode)?.0.owner().as_str());
+        let address = plain_text("address", address, self.base.limits.max_address_length)?;
+        let config = for_joined_node(&self.joining()?.authority.roots, &name).map_err(|error| {
+            ServiceError::Unavailable {
+                reason: error.to_string(),
+            }
+        })?;
+        let _turn = self.probes.try_acquire().map_err(|_| ServiceError::Overloaded {
+            reason: "too many addresses are being checked".to_owned(),
+        })?;
+        let until = Instant::now() + PROBE_TIME;
+        let is_reachable = matches!(
+            timeout_at(until, Connector::for_client(config).open(&name, &address)).await,
+            Ok(Ok(_))
+        );
+        if !is_reachable {
+            // All failures look alike, so that a node learns nothing about the coordinator's network.
+            sleep_until(until).await;
+        }
+        Ok(wire::CheckAddressResponse {
+            is_reachable,
+            seen_ip: seen_ip(&context),
+        })
+    }
+
+    /// Sets the capabilities that a joined node cannot choose.
+    pub(crate) async fn impose(
+        &self,
+        capabilities: &mut BTreeMap<String, String>,
+        context: &RequestContext,
+    ) -> Result<(), ServiceError> {
+        let Ok((_, token)) = caller(context, Role::JoinedNode) else {
+            if context.scope.is_enforced() {
+                capabilities.remove(JOINED_CAPABILITY);
+            }
+            return Ok(());
+        };
+        capabilities.insert(JOINED_CAPABILITY.to_owned(), "1".to_owned());
+        if let Some(TokenKind::JoinedNode { zone: Some(zone) }) = self
+            .view_of_token(token.to_owned())
+            .await?
+            .tokens
+            .remove(token)
+            .map(|row| row.kind)
+        {
+            // In a region of its own, it would count as another zone.
+            capabilities.remove("region");
+            capabilities.insert("zone".to_owned(), zone);
+        }
+        Ok(())
+    }
+}

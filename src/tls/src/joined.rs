@@ -1,0 +1,89 @@
+//! Certificates of the nodes that have joined with an invitation.
+//!
+//! They have a root of their own, serve only, and name no host. Such a node identifies itself to the coordinators with a token, so
+//! nothing ever accepts its certificate except a client that wants to reach this very node.
+
+use std::path::Path;
+use std::time::Duration;
+
+use rcgen::{KeyPair, PublicKeyData as _};
+
+use crate::error::TlsError;
+use crate::files::{certificates, read};
+use crate::invitation::to_pem;
+use crate::issue::{Authority, new_key};
+use crate::loaded::Validity;
+
+/// Capability of these nodes.
+pub const JOINED_CAPABILITY: &str = "joined-by-invitation";
+/// Capability of any node that uses a certificate which should have been replaced. Its value says which, and when it expires.
+pub const EXPIRY_CAPABILITY: &str = "certificate-expiry";
+
+/// Returns the only name in the certificate of a node.
+pub fn server_name(node: &str) -> String {
+    format!("{}.node.invalid", &blake3::hash(node.as_bytes()).to_hex()[..60])
+}
+
+/// Returns the id of the token of a node.
+pub fn token_id_of(node: &str) -> String {
+    server_name(node)[..16].to_owned()
+}
+
+/// Creates a private key in PEM format.
+///
+/// # Errors
+/// [`TlsError::Issue`].
+pub fn create_key() -> Result<String, TlsError> {
+    Ok(new_key()?.serialize_pem())
+}
+
+/// Returns the public part of a private key, in DER.
+///
+/// # Errors
+/// [`TlsError::Issue`].
+pub fn public_key(private: &str) -> Result<Vec<u8>, TlsError> {
+    Ok(KeyPair::from_pem(private)?.subject_public_key_info())
+}
+
+/// The root of joined nodes, with its key.
+pub struct NodeAuthority {
+    authority: Authority,
+    /// All roots in PEM format. The first one issues; the others are being replaced.
+    pub roots: String,
+    /// Validity of the first one.
+    pub validity: Validity,
+}
+
+impl NodeAuthority {
+    /// Reads the files. `main` has the certificates that replicas and users rely on.
+    ///
+    /// # Errors
+    /// If the files cannot be used, or the root is one of those.
+    pub fn load(path: &Path, key: &Path, main: &[Vec<u8>]) -> Result<Self, TlsError> {
+        let all = certificates(path, &read(path)?)?;
+        if all.iter().any(|root| main.iter().any(|other| **root == **other)) {
+            return Err(TlsError::Unsuitable {
+                path: path.to_owned(),
+                problem: "is in tls.ca_file too; create a separate one with `coordinator cert node-ca`",
+            });
+        }
+        // Encoded again, because the file may contain the key too.
+        let roots: String = all.iter().map(|root| to_pem(root)).collect();
+        let authority = Authority::from_pem(&roots, &String::from_utf8_lossy(&read(key)?))?;
+        authority.check()?;
+        Ok(Self {
+            authority,
+            roots,
+            validity: Validity::of(path, &all[..1])?,
+        })
+    }
+
+    /// Issues the certificate of a node.
+    ///
+    /// # Errors
+    /// If the key is invalid.
+    pub fn issue(&self, node: &str, public_key: &[u8], valid_for: Duration) -> Result<String, TlsError> {
+        self.authority
+            .issue_for_server(server_name(node), public_key, valid_for)
+    }
+}
