@@ -41,6 +41,8 @@ tls:
   certManager: false
   # Set it to false unless clients or storage nodes older than 0.13 are in use; see docs/security.md.
   legacyNodeAccess: true
+  # Secret with the CA of nodes that join with an invitation; see docs/volunteers.md.
+  nodeCaSecretName: null
 
 # Store the data in an existing PostgreSQL server. The Secret has its URL under the key `url`.
 postgres:
@@ -63,6 +65,8 @@ storageNodes:
   replicas: null
   # With TLS: Secret with the certificates of all nodes. Default: store-tls.
   secretName: null
+  # Instead of certificates: Secret with an invitation under the key `invitation`.
+  invitationSecretName: null
   env: []
   envFrom: []
   podLabels: {}

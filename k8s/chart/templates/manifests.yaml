@@ -62,6 +62,12 @@ scripts/check-manifests compares the result with that of kustomize.
 {{- $_ := set $container "volumeMounts" (concat $container.volumeMounts (index $patch.containers 0).volumeMounts) -}}
 {{- range $patch.volumes }}{{ $_ := set .secret "secretName" $values.tls.secretName }}{{ end -}}
 {{- $_ := set $pod "volumes" (concat $pod.volumes $patch.volumes) -}}
+{{- with $values.tls.nodeCaSecretName -}}
+{{- $env = append $env (dict "name" "TLS_NODE_CA_FILE" "value" "/node-ca/tls.crt") -}}
+{{- $env = append $env (dict "name" "TLS_NODE_CA_KEY_FILE" "value" "/node-ca/tls.key") -}}
+{{- $_ := set $container "volumeMounts" (append $container.volumeMounts (dict "name" "node-ca" "mountPath" "/node-ca" "readOnly" true)) -}}
+{{- $_ := set $pod "volumes" (append $pod.volumes (dict "name" "node-ca" "secret" (dict "secretName" . "defaultMode" 0440))) -}}
+{{- end -}}
 {{- end -}}
 {{- if $scrapeWithTls -}}
 {{- $_ := set $container "args" (concat ($container.args | default list) (list "--set" "health.tls=true")) -}}
@@ -104,8 +110,17 @@ scripts/check-manifests compares the result with that of kustomize.
 {{- if eq $object.kind "StatefulSet" }}{{ $stores = $object }}{{ end -}}
 {{- end -}}
 {{- end -}}
-{{- if $values.tls.enabled -}}
 {{- $store := index $stores.spec.template.spec.containers 0 -}}
+{{- if $values.storageNodes.invitationSecretName -}}
+{{- if not (and $values.tls.enabled $values.tls.nodeCaSecretName) -}}
+{{- fail "storageNodes.invitationSecretName needs tls.enabled and tls.nodeCaSecretName" -}}
+{{- end -}}
+{{- $reference := dict "name" $values.storageNodes.invitationSecretName "key" "invitation" -}}
+{{- $join := dict "name" "STORE_JOIN" "valueFrom" (dict "secretKeyRef" $reference) -}}
+{{- $address := dict "name" "STORE_COORDINATOR" "value" (printf "https://coordinator.%s.svc:8080" $namespace) -}}
+{{- include "zephyrfs.setEnv" (dict "container" $store "env" (list $join $address)) -}}
+{{- include "zephyrfs.probeWithTls" $store -}}
+{{- else if $values.tls.enabled -}}
 {{- $patch := ($files.Get (printf "%s/storage-secure/tls.yaml" $overlay) | fromYaml).spec.template.spec -}}
 {{- include "zephyrfs.setEnv" (dict "container" $store "env" (index $patch.containers 0).env) -}}
 {{- include "zephyrfs.probeWithTls" $store -}}
@@ -135,7 +150,8 @@ scripts/check-manifests compares the result with that of kustomize.
 
 {{- if $values.monitoring.enabled -}}
 {{- $paths := list "monitoring/servicemonitor" "monitoring/prometheusrule" -}}
-{{- if $values.storageNodes.enabled -}}
+{{- /* Joined nodes share no name that Prometheus could verify. */ -}}
+{{- if and $values.storageNodes.enabled (not $values.storageNodes.invitationSecretName) -}}
 {{- $paths = concat $paths (list "storage-monitoring/servicemonitor" "storage-monitoring/networkpolicy") -}}
 {{- end -}}
 {{- range $paths -}}

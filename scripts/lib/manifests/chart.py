@@ -75,6 +75,10 @@ CHANGED_SECRETS = {
     "monitoring": {"enabled": True, "secretName": "other-viewer"},
     "storageNodes": {"enabled": True, "secretName": "other-nodes"},
 }
+INVITED = {
+    "tls": {"enabled": True, "nodeCaSecretName": "other-root"},
+    "storageNodes": {"enabled": True, "invitationSecretName": "other-invitation"},
+}
 
 
 def check(root: Path, kustomizations: list[Path], facts: Facts) -> Iterator[str]:
@@ -88,7 +92,7 @@ def check(root: Path, kustomizations: list[Path], facts: Facts) -> Iterator[str]
         yield f"k8s/{folder} does not exist, or EQUIVALENTS has no values for it"
     for folder in sorted(folders & EQUIVALENTS.keys()):
         yield from differences(root, folder, EQUIVALENTS[folder])
-    for values in (CHANGED, CHANGED_SECRETS):
+    for values in (CHANGED, CHANGED_SECRETS, INVITED):
         objects, error = rendered(root, values)
         error = error or helm(root, ["lint", "--strict", "--quiet"], values)[1]
         if error:

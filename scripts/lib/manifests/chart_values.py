@@ -22,6 +22,7 @@ RELEASED = {"coordinator": ("coordinator-peers", "10Gi"), "store": ("store", "10
 # Values with which the pods would not work, by the key that the error must name.
 INVALID: dict[str, dict[str, Any]] = {
     "value": {"env": [{"name": "REPLICATION_FACTOR", "value": 3}]},
+    "nodeCaSecretName": {"storageNodes": {"enabled": True, "invitationSecretName": "invitation"}},
     "grpc": {"config": {"grpc": {"port": 9000}}},
     "http": {"config": {"http": {"port": 9000}}},
     "metrics_port": {"config": {"health": {"metrics_port": 9000}}},

@@ -112,6 +112,14 @@ def check_postgres_secure(file: Path, content: dict[str, Any], instances: Servic
     yield from certificate_problems(instances)
 
 
+def check_volunteer(_file: Path, content: dict[str, Any], _replicas: Services, facts: Facts) -> Iterator[str]:
+    """Checks that the node keeps its credentials and its chunks."""
+    store = content["services"]["store"]
+    yield from differences(store["environment"], {"STORE_DATA": facts.data_path})
+    if store["image"] != facts.image or store["volumes"] != [f"data:{facts.data_path}"]:
+        yield f"store: needs the image {facts.image}, and a volume at {facts.data_path}"
+
+
 def certificate_problems(coordinators: Services) -> Iterator[str]:
     for name, service in coordinators.items():
         certificate = {"TLS_CERT_FILE": f"/certs/{name}.crt", "TLS_KEY_FILE": f"/certs/{name}.key"}
@@ -206,6 +214,7 @@ FILES: dict[str, Callable[[Path, dict[str, Any], Services, Facts], Iterator[str]
     "config/compose.yaml": check_raft,
     "config/compose-secure.yaml": check_secure,
     "config/compose-storage.yaml": check_storage,
+    "config/compose-volunteer.yaml": check_volunteer,
     "config/compose-postgres.yaml": check_postgres,
     "config/compose-postgres-secure.yaml": check_postgres_secure,
 }
