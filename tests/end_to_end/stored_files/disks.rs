@@ -131,9 +131,6 @@ async fn lost_disks_still_stop_repair_after_their_nodes_restart() {
         &[
             "--set=coordinator.brake_ratio=0.3",
             "--set=coordinator.node_inactive_after=5m",
-            // If an inventory outlasts a few heartbeats, audits find single missing copies first, and their repair makes the loss a partial one.
-            "--set=coordinator.heartbeat_interval=3s",
-            "--set=coordinator.node_timeout=10m",
         ],
     ]
     .concat();
