@@ -41,6 +41,9 @@ pub trait Storage: Send + Sync + 'static {
     /// The coordinator expects another size for this chunk.
     fn on_wrong_size(&self, chunk_id: &str);
 
+    /// The coordinator has recorded a complete inventory.
+    fn on_listed(&self) {}
+
     /// Returns the process, if the node orders its reports.
     fn process(&self) -> Option<&super::Process> {
         None
@@ -69,6 +72,7 @@ pub async fn send_inventories(node: &Arc<impl Storage>, demand: &Notify, random:
                     // There may be more.
                     demand.notify_one();
                 }
+                node.on_listed();
                 tracing::info!(chunks, found, missing, "Inventory sent");
                 // A disk that keeps changing must not occupy the coordinator.
                 sleep(began.elapsed() * 2).await;

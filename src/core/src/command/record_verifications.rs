@@ -296,6 +296,10 @@ fn without_bad_copies(
             continue;
         };
         let (found, is_bad) = (findings.entry(id.clone()).or_default(), result.bad.contains(id));
+        // Asking for an inventory would abort the running one, and repairing single copies would hide that the disk is empty.
+        if is_bad && context.weighs_witnesses() && node.verifies() && node.disk.is_being_listed(context.now) {
+            continue;
+        }
         found.has_passed |= result.good.contains(id);
         found.failure = found.failure.max(result.failure_of(id));
         // The answer may come from another machine, and an inventory may be newer than it.

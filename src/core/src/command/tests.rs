@@ -130,6 +130,18 @@ fn report(world: &mut World, sequence: u64, last_removal: u64) -> Result<Respons
 }
 
 #[test]
+fn audit_leaves_a_restarted_node_time_for_its_inventory() {
+    for (seconds, state) in [(1, Stored), (300, CopyState::Missing)] {
+        let mut world = world();
+        world.apply(process("n3", "1", |_| ())).unwrap();
+        world.advance(Millis::from_seconds(seconds));
+        let world = after_verification(world, &["n2"], &["n3"]);
+        assert_eq!(states(&world), [Stored, Stored, state]);
+        assert_eq!(world.node("n3").disk.needs_inventory, state != Stored);
+    }
+}
+
+#[test]
 fn copy_is_deleted_only_if_enough_others_were_read() {
     assert_eq!(
         states(&after_verification(world(), &["n2", "n3"], &[])),

@@ -16,6 +16,9 @@ const START_TOLERANCE: Millis = Millis::from_seconds(60);
 /// After this time without such a report, only one machine is left.
 const SHARED_FOR: Millis = Millis::from_seconds(600);
 
+/// Time after a start for which single missing copies are left to the first inventory.
+const LISTING_TIME: Millis = Millis::from_seconds(300);
+
 /// A node has lost its disk if it reports less than this share of the copies that it confirmed.
 const LOST_SHARE: u64 = 10;
 
@@ -120,6 +123,13 @@ impl DiskState {
     /// Returns true if the node was asked for an inventory, or has sent none since a registration that left its disk in doubt.
     pub(crate) fn owes_inventory(&self) -> bool {
         self.needs_inventory || self.awaits_evidence() && self.listed_at < self.since
+    }
+
+    /// Returns true if the first inventory after a start should be on its way.
+    pub(crate) fn is_being_listed(&self, now: Timestamp) -> bool {
+        self.evidence != DiskEvidence::Confirmed
+            && self.listed_at < self.since
+            && now.since(self.since) < LISTING_TIME
     }
 
     /// Returns the state after an inventory at `at` without nearly all chunks: the disk may not be mounted.

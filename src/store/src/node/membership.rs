@@ -270,6 +270,7 @@ impl agent::Node for Member {
         offer.profile = self.registration.profile.borrow().clone();
         offer.number = self.offers.fetch_add(1, Ordering::Relaxed);
         offer.disk_fault = self.node.disks.fault();
+        self.node.is_listing.store(true, Ordering::Relaxed);
         session.cluster_id = until_accepted(|| self.send_offer(&session.offer, &session.cluster_id)).await;
         let has_fault = session.offer.disk_fault.is_some();
         self.node.has_registered_fault.store(has_fault, Ordering::Relaxed);

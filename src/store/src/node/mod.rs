@@ -57,6 +57,8 @@ pub(crate) struct Node {
     needs_inventory: Notify,
     /// The last registration named a fault of a disk.
     has_registered_fault: AtomicBool,
+    /// The first inventory after a registration is not complete yet.
+    is_listing: AtomicBool,
     /// Interval between heartbeats, and between checks of the disks.
     heartbeat: watch::Sender<Duration>,
 }
@@ -119,6 +121,7 @@ impl Node {
             damage: watch::Sender::default(),
             needs_inventory: Notify::new(),
             has_registered_fault: AtomicBool::new(false),
+            is_listing: AtomicBool::new(false),
             heartbeat: watch::Sender::new(DEFAULT_HEARTBEAT),
             disks,
             links,
@@ -364,6 +367,10 @@ impl Storage for Node {
 
     fn process(&self) -> Option<&Process> {
         Some(&self.process)
+    }
+
+    fn on_listed(&self) {
+        self.is_listing.store(false, Ordering::Relaxed);
     }
 
     fn on_wrong_size(&self, chunk_id: &str) {

@@ -1,6 +1,7 @@
 //! Finds failed disks and bad chunks in the background, while other copies exist.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -172,6 +173,8 @@ async fn examine(node: &Node, id: ChunkId) {
 
 /// Reports an absent chunk if the coordinator counts on it. Clients also ask for chunks that have not arrived yet.
 async fn report_if_lost(node: &Node, id: ChunkId) -> Result<(), NodeError> {
+    // Only the inventory can tell the loss of single chunks from that of a disk.
+    let is_listing = node.is_listing.load(Ordering::Relaxed);
     let is_confirmed = is_confirmed(node, id).await;
     if matches!(is_confirmed, Ok(false)) {
         return Ok(());
@@ -183,7 +186,7 @@ async fn report_if_lost(node: &Node, id: ChunkId) -> Result<(), NodeError> {
         })
     });
     // The chunk may be on a disk that is away. The coordinator has its own delays for that.
-    if has_all_disks.await?? && is_confirmed? {
+    if has_all_disks.await?? && !is_listing && is_confirmed? {
         node.metrics.damaged.inc();
         tracing::error!(chunk_id = %id, "A chunk is missing, and is copied from another node; find out what deleted it");
         node.report_removal(id).await?;
