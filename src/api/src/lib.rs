@@ -22,3 +22,5 @@ pub mod saturate;
 mod slow;
 pub mod spans;
 mod strangers;
+
+pub use memory::BodyMemory;

@@ -1,4 +1,4 @@
-//! The memory for the bodies of requests and responses of one API.
+//! The memory for the bodies of requests and responses of both APIs.
 //!
 //! As it fills, large reads are refused first, then large requests, and small ones last. So slow readers stop neither writes nor heartbeats.
 //! A party that uses little gets a reserve beyond each of these limits, so that another one cannot lock it out.
@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use axum::body::Bytes;
 
-/// Memory of an API unless the process has a limit: an eighth of the limit in our manifests.
-pub const DEFAULT_BODY_MEMORY: usize = 64 << 20;
+/// Memory unless the process has a limit: an eighth of the limit in our manifests.
+const DEFAULT_BODY_MEMORY: usize = 64 << 20;
 
 /// Bodies up to this size are small, like heartbeats and lookups.
 pub(crate) const SMALL_BODY: usize = 16 << 10;
@@ -32,9 +32,9 @@ const PARTIES: usize = 4_093;
 #[error("too many large requests or responses are in progress; nothing was changed, retry later")]
 pub(crate) struct Exhausted;
 
-/// Clones share the memory.
+/// Memory for bodies. Clones share it.
 #[derive(Debug, Clone)]
-pub(crate) struct BodyMemory {
+pub struct BodyMemory {
     limit: usize,
     used: Arc<AtomicUsize>,
     /// Bytes by a hash of the party. A fixed table needs no lock, and a collision only costs the reserve.
@@ -42,14 +42,26 @@ pub(crate) struct BodyMemory {
     party: usize,
 }
 
+impl Default for BodyMemory {
+    fn default() -> Self {
+        Self::new(DEFAULT_BODY_MEMORY)
+    }
+}
+
 impl BodyMemory {
-    pub(crate) fn new(limit: usize) -> Self {
+    /// Creates a pool of this many bytes, plus a reserve for small requests.
+    pub fn new(limit: usize) -> Self {
         Self {
             limit,
             used: Arc::default(),
             by_party: Arc::new([const { AtomicUsize::new(0) }; PARTIES]),
             party: 0,
         }
+    }
+
+    /// Returns the bytes that it may take, with the reserve.
+    pub const fn with_reserve(&self) -> usize {
+        self.limit.saturating_add(self.limit / 4)
     }
 
     /// Returns the same memory, for the requests of a [party](zephyrfs_service::Scope::party).
@@ -119,7 +131,7 @@ impl Reservation {
         // Anonymous callers are one party, and must not lock out each other's heartbeats.
         let is_greedy = self.memory.party != 0 && self.memory.own().load(Ordering::Relaxed) > limit;
         let reserve = if is_small && !is_greedy {
-            limit / 4
+            self.memory.with_reserve() - limit
         } else if bytes <= limit {
             self.memory.reserve()
         } else {

@@ -65,8 +65,8 @@ pub(super) struct RequestLimits {
     pub(super) schemas: RpcSchemas,
     /// Maximum number of concurrent requests.
     pub(super) max_requests: usize,
-    /// Memory for all bodies together, in bytes.
-    pub(super) max_body_memory: usize,
+    /// Memory for all bodies together.
+    pub(super) body_memory: BodyMemory,
     /// Maximum size of a message in bytes, without compression.
     pub(super) max_message_size: usize,
     /// Timeout of requests without a client deadline.
@@ -87,7 +87,7 @@ impl Dispatcher {
         let RequestLimits {
             schemas,
             max_requests,
-            max_body_memory,
+            body_memory,
             max_message_size,
             default_deadline,
             message_timeout,
@@ -99,7 +99,7 @@ impl Dispatcher {
             others: others.prepare(),
             slots: RequestSlots::new(max_requests),
             schemas,
-            body_memory: BodyMemory::new(max_body_memory),
+            body_memory,
             max_message_size,
             default_deadline,
             message_timeout,

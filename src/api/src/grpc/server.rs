@@ -31,6 +31,7 @@ use super::middleware::RpcSchemas;
 use crate::auth::Gate;
 use crate::connections::incoming;
 use crate::health::HealthChecks;
+use crate::memory::BodyMemory;
 
 /// Options of the gRPC server.
 #[derive(Clone)]
@@ -60,8 +61,8 @@ pub struct Options {
     /// Maximum time from the first to the last byte of a message, and for a client to read an acknowledgement of a
     /// heartbeat stream. Until then, both use memory that all requests share.
     pub message_timeout: Duration,
-    /// Memory for all requests and responses together, in bytes.
-    pub max_body_memory: usize,
+    /// Memory for all requests and responses together.
+    pub body_memory: BodyMemory,
     /// Idle time of a connection after which the server sends a ping.
     pub keepalive_interval: Duration,
     /// Maximum time for the client to answer a ping.
@@ -85,7 +86,7 @@ impl Default for Options {
             max_requests: 8_192,
             max_heartbeat_streams: 4_096,
             message_timeout: Duration::from_secs(30),
-            max_body_memory: crate::memory::DEFAULT_BODY_MEMORY,
+            body_memory: BodyMemory::default(),
             keepalive_interval: Duration::from_secs(30),
             keepalive_timeout: Duration::from_secs(20),
             drain: Duration::from_secs(10),
@@ -226,7 +227,7 @@ fn dispatcher(
     let limits = RequestLimits {
         schemas: RpcSchemas::load()?,
         max_requests: options.max_requests,
-        max_body_memory: options.max_body_memory,
+        body_memory: options.body_memory.clone(),
         max_message_size: options.max_message_size,
         default_deadline: options.default_deadline,
         message_timeout: options.message_timeout,

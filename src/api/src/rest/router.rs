@@ -31,7 +31,7 @@ use super::state::RestState;
 use super::{openapi, page};
 use crate::auth::Gate;
 use crate::health::HealthChecks;
-use crate::memory::{BodyMemory, DEFAULT_BODY_MEMORY};
+use crate::memory::BodyMemory;
 use crate::metrics::{Metrics, count_rest_request};
 
 /// Errors while setting up the REST API.
@@ -64,7 +64,7 @@ impl Rest {
             gate,
             open_addresses,
             max_body_size,
-            max_body_memory,
+            body_memory,
             request_timeout,
             cors_origins,
         } = options;
@@ -84,7 +84,7 @@ impl Rest {
         let router = router
             .with_state(state.clone())
             .route_layer(map_request_with_state(state.clone(), receive))
-            .layer(from_fn_with_state(BodyMemory::new(max_body_memory), count_memory))
+            .layer(from_fn_with_state(body_memory, count_memory))
             .layer(from_fn_with_state(access, check_access))
             .merge(openapi::routes(description))
             .merge(page::routes())
@@ -171,8 +171,8 @@ pub struct RestOptions {
     pub open_addresses: Vec<String>,
     /// Maximum size of a request body in bytes.
     pub max_body_size: usize,
-    /// Memory for all large requests and responses together, in bytes.
-    pub max_body_memory: usize,
+    /// Memory for all large requests and responses together.
+    pub body_memory: BodyMemory,
     /// Maximum time from the head of a request to its response.
     pub request_timeout: Duration,
     /// Origins whose pages may call the API. `["*"]` allows all origins, an empty list none.
@@ -186,7 +186,7 @@ impl Default for RestOptions {
             gate: Gate::open(),
             open_addresses: Vec::new(),
             max_body_size: 4 << 20,
-            max_body_memory: DEFAULT_BODY_MEMORY,
+            body_memory: BodyMemory::default(),
             request_timeout: Duration::from_secs(30),
             cors_origins: vec!["*".to_owned()],
         }

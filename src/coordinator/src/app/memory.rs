@@ -13,6 +13,7 @@ const MIN_SHARE: usize = 8 << 20;
 
 /// More would only let requests wait longer.
 const MAX_BODY_MEMORY: usize = 1 << 30;
+const MAX_COMMAND_MEMORY: usize = 64 << 20;
 
 /// Percentage of the limit above which a warning is logged.
 const WARN_PERCENT: u64 = 80;
@@ -26,31 +27,59 @@ fn limit(configured: u64) -> Option<u64> {
     }
 }
 
-fn share(configured: u64, divisor: u64) -> usize {
-    usize::try_from(limit(configured).unwrap_or(ASSUMED_LIMIT) / divisor).unwrap_or(usize::MAX)
+/// The parts of the budget.
+#[derive(Debug, Clone, Copy)]
+enum Part {
+    /// Requests and responses of both APIs, with the reserve for heartbeats.
+    Bodies,
+    Commands,
+    /// The page cache, and the filter of ids, which takes half as much.
+    Cache,
+    Repair,
+    Nodes,
 }
 
-/// Returns the memory for the bodies of one API, whose largest request has `max_body` bytes.
+/// The limit has this many units. Those that no part gets are for the program and its buffers of fixed size.
+const UNITS: u64 = 64;
+
+fn share(configured: u64, part: Part) -> usize {
+    let units = match part {
+        Part::Bodies => 10,
+        Part::Commands => 4,
+        Part::Cache | Part::Repair => 12,
+        Part::Nodes => 16,
+    };
+    usize::try_from(limit(configured).unwrap_or(ASSUMED_LIMIT) / UNITS * units).unwrap_or(usize::MAX)
+}
+
+/// Returns the memory for bodies without its reserve. The largest request has `max_body` bytes.
 pub(super) fn for_bodies(configured: u64, max_body: usize) -> usize {
-    share(configured, 8)
+    (share(configured, Part::Bodies) / 5 * 4)
         .min(MAX_BODY_MEMORY)
         .max(max_body.saturating_mul(4))
 }
 
+/// Returns the memory for commands that wait for the Raft log.
+pub(super) fn for_commands(configured: u64, max_body: usize) -> usize {
+    share(configured, Part::Commands)
+        .max(max_body.saturating_mul(8))
+        .clamp(MAX_COMMAND_MEMORY / 2, MAX_COMMAND_MEMORY)
+}
+
 /// Returns the memory for the page cache of the embedded engine.
 pub(super) fn for_cache(configured: u64) -> usize {
-    share(configured, 8).max(MIN_SHARE)
+    (share(configured, Part::Cache) / 3 * 2).max(MIN_SHARE)
 }
 
 /// Returns the memory in which repair tracks chunks that are not healthy.
 pub(super) fn for_repair(configured: u64) -> usize {
-    share(configured, 5).max(MIN_SHARE)
+    share(configured, Part::Repair).max(MIN_SHARE)
 }
 
 /// Returns the memory for the records of storage nodes. Refusals last until the limit is raised, so there is no budget without
 /// a limit. A low limit does not shrink it, because that may be meant only for the warning.
 pub(super) fn for_nodes(configured: u64) -> Option<usize> {
-    limit(configured).map(|limit| share(limit.max(ASSUMED_LIMIT), 4))
+    limit(configured).map(|limit| share(limit.max(ASSUMED_LIMIT), Part::Nodes))
 }
 
 /// Checks the memory usage every `interval` until `stop` is cancelled. Operators search for the text of the warning, so it must not change.
@@ -108,7 +137,7 @@ fn resident() -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
-    use super::{for_bodies, for_cache, for_nodes, for_repair, limit_files};
+    use super::{for_bodies, for_cache, for_commands, for_nodes, for_repair, limit_files};
 
     #[test]
     fn limits_of_own_and_parent_groups_are_read() {
@@ -126,8 +155,8 @@ mod tests {
     fn shares_follow_the_limit() {
         for (limit, expected) in [
             (1, [16, 8, 8, 128]),
-            (512, [64, 64, 102, 128]),
-            (16_384, [1_024, 2_048, 3_276, 4_096]),
+            (512, [64, 64, 96, 128]),
+            (16_384, [1_024, 2_048, 3_072, 4_096]),
         ] {
             let limit = limit << 20;
             let shares = [
@@ -137,6 +166,19 @@ mod tests {
                 for_nodes(limit).unwrap(),
             ];
             assert_eq!(shares.map(|bytes| bytes >> 20), expected);
+        }
+    }
+
+    #[test]
+    fn all_shares_together_leave_room_for_the_program() {
+        for limit in [512 << 20, 700_000_001, 1 << 30, 64 << 30] {
+            let bodies = zephyrfs_api::BodyMemory::new(for_bodies(limit, 4 << 20)).with_reserve();
+            let sum = bodies
+                + for_commands(limit, 4 << 20)
+                + for_cache(limit) / 2 * 3
+                + for_repair(limit)
+                + for_nodes(limit).unwrap();
+            assert!(sum as u64 + (80 << 20) <= limit, "{sum} of {limit}");
         }
     }
 }

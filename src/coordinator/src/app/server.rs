@@ -199,6 +199,7 @@ pub(super) async fn run(config: &Config, mut signals: StopSignals) -> Result<(),
     let up = lifecycle.listener_up("grpc");
     let stopping = tasks.stop.clone().cancelled_owned();
     let options = settings::grpc_options(config, connections.api, &tls, gate.clone());
+    let body_memory = options.body_memory.clone();
     let counting = GrpcRequestsLayer::new(metrics.clone())?;
     let (served, readiness) = (Arc::clone(&service), checks.clone());
     let grpc = grpc::serve(listeners.grpc, served, readiness, options, counting, stopping);
@@ -212,7 +213,7 @@ pub(super) async fn run(config: &Config, mut signals: StopSignals) -> Result<(),
             Arc::clone(&service),
             checks,
             metrics.clone(),
-            settings::rest_options(config, connections.api, &tls, gate, open_addresses),
+            settings::rest_options(config, connections.api, &tls, gate, open_addresses, body_memory),
         )?;
         let up = lifecycle.listener_up("rest");
         let stop = tasks.stop.clone();

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use zephyrfs_api::BodyMemory;
 use zephyrfs_api::auth::{AuthMode, Gate, Provider, ProviderOptions, TrustedProxies};
 use zephyrfs_api::metrics::{AccessMetrics, DatabaseMetrics, Metrics, WriteStages};
 use zephyrfs_api::{grpc, rest};
@@ -32,9 +33,6 @@ pub(super) const DRAIN_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// Time for the health port to finish its requests, after the other servers have stopped.
 const PROBES_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// Maximum size of all commands in progress in the Raft log, in bytes.
-const MAX_PENDING_BYTES: usize = 64 << 20;
 
 /// Actual ports of the listeners. The configured ones can be 0.
 #[derive(Debug, Clone, Copy)]
@@ -88,7 +86,7 @@ pub(super) fn raft_options(
             .database
             .cache_size
             .unwrap_or_else(|| memory::for_cache(config.health.memory_limit)),
-        max_pending_bytes: MAX_PENDING_BYTES,
+        max_pending_bytes: memory::for_commands(config.health.memory_limit, largest_request(config)),
         newest_version: Version::NEWEST,
         settings: config.coordinator.settings_text(),
         observer: Arc::new(Observed(metrics.add::<WriteStages>()?)),
@@ -202,13 +200,20 @@ pub(super) fn open_addresses(config: &Config, listeners: &Listeners) -> Vec<Stri
     addresses.map(|address| address.to_string()).collect()
 }
 
+fn largest_request(config: &Config) -> usize {
+    config.grpc.max_message_size.max(config.limits.max_body_size)
+}
+
 /// Returns the options of the gRPC server.
 pub(super) fn grpc_options(config: &Config, max_connections: usize, tls: &Tls, gate: Gate) -> grpc::Options {
     grpc::Options {
         gate,
         tls: tls.acceptor(Port::Grpc),
         max_message_size: config.grpc.max_message_size,
-        max_body_memory: memory::for_bodies(config.health.memory_limit, config.grpc.max_message_size),
+        body_memory: BodyMemory::new(memory::for_bodies(
+            config.health.memory_limit,
+            largest_request(config),
+        )),
         reflection: config.grpc.enable_reflection,
         default_deadline: config.limits.request_timeout,
         max_connection_age: config.grpc.max_connection_age,
@@ -225,13 +230,14 @@ pub(super) fn rest_options(
     tls: &Tls,
     gate: Gate,
     open_addresses: Vec<String>,
+    body_memory: BodyMemory,
 ) -> rest::RestOptions {
     rest::RestOptions {
         gate,
         open_addresses,
         server: server_options(config, "rest", max_connections, tls.acceptor(Port::Http)),
         max_body_size: config.limits.max_body_size,
-        max_body_memory: memory::for_bodies(config.health.memory_limit, config.limits.max_body_size),
+        body_memory,
         request_timeout: config.limits.request_timeout,
         cors_origins: config.http.cors_origins.clone(),
     }

@@ -229,7 +229,9 @@ async fn server_stops_reading_when_client_reads_no_acknowledgements() {
     const WINDOWS: u64 = 30;
     // First window that the server must not process: it works on four, and a few acknowledgements may be buffered.
     const NEVER: u64 = 8;
-    let replica = Replica::start_with(|settings| settings.grpc.max_body_memory = 4 << 20).await;
+    let replica =
+        Replica::start_with(|settings| settings.grpc.body_memory = zephyrfs_api::BodyMemory::new(4 << 20))
+            .await;
     let ids: Vec<_> = (0..WINDOWS).map(|number| format!("n{number}")).collect();
     replica
         .register_nodes(&ids.iter().map(String::as_str).collect::<Vec<_>>())
@@ -270,7 +272,9 @@ async fn server_stops_reading_when_client_reads_no_acknowledgements() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stream_uses_memory_only_for_windows_in_progress() {
-    let replica = Replica::start_with(|settings| settings.grpc.max_body_memory = 100_000).await;
+    let replica =
+        Replica::start_with(|settings| settings.grpc.body_memory = zephyrfs_api::BodyMemory::new(100_000))
+            .await;
     replica.register_nodes(&["a"]).await;
     let mut stream = Stream::open(&replica).await;
     for round in 1..=100 {

@@ -75,7 +75,7 @@ async fn send_most_of_a_message(replica: &Replica) -> JoinHandle<()> {
 #[tokio::test]
 async fn incomplete_window_releases_its_memory_after_timeout() {
     let replica = Replica::scripted_with(|settings| {
-        settings.grpc.max_body_memory = 100_000;
+        settings.grpc.body_memory = zephyrfs_api::BodyMemory::new(100_000);
         settings.grpc.message_timeout = Duration::from_secs(10);
     })
     .await;

@@ -63,7 +63,9 @@ async fn oversized_message_returns_resource_exhausted() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn request_bodies_respect_the_memory_limit() {
-    let replica = Replica::start_with(|settings| settings.grpc.max_body_memory = 10_000).await;
+    let replica =
+        Replica::start_with(|settings| settings.grpc.body_memory = zephyrfs_api::BodyMemory::new(10_000))
+            .await;
     let file_id = vec![b'f'; 20_000];
     let status = call(&replica, GET_FILE_INFO, RawFileRequest { file_id }).await;
     assert_eq!(status.code(), Code::Unavailable, "{status}");
@@ -78,7 +80,9 @@ async fn request_bodies_respect_the_memory_limit() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn slow_reader_of_a_large_response_delays_only_other_large_reads() {
-    let replica = Replica::start_with(|settings| settings.grpc.max_body_memory = 1 << 20).await;
+    let replica =
+        Replica::start_with(|settings| settings.grpc.body_memory = zephyrfs_api::BodyMemory::new(1 << 20))
+            .await;
     let mut client = replica.grpc();
     for number in 0..3 {
         client

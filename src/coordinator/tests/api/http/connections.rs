@@ -151,7 +151,9 @@ async fn client_that_reads_no_response_is_disconnected() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stalled_large_bodies_do_not_block_small_requests() {
-    let replica = Replica::start_with(|settings| settings.rest.max_body_memory = 1 << 20).await;
+    let replica =
+        Replica::start_with(|settings| settings.rest.body_memory = zephyrfs_api::BodyMemory::new(1 << 20))
+            .await;
     let mut hanging = Vec::new();
     let body = vec![b' '; (64 << 10) - 1];
     for _ in 0..40 {
@@ -181,7 +183,7 @@ async fn stalled_large_bodies_do_not_block_small_requests() {
 #[tokio::test(flavor = "multi_thread")]
 async fn slow_reader_of_a_large_response_delays_only_other_large_reads() {
     let replica = Replica::start_with(|settings| {
-        settings.rest.max_body_memory = 4 << 20;
+        settings.rest.body_memory = zephyrfs_api::BodyMemory::new(4 << 20);
         settings.rest.server.write_timeout = Duration::from_secs(3_600);
     })
     .await;
