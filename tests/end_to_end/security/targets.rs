@@ -310,6 +310,33 @@ async fn lists_and_watches_show_only_the_files_below_the_prefixes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn space_that_is_only_reserved_gives_way_to_another_caller() {
+    let network = Network::start(0, &[]).await;
+    let node = json!({"node_id": "n1", "addresses": ["127.0.0.1:1"], "storage_capacity": 100_u64 << 30});
+    assert_eq!(
+        network.send("n1", "POST", "/nodes/register", &node).await.1["success"],
+        true
+    );
+    let register = async |user, id: &str| {
+        network
+            .send(user, "POST", "/files/register", &file(id, id, 20 << 30))
+            .await
+            .0
+    };
+    let mut statuses = Vec::new();
+    for number in 0..6 {
+        statuses.push(register("client", &format!("greedy-{number}")).await);
+    }
+    assert_eq!(
+        [statuses[3], statuses[5]],
+        [201, 507],
+        "a lone caller gets all of the space"
+    );
+    assert_eq!(register("operator", "modest").await, 201);
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn idempotency_keys_belong_to_their_caller() {
     let network = Network::start(0, &[]).await;
     for (user, id, expected) in [

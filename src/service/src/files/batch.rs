@@ -14,6 +14,7 @@ use zephyrfs_runtime::clock;
 
 use super::registration::RegisteredFile;
 use super::request::FileRegistration;
+use super::turns::Turn;
 use super::{Files, validate};
 use crate::base::{DEFAULT_TIMEOUT, RequestContext, ServiceError, missed_before_write, wait_until};
 
@@ -40,21 +41,13 @@ impl FileSlots {
         }
     }
 
-    /// Acquires the slots of files with these numbers of chunks; `None` if they were not free before the deadline. It waits for
-    /// one file at a time, so requests take turns.
-    fn one_by_one(
-        &self,
-        chunks: Vec<usize>,
-        deadline: Instant,
-    ) -> BoxStream<'static, Option<OwnedSemaphorePermit>> {
-        let (free, total) = (Arc::clone(&self.free), self.total);
-        let acquire = move |chunks: usize| {
-            let slots =
-                u32::try_from(chunks.div_ceil(CHUNKS_PER_SLOT)).map_or(total, |slots| slots.clamp(1, total));
-            let acquired = Arc::clone(&free).acquire_many_owned(slots);
-            async move { wait_until(Some(deadline), acquired).await?.ok() }
-        };
-        stream::iter(chunks).then(acquire).boxed()
+    /// Acquires the slots of a file with this many chunks; `None` if they were not free before the deadline.
+    async fn take(&self, chunks: usize, deadline: Option<Instant>) -> Option<OwnedSemaphorePermit> {
+        let slots = u32::try_from(chunks.div_ceil(CHUNKS_PER_SLOT))
+            .map_or(self.total, |slots| slots.clamp(1, self.total));
+        wait_until(deadline, Arc::clone(&self.free).acquire_many_owned(slots))
+            .await?
+            .ok()
     }
 }
 
@@ -91,12 +84,27 @@ impl Files {
         context: RequestContext,
     ) -> Result<RegisteredFiles, ServiceError> {
         let register = |registration: Result<_, _>, context| async move {
-            self.register_file(registration?, context).await
+            self.register_in_turn(registration?, context).await
         };
         let chunks_of =
             |file: &Result<FileRegistration, _>| file.as_ref().map_or(0, |file| file.chunks.len());
         self.for_each_file("files", registrations, chunks_of, context, register)
             .await
+    }
+
+    /// Admits files with these numbers of chunks. It waits for one at a time, so requests take turns.
+    fn one_by_one<'s>(
+        &'s self,
+        chunks: Vec<usize>,
+        context: &'s RequestContext,
+    ) -> BoxStream<'s, Option<(Turn, OwnedSemaphorePermit)>> {
+        let admit = move |chunks| async move {
+            Some((
+                self.turns.take(chunks, context).await.ok()?,
+                self.file_slots.take(chunks, context.deadline).await?,
+            ))
+        };
+        stream::iter(chunks).then(admit).boxed()
     }
 
     /// Processes the files in a field of a request, each with a context of its own. `chunks_of` counts the chunks that
@@ -122,17 +130,19 @@ impl Files {
             .transpose()?;
         // Without a common deadline, each file would have the default timeout for itself.
         let deadline = deadline.unwrap_or_else(|| clock::now() + DEFAULT_TIMEOUT);
-        let slots = self
-            .file_slots
-            .one_by_one(files.iter().map(chunks_of).collect(), deadline);
+        let common = RequestContext {
+            idempotency_key: None,
+            freshness,
+            deadline: Some(deadline),
+            scope,
+            process: None,
+        };
+        let slots = self.one_by_one(files.iter().map(chunks_of).collect(), &common);
         let process = &process;
-        let start = |((position, file), slot): ((usize, I), Option<OwnedSemaphorePermit>)| {
+        let start = |((position, file), slot): ((usize, I), Option<(Turn, OwnedSemaphorePermit)>)| {
             let context = RequestContext {
                 idempotency_key: key.as_ref().map(|key| format!("{key}/{position}")),
-                freshness,
-                deadline: Some(deadline),
-                scope: scope.clone(),
-                process: None,
+                ..common.clone()
             };
             async move {
                 let _slot = slot.ok_or_else(missed_before_write)?;
@@ -160,7 +170,10 @@ mod tests {
     #[tokio::test]
     async fn large_files_take_more_slots_but_never_more_than_there_are() {
         let files = vec![0, 3 * CHUNKS_PER_SLOT, usize::MAX];
-        let mut slots = FileSlots::new(8).one_by_one(files, clock::now() + DEFAULT_TIMEOUT);
+        let all = FileSlots::new(8);
+        let mut slots = futures::stream::iter(files)
+            .then(|chunks| all.take(chunks, Some(clock::now() + DEFAULT_TIMEOUT)))
+            .boxed();
         let held = [
             slots.next().await.flatten().unwrap(),
             slots.next().await.flatten().unwrap(),

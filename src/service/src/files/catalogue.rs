@@ -151,6 +151,7 @@ impl Files {
             }
         };
         let idempotency = self.base.idempotency(&context, || fingerprint.finish())?;
+        let _turn = self.turns.take(0, &context).await?;
         let deleting = self.base.propose(command, idempotency, context.deadline);
         let At { index, value } = context.scope.audit(&file, deleting, |_| Some("deleted")).await?;
         let Response::FileDeleted = value else {

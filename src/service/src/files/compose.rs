@@ -40,6 +40,7 @@ impl Files {
         if command.sources.len() > 1 {
             self.bound(&mut command.sources, &context).await?;
         }
+        let _turn = self.turns.take(0, &context).await?;
         let (target, is_restore) = (command.target.clone(), command.is_restore());
         let moved: Vec<FileId> = command
             .sources

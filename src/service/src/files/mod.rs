@@ -13,6 +13,7 @@ mod policies;
 mod registration;
 mod request;
 mod stages;
+mod turns;
 mod uploads;
 mod validate;
 
@@ -41,6 +42,7 @@ pub struct Files {
     placement: Arc<Placer>,
     nodes: Arc<Nodes>,
     file_slots: FileSlots,
+    turns: turns::Turns,
 }
 
 impl Files {
@@ -55,6 +57,7 @@ impl Files {
             access: Arc::clone(access),
             placement: Arc::clone(placement),
             nodes: Arc::clone(nodes),
+            turns: turns::Turns::default(),
             file_slots: FileSlots::new(base.limits.max_pending_writes),
         })
     }

@@ -12,6 +12,11 @@ use super::Files;
 use crate::base::{RequestContext, ServiceError};
 use crate::nodes::NodeDetails;
 
+const FULL: &str = "active but too full";
+
+/// Space that belongs to no file.
+const HIDDEN_USE: &str = "; unfinished uploads reserve space until `coordinator file abort`, and failed ones keep theirs for coordinator.gc_grace";
+
 impl Files {
     /// Adds the states of the nodes to the rejection of a file for which no node has room.
     pub(super) async fn no_room(
@@ -51,13 +56,13 @@ fn states_of(nodes: &[NodeDetails], capability: &str) -> String {
             NodeStatus::Active if node.node.disk_fault().is_some() => "active with a faulty disk",
             NodeStatus::Active if node.node.is_unreachable() => "active but unreachable",
             NodeStatus::Active if node.node.disk.shared_at.is_some() => "active on two machines",
-            NodeStatus::Active => "active but too full",
+            NodeStatus::Active => FULL,
             status => status.as_str(),
         };
         *counts.entry(state).or_default() += 1;
     }
     let mut states = counts.iter();
-    match (states.next(), states.next()) {
+    let text = match (states.next(), states.next()) {
         (None, _) => "no storage node is registered".to_owned(),
         (Some((status, 1)), None) => format!("the only node is {status}"),
         (Some((status, count)), None) => format!("all {count} nodes are {status}"),
@@ -65,5 +70,6 @@ fn states_of(nodes: &[NodeDetails], capability: &str) -> String {
             let counts = counts.iter().map(|(status, count)| format!("{count} {status}"));
             format!("the nodes are {}", counts.collect::<Vec<_>>().join(", "))
         }
-    }
+    };
+    text + if counts.contains_key(FULL) { HIDDEN_USE } else { "" }
 }

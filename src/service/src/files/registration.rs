@@ -92,6 +92,15 @@ impl Files {
         registration: FileRegistration,
         context: RequestContext,
     ) -> Result<At<RegisteredFile>, ServiceError> {
+        let _turn = self.turns.take(registration.chunks.len(), &context).await?;
+        self.register_in_turn(registration, context).await
+    }
+
+    pub(super) async fn register_in_turn(
+        &self,
+        registration: FileRegistration,
+        context: RequestContext,
+    ) -> Result<At<RegisteredFile>, ServiceError> {
         let file = validate::file(&self.base.limits, registration)?;
         if let Some(owner) = &file.owner {
             context.scope.check(owner.as_str())?;
@@ -165,16 +174,31 @@ impl Files {
         let file = placing.file;
         let mut known = self.known_chunks(file, local(), deadline).await?;
         let mut node_map = self.placement.cached_node_map(deadline).await?;
-        let mut attempts = 1;
+        let (party, mut may_claim, mut attempts) = (placing.scope.party(), true, 1);
         loop {
             let (registration, reserved) = self.plan_registration(placing, &known, &node_map);
+            let is_short = registration
+                .chunks
+                .iter()
+                .any(|chunk| chunk.targets.len() < registration.wanted as usize);
+            if is_short && std::mem::take(&mut may_claim) {
+                let bytes = file
+                    .chunks
+                    .iter()
+                    .fold(ByteSize::ZERO, |sum, chunk| sum.plus(chunk.size));
+                if self.placement.reservations().lock().make_room(party, bytes) {
+                    self.placement.release_reservations(party, &reserved);
+                    node_map = self.placement.fresh_node_map(local(), deadline).await?;
+                    continue;
+                }
+            }
             let result = self
                 .base
                 .propose(command(registration), idempotency.clone(), deadline)
                 .await;
             // If the outcome is unknown, the space may be in use.
             if !matches!(result, Ok(_) | Err(ServiceError::UnknownOutcome { .. })) {
-                self.placement.release_reservations(&reserved);
+                self.placement.release_reservations(party, &reserved);
             } else if let Ok(At {
                 index,
                 value: Response::UploadBegun { .. },
@@ -187,7 +211,7 @@ impl Files {
                 };
                 self.placement
                     .reservations()
-                    .watch(new.id.clone(), began, reserved);
+                    .watch(new.id.clone(), began, party, reserved);
             }
             let is_freed = match &result {
                 Err(ServiceError::Rejected {
@@ -262,6 +286,7 @@ impl Files {
             &sizes,
             &new_bytes,
             wanted as usize + known.max_deleting,
+            scope.party(),
         );
         let mut chunks = chunk_plans(file, plan.targets);
         if let Author::Node(own, _) = author {

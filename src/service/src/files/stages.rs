@@ -153,6 +153,7 @@ impl Files {
     ) -> Result<At<FileOutcome>, ServiceError> {
         let source = self.staged_id(request.file_id, Stage::Deleted, request.version)?;
         let author = self.access.author_for(&[&source], |_| false, &context).await?;
+        let _turn = self.turns.take(0, &context).await?;
         self.promote((source, author), 1, request.replaces, context).await
     }
 

@@ -282,6 +282,7 @@ impl Files {
         let idempotency = self.base.idempotency(&context, || {
             Fingerprinter::of("abort_upload").text(upload.as_str()).finish()
         })?;
+        let _turn = self.turns.take(0, &context).await?;
         let rejection = Rejection::missing(&upload);
         match self
             .base

@@ -119,11 +119,11 @@ problem_kinds! {
     UnknownChunks, "unknown_chunks", Warning, "Unknown chunks wait for a decision",
         "No known file contains them. See `coordinator deletions status`.";
     NodesFull, "nodes_full", Warning, "Too few storage nodes have space for new files",
-        "Add nodes or disks, or delete files.";
+        "Add nodes or disks, or delete files and unfinished uploads (`coordinator file list --uploads`). What failed uploads have sent is freed after `coordinator.gc_grace`.";
     UploadsFail, "uploads_fail", Warning, "New files cannot be stored",
         "Start, repair or add storage nodes, or end their maintenance with `coordinator node activate ID`. The coordinator needs free disk space too.";
     SpaceLow, "space_low", Warning, "Space for new files is running out",
-        "Add nodes or disks, or delete files. Each failure domain needs space; see `coordinator node list`.";
+        "Add nodes or disks, or delete files and unfinished uploads (`coordinator file list --uploads`). What failed uploads have sent is freed after `coordinator.gc_grace`. Each failure domain needs space; see `coordinator node list`.";
     DrainsBlocked, "drains_blocked", Warning, "Too few nodes can take the chunks of draining nodes",
         "Add nodes or space, or run `coordinator node cancel-drain ID`.";
     CertificatesExpire, "certificates_expire", Warning, "Certificates expire soon, or have expired",

@@ -11,6 +11,7 @@ use zephyrfs_core::repair::BrakePolicy;
 
 use crate::base::Base;
 use node_map::NodeMapCache;
+pub(crate) use reservations::NO_PARTY;
 use reservations::Reservations;
 
 pub(crate) use node_map::NodeMap;

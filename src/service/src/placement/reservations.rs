@@ -21,6 +21,9 @@ const UPLOAD_TIME: Millis = Millis::from_seconds(600);
 /// Number of uploads that are watched: the largest ones. Each costs a row for every node map.
 const MAX_WATCHED: usize = 1_000;
 
+/// The [party](crate::Scope::party) of repair and of anonymous callers. Its reservations never give way.
+pub(crate) const NO_PARTY: u64 = 0;
+
 /// Reserved space of all nodes.
 #[derive(Debug, Default)]
 pub(crate) struct Reservations {
@@ -32,6 +35,7 @@ pub(crate) struct Reservations {
 
 #[derive(Debug)]
 struct OpenUpload {
+    party: u64,
     began: At<Timestamp>,
     reserved: Vec<(NodeId, ByteSize)>,
 }
@@ -46,29 +50,57 @@ pub(crate) struct Ledger {
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Reservation {
-    /// Bytes by the last heartbeat of the node before they were reserved, oldest first.
-    parts: VecDeque<(Option<Timestamp>, ByteSize)>,
+    /// Bytes by the last heartbeat of the node before they were reserved and by party, oldest first.
+    parts: VecDeque<(Option<Timestamp>, u64, ByteSize)>,
     /// Used space in the last known heartbeat.
     used: ByteSize,
 }
 
 impl Reservation {
-    fn add(&mut self, bytes: ByteSize, since: Option<Timestamp>) {
-        match self.parts.back_mut().filter(|(last, _)| *last == since) {
-            Some((_, sum)) => *sum = sum.plus(bytes),
-            None => self.parts.push_back((since, bytes)),
+    fn add(&mut self, party: u64, bytes: ByteSize, since: Option<Timestamp>) {
+        let mut recent = self
+            .parts
+            .iter_mut()
+            .rev()
+            .take_while(|(last, ..)| *last == since);
+        match recent.find(|(_, holder, _)| *holder == party) {
+            Some((.., sum)) => *sum = sum.plus(bytes),
+            None => self.parts.push_back((since, party, bytes)),
         }
     }
 
     /// Removes bytes that were not needed, the latest first.
-    fn release(&mut self, mut bytes: ByteSize) {
-        while let Some((since, part)) = self.parts.pop_back() {
-            if part > bytes {
-                self.parts.push_back((since, part.minus(bytes)));
-                return;
-            }
-            bytes = bytes.minus(part);
+    fn release(&mut self, party: u64, mut bytes: ByteSize) {
+        for (.., part) in self
+            .parts
+            .iter_mut()
+            .rev()
+            .filter(|(_, holder, _)| *holder == party)
+        {
+            (*part, bytes) = (part.minus(bytes), bytes.minus(*part));
         }
+        self.parts.retain(|(.., part)| *part > ByteSize::ZERO);
+    }
+
+    /// See [`Ledger::make_room`].
+    fn make_room(&mut self, party: u64, bytes: ByteSize) -> bool {
+        let mut held = BTreeMap::<u64, ByteSize>::new();
+        for (_, holder, part) in self.parts.iter().filter(|(_, holder, _)| *holder != NO_PARTY) {
+            held.entry(*holder)
+                .and_modify(|sum| *sum = sum.plus(*part))
+                .or_insert(*part);
+        }
+        let own = held.remove(&party).unwrap_or_default();
+        let Some((largest, most)) = held.into_iter().max_by_key(|(_, sum)| *sum) else {
+            return false;
+        };
+        let excess = ByteSize::new(most.minus(own).get() / 2);
+        // Otherwise each small difference between equals would cost a new node map.
+        let gives_way = excess >= bytes.min(own) && excess > ByteSize::ZERO;
+        if gives_way {
+            self.release(largest, excess);
+        }
+        gives_way
     }
 
     /// Removes what a new heartbeat includes.
@@ -76,17 +108,17 @@ impl Reservation {
         // Some nodes report no statistics. Then the next heartbeat is all there is to wait for.
         let reports = beat.stats != NodeStats::default();
         let limit = if reports { UPLOAD_TIME } else { Millis::new(0) };
-        self.parts.retain(|(since, _)| {
+        self.parts.retain(|(since, ..)| {
             since.map_or(reports, |since| since >= beat.at || beat.at.since(since) < limit)
         });
-        for (since, _) in &mut self.parts {
+        for (since, ..) in &mut self.parts {
             since.get_or_insert(beat.at);
         }
         let mut arrived = beat.stats.storage_used.minus(self.used);
         self.used = beat.stats.storage_used;
-        while let Some((since, part)) = self.parts.pop_front() {
+        while let Some((since, party, part)) = self.parts.pop_front() {
             if part > arrived {
-                self.parts.push_front((since, part.minus(arrived)));
+                self.parts.push_front((since, party, part.minus(arrived)));
                 return;
             }
             arrived = arrived.minus(part);
@@ -96,7 +128,7 @@ impl Reservation {
     fn bytes(&self) -> ByteSize {
         self.parts
             .iter()
-            .fold(ByteSize::ZERO, |sum, (_, bytes)| sum.plus(*bytes))
+            .fold(ByteSize::ZERO, |sum, (.., bytes)| sum.plus(*bytes))
     }
 }
 
@@ -107,12 +139,25 @@ impl Reservations {
     }
 
     /// Remembers what an upload has reserved. `chunk` is one that it has added.
-    pub(crate) fn watch(&self, chunk: ChunkId, began: At<Timestamp>, reserved: Vec<(NodeId, ByteSize)>) {
+    pub(crate) fn watch(
+        &self,
+        chunk: ChunkId,
+        began: At<Timestamp>,
+        party: u64,
+        reserved: Vec<(NodeId, ByteSize)>,
+    ) {
         let bytes = reserved
             .iter()
             .fold(ByteSize::ZERO, |sum, (_, bytes)| sum.plus(*bytes));
         let mut uploads = self.uploads.lock();
-        uploads.insert((bytes, chunk), OpenUpload { began, reserved });
+        uploads.insert(
+            (bytes, chunk),
+            OpenUpload {
+                party,
+                began,
+                reserved,
+            },
+        );
         if uploads.len() > MAX_WATCHED {
             uploads.pop_first();
         }
@@ -141,7 +186,7 @@ impl Reservations {
                 None => upload
                     .reserved
                     .iter()
-                    .for_each(|(node, bytes)| ledger.release(node, *bytes)),
+                    .for_each(|(node, bytes)| ledger.release(upload.party, node, *bytes)),
             }
             uploads.remove(&key);
         }
@@ -156,7 +201,13 @@ impl Ledger {
     }
 
     /// Reserves bytes on a node after its last known heartbeat.
-    pub(crate) fn reserve(&mut self, node: &NodeId, bytes: ByteSize, last_beat: Option<HeartbeatRow>) {
+    pub(crate) fn reserve(
+        &mut self,
+        party: u64,
+        node: &NodeId,
+        bytes: ByteSize,
+        last_beat: Option<HeartbeatRow>,
+    ) {
         let reservation = self
             .unreported
             .entry(node.clone())
@@ -164,15 +215,24 @@ impl Ledger {
                 parts: VecDeque::new(),
                 used: last_beat.map_or(ByteSize::ZERO, |beat| beat.stats.storage_used),
             });
-        reservation.add(bytes, last_beat.map(|beat| beat.at));
+        reservation.add(party, bytes, last_beat.map(|beat| beat.at));
         let since_node_map = self.since_node_map.entry(node.clone()).or_default();
         *since_node_map = since_node_map.plus(bytes);
     }
 
+    /// Makes room for a party that lacks nodes for `bytes`: on each node, the party that has reserved most gives up half of its
+    /// lead. Its uploads continue, and the space goes to the chunks that arrive first. Returns true if a new node map has more room.
+    pub(crate) fn make_room(&mut self, party: u64, bytes: ByteSize) -> bool {
+        party != NO_PARTY
+            && self.unreported.values_mut().fold(false, |any, reservation| {
+                reservation.make_room(party, bytes) | any
+            })
+    }
+
     /// Releases bytes of a plan that was not carried out.
-    pub(crate) fn release(&mut self, node: &NodeId, bytes: ByteSize) {
+    pub(crate) fn release(&mut self, party: u64, node: &NodeId, bytes: ByteSize) {
         if let Some(reservation) = self.unreported.get_mut(node) {
-            reservation.release(bytes);
+            reservation.release(party, bytes);
         }
         if let Some(since_node_map) = self.since_node_map.get_mut(node) {
             *since_node_map = since_node_map.minus(bytes);
@@ -251,7 +311,7 @@ mod tests {
             ledger.on_new_node_map(&[node]);
             let left = ledger.unreported(&a).get();
             if seconds == 0 {
-                ledger.reserve(&a, ByteSize::new(30), Some(beat(0, 100)));
+                ledger.reserve(1, &a, ByteSize::new(30), Some(beat(0, 100)));
             }
             left
         };
@@ -268,9 +328,9 @@ mod tests {
         let mut ledger = reservations.lock();
         let (a, b) = (NodeId::from("a"), NodeId::from("b"));
         let at = |millis| node("a", Some(millis)).1.1;
-        ledger.reserve(&a, ByteSize::new(10), at(5));
-        ledger.reserve(&a, ByteSize::new(20), at(5));
-        ledger.reserve(&b, ByteSize::new(1), None);
+        ledger.reserve(1, &a, ByteSize::new(10), at(5));
+        ledger.reserve(1, &a, ByteSize::new(20), at(5));
+        ledger.reserve(1, &b, ByteSize::new(1), None);
 
         ledger.on_new_node_map(&[node("a", Some(5)), node("b", None)]);
         assert_eq!(ledger.unreported(&a), ByteSize::new(30));
@@ -287,13 +347,13 @@ mod tests {
         let reservations = Reservations::default();
         let mut ledger = reservations.lock();
         let a = NodeId::from("a");
-        ledger.reserve(&a, ByteSize::new(10), None);
+        ledger.reserve(1, &a, ByteSize::new(10), None);
         ledger.on_new_node_map(&[node("a", None)]);
         assert!(ledger.since_node_map().is_empty());
-        ledger.reserve(&a, ByteSize::new(5), None);
+        ledger.reserve(1, &a, ByteSize::new(5), None);
         assert_eq!(ledger.since_node_map()[&a], ByteSize::new(5));
         assert_eq!(ledger.unreported(&a), ByteSize::new(15));
-        ledger.release(&a, ByteSize::new(5));
+        ledger.release(1, &a, ByteSize::new(5));
         assert_eq!(ledger.since_node_map()[&a], ByteSize::ZERO);
         assert_eq!(ledger.unreported(&a), ByteSize::new(10));
     }
@@ -302,7 +362,7 @@ mod tests {
     fn reservations_of_missing_nodes_are_dropped() {
         let reservations = Reservations::default();
         let mut ledger = reservations.lock();
-        ledger.reserve(&NodeId::from("gone"), ByteSize::new(10), None);
+        ledger.reserve(1, &NodeId::from("gone"), ByteSize::new(10), None);
         ledger.on_new_node_map(&[]);
         assert!(ledger.unreported.is_empty() && ledger.since_node_map().is_empty());
     }

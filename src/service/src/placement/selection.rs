@@ -62,6 +62,7 @@ impl Placer {
         sizes: &[ByteSize],
         new_bytes: &[ByteSize],
         wanted: usize,
+        party: u64,
     ) -> ReservedPlan {
         let policy = self.base.settings().placement();
         let mut ledger = self.reservations.lock();
@@ -75,16 +76,16 @@ impl Placer {
             .map(|(node, bytes)| (node.clone(), bytes))
             .collect();
         for (node, bytes) in &reserved {
-            ledger.reserve(node, *bytes, node_map.last_beat(node));
+            ledger.reserve(party, node, *bytes, node_map.last_beat(node));
         }
         ReservedPlan { plan, reserved }
     }
 
     /// Releases reservations of a plan that was not carried out.
-    pub(crate) fn release_reservations(&self, reserved: &[(NodeId, ByteSize)]) {
+    pub(crate) fn release_reservations(&self, party: u64, reserved: &[(NodeId, ByteSize)]) {
         let mut ledger = self.reservations.lock();
         for (node, bytes) in reserved {
-            ledger.release(node, *bytes);
+            ledger.release(party, node, *bytes);
         }
     }
 

@@ -18,6 +18,7 @@ use super::backlog::{Backlog, PassReason, ScanReason};
 use super::queues::{CAPACITY, Queue};
 use super::report::PassReport;
 use crate::base::{ServiceError, local, unexpected_response};
+use crate::placement::NO_PARTY;
 
 /// Chunks per page: few enough that neither planning a page nor the resulting command delays clients.
 const CHUNKS_PER_PAGE: usize = 200;
@@ -303,7 +304,7 @@ impl Repairer {
         };
         let plan = plan(page, &input, round.workload, round.memory, &mut balance.imbalance);
         for (node, bytes) in &plan.promises {
-            ledger.reserve(node, *bytes, nodes.last_beat(node));
+            ledger.reserve(NO_PARTY, node, *bytes, nodes.last_beat(node));
         }
         plan
     }
@@ -355,9 +356,9 @@ impl Repairer {
                 Err(error) => {
                     // If the outcome is unknown, the space may be in use.
                     if !matches!(error, ServiceError::UnknownOutcome { .. }) {
-                        self.placement.release_reservations(reserved);
+                        self.placement.release_reservations(NO_PARTY, reserved);
                     }
-                    reservations.for_each(|reserved| self.placement.release_reservations(reserved));
+                    reservations.for_each(|reserved| self.placement.release_reservations(NO_PARTY, reserved));
                     return Err(error);
                 }
             };
