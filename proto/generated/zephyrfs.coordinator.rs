@@ -607,6 +607,11 @@ pub struct FileSummary {
     #[serde(default)]
     #[schema(required)]
     pub content_type: ::prost::alloc::string::String,
+    /// The value `digests` of the metadata, in which a gateway keeps the ETag. Empty if there is none.
+    #[prost(string, tag = "14")]
+    #[serde(default)]
+    #[schema(required)]
+    pub digests: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetNodeRequest {
@@ -2763,6 +2768,9 @@ pub struct GetFileVersionRequest {
     /// As in ListFolderRequest.
     #[prost(string, tag = "3")]
     pub at: ::prost::alloc::string::String,
+    /// An upload of the file, instead of a version or a moment.
+    #[prost(string, tag = "4")]
+    pub upload_id: ::prost::alloc::string::String,
 }
 /// A policy change. Omitted settings are unchanged.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]

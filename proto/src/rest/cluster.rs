@@ -71,6 +71,10 @@ pub struct ClusterStatus {
     #[serde(default)]
     #[schema(required)]
     pub legacy_node_access: bool,
+    /// True if `auth.mode` is `off` on the responding replica.
+    #[serde(default)]
+    #[schema(required)]
+    pub auth_is_off: bool,
     #[serde(default)]
     #[schema(required)]
     pub members: Vec<ClusterMember>,

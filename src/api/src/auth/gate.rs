@@ -92,6 +92,10 @@ impl Gate {
         self.0.mode == AuthMode::Enforce
     }
 
+    pub(crate) fn is_off(&self) -> bool {
+        self.0.mode == AuthMode::Off
+    }
+
     /// Enables tokens, once the replica can read them.
     pub fn read_tokens_from(&self, service: Arc<Service>) {
         self.0.tokens.read_from(service);

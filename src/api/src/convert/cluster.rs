@@ -50,6 +50,7 @@ fields!(status: EngineStatus => {
     foreign_replicas: status.foreign,
 } for wire::GetClusterStatusResponse, ClusterStatus {
     open_addresses: Vec::<String>::new(),
+    auth_is_off: false,
     legacy_node_access: false,
 });
 

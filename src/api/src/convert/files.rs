@@ -149,6 +149,7 @@ fields!(item: FileSummary => {
     created_at_millis: item.file.created_at.as_millis(),
     is_restored: item.file.provenance.is_restored,
     written_at: item.file.written_at(),
+    digests: item.file.metadata.as_ref().and_then(|metadata| metadata.values.get("digests").cloned()),
     content_type: item.file.metadata.map(|metadata| metadata.content_type),
     file_id: item.id,
     file_name: item.file.name,

@@ -78,15 +78,30 @@ impl Files {
         request: wire::GetFileVersionRequest,
         context: RequestContext,
     ) -> Result<At<FileDetails>, ServiceError> {
-        let wire::GetFileVersionRequest { file_id, version, at } = request;
-        if version.is_empty() == at.is_empty() {
-            return invalid("version", "give either this or `at`");
+        let wire::GetFileVersionRequest {
+            file_id,
+            version,
+            at,
+            upload_id,
+        } = request;
+        if [&version, &at, &upload_id]
+            .iter()
+            .filter(|given| !given.is_empty())
+            .count()
+            != 1
+        {
+            return invalid("version", "give either this, `at` or `upload_id`");
         }
         let file: FileId = id(&self.base.limits.for_files(), "file_id", file_id)?;
         self.check_lookup(&file, &context)?;
         if at.is_empty() {
+            let (stage, token) = if version.is_empty() {
+                (Stage::Upload, upload_id)
+            } else {
+                (Stage::Deleted, version)
+            };
             return self
-                .details(self.staged_id(file.into(), Stage::Deleted, version)?, &context)
+                .details(self.staged_id(file.into(), stage, token)?, &context)
                 .await;
         }
         let request = wire::ListFolderRequest {

@@ -28,7 +28,10 @@ pub(in crate::rest) async fn status(State(state): State<RestState>) -> ApiResult
     let status = Ok::<_, ApiError>(state.service.cluster.cluster_status().await);
     respond(status, |status| {
         let is_legacy = state.gate.is_enforced() && state.service.access.allows_legacy_access();
-        dto::cluster_status(status, state.open_addresses.to_vec(), is_legacy)
+        ClusterStatus {
+            auth_is_off: state.gate.is_off(),
+            ..dto::cluster_status(status, state.open_addresses.to_vec(), is_legacy)
+        }
     })
 }
 

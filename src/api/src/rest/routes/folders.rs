@@ -80,6 +80,7 @@ impl FromQuery for GetFileVersionRequest {
         Ok(Self {
             file_id: text("id")?,
             version: text("version")?,
+            upload_id: text("upload_id")?,
             at: text("at")?,
         })
     }
@@ -91,6 +92,7 @@ impl FromQuery for GetFileVersionRequest {
     params(
         ("id" = FileId, Query, description = "Id of the file"),
         ("version" = Option<String>, Query, description = "From a list. Give either this or `at`."),
+        ("upload_id" = Option<String>, Query, description = "An upload of the file, instead of a version or a moment"),
         ("at" = Option<String>, Query, description = "A time in RFC 3339, or an age such as `10m`"),
         FreshnessParams,
     ),
