@@ -1,6 +1,6 @@
-//! Keys, and the format of encrypted files: AES-SIV on frames, and a MAC of the list of chunks. `docs/encryption.md` specifies it.
+//! Keys, and the format of encrypted files: AES-GCM-SIV on frames, and a MAC of the list of chunks. `docs/encryption.md` specifies it.
 //!
-//! It is deterministic, so uploads can be resumed and compared, and a file that changes between two reads reuses no nonce.
+//! It is deterministic, so uploads can be resumed and compared, and a file that changes between two reads reuses no key stream.
 //! This is a crate of its own so that the generic cipher is optimized in every build.
 //!
 //! Internal: any release may change this crate, except for what `zephyrfs-client` exposes.
@@ -9,8 +9,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use aes_siv::KeyInit as _;
-use aes_siv::siv::Aes128Siv;
+use aes_gcm_siv::{AeadInOut as _, Aes256GcmSiv, KeyInit as _};
 use ring::hmac;
 use ring::rand::SystemRandom;
 
@@ -21,7 +20,9 @@ pub const TAG: usize = 16;
 /// Start of the hash of an encrypted file.
 pub const SEAL_PREFIX: &str = "enc1-";
 const KEY_PREFIX: &str = "zfk1_";
-const NO_HEADERS: [&[u8]; 0] = [];
+
+/// With a fixed nonce, this mode reveals only which frames are equal. AES-SIV does the same at a quarter of the speed.
+const NONCE: [u8; 12] = [0; 12];
 
 /// Returns the stored size of a chunk with this much content.
 pub const fn stored_size(content: u64) -> u64 {
@@ -119,8 +120,8 @@ impl EncryptionKey {
     /// # Errors
     /// None that content can cause.
     pub fn encrypt(&self, content: &[u8]) -> Result<Vec<u8>, CipherError> {
-        let (mut siv, mut stored) = (
-            Aes128Siv::new(&self.0.cipher.into()),
+        let (siv, mut stored) = (
+            Aes256GcmSiv::new(&self.0.cipher.into()),
             Vec::with_capacity(stored_size(content.len() as u64) as usize),
         );
         for frame in content.chunks(FRAME) {
@@ -129,7 +130,7 @@ impl EncryptionKey {
             stored.extend_from_slice(frame);
             let (tag, text) = stored[start..].split_at_mut(TAG);
             tag.copy_from_slice(
-                &siv.encrypt_inout_detached(NO_HEADERS, text.into())
+                &siv.encrypt_inout_detached(&NONCE.into(), &[], text.into())
                     .map_err(|_| CipherError::Forged)?,
             );
         }
@@ -141,13 +142,13 @@ impl EncryptionKey {
     /// # Errors
     /// [`CipherError::Forged`].
     pub fn decrypt(&self, bytes: &mut Vec<u8>) -> Result<(), CipherError> {
-        let (mut siv, mut length) = (Aes128Siv::new(&self.0.cipher.into()), 0);
+        let (siv, mut length) = (Aes256GcmSiv::new(&self.0.cipher.into()), 0);
         for start in (0..bytes.len()).step_by(FRAME + TAG) {
             let end = bytes.len().min(start + FRAME + TAG);
             let (tag, text) = bytes[start..end]
                 .split_first_chunk_mut::<TAG>()
                 .ok_or(CipherError::Forged)?;
-            siv.decrypt_inout_detached(NO_HEADERS, text.into(), &(*tag).into())
+            siv.decrypt_inout_detached(&NONCE.into(), &[], text.into(), &(*tag).into())
                 .map_err(|_| CipherError::Forged)?;
             bytes.copy_within(start + TAG..end, length);
             length += end - start - TAG;
