@@ -68,6 +68,14 @@ enum Subject {
         #[command(flatten)]
         options: IssueArgs,
     },
+    /// Create a certificate with which a gateway serves HTTPS. It has no permissions
+    Gateway {
+        /// Name of the gateway
+        #[arg(value_parser = values::id)]
+        name: String,
+        #[command(flatten)]
+        options: IssueArgs,
+    },
     /// Create a client certificate for a user or an application
     Client {
         /// Name of the client
@@ -185,6 +193,7 @@ fn create(dir: &Path, subject: Subject, output: &mut Output<'_>) -> Result<(), C
             false,
         ),
         Subject::Replica { name, options } => issue(dir, name, options, |old| same_role(old, REPLICA))?,
+        Subject::Gateway { name, options } => issue(dir, name, options, |old| same_role(old, "gateway"))?,
         Subject::Node { name, options } => {
             issue(dir, name, options, |old| same_role(old, Role::Node.as_str()))?
         }

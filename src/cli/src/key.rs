@@ -1,18 +1,15 @@
 //! `coordinator key`, and the options that name encryption keys.
 
 use std::fs::File;
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use zephyrfs_client::EncryptionKey;
-use zephyrfs_runtime::text;
+use zephyrfs_client::{EncryptionKey, read_key};
 
 use crate::exit::CliError;
 use crate::output::Output;
-
-const MAX_FILE_BYTES: u64 = 4 << 10;
 
 /// Create keys that encrypt files before they leave this machine
 #[derive(Args)]
@@ -23,7 +20,7 @@ pub(crate) struct KeyCommand {
 
 #[derive(Subcommand)]
 enum Action {
-    /// Write a new key for --encryption-key. Without it, its files cannot be read
+    /// Write a new key for --encryption-key, or for gateways. Without it, its files cannot be read
     Create {
         /// The new file
         file: PathBuf,
@@ -43,27 +40,25 @@ pub(crate) struct KeyArgs {
 }
 
 impl KeyArgs {
+    /// Refuses to write over a key in use, which may be its only copy.
+    pub(crate) fn protect(&self, target: &Path) -> Result<(), CliError> {
+        if target.canonicalize().is_ok_and(|target| {
+            self.encryption_key
+                .iter()
+                .any(|key| key.canonicalize().is_ok_and(|key| key == target))
+        }) {
+            return Err(CliError::Local(format!(
+                "{} is the encryption key; choose another --to",
+                target.display()
+            )));
+        }
+        Ok(())
+    }
+
     pub(crate) fn read(&self) -> Result<Vec<EncryptionKey>, CliError> {
-        let read = |path: &PathBuf| {
-            read_key(path).map_err(|error| {
-                CliError::Local(if path.to_string_lossy().contains("zfk1_") {
-                    "--encryption-key takes the name of a file, not the key".to_owned()
-                } else {
-                    format!("cannot read the key in {}: {error}", path.display())
-                })
-            })
-        };
+        let read = |path: &PathBuf| read_key(path).map_err(|error| CliError::Local(error.to_string()));
         self.encryption_key.iter().map(read).collect()
     }
-}
-
-fn read_key(path: &Path) -> io::Result<EncryptionKey> {
-    let mut bytes = Vec::new();
-    File::open(path)?.take(MAX_FILE_BYTES).read_to_end(&mut bytes)?;
-    text::decode(&bytes)
-        .unwrap_or_default()
-        .parse()
-        .map_err(io::Error::other)
 }
 
 fn create(path: &Path) -> io::Result<()> {

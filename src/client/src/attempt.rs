@@ -103,6 +103,7 @@ pub(crate) async fn send_once(
     let mut builder = http
         .client
         .request(request.method.clone(), url)
+        .headers(request.headers.clone())
         .timeout(limit)
         .header(REQUEST_TIMEOUT, timeout_header(limit));
     if let Some(body) = &request.body {

@@ -12,6 +12,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use reqwest::header::HeaderMap;
 use reqwest::{StatusCode, Url};
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
@@ -34,6 +35,9 @@ const NOTICE_AFTER: Duration = Duration::from_secs(1);
 /// Time for which reads share connections. It is short, because these keep the token and the certificate of their start.
 const REUSE_TIME: Duration = Duration::from_millis(500);
 
+/// The same for a relay, whose connections have no credentials.
+const RELAY_REUSE_TIME: Duration = Duration::from_secs(30);
+
 /// REST client of a coordinator with one or more endpoints. Tasks can share it.
 #[derive(Debug)]
 pub struct Client {
@@ -42,9 +46,11 @@ pub struct Client {
     /// Set before the first request.
     access: OnceLock<Access>,
     /// Position of the endpoint that is tried first: the one that responded last.
-    preferred: AtomicUsize,
+    preferred: Arc<AtomicUsize>,
     transport: Option<Arc<dyn Transport>>,
-    for_reads: Mutex<Option<SharedConnections>>,
+    for_reads: Arc<Mutex<Option<SharedConnections>>>,
+    /// Headers that identify the caller of a relay.
+    caller: Option<HeaderMap>,
 }
 
 /// Only reads share connections. If the server has just closed one, the outcome of a write would be unknown.
@@ -77,9 +83,10 @@ impl Client {
             endpoints,
             user_agent,
             access: OnceLock::new(),
-            preferred: AtomicUsize::new(0),
+            preferred: Arc::default(),
             transport: None,
-            for_reads: Mutex::default(),
+            for_reads: Arc::default(),
+            caller: None,
         }
     }
 
@@ -89,6 +96,19 @@ impl Client {
         Self {
             access: OnceLock::from(access),
             ..Self::new(endpoints, user_agent)
+        }
+    }
+
+    /// Returns a client that adds headers to each request. It shares connections with its siblings, also for writes that can be repeated.
+    pub(crate) fn for_caller(&self, headers: HeaderMap) -> Self {
+        Self {
+            endpoints: self.endpoints.clone(),
+            user_agent: self.user_agent,
+            access: self.access.clone(),
+            preferred: Arc::clone(&self.preferred),
+            transport: self.transport.clone(),
+            for_reads: Arc::clone(&self.for_reads),
+            caller: Some(headers),
         }
     }
 
@@ -126,8 +146,15 @@ impl Client {
                 url: "this client".to_owned(),
             });
         }
-        let (http, connect_timeout) =
-            self.http_client(timeout, request.retry_safety == RetrySafety::ReadOnly)?;
+        let relayed = self.caller.clone().map(|headers| {
+            let mut request = request.clone();
+            request.headers.extend(headers);
+            request
+        });
+        let request = relayed.as_ref().unwrap_or(request);
+        let is_shared = request.retry_safety == RetrySafety::ReadOnly
+            || relayed.is_some() && request.retry_safety != RetrySafety::Unsafe;
+        let (http, connect_timeout) = self.http_client(timeout, is_shared)?;
         let mut exchange = Exchange {
             request,
             http,
@@ -162,6 +189,27 @@ impl Client {
             sleep(pause).await;
             pause = (pause * 2).min(MAX_BACKOFF);
         }
+    }
+
+    /// Checks that any replica is healthy. This needs no permission.
+    pub(crate) async fn probe(&self, timeout: Duration) -> Result<(), ClientError> {
+        let (http, _) = &self.http_client(timeout, false)?;
+        let check = |url: String| async move {
+            let reason = match http
+                .send(http.client.get(format!("{url}/health")).timeout(timeout))
+                .await
+            {
+                Ok(response) if response.status().is_success() => return Ok(()),
+                Ok(response) => response.status().to_string(),
+                Err(error) => error.to_string(),
+            };
+            Err(ClientError::Unavailable {
+                attempts: format!("{url} ({reason})"),
+            })
+        };
+        futures::future::select_ok(self.endpoints.urls().map(check).map(Box::pin))
+            .await
+            .map(drop)
     }
 
     /// Makes the next request start at the next endpoint.
@@ -242,14 +290,19 @@ impl Client {
             http_client(self.user_agent, connect_timeout, reuse_for, access).map_err(ClientError::HttpClient)
         };
         let client = if is_shared {
+            let reuse_for = if self.caller.is_some() {
+                RELAY_REUSE_TIME
+            } else {
+                REUSE_TIME
+            };
             let mut shared = self.for_reads.lock();
             let current = shared.take().filter(|shared| {
-                shared.connect_timeout == connect_timeout && shared.since.elapsed() < REUSE_TIME
+                shared.connect_timeout == connect_timeout && shared.since.elapsed() < reuse_for
             });
             let current = match current {
                 Some(current) => current,
                 None => SharedConnections {
-                    client: create(REUSE_TIME)?,
+                    client: create(reuse_for)?,
                     connect_timeout,
                     since: Instant::now(),
                 },
@@ -303,11 +356,7 @@ impl Exchange<'_> {
             AttemptResult::NotSent(reason) | AttemptResult::NoResponse(reason)
                 if reason.contains(REVOKED) =>
             {
-                return Ok(Err(ClientError::Rejected {
-                    status: StatusCode::UNAUTHORIZED,
-                    reason: "the client certificate was revoked; ask an operator for a new one".to_owned(),
-                    url: endpoint.to_string(),
-                }));
+                return Ok(Err(ClientError::revoked(endpoint.to_string())));
             }
             AttemptResult::NotSent(reason) => (reason, false),
             AttemptResult::OtherService(reason) => {

@@ -101,6 +101,13 @@ impl Endpoints {
             .filter_map(|endpoint| endpoint.resource(&[], &[]).host_str().map(str::to_owned))
     }
 
+    /// Returns the URLs, without a final slash.
+    pub fn urls(&self) -> impl Iterator<Item = String> {
+        self.0
+            .iter()
+            .map(|endpoint| endpoint.0.as_str().trim_end_matches('/').to_owned())
+    }
+
     pub(crate) fn as_slice(&self) -> &[Endpoint] {
         &self.0
     }

@@ -49,12 +49,21 @@ pub enum ClientError {
 }
 
 impl ClientError {
+    pub(crate) fn revoked(url: String) -> Self {
+        Self::Rejected {
+            status: StatusCode::UNAUTHORIZED,
+            reason: "the client certificate was revoked; ask an operator for a new one".to_owned(),
+            url,
+        }
+    }
+
     /// Returns true if the credentials do not permit the request.
     pub fn is_forbidden(&self) -> bool {
         self.status() == Some(StatusCode::FORBIDDEN)
     }
 
-    pub(crate) const fn status(&self) -> Option<StatusCode> {
+    /// Returns the status with which the coordinator rejected the request.
+    pub const fn status(&self) -> Option<StatusCode> {
         match self {
             Self::Rejected { status, .. } => Some(*status),
             _ => None,

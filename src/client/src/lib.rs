@@ -39,7 +39,7 @@ pub use error::ClientError;
 pub use files::{
     Change, CopyOptions, Exclusions, Files, FolderSummary, GetOptions, ListOptions, Listing, LocalFiles,
     MAX_CHUNK, Moment, Outcome, PutOptions, ReadFiles, Report, RestoreOptions, StoreOptions, StoredFile,
-    StoredFiles, TransferError, chunking, escape,
+    StoredFiles, TransferError, chunking, escape, read_key, relay,
 };
 pub use nodes::{Download, NodeClient, NodeError, RECEIPT, RECEIVED_BYTES};
 pub use request::{IdempotencyKey, InvalidKey, Request, RetrySafety};

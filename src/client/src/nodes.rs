@@ -207,6 +207,17 @@ impl NodeClient {
         Self { timeout, ..self }
     }
 
+    /// Returns a client whose legacy access is that of a token.
+    pub(crate) fn for_caller(&self, token: Option<Token>) -> Self {
+        Self {
+            pass: Pass::Legacy {
+                certified: None,
+                token,
+            },
+            ..self.clone()
+        }
+    }
+
     /// Returns a client that shows only this ticket of the coordinator. An empty one stands for legacy access.
     #[must_use]
     pub fn with_ticket(&self, ticket: &str) -> Self {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use rand::RngExt as _;
 use reqwest::Method;
+use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 use serde::Serialize;
 use zephyrfs_runtime::Random;
 
@@ -19,6 +20,7 @@ pub struct Request<'r> {
     /// Segments of the path below `/api/v1`.
     pub(crate) path: Vec<&'r str>,
     pub(crate) query: Vec<(&'static str, String)>,
+    pub(crate) headers: HeaderMap,
     /// JSON.
     pub(crate) body: Option<Vec<u8>>,
     pub(crate) retry_safety: RetrySafety,
@@ -47,6 +49,7 @@ impl<'r> Request<'r> {
             method: Method::GET,
             path: path.into(),
             query: Vec::new(),
+            headers: HeaderMap::new(),
             body: None,
             retry_safety: RetrySafety::ReadOnly,
             retry_time: Duration::MAX,
@@ -99,6 +102,13 @@ impl<'r> Request<'r> {
     #[must_use]
     pub const fn retry_for(mut self, time: Duration) -> Self {
         self.retry_time = time;
+        self
+    }
+
+    /// Adds a header, such as `If-Match`.
+    #[must_use]
+    pub fn header(mut self, name: HeaderName, value: HeaderValue) -> Self {
+        self.headers.insert(name, value);
         self
     }
 

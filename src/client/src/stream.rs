@@ -5,7 +5,7 @@ use std::time::Duration;
 use reqwest::StatusCode;
 use tokio::time::timeout;
 
-use crate::attempt::{OpenResult, open};
+use crate::attempt::{OpenResult, REVOKED, open};
 use crate::client::Client;
 use crate::endpoint::Endpoint;
 use crate::error::ClientError;
@@ -49,6 +49,9 @@ impl Client {
                 Ok(stream) => {
                     self.prefer(position);
                     return Ok(stream);
+                }
+                Err(OpenError::Retryable(reason)) if reason.contains(REVOKED) => {
+                    return Err(ClientError::revoked(endpoint.to_string()));
                 }
                 Err(OpenError::Retryable(reason)) => reasons.push(format!("{endpoint} ({reason})")),
                 Err(OpenError::TooOld(error)) => too_old = too_old.or(Some(error)),

@@ -50,6 +50,7 @@ async fn revoked_certificate_loses_its_connections_and_its_tickets() {
     assert!(format!("{refused:?}").contains("Revoked"), "{refused:?}");
     let listed = network.run("client", &["file", "list"]).await;
     assert!(listed.stderr.contains("certificate was revoked"), "{listed:?}");
+    assert_eq!(network.run("client", &["watch"]).await.code, Some(2));
     network.authority.issue("client", "client");
     assert_eq!(
         network.get("client", "/nodes").await.0,

@@ -58,6 +58,10 @@ async fn encrypted_folder_is_mirrored_moved_and_given_a_new_key() {
         ("file copy plain d/", "requires encryption"),
         ("file get d/long --to @never", "is encrypted"),
         (
+            "file get d/long --to @old --encryption-key @old",
+            "is the encryption key",
+        ),
+        (
             "file get d/long --to @never --encryption-key @new",
             "is encrypted",
         ),

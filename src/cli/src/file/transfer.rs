@@ -318,6 +318,7 @@ pub(super) async fn get(args: GetArgs, session: &mut Session<'_>) -> Result<(), 
     } else {
         &args.to
     };
+    args.keys.protect(&args.to)?;
     let read = async |files: Files| match args.at.or(args.version.map(Moment::Version)) {
         Some(moment) => files.get_at(&args.id, &moment, to, &options).await,
         None => files.get(&args.id, to, &options).await,

@@ -1,5 +1,9 @@
 //! The encryption keys of a client.
 
+use std::fs::File;
+use std::io::{self, Read as _};
+use std::path::Path;
+
 use zephyrfs_cipher::{EncryptionKey, key_id_of};
 use zephyrfs_proto::coordinator::FileSummary;
 
@@ -91,4 +95,26 @@ pub(super) fn file_hash<'c>(
         || plain.to_string(),
         |key| key.seal(chunks.into_iter().map(|chunk| (chunk.hash.into(), chunk.size))),
     )
+}
+
+/// Reads a file from `coordinator key create`.
+///
+/// # Errors
+/// `Io` or `Invalid`. Their texts contain no secret.
+pub fn read_key(path: &Path) -> Result<EncryptionKey, TransferError> {
+    let read = || {
+        let mut bytes = Vec::new();
+        File::open(path)?.take(4 << 10).read_to_end(&mut bytes)?;
+        zephyrfs_runtime::text::decode(&bytes)
+            .unwrap_or_default()
+            .parse()
+            .map_err(io::Error::other)
+    };
+    read().map_err(|error| {
+        if path.to_string_lossy().contains("zfk1_") {
+            TransferError::Invalid("the option takes the name of a file, not the key".to_owned())
+        } else {
+            TransferError::io(format!("read the key in {}", path.display()), error)
+        }
+    })
 }

@@ -12,6 +12,8 @@ mod keys;
 mod listing;
 mod names;
 mod put;
+#[doc(hidden)]
+pub mod relay;
 mod report;
 mod restore;
 mod suspects;
@@ -29,6 +31,7 @@ pub use copy::CopyOptions;
 pub use error::TransferError;
 pub use get::{GetOptions, ReadFiles, StoredFile};
 pub use history::Moment;
+pub use keys::read_key;
 pub use listing::{FolderSummary, ListOptions, Listing};
 pub use names::escape;
 pub use put::{Exclusions, LocalFiles, PutOptions, StoreOptions, StoredFiles};
@@ -54,6 +57,7 @@ pub struct Files {
     progress: Arc<dyn Fn(u64, u64) + Send + Sync>,
     confirm: Arc<Confirmation>,
     keys: keys::Keys,
+    relayed: Option<relay::Relayed>,
 }
 
 impl Files {
@@ -65,6 +69,7 @@ impl Files {
             random: Random::default(),
             timeout: TIMEOUT,
             keys: keys::Keys::default(),
+            relayed: None,
             progress: Arc::new(|_, _| {}),
             confirm: Arc::new(|_, _, _| true),
         }

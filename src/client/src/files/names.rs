@@ -26,7 +26,7 @@ pub fn escape(name: &OsStr) -> String {
 }
 
 /// Reverses [`escape`]. Text that it would not have produced stays as it is, so no slash or dot can be smuggled in.
-pub(super) fn unescape(text: &str) -> OsString {
+pub fn unescape(text: &str) -> OsString {
     let (mut bytes, mut rest) = (Vec::new(), text);
     while let Some(letter) = rest.chars().next() {
         let length = letter.len_utf8();

@@ -64,9 +64,16 @@ impl Transfer {
         chunk_id: &str,
         nodes: Vec<(&String, &String)>,
     ) -> Result<Tickets<'_>, ClientError> {
+        // A relay may reach open nodes that its caller cannot, so the coordinator has to permit those reads too.
+        let needs_permission = operation == ChunkOperation::Read
+            && self
+                .files
+                .relayed
+                .as_ref()
+                .is_some_and(|relayed| relayed.has_token);
         let protected = nodes
             .into_iter()
-            .filter(|(_, address)| NodeClient::is_encrypted(address));
+            .filter(|(_, address)| needs_permission || NodeClient::is_encrypted(address));
         let place = |(id, _): (&String, _)| ChunkOnNode {
             chunk_id: chunk_id.to_owned(),
             node_id: id.clone(),

@@ -58,7 +58,12 @@ impl Transfer {
             known: Mutex::default(),
             has_given_up: AtomicBool::new(false),
             window: Window::new(),
-            suspects: Suspects::default(),
+            suspects: Suspects::within(
+                files
+                    .relayed
+                    .as_ref()
+                    .map(|relayed| Arc::clone(&relayed.suspects)),
+            ),
             ticket_queue: TicketQueue::default(),
         }
     }
@@ -116,7 +121,13 @@ impl Transfer {
     pub(super) async fn nodes(&self) -> Result<Arc<Nodes>, ClientError> {
         let mut known = self.known.lock().await;
         if known.0.is_none() {
-            *known = (Some(Instant::now()), Arc::new(self.read_nodes().await?));
+            if let Some(relayed) = &self.files.relayed
+                && let Some((read, nodes)) = &*relayed.nodes.lock()
+                && read.elapsed() < REFRESH_INTERVAL
+            {
+                return Ok(Arc::clone(nodes));
+            }
+            *known = (Some(Instant::now()), self.read_nodes().await?);
         }
         Ok(Arc::clone(&known.1))
     }
@@ -125,16 +136,20 @@ impl Transfer {
     pub(super) async fn current_nodes(&self) -> Result<Arc<Nodes>, ClientError> {
         let mut known = self.known.lock().await;
         if known.0.is_none_or(|read| read.elapsed() >= REFRESH_INTERVAL) {
-            *known = (Some(Instant::now()), Arc::new(self.read_nodes().await?));
+            *known = (Some(Instant::now()), self.read_nodes().await?);
         }
         Ok(Arc::clone(&known.1))
     }
 
-    async fn read_nodes(&self) -> Result<Nodes, ClientError> {
+    async fn read_nodes(&self) -> Result<Arc<Nodes>, ClientError> {
         let nodes = self.list(Request::get(["nodes"]), Node::of).await?;
-        Ok(Nodes(
+        let nodes = Arc::new(Nodes(
             nodes.into_iter().map(|node| (node.id.clone(), node)).collect(),
-        ))
+        ));
+        if let Some(relayed) = &self.files.relayed {
+            *relayed.nodes.lock() = Some((Instant::now(), Arc::clone(&nodes)));
+        }
+        Ok(nodes)
     }
 
     /// Returns a file; `None` if it does not exist.

@@ -42,7 +42,7 @@ pub(super) struct Content {
 }
 
 /// Hashes a whole file if its id is a hash.
-pub(super) struct IdCheck {
+pub struct IdCheck {
     expected: Option<Hash>,
     blake3: Hasher,
     sha256: Option<Context>,
@@ -141,11 +141,7 @@ impl Content {
     }
 
     pub(super) fn id_check(&self, is_whole: bool) -> IdCheck {
-        IdCheck {
-            expected: self.id_hash.filter(|_| is_whole),
-            blake3: Hasher::new(),
-            sha256: Some(Context::new(&SHA256)),
-        }
+        IdCheck::new(self.id_hash.filter(|_| is_whole))
     }
 
     /// Checks a complete local file against the id.
@@ -194,14 +190,29 @@ impl Chunk {
 }
 
 impl IdCheck {
-    pub(super) fn update(&mut self, part: &[u8]) {
+    fn new(expected: Option<Hash>) -> Self {
+        Self {
+            expected,
+            blake3: Hasher::new(),
+            sha256: Some(Context::new(&SHA256)),
+        }
+    }
+
+    /// Returns `None` if the id is no hash.
+    pub fn of(id: &str) -> Option<Self> {
+        Some(Self::new(Some(Hash::from_hex(id).ok()?)))
+    }
+
+    /// Adds content.
+    pub fn update(&mut self, part: &[u8]) {
         if self.expected.is_some() {
             self.blake3.update(part);
             self.sha256.iter_mut().for_each(|sha256| sha256.update(part));
         }
     }
 
-    pub(super) fn finish(&self) -> Result<(), TransferError> {
+    /// Compares the content with the id.
+    pub fn finish(&self) -> Result<(), TransferError> {
         let found = self.blake3.finalize();
         let is_sha256 = |id: Hash| {
             self.sha256

@@ -10,6 +10,7 @@ mod listed;
 mod marks;
 mod partial;
 mod place;
+mod reader;
 mod received;
 mod stored_file;
 
@@ -23,9 +24,11 @@ use zephyrfs_runtime::shared_syncs::Batches;
 use super::attributes::Kind;
 use super::history::is_gone;
 use super::{Files, Moment, Transfer, TransferError};
+pub use content::IdCheck;
 use destination::Destination;
 use durable_names::Parents;
 pub(super) use partial::is_partial;
+pub use reader::{Layout, Reader};
 use received::ReceivedFile;
 pub use stored_file::StoredFile;
 

@@ -11,6 +11,7 @@ mod registration;
 mod segments;
 mod streams;
 mod upload;
+mod writer;
 
 use std::collections::{BTreeMap, HashMap};
 use std::io::ErrorKind;
@@ -41,6 +42,8 @@ use local_files::{LocalFile, Source};
 use mirror::{Comparison, Healthy};
 use protocol::{Commit, Plan, RETRY_DELAY};
 pub(super) use protocol::{limits, require_compositions};
+pub use streams::Ending;
+pub use writer::Writer;
 
 /// Groups of files that are hashed at the same time.
 const HASHED: usize = 4;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
+use tonic::Code;
 use zephyrfs_proto::coordinator::{
     AbortUploadRequest, BeginUploadsRequest, BeginUploadsResponse, ChunkTargets, CommitUploadsRequest,
     CommitUploadsResponse, NewUpload, Refusal, UploadChunk, UploadCommit, UploadLimits,
@@ -307,6 +308,9 @@ impl Uploads {
                         self.transfer.give_up();
                         done.push((at, Err(refused(refusal))));
                     }
+                    Err(refusal) if self.transfer.files.relayed.is_some() => {
+                        done.push((at, Err(with_status(refusal).into())))
+                    }
                     result => done.push((at, result.map_err(refused))),
                 }
             }
@@ -323,6 +327,20 @@ impl Uploads {
             }
         });
         results.collect()
+    }
+}
+
+/// Keeps the kind of a refusal, which a relay has to pass on.
+fn with_status(refusal: Refusal) -> ClientError {
+    let status = match Code::from(refusal.code) {
+        Code::PermissionDenied => StatusCode::FORBIDDEN,
+        Code::ResourceExhausted => StatusCode::INSUFFICIENT_STORAGE,
+        _ => StatusCode::BAD_REQUEST,
+    };
+    ClientError::Rejected {
+        status,
+        reason: refusal.details,
+        url: "the coordinator".to_owned(),
     }
 }
 

@@ -3,6 +3,7 @@
 //! Each segment stays in memory until it is durable, and then joins a part. Parts of similar size are joined too, like the digits of a
 //! binary counter, so that few need renewing. At the end they become the file.
 
+use std::collections::HashMap;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -36,9 +37,23 @@ impl Part {
     }
 }
 
-struct Stream<'s> {
-    uploads: &'s Uploads,
-    id: &'s str,
+/// What a stream becomes at its end.
+#[derive(Debug, Clone, Default)]
+pub struct Ending {
+    /// Name of a part; empty for the file itself.
+    pub part: String,
+    /// Hash that the file must have; empty if it must not exist.
+    pub replaces: Option<String>,
+    /// Media type.
+    pub content_type: String,
+    /// Values to store with it.
+    pub metadata: HashMap<String, String>,
+}
+
+pub(super) struct Stream {
+    pub(super) uploads: Arc<Uploads>,
+    pub(super) id: String,
+    pub(super) ending: Ending,
     parts: Vec<Part>,
     renewed: Instant,
     /// The upload that is being sent.
@@ -58,7 +73,7 @@ impl Files {
         reader: impl AsyncRead + Unpin,
         options: &StoreOptions,
     ) -> Result<Report, TransferError> {
-        let uploads = Uploads::new(self, options, Some(id)).await?;
+        let uploads = Arc::new(Uploads::new(self, options, Some(id)).await?);
         if uploads.options.keep_encrypted {
             uploads.transfer.require_plain(id).await?;
         }
@@ -70,13 +85,7 @@ impl Files {
             };
             return Box::pin(self.store(whole.with_literal_id(), options)).await;
         }
-        let mut stream = Stream {
-            uploads: &uploads,
-            id,
-            parts: Vec::new(),
-            renewed: Instant::now(),
-            open: None,
-        };
+        let mut stream = Stream::new(Arc::clone(&uploads), id);
         let mut report = Report::default();
         match Box::pin(stream.store(&mut segments)).await {
             Ok(outcome) => {
@@ -85,10 +94,7 @@ impl Files {
                 report.add(id.to_owned(), segments.hasher.count(), outcome);
             }
             Err(error) => {
-                stream.close().await;
-                for part in &stream.parts {
-                    uploads.abort(id, part.upload_id()).await;
-                }
+                stream.abort().await;
                 report.failures.push((id.to_owned(), error));
             }
         }
@@ -102,7 +108,25 @@ fn may_improve(error: &ClientError) -> bool {
     matches!(error.status(), Some(StatusCode::CONFLICT | StatusCode::FORBIDDEN))
 }
 
-impl Stream<'_> {
+impl Stream {
+    pub(super) fn new(uploads: Arc<Uploads>, id: &str) -> Self {
+        Self {
+            uploads,
+            id: id.to_owned(),
+            ending: Ending::default(),
+            parts: Vec::new(),
+            renewed: Instant::now(),
+            open: None,
+        }
+    }
+
+    pub(super) async fn abort(&mut self) {
+        self.close().await;
+        for part in &self.parts {
+            self.uploads.abort(&self.id, part.upload_id()).await;
+        }
+    }
+
     async fn store(
         &mut self,
         segments: &mut Segments<'_, impl AsyncRead + Unpin>,
@@ -137,7 +161,7 @@ impl Stream<'_> {
 
     fn source(&self, upload_id: String) -> FileSource {
         FileSource {
-            file_id: self.id.to_owned(),
+            file_id: self.id.clone(),
             upload_id,
             ..FileSource::default()
         }
@@ -146,7 +170,7 @@ impl Stream<'_> {
     /// Returns the request that joins parts to a new one; with an empty name, to the file.
     fn join(&self, parts: &[Part], name: &str) -> ComposeFileRequest {
         ComposeFileRequest {
-            file_id: self.id.to_owned(),
+            file_id: self.id.clone(),
             sources: parts.iter().map(|part| self.source(part.upload_id())).collect(),
             remove_sources: true,
             part: name.to_owned(),
@@ -156,7 +180,7 @@ impl Stream<'_> {
     }
 
     /// Keeps the parts from expiring while other work goes on.
-    async fn renewing<T>(&mut self, work: impl Future<Output = T>) -> Result<T, TransferError> {
+    pub(super) async fn renewing<T>(&mut self, work: impl Future<Output = T>) -> Result<T, TransferError> {
         let interval = (Duration::from_secs(self.uploads.limits.timeout_seconds.unsigned_abs()) / 4)
             .max(RETRY_DELAY / 2);
         let mut work = Box::pin(work);
@@ -175,7 +199,7 @@ impl Stream<'_> {
     }
 
     async fn send(&mut self, segment: &HashedFile) -> Result<String, TransferError> {
-        let uploads = self.uploads;
+        let uploads = Arc::clone(&self.uploads);
         uploads.set_apart(segment);
         let plan = uploads.begin_alone(segment, &uploads.avoided()).await?;
         self.open = Some(plan.upload_id.clone());
@@ -184,24 +208,24 @@ impl Stream<'_> {
 
     async fn close(&mut self) {
         if let Some(upload_id) = self.open.take() {
-            self.uploads.abort(self.id, upload_id).await;
+            self.uploads.abort(&self.id, upload_id).await;
         }
     }
 
     /// Adds a segment. The last one comes with the hash of the whole stream, and completes the file.
-    async fn append(
+    pub(super) async fn append(
         &mut self,
         segment: &HashedFile,
         hash: Option<blake3::Hash>,
     ) -> Result<Outcome, TransferError> {
-        let uploads = self.uploads;
+        let uploads = Arc::clone(&self.uploads);
         let (mut first, mut segments) = (self.parts.len(), 1);
         while first > 0 && (hash.is_some() || self.parts[first - 1].segments <= segments) {
             first -= 1;
             segments += self.parts[first].segments;
         }
         let name = if hash.is_some() {
-            String::new()
+            self.ending.part.clone()
         } else {
             IdempotencyKey::draw(&uploads.transfer.files.random).to_string()
         };
@@ -221,6 +245,20 @@ impl Stream<'_> {
                     )
                 })
                 .unwrap_or_default();
+            if hash.is_some() {
+                let Ending {
+                    replaces,
+                    content_type,
+                    metadata,
+                    ..
+                } = self.ending.clone();
+                request = ComposeFileRequest {
+                    replaces,
+                    content_type,
+                    metadata,
+                    ..request
+                };
+            }
             request.sources.push(FileSource {
                 receipts: receipts_of(segment),
                 ..self.source(upload_id)
@@ -271,7 +309,7 @@ impl Stream<'_> {
                 );
                 self.uploads.set_apart(&probe);
                 let plan = self.uploads.begin_alone(&probe, &[]).await?;
-                self.uploads.abort(self.id, plan.upload_id).await;
+                self.uploads.abort(&self.id, plan.upload_id).await;
                 for (chunk, targets) in chunks.iter().zip(plan.chunks) {
                     if targets.stored.len() < plan.copies {
                         lacking.push((part.upload_id(), *chunk, targets.stored));
@@ -279,9 +317,10 @@ impl Stream<'_> {
                 }
             }
         }
+        let uploads = Arc::clone(&self.uploads);
         for (upload_id, chunk, nodes) in lacking {
             let content = self
-                .renewing(read_back(self.uploads, (self.id, upload_id), chunk, nodes))
+                .renewing(read_back(&uploads, (&segment.id, upload_id), chunk, nodes))
                 .await??;
             self.send(&content).await?;
             self.close().await;

@@ -1,0 +1,118 @@
+//! The command line.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use axum::http::HeaderValue;
+use clap::{Parser, Subcommand};
+use zephyrfs_client::{Endpoints, Url};
+use zephyrfs_server::help_files::HelpFiles;
+use zephyrfs_server::logging::{LogFormat, LogLevel};
+
+/// Serves the files of a ZephyrFS network to browsers, curl and S3 clients, with the rights of each caller
+#[derive(Parser)]
+#[command(name = "gateway", version)]
+pub(crate) struct Args {
+    #[command(subcommand)]
+    pub(crate) tool: Option<Tool>,
+    /// REST URLs of the coordinator's replicas, separated by commas
+    #[arg(
+        long,
+        env = "COORDINATOR_ENDPOINT",
+        value_name = "URLS",
+        default_value = "http://127.0.0.1:8090"
+    )]
+    pub(crate) endpoint: Endpoints,
+    /// Trusted CA certificates for verifying coordinators and storage nodes [default: the system's CAs]
+    #[arg(long, env = "COORDINATOR_CA_FILE", value_name = "FILE")]
+    pub(crate) ca_file: Option<PathBuf>,
+    /// IP address and port of the file manager and the HTTP API
+    #[arg(
+        long,
+        env = "GATEWAY_LISTEN",
+        value_name = "ADDRESS",
+        default_value = "127.0.0.1:8070"
+    )]
+    pub(crate) listen: SocketAddr,
+    /// IP address and port of the S3 API [default: none]
+    #[arg(long, env = "GATEWAY_S3_LISTEN", value_name = "ADDRESS")]
+    pub(crate) s3_listen: Option<SocketAddr>,
+    /// IP address and port of /live, /ready and /metrics, always without TLS [default: none]
+    #[arg(long, env = "GATEWAY_METRICS_LISTEN", value_name = "ADDRESS")]
+    pub(crate) metrics_listen: Option<SocketAddr>,
+    /// File from `coordinator key create` that all gateways share, for links and S3 keys [default: links end with this process]
+    #[arg(long, env = "GATEWAY_KEY_FILE", value_name = "FILE")]
+    pub(crate) gateway_key: Option<PathBuf>,
+    /// Another file from `coordinator key create`; can be repeated. The first key encrypts, and all of them decrypt
+    #[arg(
+        long,
+        env = "GATEWAY_ENCRYPTION_KEY_FILE",
+        value_name = "FILE",
+        value_delimiter = ','
+    )]
+    pub(crate) encryption_key: Vec<PathBuf>,
+    /// With --encryption-key, also serve plain files. Without one, let them replace encrypted files
+    #[arg(long, env = "GATEWAY_ALLOW_UNENCRYPTED")]
+    pub(crate) allow_unencrypted: bool,
+    /// Certificate for HTTPS, in PEM format. It is never shown to coordinators or nodes
+    #[arg(
+        long,
+        env = "GATEWAY_TLS_CERT_FILE",
+        value_name = "FILE",
+        requires = "tls_key"
+    )]
+    pub(crate) tls_cert: Option<PathBuf>,
+    /// Private key of the certificate
+    #[arg(
+        long,
+        env = "GATEWAY_TLS_KEY_FILE",
+        value_name = "FILE",
+        requires = "tls_cert"
+    )]
+    pub(crate) tls_key: Option<PathBuf>,
+    /// Origin of other web pages that may use the gateway; can be repeated
+    #[arg(long, env = "GATEWAY_CORS_ORIGINS", value_name = "ORIGIN", value_delimiter = ',', value_parser = origin)]
+    pub(crate) cors_origin: Vec<HeaderValue>,
+    /// Host name under which callers without a token may use a loopback address, such as that of a proxy; can be repeated
+    #[arg(long, env = "GATEWAY_ALLOW_HOSTS", value_name = "NAME", value_delimiter = ',')]
+    pub(crate) allow_host: Vec<String>,
+    /// URL of the status page, as browsers reach it [default: the first endpoint]
+    #[arg(long, env = "GATEWAY_STATUS_URL", value_name = "URL")]
+    pub(crate) status_url: Option<Url>,
+    /// Space in TMPDIR for the content of slow transfers
+    #[arg(long, env = "GATEWAY_SPOOL_SIZE", value_name = "SIZE", default_value = "4GiB", value_parser = size)]
+    pub(crate) spool_size: u64,
+    /// Minimum level of log messages
+    #[arg(long, env = "LOG_LEVEL", value_enum, default_value_t = LogLevel::Info)]
+    pub(crate) log_level: LogLevel,
+    /// Format of log lines
+    #[arg(long, env = "LOG_FORMAT", value_enum, default_value_t = LogFormat::Auto)]
+    pub(crate) log_format: LogFormat,
+}
+
+#[derive(Subcommand)]
+pub(crate) enum Tool {
+    /// Print the S3 access key of a token. It has the token's rights, and ends with it
+    AccessKey {
+        /// The key that the gateways share
+        #[arg(long, env = "GATEWAY_KEY_FILE", value_name = "FILE")]
+        gateway_key: PathBuf,
+        /// File that contains the token [default: the token in the environment variable COORDINATOR_TOKEN]
+        #[arg(long, env = "COORDINATOR_TOKEN_FILE", value_name = "FILE")]
+        token_file: Option<PathBuf>,
+    },
+    #[command(flatten)]
+    HelpFiles(HelpFiles),
+}
+
+fn origin(text: &str) -> Result<HeaderValue, &'static str> {
+    let url = Url::parse(text)
+        .ok()
+        .filter(|url| matches!(url.scheme(), "http" | "https") && url.path() == "/");
+    url.and_then(|url| url.origin().ascii_serialization().try_into().ok())
+        .ok_or("expected an origin such as https://app.example.com")
+}
+
+fn size(text: &str) -> Result<u64, &'static str> {
+    zephyrfs_runtime::size::parse(text).ok_or("expected a size such as 4GiB")
+}

@@ -1,0 +1,179 @@
+//! Reasons why a request fails. Both APIs use the names of S3.
+
+use std::fmt::Display;
+
+use axum::http::StatusCode;
+use axum::response::{AppendHeaders, IntoResponse, Response};
+use axum::{Extension, Json};
+use zephyrfs_client::{ClientError, TransferError};
+
+pub(crate) type Result<T, E = Failure> = std::result::Result<T, E>;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Code {
+    AccessDenied,
+    BadDigest,
+    BucketNotEmpty,
+    EntityTooLarge,
+    EntityTooSmall,
+    IncompleteBody,
+    InsufficientStorage,
+    InternalError,
+    InvalidAccessKeyId,
+    InvalidArgument,
+    InvalidBucketName,
+    InvalidDigest,
+    InvalidObjectState,
+    InvalidPart,
+    InvalidPartOrder,
+    InvalidRange,
+    InvalidRequest,
+    KeyTooLongError,
+    MalformedXML,
+    MetadataTooLarge,
+    MethodNotAllowed,
+    NoSuchBucket,
+    NoSuchKey,
+    NoSuchUpload,
+    NotImplemented,
+    OperationAborted,
+    PreconditionFailed,
+    RequestTimeTooSkewed,
+    RequestTimeout,
+    ServiceUnavailable,
+    SignatureDoesNotMatch,
+    SlowDown,
+    Unauthenticated,
+    XAmzContentSHA256Mismatch,
+}
+
+#[derive(Debug, Clone, thiserror::Error)]
+#[error("{message}")]
+pub(crate) struct Failure {
+    pub(crate) code: Code,
+    pub(crate) message: String,
+    pub(crate) header: Option<(&'static str, String)>,
+}
+
+impl Code {
+    pub(crate) fn with(self, message: impl Display) -> Failure {
+        Failure {
+            code: self,
+            message: message.to_string(),
+            header: None,
+        }
+    }
+
+    pub(crate) fn fail<T>(self, message: impl Display) -> Result<T> {
+        Err(self.with(message))
+    }
+
+    pub(crate) const fn status(self) -> StatusCode {
+        match self {
+            Self::Unauthenticated => StatusCode::UNAUTHORIZED,
+            Self::AccessDenied
+            | Self::InvalidAccessKeyId
+            | Self::InvalidObjectState
+            | Self::RequestTimeTooSkewed
+            | Self::SignatureDoesNotMatch => StatusCode::FORBIDDEN,
+            Self::NoSuchBucket | Self::NoSuchKey | Self::NoSuchUpload => StatusCode::NOT_FOUND,
+            Self::MethodNotAllowed => StatusCode::METHOD_NOT_ALLOWED,
+            Self::BucketNotEmpty | Self::OperationAborted => StatusCode::CONFLICT,
+            Self::PreconditionFailed => StatusCode::PRECONDITION_FAILED,
+            Self::InvalidRange => StatusCode::RANGE_NOT_SATISFIABLE,
+            Self::InternalError => StatusCode::INTERNAL_SERVER_ERROR,
+            Self::NotImplemented => StatusCode::NOT_IMPLEMENTED,
+            Self::ServiceUnavailable | Self::SlowDown => StatusCode::SERVICE_UNAVAILABLE,
+            Self::InsufficientStorage => StatusCode::INSUFFICIENT_STORAGE,
+            _ => StatusCode::BAD_REQUEST,
+        }
+    }
+}
+
+impl Failure {
+    pub(crate) fn internal(error: impl Display) -> Self {
+        Code::InternalError.with(error)
+    }
+
+    pub(crate) const fn concerns_operator(&self) -> bool {
+        matches!(
+            self.code,
+            Code::InternalError | Code::ServiceUnavailable | Code::InsufficientStorage | Code::SlowDown
+        )
+    }
+
+    pub(crate) fn respond(mut self, status: StatusCode, body: impl IntoResponse) -> Response {
+        (status, AppendHeaders(self.header.take()), Extension(self), body).into_response()
+    }
+}
+
+/// Turns the lack of a file into `None`.
+pub(crate) fn found<T>(result: Result<T>) -> Result<Option<T>> {
+    match result {
+        Err(Failure {
+            code: Code::NoSuchKey,
+            ..
+        }) => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+impl From<ClientError> for Failure {
+    fn from(error: ClientError) -> Self {
+        if error.is_unknown_route() {
+            return Code::ServiceUnavailable.with("the coordinator is older than the gateway; upgrade it");
+        }
+        let ClientError::Rejected { status, reason, .. } = error else {
+            return Code::ServiceUnavailable.with(error);
+        };
+        let code = match status.as_u16() {
+            401 => Code::Unauthenticated,
+            403 => Code::AccessDenied,
+            404 => Code::NoSuchKey,
+            409 => Code::OperationAborted,
+            412 => Code::PreconditionFailed,
+            429 => Code::SlowDown,
+            507 => Code::InsufficientStorage,
+            400..500 => Code::InvalidArgument,
+            _ => Code::InternalError,
+        };
+        code.with(reason)
+    }
+}
+
+impl From<TransferError> for Failure {
+    fn from(error: TransferError) -> Self {
+        match error {
+            // An upload has ended or lacks copies. Clients must try again.
+            TransferError::Client(error)
+                if matches!(error.status(), Some(StatusCode::NOT_FOUND | StatusCode::CONFLICT)) =>
+            {
+                Code::ServiceUnavailable.with(error)
+            }
+            TransferError::Client(error) => error.into(),
+            error @ TransferError::IdMismatch(_) => Code::BadDigest.with(error),
+            error @ TransferError::TooFewCopies { .. } => Code::ServiceUnavailable.with(format!(
+                "{error} (a network with one node needs a policy with --copies 1)"
+            )),
+            TransferError::Unsupported(reason) => {
+                Code::InvalidObjectState.with(format!("the gateway cannot read this: {reason}"))
+            }
+            error => Code::ServiceUnavailable.with(error),
+        }
+    }
+}
+
+impl IntoResponse for Failure {
+    fn into_response(mut self) -> Response {
+        let body = Json(serde_json::json!({"error": format!("{:?}", self.code), "details": self.message}));
+        if self.code == Code::Unauthenticated {
+            self.header = Some(("www-authenticate", "Bearer".to_owned()));
+        }
+        let status = if self.code == Code::EntityTooLarge {
+            StatusCode::PAYLOAD_TOO_LARGE
+        } else {
+            self.code.status()
+        };
+        self.respond(status, body)
+    }
+}

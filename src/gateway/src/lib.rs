@@ -1,0 +1,61 @@
+//! Gateway of ZephyrFS: files in the browser, over HTTP and over S3.
+//!
+//! `web` and `s3` speak the protocols. Both work through `files`, which uses the SDK with the rights of each caller.
+//!
+//! Internal: any release may change this crate.
+
+mod args;
+mod failure;
+mod files;
+mod gateway;
+mod probes;
+mod s3;
+mod secrets;
+mod server;
+mod web;
+
+use std::io::{self, Write as _};
+use std::process::ExitCode;
+
+use clap::{CommandFactory as _, Parser as _};
+use zephyrfs_client::{CredentialArgs, read_key};
+
+use args::{Args, Tool};
+use secrets::Secrets;
+use server::StartError;
+
+/// Runs the command.
+#[expect(clippy::print_stderr, reason = "logging may not be initialized")]
+pub fn main() -> ExitCode {
+    match run(Args::parse()) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("gateway: {error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn run(mut args: Args) -> Result<(), StartError> {
+    match args.tool.take() {
+        None => server::run(&args),
+        Some(Tool::HelpFiles(files)) => Ok(files.generate(Args::command(), &mut io::stdout())?),
+        Some(Tool::AccessKey {
+            gateway_key,
+            token_file,
+        }) => {
+            let token = CredentialArgs {
+                token_file,
+                ..CredentialArgs::default()
+            }
+            .read()?
+            .token
+            .ok_or(StartError::NoToken)?;
+            let (id, secret) = Secrets::new(read_key(&gateway_key)?).access_key(&token)?;
+            Ok(writeln!(
+                io::stdout(),
+                "AWS_ACCESS_KEY_ID={id}\nAWS_SECRET_ACCESS_KEY={secret}"
+            )?)
+        }
+    }
+}

@@ -1,0 +1,10 @@
+//! The `gateway` command.
+
+use std::process::ExitCode;
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+fn main() -> ExitCode {
+    zephyrfs_gateway::main()
+}

@@ -1,0 +1,168 @@
+//! Buckets: the folders at the top. One exists if it has an entry of its own, or any file.
+
+use std::net::Ipv4Addr;
+
+use axum::body::Body;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse as _, Response};
+use futures::{StreamExt as _, stream};
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use zephyrfs_client::Request;
+use zephyrfs_client::relay::Ending;
+
+use super::call::{Call, id_of};
+use super::listing::MAX_PAGE;
+use super::xml::Xml;
+use crate::failure::{Code, Failure, Result, found};
+use crate::files::{Conditions, Expected, Incoming, Target};
+
+/// Any region is accepted, as in signatures.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Configuration {
+    #[serde(rename = "@xmlns")]
+    _namespace: Option<String>,
+    #[serde(rename = "LocationConstraint")]
+    _region: Option<String>,
+}
+
+fn is_valid_name(name: &str) -> bool {
+    let is_label = |label: &str| {
+        !label.is_empty()
+            && label.trim_matches('-') == label
+            && label
+                .bytes()
+                .all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'))
+    };
+    (3..=63).contains(&name.len()) && name.split('.').all(is_label) && name.parse::<Ipv4Addr>().is_err()
+}
+
+pub(super) fn no_content() -> Incoming {
+    Incoming::new(
+        stream::empty().boxed(),
+        Expected {
+            size: Some(0),
+            ..Expected::default()
+        },
+    )
+}
+
+impl Call {
+    async fn has_bucket(&self, bucket: &str) -> Result<bool> {
+        let folder = id_of(bucket, "");
+        if self.files.first_file(&folder, "").await?.is_some() {
+            return Ok(true);
+        }
+        // A caller whose prefix is inside the bucket can neither see nor create its entry.
+        match self
+            .files
+            .ask::<IgnoredAny>(Request::get(["uploads", "limits"]).query("id", folder))
+            .await
+        {
+            Err(Failure {
+                code: Code::AccessDenied,
+                ..
+            }) => Ok(true),
+            limits => limits.map(|_| false),
+        }
+    }
+
+    pub(super) async fn require_bucket(&self, bucket: &str) -> Result<()> {
+        if self.has_bucket(bucket).await? {
+            Ok(())
+        } else {
+            Code::NoSuchBucket.fail(format!("there is no bucket {bucket}"))
+        }
+    }
+
+    pub(super) async fn empty_setting(&self, name: &str) -> Result<Response> {
+        self.require_bucket(&self.bucket).await?;
+        self.answer(name, Xml::default()).await
+    }
+
+    async fn create_entry(&self) -> Result<()> {
+        self.files
+            .store(
+                Target {
+                    id: id_of(&self.bucket, ""),
+                    ending: Ending::default(),
+                    offset: 0,
+                },
+                no_content(),
+            )
+            .await
+            .map(drop)
+    }
+
+    /// Keeps a folder without an entry from vanishing with its last object.
+    pub(super) async fn keep_bucket(&self) -> Result<()> {
+        if self.has_bucket(&self.bucket).await? {
+            Ok(())
+        } else {
+            self.create_entry().await
+        }
+    }
+
+    pub(super) async fn create_bucket(&self, body: Body) -> Result<Response> {
+        let exists = self.has_bucket(&self.bucket).await?;
+        self.document::<Configuration>(body, self.checksum()?).await?;
+        if !exists {
+            if !is_valid_name(&self.bucket) {
+                return Code::InvalidBucketName.fail(
+                    "a bucket needs a host name of 3 to 63 lowercase letters, digits, dots and hyphens",
+                );
+            }
+            self.create_entry().await?;
+        }
+        Ok([("location", self.request.uri.path())].into_response())
+    }
+
+    /// Removes only the entry, so a file that arrives meanwhile survives.
+    pub(super) async fn delete_bucket(&self) -> Result<Response> {
+        self.require_bucket(&self.bucket).await?;
+        if let Some(file) = self.files.first_file(&self.id(), &self.id()).await? {
+            return Code::BucketNotEmpty.fail(format!("the bucket still has {}; `coordinator file delete` also removes symbolic links, which S3 does not list", file.file_id));
+        }
+        found(self.files.delete(&self.id(), &Conditions::default()).await)?;
+        Ok(StatusCode::NO_CONTENT.into_response())
+    }
+
+    pub(super) async fn list_buckets(&self) -> Result<Response> {
+        let (prefix, after) = (
+            self.parameter("prefix").unwrap_or_default(),
+            self.parameter("continuation-token").unwrap_or_default(),
+        );
+        let limit = self
+            .number("max-buckets")?
+            .unwrap_or(usize::MAX)
+            .clamp(1, 10 * MAX_PAGE);
+        let (folders, last) = self
+            .entries((prefix, "/", after), limit, |entry| {
+                entry.file.is_none() && entry.id.len() > 1 && !prefix.contains('/')
+            })
+            .await?;
+        let mut buckets = Xml::default();
+        for folder in folders {
+            let created_at = self
+                .files
+                .first_file(&folder.id, "")
+                .await?
+                .map_or(0, |file| file.created_at);
+            buckets = buckets.group(
+                "Bucket",
+                Xml::default()
+                    .text("Name", folder.id.trim_end_matches('/'))
+                    .time("CreationDate", created_at),
+            );
+        }
+        self.answer(
+            "ListAllMyBucketsResult",
+            Xml::default()
+                .owner("Owner")
+                .group("Buckets", buckets)
+                .optional("ContinuationToken", last),
+        )
+        .await
+    }
+}

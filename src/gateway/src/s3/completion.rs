@@ -1,0 +1,326 @@
+//! Makes a file of the parts of an upload. One command creates it and ends the session, which excludes an abort.
+
+use std::collections::HashMap;
+use std::ops::Range;
+
+use axum::body::Body;
+use axum::response::Response;
+use data_encoding::{BASE64, HEXLOWER};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use md5::{Digest as _, Md5};
+use serde::Deserialize;
+use zephyrfs_cipher::{EncryptionKey, key_id_of};
+use zephyrfs_proto::coordinator::{ComposeFileRequest, FileSource};
+use zephyrfs_runtime::panics::isolate;
+
+use super::call::Call;
+use super::multipart::{CHECKSUM, CHECKSUM_TYPE, MAX_PARTS, Upload, algorithm_of};
+use super::objects::CALLS;
+use crate::failure::{Code, Failure, Result, found};
+use crate::files::{DIGESTS, Digests, MAX_FILE_SIZE, Object, Revision};
+
+/// Names in the metadata of the file: runs of equal parts, such as `3x5242880,1x7`, and the session that it came from.
+pub(super) const PART_SIZES: &str = "s3.parts";
+const SESSION: &str = "s3.upload";
+
+/// Longer lists of sizes are stored as an empty text.
+const MAX_SIZES: usize = 600;
+
+const MIN_PART: u64 = 5 << 20;
+
+/// Sources of one composition.
+const MAX_SOURCES: usize = 32;
+
+#[derive(Deserialize)]
+struct Completion {
+    #[serde(rename = "Part")]
+    parts: Vec<Named>,
+}
+
+#[derive(Deserialize)]
+struct Named {
+    #[serde(rename = "PartNumber")]
+    number: usize,
+    #[serde(rename = "ETag")]
+    etag: String,
+    #[serde(rename = "ChecksumCRC32")]
+    crc32: Option<String>,
+    #[serde(rename = "ChecksumCRC32C")]
+    crc32c: Option<String>,
+    #[serde(rename = "ChecksumCRC64NVME")]
+    crc64: Option<String>,
+    #[serde(rename = "ChecksumSHA1")]
+    sha1: Option<String>,
+    #[serde(rename = "ChecksumSHA256")]
+    sha256: Option<String>,
+}
+
+impl Named {
+    fn etag(&self) -> &str {
+        self.etag.trim().trim_matches('"')
+    }
+
+    fn matches(&self, stored: &Digests) -> bool {
+        let mut given = [&self.crc32, &self.crc32c, &self.crc64, &self.sha1, &self.sha256]
+            .into_iter()
+            .flatten();
+        self.etag() == stored.etag
+            && given.all(|value| {
+                value.is_empty() || stored.checksum.as_ref().is_some_and(|own| own.value == *value)
+            })
+    }
+}
+
+struct Part {
+    name: String,
+    hash: String,
+    digests: Digests,
+}
+
+/// Returns the bytes of a part of a file, and the number of parts if it was uploaded in parts.
+pub(super) fn part_of(object: &Object, number: usize) -> Result<(Range<u64>, Option<usize>)> {
+    let run = |text: &str| {
+        let (count, size) = text.split_once('x')?;
+        Some(std::iter::repeat_n(
+            size.parse::<u64>().ok()?.min(MAX_FILE_SIZE),
+            count.parse().ok()?,
+        ))
+    };
+    let runs = object.record.metadata.get(PART_SIZES);
+    let sizes = runs.map_or_else(
+        || vec![object.digests.size],
+        |runs| {
+            runs.split(',')
+                .filter_map(run)
+                .flatten()
+                .take(MAX_PARTS)
+                .collect()
+        },
+    );
+    if sizes.iter().sum::<u64>() != object.digests.size {
+        return Code::NotImplemented
+            .fail("the sizes of this object's parts were not kept; read ranges instead");
+    }
+    let (size, before) = sizes
+        .get(..number)
+        .and_then(<[_]>::split_last)
+        .ok_or_else(|| Code::InvalidPart.with(format!("the object has {} parts", sizes.len())))?;
+    let start = before.iter().sum();
+    Ok((start..start + size, runs.map(|_| sizes.len())))
+}
+
+impl Call {
+    pub(super) async fn complete_upload(&self, body: Body) -> Result<Response> {
+        let upload = self.upload()?;
+        let listed = self
+            .document::<Completion>(body, None)
+            .await?
+            .filter(|listed| listed.parts.len() <= MAX_PARTS);
+        let named = listed
+            .ok_or_else(|| Code::MalformedXML.with("name 1 to 10,000 parts"))?
+            .parts;
+        if !named.is_sorted_by(|one, next| one.number < next.number) {
+            return Code::InvalidPartOrder.fail("the parts must have ascending numbers");
+        }
+        let hashes = named.iter().fold(Md5::new(), |all, part| {
+            all.chain_update(HEXLOWER.decode(part.etag().as_bytes()).unwrap_or_default())
+        });
+        let etag = format!("{}-{}", HEXLOWER.encode(&hashes.finalize()), named.len());
+        let digests = match self.complete(&upload, &named, etag.clone()).await {
+            // An earlier attempt may have succeeded, and its response was lost.
+            Err(failure)
+                if matches!(
+                    failure.code,
+                    Code::NoSuchUpload | Code::NoSuchKey | Code::InvalidPart | Code::PreconditionFailed
+                ) =>
+            {
+                let file = found(self.files.open(&upload.file_id, Revision::Current).await)?;
+                file.filter(|file| {
+                    file.record.metadata.get(SESSION) == Some(&upload.session) && file.digests.etag == etag
+                })
+                .ok_or(failure)?
+                .digests
+                .clone()
+            }
+            completed => completed?,
+        };
+        // Thousands of parts would delay the response.
+        tokio::spawn(isolate(async move {
+            if let Err(error) = upload.discard_parts().await {
+                tracing::warn!(%error, file_id = upload.file_id, "Cannot release the parts of an upload; they will expire");
+            }
+        }));
+        self.answer(
+            "CompleteMultipartUploadResult",
+            self.names()
+                .text("Location", self.request.uri.path())
+                .digests(&digests),
+        )
+        .await
+    }
+
+    async fn complete(&self, upload: &Upload, named: &[Named], etag: String) -> Result<Digests> {
+        let (session, key) = (upload.resume().await?, self.files.gateway.encryption.first());
+        let parts = upload.select(named, key).await?;
+        let digests = self.digests_of(&session, &parts, etag)?;
+        let runs = parts
+            .chunk_by(|one, next| one.digests.size == next.digests.size)
+            .map(|run| format!("{}x{}", run.len(), run[0].digests.size));
+        let sizes = Some(Vec::from_iter(runs).join(","))
+            .filter(|sizes| sizes.len() <= MAX_SIZES)
+            .unwrap_or_default();
+        let mut metadata: HashMap<_, _> = session.record.metadata.clone();
+        metadata.retain(|name, _| name != CHECKSUM && name != CHECKSUM_TYPE);
+        metadata.extend(
+            [
+                (DIGESTS, digests.encode(key)?),
+                (PART_SIZES, sizes),
+                (SESSION, upload.session.clone()),
+            ]
+            .map(|(name, value)| (name.to_owned(), value)),
+        );
+        let file = ComposeFileRequest {
+            file_id: self.id(),
+            replaces: self.replaces().await?,
+            file_hash: match key {
+                Some(key) => upload.seal(&parts, key).await?,
+                None => String::new(),
+            },
+            sources: upload.sources(parts).await?,
+            remove_sources: true,
+            // Each part was durable when it was acknowledged, and repair looks after it. The client cannot send it again now.
+            copies: 1,
+            content_type: session.record.content_type.clone(),
+            metadata,
+            ..ComposeFileRequest::default()
+        };
+        self.files.compose(&file).await.map(|()| digests)
+    }
+
+    /// Returns the digests of the whole file, if they match the request.
+    fn digests_of(&self, session: &Object, parts: &[Part], etag: String) -> Result<Digests> {
+        let (size, given) = (
+            parts
+                .iter()
+                .fold(0, |sum: u64, part| sum.saturating_add(part.digests.size)),
+            self.checksum()?,
+        );
+        if size > MAX_FILE_SIZE {
+            return Code::EntityTooLarge.fail(format!("a file can have {MAX_FILE_SIZE} bytes"));
+        }
+        let kind = session
+            .record
+            .metadata
+            .get(CHECKSUM_TYPE)
+            .map(String::as_str)
+            .or(self.header("x-amz-checksum-type"));
+        let checksum = algorithm_of(session)?
+            .or(given.as_ref().map(|given| given.algorithm))
+            .and_then(|algorithm| {
+                let of = |Part { digests, .. }: &Part| {
+                    Some((
+                        BASE64
+                            .decode(
+                                digests
+                                    .checksum
+                                    .as_ref()
+                                    .filter(|own| own.algorithm == algorithm)?
+                                    .value
+                                    .as_bytes(),
+                            )
+                            .ok()?,
+                        digests.size,
+                    ))
+                };
+                Some(algorithm.join(
+                    &parts.iter().map(of).collect::<Option<Vec<_>>>()?,
+                    kind == Some("FULL_OBJECT"),
+                ))
+            });
+        // The number of parts after the value is optional.
+        let differs = given.is_some_and(|given| {
+            checksum
+                .as_ref()
+                .is_none_or(|own| own.value.split('-').next() != given.value.split('-').next())
+        });
+        if differs
+            || self
+                .header("x-amz-mp-object-size")
+                .is_some_and(|given| given != size.to_string())
+        {
+            return Code::BadDigest.fail("the parts do not have this checksum or size");
+        }
+        Ok(Digests { size, etag, checksum })
+    }
+}
+
+impl Upload {
+    async fn select(&self, named: &[Named], key: Option<&EncryptionKey>) -> Result<Vec<Part>> {
+        let (mut stored, mut parts) = (self.parts().await?, Vec::<Part>::new());
+        for named in named {
+            let name = self.name_of(named.number);
+            let part = stored.remove(&name).map(|file| Part {
+                name,
+                digests: self.files.digests_of(&file),
+                hash: file.file_hash,
+            });
+            let part = part.filter(|part| {
+                named.matches(&part.digests) && key_id_of(&part.hash) == key.map(EncryptionKey::id)
+            });
+            parts.push(part.ok_or_else(|| {
+                Code::InvalidPart.with(format!(
+                    "part {} is missing, or has another ETag or checksum",
+                    named.number
+                ))
+            })?);
+        }
+        if parts
+            .iter()
+            .rev()
+            .skip(1)
+            .any(|part| part.digests.size < MIN_PART)
+        {
+            return Code::EntityTooSmall.fail("each part except the last needs at least 5 MiB");
+        }
+        Ok(parts)
+    }
+
+    /// Returns the hash of an encrypted file. Opening a part checks its own seal.
+    async fn seal(&self, parts: &[Part], key: &EncryptionKey) -> Result<String> {
+        let chunks_of = |at: usize| async move {
+            let part = self.open(&parts[at].name).await?;
+            if part.record.file_hash != parts[at].hash {
+                return Code::InvalidPart.fail("a part was replaced during the completion");
+            }
+            Ok::<_, Failure>(Vec::from_iter(part.layout.stored_chunks()))
+        };
+        Ok(key.seal(
+            stream::iter(0..parts.len())
+                .map(chunks_of)
+                .buffered(CALLS)
+                .boxed()
+                .try_concat()
+                .await?,
+        ))
+    }
+
+    /// Returns the sources of the file. Many parts are joined in groups first; they stay, so that a failed completion can be repeated.
+    async fn sources(&self, parts: Vec<Part>) -> Result<Vec<FileSource>> {
+        let mut sources: Vec<_> = parts
+            .into_iter()
+            .map(|part| FileSource {
+                file_hash: Some(part.hash),
+                ..self.source(&part.name)
+            })
+            .collect();
+        while sources.len() >= MAX_SOURCES {
+            for group in std::mem::take(&mut sources).chunks(MAX_SOURCES) {
+                let name = format!("{}-group{:016x}", self.session, rand::random::<u64>());
+                sources.push(self.source(&name));
+                self.join(group.to_vec(), name).await?;
+            }
+        }
+        sources.insert(0, self.source(&self.session));
+        Ok(sources)
+    }
+}

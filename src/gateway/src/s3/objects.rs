@@ -1,0 +1,273 @@
+//! Reads, writes, copies and deletes objects.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse as _, Response};
+use futures::{StreamExt as _, stream};
+use serde::Deserialize;
+use zephyrfs_proto::coordinator::{ComposeFileRequest, FileSource};
+
+use super::call::{Call, id_of, split};
+use super::completion::{PART_SIZES, part_of};
+use super::listing::MAX_PAGE;
+use super::xml::Xml;
+use crate::failure::{Code, Result, found};
+use crate::files::{CONTENT_HEADERS, Conditions, DIGESTS, Digests, Object, Revision, Target, describe, set};
+
+pub(super) const COPY_SOURCE: &str = "x-amz-copy-source";
+
+/// Calls to the coordinator that one request makes at the same time.
+pub(super) const CALLS: usize = 16;
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Deletions {
+    object: Vec<Deletion>,
+    #[serde(default)]
+    quiet: bool,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase", deny_unknown_fields)]
+struct Deletion {
+    key: String,
+    version_id: Option<String>,
+    e_tag: Option<String>,
+}
+
+pub(super) fn headers_of(digests: &Digests) -> Result<HeaderMap> {
+    let mut headers = HeaderMap::new();
+    set(&mut headers, "etag", &digests.quoted())?;
+    if let Some(checksum) = &digests.checksum {
+        set(&mut headers, &checksum.algorithm.header(), &checksum.value)?;
+        set(
+            &mut headers,
+            "x-amz-checksum-type",
+            if checksum.value.contains('-') {
+                "COMPOSITE"
+            } else {
+                "FULL_OBJECT"
+            },
+        )?;
+    }
+    Ok(headers)
+}
+
+impl Call {
+    async fn open(&self, bucket: &str, key: &str) -> Result<Arc<Object>> {
+        let opened = self.files.open(&id_of(bucket, key), Revision::Current).await;
+        if opened
+            .as_ref()
+            .is_err_and(|failure| failure.code == Code::NoSuchKey)
+        {
+            self.require_bucket(bucket).await?;
+        }
+        opened
+    }
+
+    /// Checks the conditions of a write; see [`crate::files::Files::replaces`].
+    pub(super) async fn replaces(&self) -> Result<Option<String>> {
+        self.files.keep_encrypted(&self.id()).await?;
+        self.files
+            .replaces(&self.id(), &Conditions::of(&self.request.headers, ""))
+            .await
+    }
+
+    pub(super) async fn get_object(&self) -> Result<Response> {
+        let object = self.open(&self.bucket, &self.key).await?;
+        let (part, count) = self
+            .number("partNumber")?
+            .map(|number| part_of(&object, number))
+            .transpose()?
+            .unzip();
+        if part.is_some() && self.header("range").is_some() {
+            return Code::InvalidRequest.fail("ask for either a part or a range");
+        }
+        let has_checksum = part.is_none() && self.header("x-amz-checksum-mode").is_some();
+        let mut response = self.files.respond(&object, &self.request, part).await?;
+        if has_checksum && response.status() == StatusCode::OK {
+            response.headers_mut().extend(headers_of(&object.digests)?);
+        }
+        if let Some(Some(count)) = count {
+            set(response.headers_mut(), "x-amz-mp-parts-count", &count.to_string())?;
+        }
+        for name in CONTENT_HEADERS.into_iter().chain(["content-type"]) {
+            if let Some(value) = self.parameter(&format!("response-{name}")) {
+                set(response.headers_mut(), name, value)?;
+            }
+        }
+        Ok(response)
+    }
+
+    /// The AWS CLI reads them before it copies.
+    pub(super) async fn get_tags(&self) -> Result<Response> {
+        self.open(&self.bucket, &self.key).await?;
+        self.answer("Tagging", Xml::default().text("TagSet", "")).await
+    }
+
+    pub(super) async fn put_object(&self, body: Body) -> Result<Response> {
+        let (mut ending, content) = (
+            describe(&self.request.headers)?,
+            self.content(body, self.checksum()?, None)?,
+        );
+        self.require_bucket(&self.bucket).await?;
+        ending.replaces = self.replaces().await?;
+        Ok(headers_of(
+            &self
+                .files
+                .store(
+                    Target {
+                        id: self.id(),
+                        ending,
+                        offset: 0,
+                    },
+                    content,
+                )
+                .await?
+                .0,
+        )?
+        .into_response())
+    }
+
+    /// Returns the object to copy, if it meets the conditions.
+    pub(super) async fn source(&self) -> Result<Arc<Object>> {
+        let path = self.header(COPY_SOURCE).unwrap_or_default();
+        let (path, version) = path.split_once("?versionId=").unwrap_or((path, "null"));
+        if version != "null" {
+            return Code::NotImplemented.fail("buckets have no versions");
+        }
+        let (bucket, key) = split(path)?;
+        if key.is_empty() {
+            return Code::InvalidArgument.fail("the source must be BUCKET/KEY");
+        }
+        let source = self.open(&bucket, &key).await?;
+        let is_wanted = Conditions::of(&self.request.headers, "x-amz-copy-source-")
+            .check_read(&source.digests.etag, source.record.written_at)?;
+        if is_wanted {
+            Ok(source)
+        } else {
+            Code::PreconditionFailed.fail("the source has not changed")
+        }
+    }
+
+    pub(super) async fn copy_object(&self) -> Result<Response> {
+        self.require_bucket(&self.bucket).await?;
+        let source = self.source().await?;
+        let (record, kept) = (
+            &source.record,
+            source
+                .digests
+                .checksum
+                .as_ref()
+                .map(|checksum| checksum.algorithm.name()),
+        );
+        if self
+            .header("x-amz-checksum-algorithm")
+            .is_some_and(|name| Some(name) != kept)
+            || self.header("x-amz-copy-source-range").is_some()
+        {
+            return Code::NotImplemented.fail("a copy has the whole content and the checksum of its source");
+        }
+        let sources = vec![FileSource {
+            file_id: record.file_id.clone(),
+            file_hash: Some(record.file_hash.clone()),
+            ..FileSource::default()
+        }];
+        let mut copy = ComposeFileRequest {
+            file_id: self.id(),
+            sources,
+            replaces: self.replaces().await?,
+            ..ComposeFileRequest::default()
+        };
+        if self
+            .header("x-amz-metadata-directive")
+            .is_some_and(|directive| directive.eq_ignore_ascii_case("replace"))
+        {
+            let new = describe(&self.request.headers)?;
+            (copy.content_type, copy.metadata, copy.clear_metadata) = (new.content_type, new.metadata, true);
+            copy.metadata.extend(
+                record
+                    .metadata
+                    .clone()
+                    .into_iter()
+                    .filter(|(name, _)| name == DIGESTS || name == PART_SIZES),
+            );
+        } else if copy.file_id == record.file_id {
+            return Code::InvalidRequest.fail("a copy to the same key must replace the metadata");
+        }
+        self.files.compose(&copy).await?;
+        self.answer(
+            "CopyObjectResult",
+            Xml::default()
+                .digests(&source.digests)
+                .time("LastModified", chrono::Utc::now().timestamp()),
+        )
+        .await
+    }
+
+    pub(super) async fn delete_object(&self) -> Result<Response> {
+        if found(
+            self.files
+                .delete(&self.id(), &Conditions::of(&self.request.headers, ""))
+                .await,
+        )?
+        .is_none()
+        {
+            self.require_bucket(&self.bucket).await?;
+        } else {
+            self.keep_bucket().await?;
+        }
+        Ok(StatusCode::NO_CONTENT.into_response())
+    }
+
+    pub(super) async fn delete_objects(&self, body: Body) -> Result<Response> {
+        self.require_bucket(&self.bucket).await?;
+        let listed = self
+            .document::<Deletions>(body, self.checksum()?)
+            .await?
+            .filter(|listed| listed.object.len() <= MAX_PAGE);
+        let Deletions { object, quiet } =
+            listed.ok_or_else(|| Code::MalformedXML.with("name 1 to 1,000 objects"))?;
+        let delete = |Deletion {
+                          key,
+                          version_id,
+                          e_tag,
+                      }| async move {
+            let result = match version_id.as_deref() {
+                _ if key.is_empty() => Code::InvalidArgument.fail("the key is empty"),
+                None | Some("" | "null") => found(
+                    self.files
+                        .delete(&id_of(&self.bucket, &key), &Conditions::matching(e_tag))
+                        .await,
+                ),
+                Some(_) => Code::NotImplemented.fail("buckets have no versions"),
+            };
+            (
+                Xml::default().text("Key", key).optional("VersionId", version_id),
+                result,
+            )
+        };
+        let (mut results, mut xml) = (
+            stream::iter(object).map(delete).buffered(CALLS).boxed(),
+            Xml::default(),
+        );
+        while let Some((object, result)) = results.next().await {
+            xml = match result {
+                Ok(_) if quiet => xml,
+                Ok(_) => xml.group("Deleted", object),
+                // Each of the others would wait just as long.
+                Err(failure) if failure.code == Code::ServiceUnavailable => return Err(failure),
+                Err(failure) => xml.group(
+                    "Error",
+                    object
+                        .text("Code", format!("{:?}", failure.code))
+                        .text("Message", failure.message),
+                ),
+            };
+        }
+        self.keep_bucket().await?;
+        self.answer("DeleteResult", xml).await
+    }
+}

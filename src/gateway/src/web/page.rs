@@ -1,0 +1,49 @@
+//! The files of the file manager, which are part of the program.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::State;
+use axum::response::Redirect;
+use axum::routing::get;
+
+use crate::gateway::Gateway;
+
+/// Without a policy for trusted types, the page cannot turn any text into markup.
+const HEADERS: [(&str, &str); 4] = [
+    (
+        "content-security-policy",
+        "default-src 'self'; object-src 'none'; frame-src 'none'; worker-src 'none'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'",
+    ),
+    ("x-content-type-options", "nosniff"),
+    ("referrer-policy", "no-referrer"),
+    ("cache-control", "no-cache"),
+];
+
+macro_rules! files {
+    ($folder:literal: $($name:literal),*) => {
+        [$((concat!("/page/", $name), include_str!(concat!($folder, $name)))),*]
+    };
+}
+
+pub(super) fn router() -> Router<Arc<Gateway>> {
+    let own = files!("static/": "actions.js", "api.js", "details.js", "files.css", "main.js", "parts.js", "uploads.js");
+    let of_status_page = files!("../../../api/src/rest/page/static/": "icon.svg", "style.css");
+    let mut router = Router::new().route("/status", get(status));
+    for (path, content) in own
+        .into_iter()
+        .chain(of_status_page)
+        .chain([("/", include_str!("static/index.html"))])
+    {
+        let kind = mime_guess::from_path(path).first_raw().unwrap_or("text/html");
+        router = router.route(
+            path,
+            get(async move || (HEADERS, [("content-type", kind)], content)),
+        );
+    }
+    router
+}
+
+async fn status(State(gateway): State<Arc<Gateway>>) -> Redirect {
+    Redirect::temporary(&gateway.status_url)
+}
