@@ -1,0 +1,38 @@
+"""Real programs from the directory BIN. Each module gets its own network, and each test its own bucket."""
+
+import os
+import uuid
+
+import pytest
+from support import BINARIES, s3_client
+
+from lib.deployment import deployed
+
+# The clients must reach nothing but the gateways.
+for name in [name for name in os.environ if name.lower().endswith("_proxy") or name.startswith("AWS_")]:
+    del os.environ[name]
+os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
+
+
+@pytest.fixture(scope="module")
+def network():
+    with deployed(BINARIES) as network:
+        yield network
+        assert '"level":"error"' not in network.log("gateway")
+
+
+@pytest.fixture(scope="module")
+def gateway(network):
+    return network.add_gateway("--cors-origin=https://app.example")
+
+
+@pytest.fixture(scope="module")
+def s3(gateway):
+    return s3_client(gateway)
+
+
+@pytest.fixture
+def bucket(s3):
+    name = uuid.uuid4().hex
+    s3.create_bucket(Bucket=name)
+    return name

@@ -1,0 +1,72 @@
+import contextlib
+import os
+import socket
+from pathlib import Path
+from urllib.parse import urlsplit
+
+import boto3
+import pytest
+import requests
+from botocore.config import Config
+from botocore.exceptions import ClientError
+
+BINARIES = Path(os.environ["BIN"])
+MIB = 1 << 20
+TLS = ["--tls-cert=certs/gateway.crt", "--tls-key=certs/gateway.key"]
+
+
+def s3_client(gateway, key=("zephyrfs", "zephyrfs"), ca=None, attempts=1):
+    config = Config(signature_version="s3v4", retries={"total_max_attempts": attempts}, read_timeout=300)
+    return boto3.client(
+        "s3",
+        "us-east-1",
+        endpoint_url=gateway.s3,
+        aws_access_key_id=key[0],
+        aws_secret_access_key=key[1],
+        verify=ca,
+        config=config,
+    )
+
+
+@contextlib.contextmanager
+def refused(code):
+    with pytest.raises(ClientError) as caught:
+        yield
+    assert caught.value.response["Error"]["Code"] == code
+
+
+def begin(method, url, *headers):
+    """Sends the head of a request, and returns the socket, which buffers little of the response."""
+    parts, connection = urlsplit(url), socket.socket()
+    connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 64 << 10)
+    connection.connect((parts.hostname, parts.port))
+    connection.sendall(
+        "\r\n".join(
+            [f"{method} {parts.path}?{parts.query} HTTP/1.1", f"Host: {parts.netloc}", *headers, "", ""]
+        ).encode()
+    )
+    return connection
+
+
+def metric(gateway, name):
+    return next(
+        float(line.split()[1])
+        for line in requests.get(f"{gateway.metrics}/metrics").text.splitlines()
+        if line.startswith(f"{name} ")
+    )
+
+
+def uploads(network, prefix):
+    return requests.get(f"{network.endpoint}/api/v1/uploads", {"prefix": prefix}).json()["items"]
+
+
+def put_part(s3, upload, number, content):
+    return {"PartNumber": number, "ETag": s3.upload_part(**upload, PartNumber=number, Body=content)["ETag"]}
+
+
+def create_upload(s3, bucket, key, **options):
+    return {
+        "Bucket": bucket,
+        "Key": key,
+        "UploadId": s3.create_multipart_upload(Bucket=bucket, Key=key, **options)["UploadId"],
+    }
