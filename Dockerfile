@@ -1,4 +1,4 @@
-# Image zephyrfs/coordinator, which also contains the storage node (entrypoint `store`):
+# Image zephyrfs/coordinator, which also contains the entrypoints `store` and `gateway`:
 #
 #   docker build -t zephyrfs/coordinator:0.18.0 .
 #   docker run -p 8080:8080 -p 8090:8090 -p 8091:8091 -v coordinator:/data zephyrfs/coordinator:0.18.0
@@ -12,8 +12,8 @@ COPY . .
 # The build directory is a cache mount, which exists only during this step. So the same step copies the program.
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/source/target,sharing=locked \
-    cargo build --release --locked --package zephyrfs-coordinator --package zephyrfs-store \
-    && install -D --target-directory=/built target/release/coordinator target/release/store
+    cargo build --release --locked --package zephyrfs-coordinator --package zephyrfs-store --package zephyrfs-gateway \
+    && install -D --target-directory=/built target/release/coordinator target/release/store target/release/gateway
 
 FROM debian:trixie-20260918-slim@sha256:a99cfc517144bc59b1978475ec53b46ecabec7e43635402ee5b77cc54cd1b20a
 LABEL org.opencontainers.image.title="ZephyrFS Coordinator" \
@@ -30,7 +30,7 @@ RUN apt-get update \
     && useradd --uid 65532 --gid 65532 --no-create-home --home-dir /data --shell /usr/sbin/nologin coordinator \
     && mkdir /config \
     && install --directory --owner=65532 --group=65532 /data
-COPY --from=build /built/coordinator /built/store /usr/local/bin/
+COPY --from=build /built/coordinator /built/store /built/gateway /usr/local/bin/
 USER 65532:65532
 ENV DATA_PATH=/data
 # Without CONFIG_PATH the coordinator reads config.yaml in its working directory, if the file exists. If CONFIG_PATH

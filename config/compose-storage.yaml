@@ -1,4 +1,4 @@
-# The replicas of compose.yaml with three storage nodes, to store real files:
+# The replicas of compose.yaml with three storage nodes and a gateway. The file manager is at http://localhost:8070, and S3 on port 8071:
 #
 #   docker compose -f config/compose-storage.yaml up --build --wait
 #   docker compose -f config/compose-storage.yaml run --rm client file put /files/README.md --id readme
@@ -78,6 +78,25 @@ services:
       STORE_ZONE: c
     volumes: [store-3:/data]
 
+  gateway:
+    <<: *store
+    entrypoint: [gateway]
+    mem_limit: 512m
+    environment:
+      COORDINATOR_ENDPOINT: http://coordinator-1:8090,http://coordinator-2:8090,http://coordinator-3:8090
+      GATEWAY_LISTEN: 0.0.0.0:8070
+      GATEWAY_S3_LISTEN: 0.0.0.0:8071
+      GATEWAY_METRICS_LISTEN: 127.0.0.1:8072
+      GATEWAY_STATUS_URL: http://localhost:8090
+      TMPDIR: /data
+    ports: ["${PUBLISH_ON:-127.0.0.1}:8070:8070", "${PUBLISH_ON:-127.0.0.1}:8071:8071"]
+    volumes: [spool:/data]
+    healthcheck:
+      test: [CMD, coordinator, health, --url, "http://127.0.0.1:8072/ready"]
+      interval: 10s
+      timeout: 6s
+      start_period: 30s
+
   client:
     image: zephyrfs/coordinator:0.18.0
     pull_policy: never
@@ -92,6 +111,7 @@ volumes:
   data-1:
   data-2:
   data-3:
+  spool:
   store-1:
   store-2:
   store-3:

@@ -76,3 +76,19 @@ storageNodes:
   storage:
     size: null
     className: null
+
+# Gateways for browsers and S3 clients; see "Gateways" in k8s/README.md.
+gateway:
+  enabled: false
+  # Default: 2.
+  replicas: null
+  # Secret with the file shared.key. Its files appear in /secrets. Default: gateway-key.
+  keySecretName: null
+  # Secret with a certificate for HTTPS.
+  tlsSecretName: null
+  env: []
+  envFrom: []
+  podLabels: {}
+  nodeSelector: {}
+  tolerations: []
+  resources: null

@@ -7,7 +7,7 @@ The first line of a fenced block selects its use. Any other block, also an inden
   python NAME   a file that is saved under this name
   rust PATH     a copy of this file of the repository
 
-Only one thing in the commands changes: each port from 8080 to 9199 becomes a free one. A page that names
+Only one thing in the commands changes: each port from 8070 to 9199 becomes a free one. A page that names
 `scripts/start` gets that network.
 """
 
@@ -29,7 +29,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 FENCED = re.compile(r"^```([^\n]*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 UNSUPPORTED = re.compile(r"\n\n {4}.*|^\s*(```|~~~).*", re.MULTILINE)
-PORT = re.compile(r"(?<=[:= ])(80[89]\d|8[1-9]\d\d|9[01]\d\d)\b")
+PORT = re.compile(r"(?<=[:= ])(80[7-9]\d|8[1-9]\d\d|9[01]\d\d)\b")
 TIMEOUT_SECONDS = 90
 LOG_LINES = 15
 
@@ -125,7 +125,7 @@ def wait_until(condition: Callable[[], bool]) -> bool:
 
 def start_network(scratch: Path, env: dict[str, str], ports: Ports, cleanup: ExitStack) -> None:
     log = scratch / "start.log"
-    env = env | {"BIN": os.environ["BIN"], "STORE_PORT": "0"}
+    env = env | {"BIN": os.environ["BIN"], "STORE_PORT": "0", "S3_PORT": "0", "GATEWAY_PORT": ports.get("8070")}
     env |= {"GRPC_PORT": ports.get("8080"), "HTTP_PORT": ports.get("8090"), "METRICS_PORT": ports.get("8091")}
     network = cleanup.enter_context(spawn([str(ROOT / "scripts/start"), "network"], scratch, env, log))
     ended = wait_until(lambda: b"until Ctrl-C" in log.read_bytes() or network.poll() is not None)

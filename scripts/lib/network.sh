@@ -6,11 +6,12 @@ source "$(dirname "${BASH_SOURCE[0]}")/common.sh"
 
 readonly ZONES=3 WAIT_SECONDS=60 STOP_SECONDS=20
 export GRPC_PORT=${GRPC_PORT:-8080} HTTP_PORT=${HTTP_PORT:-8090} METRICS_PORT=${METRICS_PORT:-8091}
-readonly STORE_PORT=${STORE_PORT:-9001}
+readonly STORE_PORT=${STORE_PORT:-9001} GATEWAY_PORT=${GATEWAY_PORT:-8070} S3_PORT=${S3_PORT:-8071}
 
 bin=
 data=
 coordinator_pid=
+gateway_pid=
 # Process ids of the storage nodes by number.
 store_pids=()
 
@@ -42,20 +43,20 @@ stop_network() {
     trap '' INT TERM HUP PIPE
     if [[ -n $coordinator_pid ]]; then step "Stopping" 2>/dev/null || true; fi
     local pid
-    for pid in ${store_pids[@]+"${store_pids[@]}"} "$coordinator_pid"; do stop "$pid"; done
+    for pid in "$gateway_pid" ${store_pids[@]+"${store_pids[@]}"} "$coordinator_pid"; do stop "$pid"; done
 }
 
 is_taken() { (($1)) && (exec 3<>"/dev/tcp/127.0.0.1/$1") 2>/dev/null; }
 
 store_port() { echo $((STORE_PORT ? STORE_PORT + $1 - 1 : 0)); }
 
-# Checks the ports of the coordinator and of this many storage nodes.
+# Checks the ports of the coordinator and of this many storage nodes, and those in further variables.
 require_free_ports() {
     local variable number taken=
     for ((number = 1; number <= $1; number++)); do
         if is_taken "$(store_port "$number")"; then taken=" STORE_PORT=0"; fi
     done
-    for variable in GRPC_PORT HTTP_PORT METRICS_PORT; do
+    for variable in GRPC_PORT HTTP_PORT METRICS_PORT "${@:2}"; do
         if is_taken "${!variable}"; then taken+=" $variable=0"; fi
     done
     [[ -z $taken ]] || fail "ports are in use. Choose others, or 0 for any free one:$taken $0"
@@ -68,9 +69,9 @@ find_binaries() {
         has cargo cc || fail "install Rust (https://rustup.rs) and a C compiler"
         step "Building (the first build takes several minutes)"
         if [[ $2 == dev ]]; then
-            build_dev --bin coordinator --bin store
+            build_dev --bin coordinator --bin store --bin gateway
         else
-            (cd "$repository" && cargo build --locked --profile "$2" -p zephyrfs-coordinator -p zephyrfs-store)
+            (cd "$repository" && cargo build --locked --profile "$2" -p zephyrfs-coordinator -p zephyrfs-store -p zephyrfs-gateway)
         fi
         bin=$(target_directory)/${2/dev/debug}
     fi
@@ -125,8 +126,22 @@ start_network() {
     done
 }
 
+start_gateway() {
+    [[ -x $bin/gateway ]] || fail "$bin does not contain gateway"
+    [[ -e $data/gateway.key ]] || "$bin/coordinator" key create "$data/gateway.key" >/dev/null
+    launch gateway "$bin/gateway" --endpoint "http://127.0.0.1:$HTTP_PORT" --gateway-key gateway.key \
+        --listen "127.0.0.1:$GATEWAY_PORT" --s3-listen "127.0.0.1:$S3_PORT"
+    gateway_pid=$!
+    wait_for gateway "$gateway_pid" "Gateway ready"
+}
+
+gateway_url() { sed -n "s/.*\"Gateway ready\".*\"$1\":\"\([^\"]*\).*/\1/p" "$data/gateway.log"; }
+
 print_addresses() {
     step "Ready"
+    if [[ -n $gateway_pid ]]; then
+        printf '  %-14s %s\n' "Your files" "$(gateway_url http)" S3 "$(gateway_url s3) (key and secret: zephyrfs)"
+    fi
     printf '  %-14s %s\n' "Status page" "http://127.0.0.1:$HTTP_PORT" "API docs" "http://127.0.0.1:$HTTP_PORT/docs/" \
         Metrics "http://127.0.0.1:$METRICS_PORT/metrics" gRPC "127.0.0.1:$GRPC_PORT" "Data and logs" "$data" \
         "Store a file" "$bin/coordinator file put PATH --endpoint http://127.0.0.1:$HTTP_PORT"

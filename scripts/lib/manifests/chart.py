@@ -55,6 +55,7 @@ CHANGED: dict[str, Any] = {
     "tolerations": [{"key": "taint-a"}],
     "monitoring": {"enabled": True, "labels": {"release": "release-a"}, "namespace": "namespace-a"},
     "resources": RESOURCES,
+    "gateway": {"enabled": True, "replicas": 271, "env": [{"name": "GATEWAY_SPOOL_SIZE", "value": "9GiB"}]},
     "storage": {"size": "31Gi", "className": "fast"},
     "storageNodes": {
         "enabled": True,
@@ -71,6 +72,7 @@ CHANGED: dict[str, Any] = {
 CHANGED_SECRETS = {
     "postgres": {"enabled": True, "secretName": "other-database"},
     "tls": {"enabled": True, "certManager": True, "secretName": "other-tls"},
+    "gateway": {"enabled": True, "keySecretName": "other-key", "tlsSecretName": "other-https"},
     "serviceAccount": {"name": "other-account"},
     "monitoring": {"enabled": True, "secretName": "other-viewer"},
     "storageNodes": {"enabled": True, "secretName": "other-nodes"},

@@ -1,0 +1,99 @@
+{{- /* Gateways exist only in the chart. Their pods are protected like those of storage nodes. */ -}}
+{{- if (.Values.gateway).enabled -}}
+{{- $values := .Values.gateway -}}
+{{- $selector := dict "app.kubernetes.io/name" "gateway" -}}
+{{- $product := dict "app.kubernetes.io/part-of" "zephyrfs" -}}
+{{- $labels := merge dict $selector $product (.Values.labels | default dict) -}}
+{{- $deployment := include "zephyrfs.gateway" . | fromYaml -}}
+{{- $_ := set $deployment.metadata "labels" $labels -}}
+{{- include "zephyrfs.setWorkload" (dict "workload" $deployment "values" $values "image" .Values.image "version" .Chart.AppVersion "labels" $product "extraLabels" .Values.labels) -}}
+{{ toYaml $deployment }}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: gateway, labels: {{ toJson $labels }}}
+spec:
+  selector: {{ toJson $selector }}
+  ports:
+    - {name: files, port: 8070}
+    - {name: s3, port: 8071}
+    - {name: metrics, port: 8072}
+{{- if not .Values.tls.enabled }}
+---
+# Without permissions, everybody who reaches a gateway can change all files. Only pods of this namespace can.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {name: gateway, labels: {{ toJson $labels }}}
+spec:
+  podSelector: {matchLabels: {{ toJson $selector }}}
+  policyTypes: [Ingress]
+  ingress:
+    - from: [{podSelector: {}}]
+    - ports: [{port: 8072}]
+{{- end }}
+{{- if .Values.monitoring.enabled }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: ServiceMonitor
+metadata: {name: gateway, labels: {{ merge dict $labels (.Values.monitoring.labels | default dict) | toJson }}}
+spec:
+  selector: {matchLabels: {{ toJson $selector }}}
+  endpoints: [{port: metrics, path: /metrics, interval: 15s}]
+{{- end }}
+{{- end }}
+
+{{- define "zephyrfs.gateway" -}}
+{{- $values := .Values.gateway -}}
+{{- $store := (.Files.Get "manifests/storage/statefulset.yaml" | fromYaml).spec.template.spec -}}
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: gateway}
+spec:
+  replicas: 2
+  selector: {matchLabels: {app.kubernetes.io/name: gateway}}
+  template:
+    metadata: {labels: {app.kubernetes.io/name: gateway}}
+    spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      securityContext: {{ toJson $store.securityContext }}
+      containers:
+        - name: gateway
+          command: [gateway]
+          env:
+            - {name: COORDINATOR_ENDPOINT, value: "{{ ternary "https" "http" .Values.tls.enabled }}://coordinator.{{ .Release.Namespace }}.svc:8090"}
+            - {name: GATEWAY_LISTEN, value: "0.0.0.0:8070"}
+            - {name: GATEWAY_S3_LISTEN, value: "0.0.0.0:8071"}
+            - {name: GATEWAY_METRICS_LISTEN, value: "0.0.0.0:8072"}
+            - {name: GATEWAY_KEY_FILE, value: /secrets/shared.key}
+            {{- if .Values.tls.enabled }}
+            - {name: COORDINATOR_CA_FILE, value: /secrets/ca.crt}
+            {{- end }}
+            {{- if $values.tlsSecretName }}
+            - {name: GATEWAY_TLS_CERT_FILE, value: /secrets/tls.crt}
+            - {name: GATEWAY_TLS_KEY_FILE, value: /secrets/tls.key}
+            {{- end }}
+          ports: [{containerPort: 8070}, {containerPort: 8071}, {containerPort: 8072}]
+          livenessProbe: {httpGet: {path: /live, port: 8072}, initialDelaySeconds: 30, timeoutSeconds: 5}
+          readinessProbe: {httpGet: {path: /ready, port: 8072}, periodSeconds: 5, timeoutSeconds: 5}
+          # Requests still arrive for a moment after a pod has left the Service.
+          lifecycle: {preStop: {exec: {command: [sleep, "5"]}}}
+          resources: {requests: {cpu: 100m, memory: 256Mi}, limits: {memory: 512Mi}}
+          securityContext: {{ toJson (index $store.containers 0).securityContext }}
+          volumeMounts:
+            - {name: spool, mountPath: /tmp}
+            - {name: secrets, mountPath: /secrets, readOnly: true}
+      volumes:
+        - {name: spool, emptyDir: {}}
+        - name: secrets
+          projected:
+            defaultMode: 0440
+            sources:
+              - secret: {name: {{ $values.keySecretName | default "gateway-key" | quote }}}
+              {{- if .Values.tls.enabled }}
+              - secret: {name: {{ quote .Values.tls.secretName }}, items: [{key: ca.crt, path: ca.crt}]}
+              {{- end }}
+              {{- with $values.tlsSecretName }}
+              - secret: {name: {{ quote . }}, items: [{key: tls.crt, path: tls.crt}, {key: tls.key, path: tls.key}]}
+              {{- end }}
+{{- end }}
