@@ -61,6 +61,7 @@ class Deployment(Launcher):
             ",".join(f"{host}:{line[port]}" for line in ready) for port in ("httpPort", "grpcPort")
         )
         self.environment["COORDINATOR_ENDPOINT"] = self.endpoint
+        wait_for(lambda: self.command("cluster", "status")["data_version"] >= 15, "the data version")
 
     def logged(self, program: str, message: str) -> list[dict[str, Any]]:
         return [json.loads(line) for line in self.log(program).split("\n")[:-1] if f'"{message}"' in line]

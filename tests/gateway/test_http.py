@@ -6,8 +6,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import requests
-from support import MIB, begin, metric, uploads
+from support import BINARIES, MIB, begin, metric, uploads
 
+from lib.deployment import deployed
 from lib.launcher import wait_for
 
 
@@ -158,3 +159,11 @@ def test_content_must_match_an_id_that_is_a_hash(network, gateway):
     network.command("file", "put", "other", f"--id={name}")
     with pytest.raises(requests.exceptions.ChunkedEncodingError):
         requests.get(url)
+
+
+def test_absent_nodes_are_worth_a_retry_but_full_ones_are_not():
+    with deployed(BINARIES, nodes=0) as network:
+        url = f"{network.add_gateway().http}/files/a"
+        assert requests.put(url, bytes(2 * MIB)).status_code == 503
+        network.add_node("--max-size=1MiB")
+        assert requests.put(url, bytes(2 * MIB)).status_code == 507

@@ -133,6 +133,10 @@ impl From<ClientError> for Failure {
             409 => Code::OperationAborted,
             412 => Code::PreconditionFailed,
             429 => Code::SlowDown,
+            // The coordinator has one status for full and for absent nodes. Clients must retry after an outage.
+            507 if reason.starts_with("no active node") && !reason.contains("too full") => {
+                Code::ServiceUnavailable
+            }
             507 => Code::InsufficientStorage,
             400..500 => Code::InvalidArgument,
             _ => Code::InternalError,

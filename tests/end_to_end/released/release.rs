@@ -95,7 +95,7 @@ impl fmt::Display for Release {
 }
 
 /// Fields that were added to answers since the first release. Existing clients ignore them.
-const ADDED_FIELDS: [&str; 18] = [
+const ADDED_FIELDS: [&str; 20] = [
     "encryption",
     "content_type",
     "expire_after",

@@ -60,6 +60,7 @@ async fn pages_cover_the_list_without_overlap() {
         "is_restored",
         "written_at",
         "content_type",
+        "digests",
         "attributes",
     ];
     assert_eq!(keys, expected.map(str::to_owned).into());

@@ -135,12 +135,13 @@ impl Call {
                 ) =>
             {
                 let file = found(self.files.open(&upload.file_id, Revision::Current).await)?;
-                file.filter(|file| {
+                match file.filter(|file| {
                     file.record.metadata.get(SESSION) == Some(&upload.session) && file.digests.etag == etag
-                })
-                .ok_or(failure)?
-                .digests
-                .clone()
+                }) {
+                    Some(file) => file.digests.clone(),
+                    // An abort explains all of these failures.
+                    None => return upload.open(&upload.session).await.and(Err(failure)),
+                }
             }
             completed => completed?,
         };

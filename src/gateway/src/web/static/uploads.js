@@ -72,6 +72,7 @@ export async function upload(uploads, replaces = false) {
   };
   await Promise.all(Array.from({ length: PARALLEL }, work));
   bar.remove();
+  if (cancel.signal.aborted) text.prepend("Cancelled. ");
   changed();
   const retry = () => {
     batch.remove();
