@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use zephyrfs_core::command::{AssignReplicas, ForgetReplicas, PAGE, TrimCopies};
 use zephyrfs_core::engine::ChunkScan;
-use zephyrfs_core::id::ChunkId;
-use zephyrfs_core::repair::{RepairMemory, RepairPlan, RepairRound, TaskClass, Workload, plan};
-use zephyrfs_core::row::ChunkRow;
+use zephyrfs_core::id::{ChunkId, NodeId};
+use zephyrfs_core::repair::{
+    NodeLookup as _, RepairMemory, RepairPlan, RepairRound, TaskClass, Workload, plan,
+};
+use zephyrfs_core::row::{ChunkRow, CopyState, NodeRow};
 use zephyrfs_core::units::{Millis, Timestamp};
 use zephyrfs_core::{Command, ReadSet, Response};
 use zephyrfs_runtime::clock;
@@ -18,7 +20,7 @@ use super::backlog::{Backlog, PassReason, ScanReason};
 use super::queues::{CAPACITY, Queue};
 use super::report::PassReport;
 use crate::base::{ServiceError, local, unexpected_response};
-use crate::placement::NO_PARTY;
+use crate::placement::{NO_PARTY, NodeMap};
 
 /// Chunks per page: few enough that neither planning a page nor the resulting command delays clients.
 const CHUNKS_PER_PAGE: usize = 200;
@@ -271,6 +273,11 @@ impl Repairer {
         round: &mut Round<'_>,
     ) -> Result<(), ServiceError> {
         page.retain(|(id, _)| !round.proposed.contains(id));
+        if !round.is_stopped {
+            // The next round sees that these nodes have changed, and reads their chunks again.
+            let lost = self.lost_meanwhile(&page, &round.backlog.nodes).await?;
+            page.retain(|(_, row)| !row.nodes_in(CopyState::Missing).any(|node| lost.contains(node)));
+        }
         let plan = self.plan_page(&page, round);
         if !round.is_stopped {
             self.propose_plan(&plan, &mut round.counts).await?;
@@ -281,6 +288,34 @@ impl Repairer {
             round.backlog.record(id, row, finding, is_pass);
         }
         Ok(())
+    }
+
+    /// Returns the nodes with missing copies whose disks were lost after the node map was built. The planner would take these for
+    /// single losses, and repair them without the delay and the brake.
+    async fn lost_meanwhile(
+        &self,
+        page: &[(ChunkId, ChunkRow)],
+        node_map: &NodeMap,
+    ) -> Result<BTreeSet<NodeId>, ServiceError> {
+        let is_awaited = |node: &NodeRow| node.disk.lost_since().is_some() && !node.disk.written_off;
+        let missing = page.iter().flat_map(|(_, row)| row.nodes_in(CopyState::Missing));
+        let mut nodes: BTreeSet<_> = missing
+            .filter(|id| node_map.node(id).is_some_and(|node| !is_awaited(node)))
+            .cloned()
+            .collect();
+        if !nodes.is_empty() {
+            let reads = ReadSet {
+                nodes: nodes.iter().cloned().collect(),
+                ..ReadSet::default()
+            };
+            let view = self
+                .base
+                .view("the nodes with missing copies", reads, local(), None)
+                .await?
+                .value;
+            nodes.retain(|id| view.nodes.get(id).is_some_and(|node| is_awaited(node)));
+        }
+        Ok(nodes)
     }
 
     /// Plans a page and reserves the space on the selected nodes.
