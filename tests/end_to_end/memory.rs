@@ -140,15 +140,23 @@ async fn many_requests_with_many_files_stay_within_the_enforced_limit() {
     let (_group, mut node) = start_limited("batches", &[]).await;
     let rest = node.rest_with_timeout(std::time::Duration::from_secs(600));
     // If all these files were processed at the same time, they would take 0.7 GiB.
-    let requests = (0..300).map(async |request| {
+    let requests = (0..300).map(|request| {
         let files: Vec<_> = (0..256)
             .map(|number| file(&format!("{request}-{number}"), 0))
             .collect();
-        rest.post("/api/v1/files", &json!({"files": files})).await
+        rest.http()
+            .post(format!("{}/api/v1/files", rest.base()))
+            .json(&json!({"files": files}))
     });
-    for response in join_all(requests).await {
-        assert_eq!(response.status, 200, "{response:?}");
-        let results = response.body["results"].as_array().unwrap();
+    // All bodies are encoded first. Connections that wait for that would meet the timeout for headers.
+    let requests: Vec<_> = requests.collect();
+    let answer = async |request: reqwest::RequestBuilder| {
+        let response = request.send().await.unwrap();
+        (response.status(), response.json::<Value>().await.unwrap())
+    };
+    for (status, body) in join_all(requests.into_iter().map(answer)).await {
+        assert_eq!(status, 200, "{body}");
+        let results = body["results"].as_array().unwrap();
         assert_eq!(results.len(), 256);
         assert_eq!(results.iter().find(|result| result["status"] != 201), None);
     }
