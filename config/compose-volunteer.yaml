@@ -1,4 +1,4 @@
-# A storage node that joins an existing network; see docs/volunteers.md.
+# A storage node that joins an existing network; see docs/guides/volunteers.md.
 #
 #   STORE_JOIN=INVITATION docker compose -f config/compose-volunteer.yaml up --build --wait
 name: zephyrfs-volunteer

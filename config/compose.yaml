@@ -5,7 +5,7 @@
 #   docker compose -f config/compose.yaml down --volumes        # also deletes the data
 #
 # Replica 1 uses the default ports, replica 2 adds 100, replica 3 adds 200. The ports are published on 127.0.0.1 only,
-# because everybody who reaches them can change data (see docs/security.md). To publish them on all interfaces, set PUBLISH_ON=0.0.0.0. To use a
+# because everybody who reaches them can change data (see docs/reference/security.md). To publish them on all interfaces, set PUBLISH_ON=0.0.0.0. To use a
 # config.yaml, mount it as shown under `volumes` of replica 1.
 name: zephyrfs-coordinator
 

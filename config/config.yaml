@@ -135,7 +135,7 @@ health:
   # Require TLS on this port too. Probes then need `scheme: HTTPS`.
   tls: false
 
-# Backups, see docs/backup.md.
+# Backups, see docs/operations/backup.md.
 backup:
   # Directory, relative to data_path unless absolute, or s3://BUCKET/FOLDER (BACKUP_LOCATION).
   location: backups
@@ -146,7 +146,7 @@ backup:
   # Let the group read the directory and its backups, for a backup agent (BACKUP_GROUP_READABLE).
   group_readable: false
 
-# TLS on all ports except the health port, see docs/security.md.
+# TLS on all ports except the health port, see docs/operations/certificates.md.
 tls:
   # off, required, or optional while a running cluster migrates between the two (TLS_MODE).
   mode: off
@@ -163,7 +163,7 @@ tls:
   # node_ca_key_file: /etc/zephyrfs/node-ca.key
   node_cert_validity: 90d
 
-# Client authentication and authorization, see docs/security.md.
+# Client authentication and authorization, see docs/reference/security.md.
 auth:
   # off, log (all requests are allowed, but missing permissions are logged) or enforce (AUTH_MODE).
   mode: off
@@ -182,7 +182,7 @@ log:
   # json, text, or auto: text on a terminal, JSON elsewhere (LOG_FORMAT, --log-format).
   format: auto
 
-# Export of requests as OpenTelemetry spans, see docs/metrics.md.
+# Export of requests as OpenTelemetry spans, see docs/reference/metrics.md.
 spans:
   # Address of the collector (OTEL_EXPORTER_OTLP_ENDPOINT).
   # collector: http://collector.example:4318

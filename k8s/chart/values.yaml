@@ -8,7 +8,7 @@ image:
   tag: null
   pullPolicy: null
   pullSecrets: []
-# Content of config.yaml, see docs/configuration.md. The chart sets the data path, the cluster and TLS in environment variables,
+# Content of config.yaml, see docs/reference/configuration.md. The chart sets the data path, the cluster and TLS in environment variables,
 # which take precedence. The ports cannot be changed.
 config: {}
 # Environment variables of the coordinators. They replace those of the chart with the same name.
@@ -39,9 +39,9 @@ tls:
   secretName: coordinator-tls
   # Let cert-manager create and renew the certificates, also those of storage nodes and Prometheus.
   certManager: false
-  # Set it to false unless clients or storage nodes older than 0.13 are in use; see docs/security.md.
+  # Set it to false unless clients or storage nodes older than 0.13 are in use; see docs/operations/upgrading.md.
   legacyNodeAccess: true
-  # Secret with the CA of nodes that join with an invitation; see docs/volunteers.md.
+  # Secret with the CA of nodes that join with an invitation; see docs/guides/volunteers.md.
   nodeCaSecretName: null
 
 # Store the data in an existing PostgreSQL server. The Secret has its URL under the key `url`.
