@@ -5,8 +5,11 @@
 #
 # Both base images are pinned by digest; the tag only names the version. Update them together: they must have the same
 # Debian release, because the program needs the C library that it was built with.
+# scripts/check-image replaces them with local stand-ins.
+ARG BUILD_IMAGE=rust:1.95.0-slim-trixie@sha256:e14e87345b4d5964ddcc3491d27ee046a0f23820f340c3c1e24da6880141f7c0
+ARG RUNTIME_IMAGE=debian:trixie-20260918-slim@sha256:a99cfc517144bc59b1978475ec53b46ecabec7e43635402ee5b77cc54cd1b20a
 
-FROM rust:1.95.0-slim-trixie@sha256:e14e87345b4d5964ddcc3491d27ee046a0f23820f340c3c1e24da6880141f7c0 AS build
+FROM ${BUILD_IMAGE} AS build
 WORKDIR /source
 COPY . .
 # The build directory is a cache mount, which exists only during this step. So the same step copies the program.
@@ -15,7 +18,7 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
     cargo build --release --locked --package zephyrfs-coordinator --package zephyrfs-store --package zephyrfs-gateway \
     && install -D --target-directory=/built target/release/coordinator target/release/store target/release/gateway
 
-FROM debian:trixie-20260918-slim@sha256:a99cfc517144bc59b1978475ec53b46ecabec7e43635402ee5b77cc54cd1b20a
+FROM ${RUNTIME_IMAGE}
 LABEL org.opencontainers.image.title="ZephyrFS Coordinator" \
     org.opencontainers.image.description="Coordination server of a distributed storage network" \
     org.opencontainers.image.licenses="MIT"

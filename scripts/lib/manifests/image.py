@@ -9,14 +9,15 @@ from pathlib import Path
 
 from lib.manifests.facts import IMAGE, Facts
 
-PAGE = "docs/containers.md"
+PAGE = "docs/operations/containers.md"
 
 
 def check(root: Path, facts: Facts) -> Iterator[str]:
     """Yields the problems."""
     yield from lint(root)
     text = (root / "Dockerfile").read_text(encoding="utf-8")
-    bases = re.findall(r"^FROM (\S+)", text, re.MULTILINE)
+    defaults = {f"${{{name}}}": value for name, value in re.findall(r"^ARG (\w+)=(\S+)", text, re.MULTILINE)}
+    bases = [defaults.get(base, base) for base in re.findall(r"^FROM (\S+)", text, re.MULTILINE)]
     for base in bases:
         if not re.fullmatch(r"[a-z/]+:[\w.-]+@sha256:[0-9a-f]{64}", base):
             yield f"{base} is not pinned by tag and digest"
