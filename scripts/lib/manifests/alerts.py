@@ -15,7 +15,7 @@ import yaml
 
 RULES = "k8s/overlays/monitoring/prometheusrule.yaml"
 DASHBOARD = "k8s/overlays/monitoring/dashboard.json"
-RUNBOOK = "docs/alerts.md"
+RUNBOOK = "docs/operations/alerts.md"
 # The code that names all metrics.
 METRICS = ["src/api/src/metrics", "src/service/src/backups/metrics.rs", "src/store/src/metrics.rs"]
 METRIC = re.compile(r"\b(?:coordinator|store)_[a-z_]+")
@@ -79,6 +79,8 @@ def check(root: Path) -> Iterator[str]:
     for rule in rules:
         if f"\n## {rule['alert']}\n" not in runbook:
             yield f"{rule['alert']} is not explained in {RUNBOOK}"
+        if rule["annotations"].get("runbook") != f"{RUNBOOK}#{rule['alert'].lower()}":
+            yield f"{rule['alert']} does not name its section of {RUNBOOK}"
     sources = [file for path in METRICS for file in [root / path, *(root / path).rglob("*.rs")] if file.is_file()]
     known = {name for file in sources for name in re.findall(r'"([a-z_]+)"', file.read_text(encoding="utf-8"))}
     used = [(RULES, rule["expr"]) for rule in rules]

@@ -12,8 +12,8 @@ from lib.manifests.facts import OPTIONS, SETTINGS
 
 COPIED = [
     "Cargo.toml",
-    "docs/alerts.md",
-    "docs/containers.md",
+    "docs/operations/alerts.md",
+    "docs/operations/containers.md",
     "src/api/src/metrics",
     "src/service/src/backups/metrics.rs",
     "src/store/src/metrics.rs",
@@ -112,8 +112,8 @@ VIOLATIONS = [
     ("Dockerfile", "--yes --no-install", "--no-install", "DL3014"),
     (COMPOSE, "stop_grace_period:", "stop_grace:", "stop_grace"),
     # The Dockerfile.
-    ("Dockerfile", "FROM debian:trixie-20260918-slim@sha256:a", "FROM debian:trixie-slim@sha256:", "is not pinned"),
-    ("Dockerfile", "FROM rust:1.95.0", "FROM rust:1.70.0", "Cargo.toml requires Rust"),
+    ("Dockerfile", "=debian:trixie-20260918-slim@sha256:a", "=debian:trixie-slim@sha256:", "is not pinned"),
+    ("Dockerfile", "=rust:1.95.0", "=rust:1.70.0", "Cargo.toml requires Rust"),
     ("Dockerfile", "USER 65532:65532", "USER coordinator", "is not numeric"),
     ("Dockerfile", "ENV DATA_PATH=/data", "ENV DATA_PATH=/data CONFIG_PATH=/config/config.yaml", "sets CONFIG_PATH"),
     ("Dockerfile", "WORKDIR /config", "WORKDIR /data", "WORKDIR is not /config"),
@@ -150,6 +150,7 @@ VIOLATIONS = [
     (ALERTS, "store_disk_up == 0", "store_disk_up ==", "StoreDiskFailed"),
     (ALERTS, "store_disk_up == 0", "store_disk_up == 2", "StoreDiskFailed does not fire"),
     (ALERTS, "alert: StoreDiskFailed", "alert: StoreDisk", "StoreDisk is not explained"),
+    (ALERTS, "#storediskfailed", "#storefillsup", "StoreDiskFailed does not name its section"),
     (ALERTS, "coordinator_repair_braked == 1", "coordinator_brake == 1", "coordinator_brake is no metric"),
     (COMPOSE_STORAGE, "STORE_ID: store-2", "STORE_ID: store-1", "store-2: STORE_ID is"),
     (COMPOSE_STORAGE, "[store-2:/data]", "[store-1:/data]", "store-2: has no volume of its own"),
@@ -260,8 +261,13 @@ VIOLATIONS = [
         "livenessProbe has the wrong scheme",
     ),
     # Documented steps.
-    ("docs/containers.md", "build -t zephyrfs/coordinator:", "build -t zephyrfs/coordinator:9", "Cargo.toml requires"),
-    ("docs/containers.md", "chown -R 65532", "chown -R 1000", "does not give volumes"),
+    (
+        "docs/operations/containers.md",
+        "build -t zephyrfs/coordinator:",
+        "build -t zephyrfs/coordinator:9",
+        "Cargo.toml requires",
+    ),
+    ("docs/operations/containers.md", "chown -R 65532", "chown -R 1000", "does not give volumes"),
     ("k8s/README.md", "coordinator --cascade=orphan", "coordinator", "no steps to enlarge the volumes of coordinator"),
     # The chart.
     (CHART_PATCHES, '$key "off"', "$key false", "`mode: off` of the default configuration is rendered as false"),
