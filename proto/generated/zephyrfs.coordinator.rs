@@ -4093,7 +4093,7 @@ pub mod coordinator_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Tells a storage node whether a client is authorized for a request; see docs/node-authors.md.
+        /// Tells a storage node whether a client is authorized for a request; see docs/development/node-authors.md.
         pub async fn check_ticket(
             &mut self,
             request: impl tonic::IntoRequest<super::CheckTicketRequest>,
@@ -4273,7 +4273,7 @@ pub mod coordinator_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Uploads, undelete and policies need data version 10; see docs/uploads.md.
+        /// Uploads, undelete and policies need data version 10; see docs/reference/api.md.
         pub async fn get_upload_limits(
             &mut self,
             request: impl tonic::IntoRequest<super::GetUploadLimitsRequest>,
@@ -4659,7 +4659,7 @@ pub mod coordinator_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Issues tickets, each for one chunk on one storage node. Needs data version 11; see docs/api.md.
+        /// Issues tickets, each for one chunk on one storage node. Needs data version 11; see docs/reference/api.md.
         pub async fn issue_tickets(
             &mut self,
             request: impl tonic::IntoRequest<super::IssueTicketsRequest>,
@@ -5167,7 +5167,7 @@ pub mod coordinator_service_server {
             tonic::Response<super::ReportChunksResponse>,
             tonic::Status,
         >;
-        /// Tells a storage node whether a client is authorized for a request; see docs/node-authors.md.
+        /// Tells a storage node whether a client is authorized for a request; see docs/development/node-authors.md.
         async fn check_ticket(
             &self,
             request: tonic::Request<super::CheckTicketRequest>,
@@ -5215,7 +5215,7 @@ pub mod coordinator_service_server {
             tonic::Response<super::RepairControlResponse>,
             tonic::Status,
         >;
-        /// Uploads, undelete and policies need data version 10; see docs/uploads.md.
+        /// Uploads, undelete and policies need data version 10; see docs/reference/api.md.
         async fn get_upload_limits(
             &self,
             request: tonic::Request<super::GetUploadLimitsRequest>,
@@ -5315,7 +5315,7 @@ pub mod coordinator_service_server {
             tonic::Response<super::ListPoliciesResponse>,
             tonic::Status,
         >;
-        /// Issues tickets, each for one chunk on one storage node. Needs data version 11; see docs/api.md.
+        /// Issues tickets, each for one chunk on one storage node. Needs data version 11; see docs/reference/api.md.
         async fn issue_tickets(
             &self,
             request: tonic::Request<super::IssueTicketsRequest>,

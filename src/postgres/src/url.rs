@@ -35,7 +35,9 @@ pub enum UrlError {
         instead: &'static str,
     },
     /// Unsupported parameter.
-    #[error("unsupported parameter {0} in database.url; see docs/postgresql.md for the supported ones")]
+    #[error(
+        "unsupported parameter {0} in database.url; see docs/reference/postgresql.md for the supported ones"
+    )]
     UnknownParameter(String),
 }
 

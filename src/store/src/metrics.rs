@@ -14,7 +14,7 @@ pub(crate) struct Metrics {
     disk_up: GaugeVec,
     /// Heartbeats that a coordinator accepted.
     pub(crate) heartbeats: IntCounter,
-    /// Chunks whose content was damaged.
+    /// Chunks that were damaged, unreadable or missing.
     pub(crate) damaged: IntCounter,
     /// Bytes of chunks by direction.
     bytes: IntCounterVec,
@@ -33,7 +33,7 @@ impl Metrics {
         }
         let disk = Opts::new(
             "store_disk_up",
-            "1 if the disk can be used, 0 if it failed or is not mounted",
+            "1 if the disk can be used, 0 if it failed, hangs, is read-only or is not mounted",
         );
         let bytes = Opts::new(
             "store_transferred_bytes_total",
@@ -42,7 +42,7 @@ impl Metrics {
         let tasks = Opts::new("store_tasks_total", "Tasks of the coordinator by type and result");
         Ok(Self {
             chunks: register!(IntGauge::new("store_chunks", "Chunks on usable disks")?),
-            used: register!(IntGauge::new("store_used_bytes", "Size of these chunks")?),
+            used: register!(IntGauge::new("store_used_bytes", "Size of usable chunks")?),
             available: register!(IntGauge::new("store_available_bytes", "Space for new chunks")?),
             disk_up: register!(GaugeVec::new(disk, &["disk"])?),
             heartbeats: register!(IntCounter::new(
@@ -51,7 +51,7 @@ impl Metrics {
             )?),
             damaged: register!(IntCounter::new(
                 "store_damaged_chunks_total",
-                "Chunks whose content was damaged"
+                "Chunks that were damaged, unreadable or missing"
             )?),
             bytes: register!(IntCounterVec::new(bytes, &["direction"])?),
             tasks: register!(IntCounterVec::new(tasks, &["type", "result"])?),

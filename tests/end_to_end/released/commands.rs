@@ -231,7 +231,7 @@ async fn commands_of_releases_give_the_same_results() {
         }
     }
     problems.extend(unused.iter().map(|line| format!("applies to no release: {line}")));
-    let manual = read("../docs/upgrading.md");
+    let manual = read("../docs/operations/upgrading.md");
     problems.extend(
         allowed
             .values()

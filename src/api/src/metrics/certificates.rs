@@ -19,7 +19,7 @@ impl Group for CertificateMetrics {
         Ok(Self {
             expires: declare.gauges(
                 "coordinator_tls_expires_timestamp_seconds",
-                "Time at which the certificate of this replica, or the first trusted authority, expires.",
+                "Time at which the certificate of this replica, or the first trusted CA, expires.",
                 &["file"],
             )?,
             unusable: declare.gauge(

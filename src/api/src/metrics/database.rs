@@ -39,7 +39,7 @@ impl Group for DatabaseMetrics {
             )?,
             retries: declare.counters(
                 "coordinator_database_retries_total",
-                "Number of retried database operations by cause.",
+                "Retries by cause: `conflict`, `connection`, or `company` (its shared transaction failed).",
                 &["operation", "cause"],
             )?,
             connections: declare.gauges(

@@ -21,14 +21,14 @@ pub(super) fn totals(totals: &Totals, removed: u64, scrape: &mut Scrape) -> Resu
     // Three names end in `_total` although they are gauges, because existing dashboards use them.
     scrape.gauges(
         "coordinator_nodes_total",
-        "Number of storage nodes by status.",
+        "Number of storage nodes by status; `removed` ones are unregistered.",
         ["status"],
         nodes.into_iter().chain([(["removed"], removed as f64)]),
     )?;
     scrape.gauge("coordinator_files_total", "Number of files.", totals.files as f64)?;
     scrape.gauge(
         "coordinator_chunks_total",
-        "Number of chunks that belong to files.",
+        "Number of chunks of files, uploads and deleted versions.",
         totals.chunks as f64,
     )?;
     scrape.gauge(

@@ -25,7 +25,7 @@ pub(super) fn read(service: &Service, scrape: &mut Scrape) -> Result<()> {
     )?;
     scrape.counters(
         "coordinator_watchers_cut_off_total",
-        "Number of watches ended by the coordinator, by reason.",
+        "Watches ended by the coordinator: `too_old`, `stalled`, `displaced`, `stopping`, `engine`.",
         ["reason"],
         CutOff::ALL.map(|reason| ([reason.as_str()], watchers.cut_off(reason))),
     )?;
@@ -79,13 +79,13 @@ fn repair(report: &RepairReport, chunks: u64, scrape: &mut Scrape) -> Result<()>
     let age = report.since.map_or(Duration::ZERO, |since| since.elapsed());
     scrape.gauge(
         "coordinator_repair_braked",
-        "1 while repair is stopped because many nodes fell silent together, otherwise 0. Leader \
+        "1 while repair is stopped because many nodes failed together, otherwise 0. Leader \
          only.",
         report.brake.is_some().into(),
     )?;
     scrape.gauge(
         "coordinator_repair_braked_nodes",
-        "Number of silent nodes that stop repair. Leader only.",
+        "Number of inactive nodes that stop repair. Leader only.",
         report.brake.as_ref().map_or(0, |brake| brake.silent.len()) as f64,
     )?;
     scrape.gauge(
@@ -183,7 +183,7 @@ fn last_pass(pass: &PassReport, age: Duration, scrape: &mut Scrape) -> Result<()
     )?;
     scrape.gauge(
         "coordinator_chunks_awaiting_nodes",
-        "Number of under-replicated chunks that wait for the return of a silent node, for example \
+        "Number of under-replicated chunks that wait for the return of an inactive node, for example \
          one in maintenance. Leader only.",
         tally.awaiting_nodes as f64,
     )?;

@@ -55,7 +55,7 @@ pub(super) async fn run(config: &Config, mut signals: StopSignals) -> Result<(),
         tracing::warn!(
             addresses = open_addresses.join(", "),
             allowed_web_pages = config.http.cors_origins.join(", "),
-            "Anyone who can reach these addresses can change and delete data; docs/security.md explains how to enable TLS and authentication"
+            "Anyone who can reach these addresses can change and delete data; docs/guides/secure-cluster.md explains how to enable TLS and authentication"
         );
     }
     let mut served = vec!["grpc"];

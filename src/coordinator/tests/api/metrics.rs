@@ -177,7 +177,7 @@ async fn documentation_lists_every_metric() {
     ] {
         assert!(names.contains(&shown), "{shown}: {text}");
     }
-    let page = include_str!("../../../../docs/metrics.md");
+    let page = include_str!("../../../../docs/reference/metrics.md");
     for name in names.iter().filter(|name| name.starts_with("coordinator_")) {
         assert!(page.contains(&format!("`{name}`")), "{name}");
     }

@@ -98,7 +98,7 @@ impl PostgresEngine {
         let connector = self.connector.clone();
         state.altering.spawn(async move {
 if let Err(error) = alterations::alter_used_tables(&connector).await {
-tracing::warn!(%error, "Cannot alter the tables for this release; retrying (see docs/upgrading.md)");
+tracing::warn!(%error, "Cannot alter the tables for this release; retrying (see docs/operations/upgrading.md)");
 let is_locked = matches!(error, StoreError::Conflict(_));
 tokio::time::sleep(if is_locked { LOCKED_PAUSE } else { FAILED_PAUSE }).await;
 }});

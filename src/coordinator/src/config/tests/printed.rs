@@ -58,10 +58,10 @@ fn reference_lists_every_setting() {
 
 #[test]
 fn documentation_contains_current_reference() {
-    let page = include_str!("../../../../../docs/configuration.md");
+    let page = include_str!("../../../../../docs/reference/configuration.md");
     let table = markdown_table();
     assert!(
         page.contains(table.trim()),
-        "update the table in docs/configuration.md with the output of `coordinator config --reference`"
+        "docs/reference/configuration.md is out of date; run scripts/generate-reference target/debug"
     );
 }
