@@ -14,7 +14,7 @@ use zephyrfs_runtime::clock;
 use crate::base::{DEFAULT_TIMEOUT, RequestContext, ServiceError, missed_before_write, wait_until};
 
 /// Small files that each party may have in progress.
-const WIDTH: usize = 12;
+const WIDTH: usize = 8;
 
 /// This many chunks cost as much as a file.
 const CHUNKS_PER_FILE: usize = 4;
