@@ -17,28 +17,31 @@ pub(super) type Inner<'de> = DecoderImpl<Input<'de>, Configuration, ()>;
 pub(super) struct Input<'de>(pub(super) &'de [u8]);
 
 impl Reader for Input<'_> {
+    #[inline]
     fn read(&mut self, bytes: &mut [u8]) -> Result<(), DecodeError> {
         bytes.copy_from_slice(self.take_bytes(bytes.len())?);
         Ok(())
     }
 
+    #[inline]
     fn peek_read(&mut self, length: usize) -> Option<&[u8]> {
         self.0.get(..length)
     }
 
+    #[inline]
     fn consume(&mut self, length: usize) {
         self.0 = self.0.get(length..).unwrap_or_default();
     }
 }
 
 impl<'de> BorrowReader<'de> for Input<'de> {
+    #[inline]
     fn take_bytes(&mut self, length: usize) -> Result<&'de [u8], DecodeError> {
-        let (taken, rest) = self
-            .0
-            .split_at_checked(length)
-            .ok_or(DecodeError::UnexpectedEnd {
-                additional: length.saturating_sub(self.0.len()),
-            })?;
+        let Some((taken, rest)) = self.0.split_at_checked(length) else {
+            return Err(DecodeError::UnexpectedEnd {
+                additional: length - self.0.len(),
+            });
+        };
         self.0 = rest;
         Ok(taken)
     }
@@ -55,10 +58,12 @@ impl<'a, 'de> Decoder<'a, 'de> {
         Self { inner, version }
     }
 
+    #[inline]
     fn get<T: Decode<()>>(&mut self) -> Result<T, DecodeError> {
         T::decode(self.inner)
     }
 
+    #[inline]
     const fn again(&mut self) -> Decoder<'_, 'de> {
         Decoder {
             inner: self.inner,
@@ -217,6 +222,7 @@ struct Elements<'a, 'de> {
 }
 
 impl Elements<'_, '_> {
+    #[inline]
     const fn has_next(&mut self) -> bool {
         let has_next = self.left > 0;
         self.left = self.left.saturating_sub(1);
@@ -231,9 +237,11 @@ impl<'de> SeqAccess<'de> for Elements<'_, 'de> {
         &mut self,
         seed: T,
     ) -> Result<Option<T::Value>, DecodeError> {
-        self.has_next()
-            .then(|| seed.deserialize(self.decoder.again()))
-            .transpose()
+        if self.has_next() {
+            seed.deserialize(self.decoder.again()).map(Some)
+        } else {
+            Ok(None)
+        }
     }
 
     fn size_hint(&self) -> Option<usize> {

@@ -10,6 +10,7 @@ use serde::ser::{
     Serialize, SerializeMap, SerializeSeq, SerializeStruct, SerializeStructVariant, SerializeTuple,
     SerializeTupleStruct, SerializeTupleVariant, Serializer,
 };
+use smallvec::SmallVec;
 
 use super::since::since;
 use super::version::Version;
@@ -23,14 +24,19 @@ pub(super) struct Encoder {
     /// Oldest version that has all variants of the value, and all fields with other values than the default.
     needed: Version,
     /// Fields with default values that the first version does not have.
-    defaults: Vec<(Version, Range<usize>)>,
+    defaults: SmallVec<[(Version, Range<usize>); 8]>,
 }
 
 struct Buffer(Vec<u8>);
 
 impl Writer for Buffer {
+    #[inline]
     fn write(&mut self, bytes: &[u8]) -> Result<(), EncodeError> {
-        self.0.extend_from_slice(bytes);
+        // Most numbers take one byte, which needs no call of `memcpy`.
+        match bytes {
+            [byte] => self.0.push(*byte),
+            _ => self.0.extend_from_slice(bytes),
+        }
         Ok(())
     }
 }
@@ -40,7 +46,7 @@ impl Encoder {
         Self {
             inner: EncoderImpl::new(Buffer(buffer), CONFIGURATION),
             needed: Version::FIRST,
-            defaults: Vec::new(),
+            defaults: SmallVec::new(),
         }
     }
 
@@ -53,12 +59,21 @@ impl Encoder {
         } = self;
         let Buffer(mut bytes) = inner.into_writer();
         defaults.retain(|(since, _)| *since > version);
-        if !defaults.is_empty() {
-            bytes = without(&bytes, defaults.into_iter().map(|(_, range)| range));
+        // The ranges may contain each other.
+        defaults.sort_unstable_by_key(|(_, range)| (range.start, std::cmp::Reverse(range.end)));
+        let (mut kept, mut position) = (0, 0);
+        for (_, Range { start, end }) in defaults {
+            if start > position {
+                bytes.copy_within(position..start, kept);
+                kept += start - position;
+            }
+            position = position.max(end);
         }
+        bytes.drain(kept..position);
         (version, bytes)
     }
 
+    #[inline]
     fn position(&mut self) -> usize {
         self.inner.writer().0.len()
     }
@@ -68,6 +83,7 @@ impl Encoder {
     }
 
     /// Encodes a part of a value that exists since a version.
+    #[inline]
     fn part(
         &mut self,
         since: Version,
@@ -87,42 +103,29 @@ impl Encoder {
         Ok(())
     }
 
+    #[inline]
     fn field<T: Serialize + ?Sized>(&mut self, name: &str, value: &T) -> Result<(), EncodeError> {
         self.part(since(name), |encoder| value.serialize(encoder))
     }
 
     /// Encodes the index of a variant. It is missing in versions in which the type was not an enum yet.
+    #[inline]
     fn variant(&mut self, enumeration: &str, index: u32, variant: &str) -> Result<(), EncodeError> {
         self.needed = self.needed.max(since(variant));
         self.part(since(enumeration), |encoder| encoder.put(index))
     }
 
+    #[inline]
     fn length(&mut self, length: Option<usize>) -> Result<(), EncodeError> {
         let length = length.ok_or(EncodeError::Other("a list of unknown length"))?;
         self.put(length)
     }
 }
 
-/// Returns `bytes` without some ranges, which may contain each other.
-fn without(bytes: &[u8], removed: impl Iterator<Item = Range<usize>>) -> Vec<u8> {
-    let mut removed: Vec<_> = removed.collect();
-    removed.sort_by_key(|range| (range.start, std::cmp::Reverse(range.end)));
-    let mut kept = Vec::with_capacity(bytes.len());
-    let mut position = 0;
-    for Range { start, end } in removed {
-        if start >= position {
-            kept.extend_from_slice(&bytes[position..start]);
-            position = end;
-        }
-    }
-    kept.extend_from_slice(&bytes[position..]);
-    kept
-}
-
 /// Implements methods that encode a number.
 macro_rules! numbers {
     ($($method:ident: $type:ty,)+) => {
-        $(fn $method(self, value: $type) -> Result<(), EncodeError> {
+        $(#[inline] fn $method(self, value: $type) -> Result<(), EncodeError> {
             self.put(value)
         })+
     };
@@ -158,6 +161,7 @@ impl Serializer for &mut Encoder {
         serialize_bytes: &[u8],
     }
 
+    #[inline]
     fn serialize_none(self) -> Result<(), EncodeError> {
         self.put(0_u8)
     }
@@ -175,6 +179,7 @@ impl Serializer for &mut Encoder {
         Ok(())
     }
 
+    #[inline]
     fn serialize_unit_variant(
         self,
         name: &'static str,
@@ -203,6 +208,7 @@ impl Serializer for &mut Encoder {
         value.serialize(self)
     }
 
+    #[inline]
     fn serialize_seq(self, length: Option<usize>) -> Result<Self, EncodeError> {
         self.length(length)?;
         Ok(self)
@@ -232,6 +238,7 @@ impl Serializer for &mut Encoder {
         Ok(self)
     }
 
+    #[inline]
     fn serialize_struct(self, _name: &'static str, _length: usize) -> Result<Self, EncodeError> {
         Ok(self)
     }
@@ -247,6 +254,7 @@ impl Serializer for &mut Encoder {
         Ok(self)
     }
 
+    #[inline]
     fn is_human_readable(&self) -> bool {
         false
     }
@@ -284,6 +292,7 @@ macro_rules! fields {
             type Ok = ();
             type Error = EncodeError;
 
+            #[inline]
             fn serialize_field<T: Serialize + ?Sized>(
                 &mut self,
                 name: &'static str,

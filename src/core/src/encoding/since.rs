@@ -19,6 +19,7 @@ pub(super) fn since(name: &str) -> Version {
 const _: () = assert!(Version::NEWEST.0 < 99);
 
 /// Returns the number of fields that values of a version contain. New fields go last.
+#[inline]
 pub(super) fn fields_in(version: Version, fields: &[&str]) -> usize {
     let newer = fields.iter().rev().take_while(|field| since(field) > version);
     fields.len() - newer.count()

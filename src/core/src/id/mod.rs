@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-pub use packed::{PackError, pack, unpack};
+pub use packed::{PackError, PackedId, pack, unpack};
 pub use positions::NodePositions;
 pub use stage::Stage;
 

@@ -7,7 +7,8 @@ use std::fmt;
 use std::sync::Arc;
 
 use serde::de::Visitor;
-use serde::{Deserializer, Serializer};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use smallvec::SmallVec;
 
 /// First byte of a packed id: the encoding of the rest. Stored data depends on these numbers.
 const TEXT: u8 = 0;
@@ -20,10 +21,54 @@ const UUID_HYPHENS: [usize; 4] = [8, 13, 18, 23];
 /// Length of the most common hashes.
 const HASH_BYTES: usize = 32;
 
+/// Pairs of digits that are packed at once.
+const BLOCK: usize = 16;
+
 /// The bytes are not a packed id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("invalid packed id")]
 pub struct PackError;
+
+/// An id that stays packed. It is encoded like its text, but a hash is decoded and compared without an allocation.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PackedId(SmallVec<[u8; 36]>);
+
+impl PackedId {
+    /// Packs a text id.
+    pub fn new(text: &str) -> Self {
+        with_packed(text, |packed| Self(SmallVec::from_slice(packed)))
+    }
+
+    /// Returns the text.
+    ///
+    /// # Errors
+    /// As [`unpack`].
+    pub fn unpack(&self) -> Result<Arc<str>, PackError> {
+        unpack(&self.0)
+    }
+}
+
+impl Serialize for PackedId {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(&self.0)
+    }
+}
+
+impl<'de> Deserialize<'de> for PackedId {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        <&[u8]>::deserialize(deserializer).map(|packed| Self(SmallVec::from_slice(packed)))
+    }
+}
+
+/// Hashes and the ids of nodes need no allocation.
+fn with_packed<T>(text: &str, take: impl FnOnce(&[u8]) -> T) -> T {
+    if text.len() > 2 * HASH_BYTES {
+        return take(&pack(text));
+    }
+    let mut packed = [0; 1 + 2 * HASH_BYTES];
+    let length = pack_into(text.as_bytes(), &mut packed);
+    take(&packed[..length])
+}
 
 /// Packs a text id.
 pub fn pack(text: &str) -> Vec<u8> {
@@ -60,30 +105,40 @@ fn pack_into(text: &[u8], packed: &mut [u8]) -> usize {
 /// Packs digits, if all of them are lower-case hex digits and their number is even and not zero.
 #[inline]
 fn pack_digits(tag: u8, digits: &[u8], packed: &mut [u8]) -> Option<usize> {
-    packed[1..]
-        .iter_mut()
-        .zip(bytes_of(digits)?)
-        .for_each(|(place, byte)| *place = byte);
-    packed[0] = tag;
-    Some(1 + digits.len() / 2)
-}
-
-#[inline]
-fn bytes_of(digits: &[u8]) -> Option<impl Iterator<Item = u8>> {
     let (pairs @ [_, ..], []) = digits.as_chunks::<2>() else {
         return None;
     };
-    // These loops have no branches, so they compile to vector instructions.
-    let is_digit = |digit: &u8| (digit.wrapping_sub(b'0') < 10) | (digit.wrapping_sub(b'a') < 6);
-    if !digits.iter().fold(true, |all, digit| all & is_digit(digit)) {
-        return None;
+    let ((blocks, rest), (places, last_places)) = (
+        pairs.as_chunks::<BLOCK>(),
+        packed[1..=pairs.len()].as_chunks_mut::<BLOCK>(),
+    );
+    for (place, block) in places.iter_mut().zip(blocks) {
+        *place = pack_block(block)?;
     }
-    let value = |digit: u8| (digit & 15) + 9 * (digit >> 6);
-    Some(
-        pairs
-            .iter()
-            .map(move |&[high, low]| value(high) << 4 | value(low)),
-    )
+    if !rest.is_empty() {
+        let mut block = [[b'0'; 2]; BLOCK];
+        block[..rest.len()].copy_from_slice(rest);
+        last_places.copy_from_slice(&pack_block(&block)?[..rest.len()]);
+    }
+    packed[0] = tag;
+    Some(1 + pairs.len())
+}
+
+/// These loops have a fixed length and no branches, so they compile to vector instructions.
+#[inline]
+fn pack_block(pairs: &[[u8; 2]; BLOCK]) -> Option<[u8; BLOCK]> {
+    let is_other = |digit: &u8| u8::from((digit.wrapping_sub(b'0') >= 10) & (digit.wrapping_sub(b'a') >= 6));
+    let others = pairs
+        .as_flattened()
+        .iter()
+        .fold(0, |any, digit| any | is_other(digit));
+    let mut bytes = [0; BLOCK];
+    for (byte, pair) in bytes.iter_mut().zip(pairs) {
+        let digits = u16::from_le_bytes(*pair);
+        let values = (digits & 0x0f0f) + 9 * ((digits >> 6) & 0x0101);
+        *byte = (values << 4 | values >> 8) as u8;
+    }
+    (others == 0).then_some(bytes)
 }
 
 /// Unpacks a text id.
@@ -119,13 +174,8 @@ pub fn unpack(packed: &[u8]) -> Result<Arc<str>, PackError> {
 pub(super) fn serialize<S: Serializer>(text: &str, serializer: S) -> Result<S::Ok, S::Error> {
     if serializer.is_human_readable() {
         serializer.serialize_str(text)
-    } else if text.len() <= 2 * HASH_BYTES {
-        // Hashes and the ids of nodes need no allocation.
-        let mut packed = [0; 1 + 2 * HASH_BYTES];
-        let length = pack_into(text.as_bytes(), &mut packed);
-        serializer.serialize_bytes(&packed[..length])
     } else {
-        serializer.serialize_bytes(&pack(text))
+        with_packed(text, |packed| serializer.serialize_bytes(packed))
     }
 }
 

@@ -7,13 +7,13 @@
 use super::ChunkId;
 
 /// Marks the id of previous content. Ids of clients contain no control characters.
-const MARK: char = '\u{1}';
+const MARK: &str = "\u{1}";
 
 impl ChunkId {
     /// Returns the id of the row with the previous content of this chunk.
     #[must_use]
     pub fn previous(&self) -> Self {
-        Self::new(format!("{}{MARK}", self.as_str()))
+        Self::new([self.as_str(), MARK].concat())
     }
 
     /// Returns true if this is the id of previous content.

@@ -78,3 +78,27 @@ pub enum WriteError {
     #[error("a row cannot be encoded: {0}")]
     Row(String),
 }
+
+/// The hash of a dump. BLAKE3 is several times as fast with long blocks as with single rows.
+#[derive(Default)]
+struct Checksum {
+    hasher: blake3::Hasher,
+    pending: Vec<u8>,
+}
+
+impl Checksum {
+    const BLOCK: usize = 64 << 10;
+
+    fn update(&mut self, bytes: &[u8]) {
+        for part in bytes.chunks(Self::BLOCK) {
+            self.pending.extend_from_slice(part);
+            if self.pending.len() >= Self::BLOCK {
+                self.hasher.update(self.pending.drain(..Self::BLOCK).as_slice());
+            }
+        }
+    }
+
+    fn finalize(&self) -> blake3::Hash {
+        self.hasher.clone().update(&self.pending).finalize()
+    }
+}

@@ -8,7 +8,7 @@ use zephyrfs_core::row::Row;
 use zephyrfs_core::units::AppliedIndex;
 use zephyrfs_core::{Dumper, MAX_ROW_BYTES, decode_row};
 
-use super::{DumpSummary, FORMAT_VERSION, MAGIC};
+use super::{Checksum, DumpSummary, FORMAT_VERSION, MAGIC};
 
 const BUFFER_BYTES: usize = 1 << 20;
 
@@ -86,7 +86,7 @@ pub enum DumpReadError {
 pub struct DumpReader<R: Read> {
     input: BufReader<R>,
     name: String,
-    hasher: blake3::Hasher,
+    hasher: Checksum,
     bytes: u64,
     dumper: Dumper,
     row: Vec<u8>,
@@ -111,7 +111,7 @@ impl<R: Read> DumpReader<R> {
         let mut reader = Self {
             input: BufReader::with_capacity(BUFFER_BYTES, input),
             name: name.into(),
-            hasher: blake3::Hasher::new(),
+            hasher: Checksum::default(),
             bytes: 0,
             dumper: Dumper::default(),
             row: Vec::new(),

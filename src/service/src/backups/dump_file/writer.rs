@@ -7,7 +7,7 @@ use zephyrfs_core::row::Row;
 use zephyrfs_core::units::AppliedIndex;
 use zephyrfs_core::{Dumper, MAX_ROW_BYTES, Totals};
 
-use super::{DumpSummary, FORMAT_VERSION, MAGIC, WriteError};
+use super::{Checksum, DumpSummary, FORMAT_VERSION, MAGIC, WriteError};
 
 /// Size of the output buffer.
 const BUFFER_BYTES: usize = 1 << 20;
@@ -16,7 +16,7 @@ const BUFFER_BYTES: usize = 1 << 20;
 pub struct DumpWriter<W: Write> {
     out: BufWriter<W>,
     name: String,
-    hasher: blake3::Hasher,
+    hasher: Checksum,
     bytes: u64,
     dumper: Dumper,
 }
@@ -30,7 +30,7 @@ impl<W: Write> DumpWriter<W> {
         let mut writer = Self {
             out: BufWriter::with_capacity(BUFFER_BYTES, out),
             name: name.into(),
-            hasher: blake3::Hasher::new(),
+            hasher: Checksum::default(),
             bytes: 0,
             dumper: Dumper::default(),
         };
