@@ -47,6 +47,7 @@ impl Loader<'_> {
             // The state has them in memory.
             cluster: _,
             policies: _,
+            file_policies: _,
         } = reads;
         let mut view = View::default();
         for id in nodes {
@@ -131,6 +132,9 @@ impl Loader<'_> {
     }
 
     fn load_node(&self, id: &NodeId, view: &mut View) {
+        if view.nodes.contains_key(id) {
+            return;
+        }
         let Some(entry) = self.registry.get(id) else {
             return;
         };

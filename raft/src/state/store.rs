@@ -213,10 +213,8 @@ impl RowStore for State {
         if reads.cluster {
             view.cluster = self.header.cluster.clone();
         }
-        if reads.policies {
-            view.policies = self.policies.clone();
-        }
-        Ok(view)
+        view.policies = self.policies.selected_by(reads);
+        Ok((view, loader.chunks.loaded))
     }
 
     fn write(&mut self, mutations: &[Mutation]) -> Result<Vec<Change>, StoreError> {

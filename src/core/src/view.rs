@@ -51,6 +51,8 @@ pub struct ReadSet {
     pub cluster: bool,
     /// Load all policies.
     pub policies: bool,
+    /// Files whose policies to load; see [`Policies::selected_by`].
+    pub file_policies: Vec<FileId>,
 }
 
 /// Requested rows that exist, from one consistent state.

@@ -23,7 +23,7 @@ const CONNECT_TIMEOUT_EACH: Duration = Duration::from_secs(2);
 const DNS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Settings of each session. Those that the database does not know are skipped.
-const SESSION_SETTINGS: [(&str, &str); 8] = [
+pub(crate) const SESSION_SETTINGS: [(&str, &str); 8] = [
     // Without this, a plan made while a table was nearly empty would scan the whole table forever.
     ("enable_seqscan", "off"),
     // The same for joins: rows are looked up one by one by key, however few of them the planner expects.

@@ -24,9 +24,14 @@ pub(crate) async fn dump(
     } else {
         nodes::columns_without_disks()
     };
+    let policy_columns = if has_table(connection, "policy_usage").await? {
+        policies::WITH_USAGE
+    } else {
+        policies::WITHOUT_USAGE
+    };
     let policies = has_table(connection, "policies")
         .await?
-        .then(|| -> (String, Read) { ("prefix, policy FROM policies ORDER BY prefix".to_owned(), policy) });
+        .then(|| -> (String, Read) { (format!("{policy_columns} ORDER BY prefix"), policy) });
     let tokens = has_table(connection, "tokens").await?.then(|| -> (String, Read) {
         (
             format!("{} FROM tokens ORDER BY token_id", tokens::COLUMNS),
@@ -90,7 +95,7 @@ async fn has_table(connection: &mut Session, name: &str) -> Result<bool, StoreEr
 }
 
 fn policy(row: &PgRow) -> Result<Row, StoreError> {
-    let (prefix, policy) = policies::read(row)?;
+    let (prefix, policy, _) = policies::read(row)?;
     Ok(Row::Policy(prefix, policy))
 }
 

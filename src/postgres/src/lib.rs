@@ -11,6 +11,7 @@ mod error;
 mod exchange;
 mod load;
 mod options;
+mod row_versions;
 mod schema;
 mod session;
 mod statement;

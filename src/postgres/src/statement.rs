@@ -9,13 +9,24 @@ use sqlx::{Arguments, AssertSqlSafe, Encode, Executor as _, Postgres, Type};
 use crate::error::StoreError;
 use crate::session::Session;
 
-/// Writes, joined as common table expressions. All of them see the same snapshot, so no two may write the same row.
+/// Steps that run in order, joined as common table expressions. All of them see the same snapshot, so no two may write the same row.
 #[derive(Default)]
 pub(crate) struct Statement {
     sql: String,
     arguments: PgArguments,
-    bound: usize,
+
     parts: usize,
+}
+
+/// Binds a value and returns the number of its placeholder.
+pub(crate) fn bind<'q>(
+    arguments: &mut PgArguments,
+    value: impl Encode<'q, Postgres> + Type<Postgres>,
+) -> Result<usize, StoreError> {
+    arguments
+        .add(value)
+        .map_err(|error| StoreError::corrupt(format!("a value cannot be encoded: {error}")))?;
+    Ok(arguments.len())
 }
 
 impl Statement {
@@ -24,15 +35,16 @@ impl Statement {
     where
         T: Encode<'q, Postgres> + Type<Postgres>,
     {
-        self.arguments
-            .add(value)
-            .map_err(|error| StoreError::corrupt(format!("a value cannot be encoded: {error}")))?;
-        self.bound += 1;
-        Ok(self.bound)
+        bind(&mut self.arguments, value)
     }
 
     /// Adds a write. `sql` must come from the program; client data has to be bound.
     pub(crate) fn add(&mut self, sql: &str) {
+        self.add_query(&format!("{sql} RETURNING 1"));
+    }
+
+    /// Adds a step that returns rows. They are dropped.
+    pub(crate) fn add_query(&mut self, sql: &str) {
         let lead = if self.parts == 0 { "WITH" } else { "," };
         self.parts += 1;
         // Writing to a string cannot fail.
@@ -42,7 +54,11 @@ impl Statement {
     /// Runs the statement unless it is empty.
     pub(crate) async fn run(self, connection: &mut Session) -> Result<(), StoreError> {
         if self.parts > 0 {
-            let sql = AssertSqlSafe(self.sql + " SELECT 1");
+            // A step runs when its rows are first needed.
+            let steps: Vec<_> = (1..=self.parts)
+                .map(|part| format!("(SELECT count(*) FROM part_{part})"))
+                .collect();
+            let sql = AssertSqlSafe(format!("{} SELECT {}", self.sql, steps.join(", ")));
             connection.execute(sqlx::query_with(sql, self.arguments)).await?;
         }
         Ok(())
@@ -51,8 +67,7 @@ impl Statement {
 
 /// Insert or update, depending on whether the rows existed when they were read.
 ///
-/// The difference matters for snapshots: an insert fails if another transaction has inserted the row since, and an
-/// update fails if the row was changed or deleted since. An upsert would bring a deleted row back.
+/// An insert fails if another transaction has inserted the row since. An upsert would overwrite it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum WriteMode {
     Insert,

@@ -27,7 +27,7 @@ impl DeleteFile {
         ReadSet {
             files: vec![self.file.clone()],
             file_chunks: vec![(self.file.clone(), usize::MAX)],
-            policies: true,
+            file_policies: vec![self.file.clone()],
             copy_nodes: true,
             sharers: Some(vec![self.file.clone()]),
             ..ReadSet::default()

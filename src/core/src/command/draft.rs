@@ -2,7 +2,7 @@
 //!
 //! Whatever the steps do to files, [`Draft::finish`] derives the consequences for policies from the difference.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::copies::may_exist_unconfirmed;
 use super::release;
@@ -267,7 +267,20 @@ fn differences<'m, K: Ord, V: PartialEq>(
     old: &'m BTreeMap<K, V>,
     new: &'m BTreeMap<K, V>,
 ) -> impl Iterator<Item = (&'m K, Option<&'m V>)> {
-    let keys: BTreeSet<&K> = old.keys().chain(new.keys()).collect();
-    let changed = keys.into_iter().filter(|key| old.get(*key) != new.get(*key));
-    changed.map(|key| (key, new.get(key)))
+    let (mut old, mut new) = (old.iter().peekable(), new.iter().peekable());
+    std::iter::from_fn(move || {
+        loop {
+            let key = old
+                .peek()
+                .into_iter()
+                .chain(new.peek())
+                .map(|(key, _)| *key)
+                .min()?;
+            let [before, after] = [&mut old, &mut new]
+                .map(|rows| rows.next_if(|(other, _)| *other == key).map(|(_, value)| value));
+            if before != after {
+                return Some((key, after));
+            }
+        }
+    })
 }

@@ -13,7 +13,7 @@ use crate::row::{Policies, PolicyRow, PolicySettings};
 use crate::units::{ByteSize, Millis};
 use crate::view::{ReadSet, View};
 
-/// Maximum number of policies. Each write of a file reads all of them.
+/// Maximum number of policies. Listings and background jobs read all of them.
 pub const MAX_POLICIES: usize = 1_000;
 
 /// Creates, changes or removes a policy. For each setting, `None` keeps it and `Some(None)` clears it.

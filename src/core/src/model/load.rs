@@ -65,9 +65,7 @@ impl Model {
                 view.tokens.insert(id.clone(), token.clone());
             }
         }
-        if reads.policies {
-            view.policies = self.policies.clone();
-        }
+        view.policies = self.policies.selected_by(reads);
         view.cluster = self.cluster.clone().filter(|_| reads.cluster);
         view
     }

@@ -1,6 +1,7 @@
 //! Policies: settings for the files whose ids start with a prefix.
 
 use std::collections::BTreeMap;
+use std::ops::Bound;
 
 use serde::{Deserialize, Serialize};
 
@@ -8,6 +9,7 @@ use super::{FileKind, FileRow, is_encrypted};
 use crate::id::{FileId, RequestId};
 use crate::rejection::Rejection;
 use crate::units::{ByteSize, Millis, Timestamp};
+use crate::view::ReadSet;
 
 /// Settings of a policy. For each one that is `None`, a shorter prefix or the cluster decides.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -112,6 +114,64 @@ impl PolicyRow {
 }
 
 impl Policies {
+    /// Returns the policies that a read set asks for. A file needs those that cover it, and for each of their quotas the inner ones,
+    /// which its [usage](Self::usage) leaves out.
+    #[must_use]
+    pub fn selected_by(&self, reads: &ReadSet) -> Self {
+        if reads.policies || self.0.is_empty() {
+            return self.clone();
+        }
+        let mut covering = BTreeMap::new();
+        for file in &reads.file_policies {
+            let (id, bare) = (file.parts().0, without_slash(file.parts().0));
+            for spelling in [bare, &format!("/{bare}")] {
+                covering.extend(
+                    self.prefixes_of(spelling)
+                        .filter(|(prefix, row)| row.covers(prefix, id)),
+                );
+            }
+        }
+        let has_quota = |(_, row): &(&String, &PolicyRow)| row.settings.quota.is_some();
+        let mut selected = covering.clone();
+        for (outer, _) in covering.into_iter().filter(has_quota) {
+            for start in [without_slash(outer), &format!("/{}", without_slash(outer))] {
+                let following = self.0.range::<str, _>((Bound::Included(start), Bound::Unbounded));
+                selected.extend(
+                    following
+                        .take_while(|(prefix, _)| prefix.starts_with(start))
+                        .filter(has_quota),
+                );
+            }
+        }
+        Self(
+            selected
+                .into_iter()
+                .map(|(prefix, row)| (prefix.clone(), row.clone()))
+                .collect(),
+        )
+    }
+
+    /// Returns the policies whose prefixes begin a text, without a look at each policy.
+    fn prefixes_of<'p>(&'p self, text: &str) -> impl Iterator<Item = (&'p String, &'p PolicyRow)> {
+        let mut end = Bound::Included(text);
+        std::iter::from_fn(move || {
+            loop {
+                let (prefix, row) = self.0.range::<str, _>((Bound::Unbounded, end)).next_back()?;
+                let common = prefix
+                    .bytes()
+                    .zip(text.bytes())
+                    .take_while(|(one, other)| one == other)
+                    .count();
+                let start = &text[..text.floor_char_boundary(common)];
+                if common == prefix.len() {
+                    end = Bound::Excluded(start);
+                    return Some((prefix, row));
+                }
+                end = Bound::Included(start);
+            }
+        })
+    }
+
     /// Returns the policies of a file in any stage, the longest prefix first.
     fn of<'p>(&'p self, file: &'p FileId) -> impl Iterator<Item = (&'p String, &'p PolicyRow)> {
         self.above(file.parts().0)
@@ -258,6 +318,45 @@ impl Policies {
         for row in rows.filter(|row| applied.counted_in.contains(&row.id)) {
             row.files = row.files.wrapping_add_signed(sign);
             row.bytes = row.bytes.wrapping_add_signed(size.to_wire() * sign);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn selected_policies_give_the_same_answers_as_all() {
+        let texts = [
+            "", "/", "//", "a", "/a", "//a", "a/", "/a/", "a/b", "/a/b/", "ab", "b", "é", "è", "/éa",
+        ];
+        for seed in 0..500_u32 {
+            let mut all = Policies::default();
+            for ((prefix, bits), number) in texts
+                .into_iter()
+                .zip(*blake3::hash(&seed.to_le_bytes()).as_bytes())
+                .zip(0..)
+            {
+                let mut row = PolicyRow::new(RequestId::from_bytes([number; 16]));
+                row.settings.quota = (bits & 1 == 0).then_some(ByteSize::ZERO);
+                (row.ignores_slash, row.is_counted, row.bytes) = (bits & 2 == 0, true, 1 << (20 - number));
+                all.0.extend((bits & 4 == 0).then(|| (prefix.to_owned(), row)));
+            }
+            for file in texts.map(|start| FileId::from(format!("{start}x"))) {
+                let selected = all.selected_by(&ReadSet {
+                    file_policies: vec![file.clone()],
+                    ..ReadSet::default()
+                });
+                assert!(selected.of(&file).eq(all.of(&file)), "{file} in {all:?}");
+                assert_eq!(
+                    selected.check_quota(&file, ByteSize::new(1)),
+                    all.check_quota(&file, ByteSize::new(1))
+                );
+                if all.quota_of(&file).is_none() {
+                    assert_eq!(selected.0.len(), all.of(&file).count());
+                }
+            }
         }
     }
 }

@@ -19,7 +19,7 @@ use super::errors::not_applied;
 use super::node_chunks::chunks_on;
 use super::reads::{
     all_nodes, chunks_after, due, dump_all, files_after, last_sequence, nodes_by_id, releases_after,
-    requests_after, storage, tasks_after, tokens_after, view,
+    requests_after, storage, tasks_after, tokens_after,
 };
 use super::service_state::PollResult;
 use super::start::PostgresEngine;
@@ -70,13 +70,6 @@ impl PostgresEngine {
     }
 }
 
-/// Returns true if no row is looked up through another one that may be deleted in between. Nodes are never deleted.
-fn has_independent_rows(reads: &ReadSet) -> bool {
-    let of_others =
-        reads.file_chunks.len() + reads.releases.len() + reads.node_tasks.len() + reads.usage.len();
-    of_others == 0 && reads.sharers.is_none()
-}
-
 #[async_trait]
 impl Engine for PostgresEngine {
     async fn execute(&self, proposal: Proposal, within: Duration) -> Result<At<Response>, EngineError> {
@@ -93,16 +86,8 @@ impl Engine for PostgresEngine {
             return Ok(At { index, value });
         }
         let index = self.index();
-        let loading = async |connection: &mut Session| {
-            if has_independent_rows(&reads) {
-                // Without a transaction this takes fewer round trips. Only the nodes of copies are looked up through
-                // other rows. They may be slightly newer than the copies, and nodes are never deleted.
-                let loaded = load(connection, &reads, LoadMode::SnapshotWithoutTime).await?;
-                Ok(loaded.view)
-            } else {
-                view(connection, &reads).await
-            }
-        };
+        let loading =
+            async |connection: &mut Session| Ok(load(connection, &reads, LoadMode::Read).await?.view);
         let value = self.read("view", loading).await?;
         Ok(At { index, value })
     }

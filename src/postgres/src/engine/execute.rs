@@ -14,20 +14,21 @@ use zephyrfs_core::units::AppliedIndex;
 use zephyrfs_core::{Context, Envelope, Proposal, Rejection, Response, decide};
 use zephyrfs_trace::{Stage, StageTimer};
 
-use super::batch::{can_batch, shutting_down};
+use super::batch::{batch_reads, can_batch, shutting_down};
+use super::batch_decisions::named_rows;
 use super::errors::not_applied;
 use super::queued_command::{
     Attempts, BatchOutcome, BatchProgress, Cancellation, QueuedCommand, ReportOnDrop,
 };
 use super::start::PostgresEngine;
-use super::transaction::{READ_COMMITTED, SNAPSHOT, begin_transaction};
+
 use crate::columns::Uuid;
 use crate::error::StoreError;
-use crate::load::{LoadMode, load};
+use crate::load::{LoadMode, load, lock_nodes};
 use crate::session::Session;
 use crate::session::Transaction;
 use crate::tables::events;
-use crate::write::{ChangeRecord, ProposalMutations, write};
+use crate::write::{ChangeRecord, ProposalMutations, Write};
 
 /// Limits of the backoff after a conflict. It doubles with every attempt and is random.
 const MIN_BACKOFF: Duration = Duration::from_millis(2);
@@ -94,33 +95,45 @@ impl PostgresEngine {
         proposal: Proposal,
         cancellation: &Arc<Cancellation>,
     ) -> Result<At<Response>, EngineError> {
-        let (reply, outcome) = oneshot::channel();
-        let progress = BatchProgress::queued();
-        let waiting = ReportOnDrop(Arc::clone(&progress));
-        let command = QueuedCommand {
-            proposal: proposal.clone(),
-            cancellation: Arc::clone(cancellation),
-            reply,
-            progress,
-        };
-        self.queue.send(command).await.map_err(|_| shutting_down())?;
-        // A worker that was stopped sends no result.
-        let no_result = |_| {
-            if cancellation.cancel() {
-                shutting_down()
-            } else {
-                unknown_outcome(&StoreError::Unavailable("this instance is stopping".to_owned()))
-            }
-        };
-        let outcome = outcome.await.map_err(no_result)?;
-        drop(waiting);
-        match outcome {
-            BatchOutcome::Decided(Ok(value), index) => Ok(At { index, value }),
-            BatchOutcome::Decided(Err(rejection), index) => Err(EngineError::Rejected { rejection, index }),
-            BatchOutcome::Failed(error) => Err(not_applied(error)),
-            BatchOutcome::RetryAlone(attempts) => {
-                self.retry_until_done(&proposal, cancellation, attempts).await
-            }
+        let mut rows = None;
+        loop {
+            let reads = batch_reads(&proposal);
+            let (reply, outcome) = oneshot::channel();
+            let progress = BatchProgress::queued();
+            let waiting = ReportOnDrop(Arc::clone(&progress));
+            let command = QueuedCommand {
+                rows: rows.unwrap_or_else(|| named_rows(&reads)),
+                reads,
+                proposal: proposal.clone(),
+                cancellation: Arc::clone(cancellation),
+                reply,
+                progress,
+            };
+            self.queue.send(command).await.map_err(|_| shutting_down())?;
+            // A worker that was stopped sends no result.
+            let no_result = |_| {
+                if cancellation.cancel() {
+                    shutting_down()
+                } else {
+                    unknown_outcome(&StoreError::Unavailable("this instance is stopping".to_owned()))
+                }
+            };
+            let outcome = outcome.await.map_err(no_result)?;
+            drop(waiting);
+            return match outcome {
+                BatchOutcome::Later(needed) => {
+                    rows = Some(needed);
+                    continue;
+                }
+                BatchOutcome::Decided(Ok(value), index) => Ok(At { index, value }),
+                BatchOutcome::Decided(Err(rejection), index) => {
+                    Err(EngineError::Rejected { rejection, index })
+                }
+                BatchOutcome::Failed(error) => Err(not_applied(error)),
+                BatchOutcome::RetryAlone(attempts) => {
+                    self.retry_until_done(&proposal, cancellation, attempts).await
+                }
+            };
         }
     }
 
@@ -175,7 +188,6 @@ impl PostgresEngine {
         attempts: &mut Attempts,
         cancellation: &Cancellation,
     ) -> Result<AttemptResult, StoreError> {
-        let _turn = self.usage_turns.wait([proposal].into_iter()).await;
         let mut connection = self.acquire().await?;
         let mut outcome = self
             .attempt_on(connection.server()?, proposal, attempts, cancellation)
@@ -199,14 +211,19 @@ impl PostgresEngine {
     ) -> Result<AttemptResult, StoreError> {
         let index = self.index();
         let reads = proposal.reads();
-        let (begin, mode) = if reads.usage.is_empty() {
-            (SNAPSHOT, LoadMode::Snapshot)
-        } else {
-            (READ_COMMITTED, LoadMode::LockNodesAndRequests)
+        let begin = async {
+            Ok(connection
+                .begin_with("BEGIN ISOLATION LEVEL READ COMMITTED")
+                .await?)
         };
-        let mut transaction = self.with_timeout(begin_transaction(connection, begin)).await?;
-        let loaded = self.with_timeout(load(&mut transaction, &reads, mode)).await?;
-        self.usage_turns.learn(&reads, &loaded.view);
+        let mut transaction = self.with_timeout(begin).await?;
+        if !reads.usage.is_empty() {
+            self.with_timeout(lock_nodes(&mut transaction, &reads.nodes))
+                .await?;
+        }
+        let loaded = self
+            .with_timeout(load(&mut transaction, &reads, LoadMode::Write))
+            .await?;
         if attempts.unconfirmed.is_some() {
             match self
                 .with_timeout(find_proposal_event(&mut transaction, proposal.id))
@@ -250,9 +267,10 @@ impl PostgresEngine {
             mutations: &effects.mutations,
             version: context.version,
         }];
-        let written = self
-            .with_timeout(write(&mut transaction, &decided, &loaded))
+        let write = self
+            .with_timeout(Write::prepare(&mut transaction, &decided, loaded))
             .await?;
+        let written = self.with_timeout(write.run(&mut transaction)).await?;
         if !cancellation.start_commit() {
             self.roll_back(transaction).await?;
             return Err(StoreError::Conflict("the command was cancelled".to_owned()));
@@ -399,7 +417,7 @@ fn unknown_outcome(error: &StoreError) -> EngineError {
     }
 }
 
-fn backoff(attempt: u32) -> Duration {
+pub(super) fn backoff(attempt: u32) -> Duration {
     let max = (MIN_BACKOFF * 2_u32.saturating_pow(attempt)).min(MAX_BACKOFF);
     max.mul_f64(rand::rng().random_range(0.2..1.0))
 }

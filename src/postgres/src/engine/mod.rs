@@ -1,6 +1,8 @@
 //! The engine: executes commands as transactions, serves reads, and does the work of the leader.
 
 mod batch;
+mod batch_decisions;
+mod claims;
 mod clock;
 mod duties;
 mod engine_trait;
@@ -20,8 +22,6 @@ mod sequencing;
 mod service_state;
 mod start;
 mod status;
-mod transaction;
-mod usage_turns;
 mod versions;
 mod write_gate;
 

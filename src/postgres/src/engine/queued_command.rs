@@ -7,15 +7,18 @@ use std::time::Instant;
 use tokio::sync::oneshot;
 use zephyrfs_core::engine::At;
 use zephyrfs_core::units::AppliedIndex;
-use zephyrfs_core::{Proposal, Rejection, Response};
+use zephyrfs_core::{Proposal, ReadSet, Rejection, Response};
 use zephyrfs_trace::{Stage, record};
 
+use super::claims::RowKey;
 use crate::error::StoreError;
 
 /// Result of a command in a batch.
 pub(super) enum BatchOutcome {
     /// Committed or rejected.
     Decided(Result<Response, Rejection>, AppliedIndex),
+    /// Has to wait for another batch, and needs these rows.
+    Later(Vec<RowKey>),
     /// Has to be retried alone, with the state after the attempt in the batch.
     RetryAlone(Attempts),
     /// Nothing was applied, for a reason that affects all commands.
@@ -32,6 +35,10 @@ impl BatchOutcome {
 /// A command in the queue.
 pub(super) struct QueuedCommand {
     pub(super) proposal: Proposal,
+    /// What a batch loads for it.
+    pub(super) reads: ReadSet,
+    /// Rows that it is known to need.
+    pub(super) rows: Vec<RowKey>,
     pub(super) cancellation: Arc<Cancellation>,
     pub(super) reply: oneshot::Sender<BatchOutcome>,
     pub(super) progress: Arc<BatchProgress>,

@@ -11,12 +11,10 @@ use zephyrfs_core::engine::{At, KnownNode, NodeWithHeartbeat, Page, StorageRepor
 use zephyrfs_core::id::{ChunkId, FileId, NodeId, RequestId};
 use zephyrfs_core::row::{ChunkRow, FileRow, Row, TaskRow, TokenRow};
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
-use zephyrfs_core::{ReadSet, View};
 
 use crate::columns::{Time, Uuid, from_bigint, to_bigint};
 use crate::dump;
 use crate::error::StoreError;
-use crate::load::{LoadMode, load};
 use crate::session::Session;
 use crate::tables::{chunks, files, heartbeats, nodes, requests, tasks, tokens};
 
@@ -46,14 +44,6 @@ pub(super) async fn last_sequence(connection: &mut Session) -> Result<AppliedInd
         .fetch_one(connection)
         .await?;
     Ok(AppliedIndex::new(from_bigint(last_sequence)?))
-}
-
-/// Reads rows from one snapshot.
-pub(super) async fn view(connection: &mut Session, reads: &ReadSet) -> Result<View, StoreError> {
-    let mut transaction = connection.begin_with(SNAPSHOT).await?;
-    let loaded = load(&mut transaction, reads, LoadMode::SnapshotWithoutTime).await?;
-    transaction.commit().await?;
-    Ok(loaded.view)
 }
 
 pub(super) async fn all_nodes(

@@ -14,7 +14,6 @@ use super::own_writes::OwnWrites;
 use super::pool::{ConnectionPool, PooledConnection};
 use super::queued_command::QueuedCommand;
 use super::service_state::{PollResult, SharedState};
-use super::usage_turns::UsageTurns;
 use super::write_gate::WriteGate;
 use crate::connect::Connector;
 use crate::error::StoreError;
@@ -91,7 +90,6 @@ pub struct PostgresEngine {
     pub(super) event_cache: Mutex<EventBuffer>,
     /// Own writes that the totals do not include yet.
     pub(super) own_writes: OwnWrites,
-    pub(super) usage_turns: UsageTurns,
     /// Commands that may be batched.
     pub(super) queue: mpsc::Sender<QueuedCommand>,
     poller: Mutex<Option<JoinHandle<()>>>,
@@ -110,7 +108,6 @@ impl PostgresEngine {
         let engine = Arc::new(Self {
             queue,
             own_writes: OwnWrites::default(),
-            usage_turns: UsageTurns::default(),
             shared: SharedState::default(),
             writes: WriteGate::default(),
             last_poll: watch::Sender::new(PollResult::default()),

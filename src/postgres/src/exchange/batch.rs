@@ -91,9 +91,7 @@ impl RowBatch {
         for (id, row) in &self.releases {
             releases::insert(&mut statement, *id, row)?;
         }
-        for (key, row) in &self.requests {
-            requests::insert(&mut statement, key, row)?;
-        }
+        requests::put(&mut statement, &pairs(&self.requests), WriteMode::Insert)?;
         for (id, row) in &self.tokens {
             tokens::insert(&mut statement, id, row)?;
         }

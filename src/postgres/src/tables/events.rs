@@ -23,7 +23,7 @@ pub(crate) struct NewEvent<'w> {
     pub(crate) usage: &'w UsageDelta,
 }
 
-/// Adds the events of several writes.
+/// Adds the events of several writes. Their times ascend strictly, because these decide their order.
 pub(crate) fn insert(statement: &mut Statement, at: Time, events: &[NewEvent<'_>]) -> Result<(), StoreError> {
     if events.is_empty() {
         return Ok(());
@@ -56,7 +56,8 @@ pub(crate) fn insert(statement: &mut Statement, at: Time, events: &[NewEvent<'_>
     statement.add(&format!(
         "INSERT INTO events (event_id, happened_at, written_at, about_nodes, changes, totals_delta, \
          usage_nodes, usage_copies, usage_bytes) \
-         SELECT event_id, ${at}, clock_timestamp(), about_nodes, changes, totals_delta::bigint[], \
+         SELECT event_id, ${at}, clock_timestamp() + row_number() OVER () * interval '1 microsecond', \
+         about_nodes, changes, totals_delta::bigint[], \
          usage_nodes::text[], usage_copies::bigint[], usage_bytes::numeric[] FROM {}",
         unnest(
             last,

@@ -14,8 +14,8 @@ use crate::columns::{Time, hash_with, split_hash, u32_from_bigint};
 use crate::error::StoreError;
 use crate::statement::{Column, Statement, Table, WriteMode, number_array, text_array};
 
-pub(crate) const COLUMNS: &str =
-    "file_id, name, size_bytes, hash, owner_node_id, created_at, chunk_ids, chunk_indexes";
+pub(crate) const COLUMNS: &str = "file_id, name, size_bytes AS file_size, hash AS file_hash, owner_node_id, \
+    created_at AS file_created_at, chunk_ids, chunk_indexes";
 
 const FILES: Table = Table {
     table: "files",
@@ -52,14 +52,14 @@ pub(crate) fn read(row: &PgRow) -> Result<(FileId, FileRow), StoreError> {
             provenance,
             metadata,
         },
-    ) = split_hash(row.try_get("hash")?)?;
+    ) = split_hash(row.try_get("file_hash")?)?;
     let file = FileRow {
         name: row.try_get("name")?,
-        size: size(row.try_get("size_bytes")?)?,
+        size: size(row.try_get("file_size")?)?,
         hash,
         owner: row.try_get::<Option<&str>, _>("owner_node_id")?.map(NodeId::new),
-        created_at: row.try_get::<Time, _>("created_at")?.0,
-        chunks: read_chunks(row)?,
+        created_at: row.try_get::<Time, _>("file_created_at")?.0,
+        chunks: read_chunks(row, "chunk_ids", "chunk_indexes")?,
         attributes,
         policies,
         provenance,
@@ -69,9 +69,9 @@ pub(crate) fn read(row: &PgRow) -> Result<(FileId, FileRow), StoreError> {
 }
 
 /// Reads the chunk list of a file or release.
-pub(crate) fn read_chunks(row: &PgRow) -> Result<Arc<[FileChunk]>, StoreError> {
-    let ids: Vec<String> = row.try_get("chunk_ids")?;
-    let indexes: Vec<i64> = row.try_get("chunk_indexes")?;
+pub(crate) fn read_chunks(row: &PgRow, ids: &str, indexes: &str) -> Result<Arc<[FileChunk]>, StoreError> {
+    let ids: Vec<String> = row.try_get(ids)?;
+    let indexes: Vec<i64> = row.try_get(indexes)?;
     if ids.len() != indexes.len() {
         return Err(StoreError::corrupt(
             "a chunk list has different numbers of ids and indexes",
@@ -133,15 +133,30 @@ fn hash_column(row: &FileRow) -> Result<Cow<'_, str>, StoreError> {
     hash_with(&row.hash, &fields)
 }
 
-/// Adds an update of a file whose content stays the same, without the chunk list.
-pub(crate) fn rename(statement: &mut Statement, id: &FileId, row: &FileRow) -> Result<(), StoreError> {
-    let id = statement.bind(id.as_str())?;
-    let name = statement.bind(row.name.as_str())?;
-    let owner = statement.bind(row.owner.as_ref().map(NodeId::as_str))?;
-    let hash = statement.bind(hash_column(row)?)?;
-    statement.add(&format!(
-        "UPDATE files SET name = ${name}, hash = ${hash}, owner_node_id = ${owner} WHERE file_id = ${id}"
-    ));
+/// Adds an update of files whose content stays the same, without their chunk lists.
+pub(crate) fn rename(statement: &mut Statement, rows: &[(&FileId, &FileRow)]) -> Result<(), StoreError> {
+    const NAMES: Table = Table {
+        columns: &[
+            Column("file_id", "text", ""),
+            Column("name", "text", ""),
+            Column("hash", "text", ""),
+            Column("owner_node_id", "text", ""),
+        ],
+        ..FILES
+    };
+    if rows.is_empty() {
+        return Ok(());
+    }
+    let each = || rows.iter().map(|(_, row)| *row);
+    statement.bind(rows.iter().map(|(id, _)| id.as_str()).collect::<Vec<_>>())?;
+    statement.bind(each().map(|row| row.name.as_str()).collect::<Vec<_>>())?;
+    statement.bind(each().map(hash_column).collect::<Result<Vec<_>, _>>()?)?;
+    let last = statement.bind(
+        each()
+            .map(|row| row.owner.as_ref().map(NodeId::as_str))
+            .collect::<Vec<_>>(),
+    )?;
+    NAMES.put(statement, last, WriteMode::Update);
     Ok(())
 }
 

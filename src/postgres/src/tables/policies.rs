@@ -1,13 +1,13 @@
 //! Policies of files.
 
+use sqlx::Row as _;
 use sqlx::postgres::PgRow;
-use sqlx::{Row as _, query};
-use zephyrfs_core::row::{Policies, PolicyRow};
+use zephyrfs_core::row::PolicyRow;
 
+use super::usage::parse_sum;
 use crate::columns::{decode, encode};
 use crate::error::StoreError;
-use crate::session::Session;
-use crate::statement::{Column, Statement, Table, WriteMode};
+use crate::statement::{Column, Statement, Table, WriteMode, unnest};
 
 const POLICIES: Table = Table {
     table: "policies",
@@ -15,21 +15,72 @@ const POLICIES: Table = Table {
     columns: &[Column("prefix", "text", ""), Column("policy", "bytea", "")],
 };
 
-pub(crate) fn read(row: &PgRow) -> Result<(String, PolicyRow), StoreError> {
-    Ok((
-        row.try_get("prefix")?,
-        decode("a policy", row.try_get("policy")?)?,
-    ))
+/// Columns and tables for [`read`].
+pub(crate) const WITH_USAGE: &str = "prefix, policy, added.* FROM policies LEFT JOIN LATERAL \
+    (SELECT files AS added_files, bytes::text AS added_bytes, charged::text AS charged FROM policy_usage \
+    WHERE policy_usage.prefix = policies.prefix LIMIT 1) AS added ON true";
+
+/// The same for a database that an older program created.
+pub(crate) const WITHOUT_USAGE: &str = "prefix, policy, NULL::bigint AS added_files FROM policies";
+
+/// A row of `policy_usage`, or a change of it.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct AddedUsage {
+    pub(crate) files: i64,
+    pub(crate) bytes: i128,
+    pub(crate) charged: i128,
 }
 
-pub(crate) async fn all(connection: &mut Session) -> Result<Policies, StoreError> {
-    // With an order, the index is used. A disabled sequential scan would count as costly enough to compile the query.
-    let rows = query("SELECT prefix, policy FROM policies ORDER BY prefix").fetch_all(connection);
-    rows.await?
-        .iter()
-        .map(read)
-        .collect::<Result<_, _>>()
-        .map(Policies)
+impl AddedUsage {
+    /// Adds this to a policy, or subtracts it. The numbers wrap around, as they do in the rules.
+    pub(crate) const fn count(self, policy: &mut PolicyRow, sign: i64) {
+        policy.files = policy.files.wrapping_add_signed(self.files.wrapping_mul(sign));
+        policy.bytes = policy
+            .bytes
+            .wrapping_add_signed((self.bytes as i64).wrapping_mul(sign));
+    }
+}
+
+/// Returns a policy with its whole usage, and the part that was added to the stored row.
+pub(crate) fn read(row: &PgRow) -> Result<(String, PolicyRow, AddedUsage), StoreError> {
+    let mut policy = decode("a policy", row.try_get("policy")?)?;
+    let added = match row.try_get("added_files")? {
+        Some(files) => AddedUsage {
+            files,
+            bytes: parse_sum(row.try_get("added_bytes")?)?,
+            charged: parse_sum(row.try_get("charged")?)?,
+        },
+        None => AddedUsage::default(),
+    };
+    added.count(&mut policy, 1);
+    Ok((row.try_get("prefix")?, policy, added))
+}
+
+/// Adds to the usage of policies. The statement fails if `charged` then exceeds the limit, where there is one.
+pub(crate) fn add_usage(
+    statement: &mut Statement,
+    rows: &[(&str, AddedUsage, Option<i128>)],
+) -> Result<(), StoreError> {
+    if rows.is_empty() {
+        return Ok(());
+    }
+    let each = || rows.iter().map(|(_, added, _)| added);
+    let limits = statement.bind(
+        rows.iter()
+            .map(|(.., limit)| limit.map(|limit| limit.to_string()))
+            .collect::<Vec<_>>(),
+    )?;
+    let prefixes = statement.bind(rows.iter().map(|(prefix, ..)| *prefix).collect::<Vec<_>>())?;
+    statement.bind(each().map(|added| added.files).collect::<Vec<_>>())?;
+    statement.bind(each().map(|added| added.bytes.to_string()).collect::<Vec<_>>())?;
+    let last = statement.bind(each().map(|added| added.charged.to_string()).collect::<Vec<_>>())?;
+    statement.add_query(&format!(
+        "INSERT INTO policy_usage AS own SELECT prefix, files, bytes::numeric, charged::numeric FROM {} \
+         ON CONFLICT (prefix) DO UPDATE SET files = own.files + excluded.files, bytes = own.bytes + excluded.bytes, \
+         charged = own.charged + excluded.charged \
+         RETURNING expect_current(charged <= coalesce((${limits})[array_position(${prefixes}, prefix)]::numeric, charged))",
+unnest(last, &[("prefix", "text"), ("files", "bigint"), ("bytes", "text"), ("charged", "text")])));
+    Ok(())
 }
 
 pub(crate) fn put(
@@ -44,14 +95,23 @@ pub(crate) fn put(
     let encoded: Result<Vec<_>, _> = rows.iter().map(|(_, row)| encode(*row)).collect();
     let last = statement.bind(encoded?)?;
     POLICIES.put(statement, last, mode);
+    if mode == WriteMode::Insert {
+        // An earlier policy with the prefix may have left its usage.
+        statement.add(&format!(
+            "DELETE FROM policy_usage WHERE prefix = ANY(${})",
+            last - 1
+        ));
+    }
     Ok(())
 }
 
-pub(crate) fn delete(statement: &mut Statement, prefixes: &[&str]) -> Result<(), StoreError> {
+pub(crate) fn delete(statement: &mut Statement, prefixes: &[&String]) -> Result<(), StoreError> {
     if prefixes.is_empty() {
         return Ok(());
     }
     let at = statement.bind(prefixes)?;
-    statement.add(&format!("DELETE FROM policies WHERE prefix = ANY(${at})"));
+    for table in ["policies", "policy_usage"] {
+        statement.add(&format!("DELETE FROM {table} WHERE prefix = ANY(${at})"));
+    }
     Ok(())
 }

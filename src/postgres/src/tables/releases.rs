@@ -10,7 +10,7 @@ use crate::columns::{Uuid, u32_from_bigint};
 use crate::error::StoreError;
 use crate::statement::Statement;
 
-pub(crate) const COLUMNS: &str = "release_id, file_id, chunk_ids, chunk_indexes, done";
+pub(crate) const COLUMNS: &str = "release_id, file_id AS release_file, chunk_ids AS release_chunks, chunk_indexes AS release_indexes, done";
 
 /// Stored instead of the number of released chunks while none may be released.
 const AWAITS_UPLOAD: i64 = -1;
@@ -19,8 +19,8 @@ pub(crate) fn read(row: &PgRow) -> Result<(RequestId, ReleaseRow), StoreError> {
     let done: i64 = row.try_get("done")?;
     let awaits_upload = done == AWAITS_UPLOAD;
     let release = ReleaseRow {
-        file: FileId::new(row.try_get::<&str, _>("file_id")?),
-        chunks: read_chunks(row)?,
+        file: FileId::new(row.try_get::<&str, _>("release_file")?),
+        chunks: read_chunks(row, "release_chunks", "release_indexes")?,
         done: if awaits_upload { 0 } else { u32_from_bigint(done)? },
         awaits_upload,
     };
@@ -43,7 +43,7 @@ pub(crate) fn insert(statement: &mut Statement, id: RequestId, row: &ReleaseRow)
     })?;
     let values: Vec<String> = (last - 4..=last).map(|at| format!("${at}")).collect();
     statement.add(&format!(
-        "INSERT INTO releases ({COLUMNS}) VALUES ({})",
+        "INSERT INTO releases (release_id, file_id, chunk_ids, chunk_indexes, done) VALUES ({})",
         values.join(", ")
     ));
     Ok(())
@@ -59,7 +59,7 @@ pub(crate) fn update_progress(statement: &mut Statement, id: RequestId, done: u3
     Ok(())
 }
 
-pub(crate) fn delete(statement: &mut Statement, ids: &[RequestId]) -> Result<(), StoreError> {
+pub(crate) fn delete(statement: &mut Statement, ids: &[&RequestId]) -> Result<(), StoreError> {
     if ids.is_empty() {
         return Ok(());
     }

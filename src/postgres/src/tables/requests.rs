@@ -7,17 +7,14 @@ use zephyrfs_core::units::Timestamp;
 
 use crate::columns::{Time, decode, encode};
 use crate::error::StoreError;
-use crate::statement::Statement;
+use crate::statement::{Column, Statement, Table, WriteMode};
 
 pub(crate) const COLUMNS: &str = "request_key, fingerprint, response, expires_at";
 
-pub(crate) const EXPIRY_COLUMNS: &str = "request_key, expires_at";
+pub(crate) const EXPIRY_COLUMNS: &str = "request_key AS expiring_key, expires_at AS expiry";
 
 pub(crate) fn read_expiry(row: &PgRow) -> Result<(String, Timestamp), StoreError> {
-    Ok((
-        row.try_get("request_key")?,
-        row.try_get::<Time, _>("expires_at")?.0,
-    ))
+    Ok((row.try_get("expiring_key")?, row.try_get::<Time, _>("expiry")?.0))
 }
 
 pub(crate) fn read(row: &PgRow) -> Result<(String, RequestRow), StoreError> {
@@ -26,40 +23,50 @@ pub(crate) fn read(row: &PgRow) -> Result<(String, RequestRow), StoreError> {
         .try_into()
         .map_err(|_| StoreError::corrupt("the fingerprint of a request does not have 32 bytes"))?;
     let response = decode("a stored response", row.try_get("response")?)?;
-    let (key, expires_at) = read_expiry(row)?;
+    let (key, expires_at) = (
+        row.try_get("request_key")?,
+        row.try_get::<Time, _>("expires_at")?.0,
+    );
     let request = RequestRow::new(Fingerprint::from_bytes(fingerprint), response, expires_at);
     Ok((key, request))
 }
 
-/// Adds a new response. This conflicts if another transaction has inserted the key since it was read.
-pub(crate) fn insert(statement: &mut Statement, key: &str, row: &RequestRow) -> Result<(), StoreError> {
-    let [key, fingerprint, response, expires] = bind(statement, key, row)?;
-    statement.add(&format!(
-        "INSERT INTO requests ({COLUMNS}) VALUES (${key}, ${fingerprint}, ${response}, ${expires})"
-    ));
+pub(crate) fn put(
+    statement: &mut Statement,
+    rows: &[(&String, &RequestRow)],
+    mode: WriteMode,
+) -> Result<(), StoreError> {
+    const REQUESTS: Table = Table {
+        table: "requests",
+        keys: 1,
+        columns: &[
+            Column("request_key", "text", ""),
+            Column("fingerprint", "bytea", ""),
+            Column("response", "bytea", ""),
+            Column("expires_at", "timestamptz", ""),
+        ],
+    };
+    if rows.is_empty() {
+        return Ok(());
+    }
+    let each = || rows.iter().map(|(_, row)| *row);
+    statement.bind(rows.iter().map(|(key, _)| key.as_str()).collect::<Vec<_>>())?;
+    statement.bind(
+        each()
+            .map(|row| row.fingerprint.as_bytes().as_slice())
+            .collect::<Vec<_>>(),
+    )?;
+    statement.bind(
+        each()
+            .map(|row| encode(&row.response))
+            .collect::<Result<Vec<_>, _>>()?,
+    )?;
+    let last = statement.bind(each().map(|row| Time(row.expires_at)).collect::<Vec<_>>())?;
+    REQUESTS.put(statement, last, mode);
     Ok(())
 }
 
-/// Adds another response for an existing key.
-pub(crate) fn update(statement: &mut Statement, key: &str, row: &RequestRow) -> Result<(), StoreError> {
-    let [key, fingerprint, response, expires] = bind(statement, key, row)?;
-    statement.add(&format!(
-        "UPDATE requests SET fingerprint = ${fingerprint}, response = ${response}, expires_at = ${expires} \
-         WHERE request_key = ${key}"
-    ));
-    Ok(())
-}
-
-fn bind(statement: &mut Statement, key: &str, row: &RequestRow) -> Result<[usize; 4], StoreError> {
-    Ok([
-        statement.bind(key)?,
-        statement.bind(row.fingerprint.as_bytes().as_slice())?,
-        statement.bind(encode(&row.response)?)?,
-        statement.bind(Time(row.expires_at))?,
-    ])
-}
-
-pub(crate) fn delete(statement: &mut Statement, keys: &[&str]) -> Result<(), StoreError> {
+pub(crate) fn delete(statement: &mut Statement, keys: &[&String]) -> Result<(), StoreError> {
     if keys.is_empty() {
         return Ok(());
     }

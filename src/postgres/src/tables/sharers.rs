@@ -8,7 +8,7 @@ use crate::columns::u32_from_bigint;
 use crate::error::StoreError;
 use crate::statement::{Column, Statement, Table, WriteMode, unnest};
 
-pub(crate) const COLUMNS: &str = "chunk_id, file_id, chunk_index";
+pub(crate) const COLUMNS: &str = "chunk_id AS shared_chunk, file_id AS sharer, chunk_index AS sharer_index";
 
 const SHARERS: Table = Table {
     table: "chunk_sharers",
@@ -25,10 +25,10 @@ pub(crate) type Sharer<'r> = (&'r ChunkId, &'r FileId, u32);
 
 pub(crate) fn read(row: &PgRow) -> Result<((ChunkId, FileId), u32), StoreError> {
     let key = (
-        ChunkId::new(row.try_get::<&str, _>("chunk_id")?),
-        FileId::new(row.try_get::<&str, _>("file_id")?),
+        ChunkId::new(row.try_get::<&str, _>("shared_chunk")?),
+        FileId::new(row.try_get::<&str, _>("sharer")?),
     );
-    Ok((key, u32_from_bigint(row.try_get("chunk_index")?)?))
+    Ok((key, u32_from_bigint(row.try_get("sharer_index")?)?))
 }
 
 pub(crate) fn put(statement: &mut Statement, rows: &[Sharer<'_>], mode: WriteMode) -> Result<(), StoreError> {
@@ -46,7 +46,7 @@ pub(crate) fn put(statement: &mut Statement, rows: &[Sharer<'_>], mode: WriteMod
     Ok(())
 }
 
-pub(crate) fn delete(statement: &mut Statement, keys: &[(&ChunkId, &FileId)]) -> Result<(), StoreError> {
+pub(crate) fn delete(statement: &mut Statement, keys: &[&(ChunkId, FileId)]) -> Result<(), StoreError> {
     if keys.is_empty() {
         return Ok(());
     }

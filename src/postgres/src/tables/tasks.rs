@@ -11,8 +11,8 @@ use crate::columns::{TextEnum, Time, Uuid, u32_from_bigint};
 use crate::error::StoreError;
 use crate::statement::{Column, Statement, Table, WriteMode, unnest};
 
-pub(crate) const COLUMNS: &str = "tasks.node_id, tasks.chunk_id, task_id, kind, reason, created_at, deadline, attempt, \
-    source_node_id, size_bytes";
+pub(crate) const COLUMNS: &str = "node_id AS task_node, chunk_id AS task_chunk, task_id, kind, reason, \
+    created_at AS task_created_at, deadline, attempt, source_node_id, size_bytes AS task_size";
 
 const TASKS: Table = Table {
     table: "tasks",
@@ -33,19 +33,19 @@ const TASKS: Table = Table {
 
 pub(crate) fn read(row: &PgRow) -> Result<(TaskKey, TaskRow), StoreError> {
     let key = (
-        NodeId::new(row.try_get::<&str, _>("node_id")?),
-        ChunkId::new(row.try_get::<&str, _>("chunk_id")?),
+        NodeId::new(row.try_get::<&str, _>("task_node")?),
+        ChunkId::new(row.try_get::<&str, _>("task_chunk")?),
     );
     let attempt: i64 = row.try_get("attempt")?;
     let task = TaskRow {
         id: TaskId::from_bytes(row.try_get::<Uuid, _>("task_id")?.0),
         kind: TaskKind::from_text(row.try_get("kind")?)?,
         reason: TaskReason::from_text(row.try_get("reason")?)?,
-        created_at: row.try_get::<Time, _>("created_at")?.0,
+        created_at: row.try_get::<Time, _>("task_created_at")?.0,
         deadline: row.try_get::<Time, _>("deadline")?.0,
         attempt: u32_from_bigint(attempt.saturating_abs())?,
         source: row.try_get::<Option<&str>, _>("source_node_id")?.map(NodeId::new),
-        size: size(row.try_get("size_bytes")?)?,
+        size: size(row.try_get("task_size")?)?,
         is_planned: attempt < 0,
     };
     Ok((key, task))

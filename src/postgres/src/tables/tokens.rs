@@ -34,7 +34,7 @@ pub(crate) fn update(statement: &mut Statement, id: &str, row: &TokenRow) -> Res
     Ok(())
 }
 
-pub(crate) fn delete(statement: &mut Statement, ids: &[&str]) -> Result<(), StoreError> {
+pub(crate) fn delete(statement: &mut Statement, ids: &[&String]) -> Result<(), StoreError> {
     if ids.is_empty() {
         return Ok(());
     }

@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 
+use sqlx::postgres::PgRow;
 use sqlx::{Row as _, query};
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::row::{ChunkRow, Usage, users};
@@ -70,37 +71,32 @@ impl UsageDelta {
     }
 }
 
-/// Reads the usage of those nodes that are registered. This is a single statement, so an event that gets its sequence
-/// number in the meantime is counted once.
-pub(crate) async fn read(
-    connection: &mut Session,
-    nodes: &[&str],
-) -> Result<BTreeMap<NodeId, Usage>, StoreError> {
-    let rows = query(
-        "SELECT node_id, sum(copies)::bigint AS copies, sum(bytes)::text AS bytes FROM \
-         (SELECT node_id, 0 AS copies, 0 AS bytes, true AS is_node FROM nodes WHERE node_id = ANY($1) UNION ALL \
-         SELECT node_id, copies, bytes, false FROM node_usage WHERE node_id = ANY($1) UNION ALL \
+/// Returns a query for the usage of those nodes in an array that are registered. It is a single one, so an event that gets its
+/// sequence number in the meantime is counted once.
+pub(crate) fn of_nodes(ids: &str) -> String {
+    format!(
+        "SELECT node_id AS used_node, sum(copies)::bigint AS used_copies, sum(bytes)::text AS used_bytes FROM \
+         (SELECT node_id, 0 AS copies, 0 AS bytes, true AS is_node FROM nodes WHERE node_id = ANY({ids}) UNION ALL \
+         SELECT node_id, copies, bytes, false FROM node_usage WHERE node_id = ANY({ids}) UNION ALL \
          SELECT added.node_id, added.copies, added.bytes, false FROM events CROSS JOIN LATERAL \
          unnest(usage_nodes, usage_copies, usage_bytes) AS added(node_id, copies, bytes) \
-         WHERE place IS NULL AND added.node_id = ANY($1)) AS parts GROUP BY node_id HAVING bool_or(is_node)",
+         WHERE place IS NULL AND added.node_id = ANY({ids})) AS parts GROUP BY node_id HAVING bool_or(is_node)"
     )
-    .bind(nodes)
-    .fetch_all(connection)
-    .await?;
-    let mut usage = BTreeMap::new();
-    for row in &rows {
-        // The sum may exceed `bigint`. The result is capped.
-        let bytes: &str = row.try_get("bytes")?;
-        let bytes = bytes
-            .parse::<u128>()
-            .map_err(|_| StoreError::corrupt(format!("expected a sum of sizes, found {bytes}")))?;
-        let node_usage = Usage {
-            copies: from_bigint(row.try_get("copies")?)?,
-            bytes: ByteSize::new(u64::try_from(bytes).unwrap_or(u64::MAX)),
-        };
-        usage.insert(NodeId::new(row.try_get::<&str, _>("node_id")?), node_usage);
-    }
-    Ok(usage)
+}
+
+pub(crate) fn read(row: &PgRow) -> Result<(NodeId, Usage), StoreError> {
+    let bytes: u128 = parse_sum(row.try_get("used_bytes")?)?;
+    let usage = Usage {
+        copies: from_bigint(row.try_get("used_copies")?)?,
+        bytes: ByteSize::new(u64::try_from(bytes).unwrap_or(u64::MAX)),
+    };
+    Ok((NodeId::new(row.try_get::<&str, _>("used_node")?), usage))
+}
+
+/// A sum of sizes may exceed `bigint`, so it is read as text.
+pub(super) fn parse_sum<T: std::str::FromStr>(text: &str) -> Result<T, StoreError> {
+    text.parse()
+        .map_err(|_| StoreError::corrupt(format!("expected a sum of sizes, found {text}")))
 }
 
 /// Replaces the usage of all nodes. There must be no event without a sequence number.

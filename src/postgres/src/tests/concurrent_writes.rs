@@ -4,23 +4,30 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join_all;
 use proptest::strategy::{Strategy as _, ValueTree as _};
 use proptest::test_runner::TestRunner;
+use sqlx::{Connection as _, PgConnection};
+use zephyrfs_core::command::DeleteFile;
 use zephyrfs_core::engine::{Engine, EngineError};
 use zephyrfs_core::event::{Change, ChunkChanged, FileChanged, TaskChanged};
 use zephyrfs_core::id::{ChunkId, FileId, NodeId, TaskId};
 use zephyrfs_core::model::invariants;
 use zephyrfs_core::row::{ChunkCopy, Row};
 use zephyrfs_core::units::AppliedIndex;
-use zephyrfs_core::{Proposal, Totals};
+use zephyrfs_core::{Command, Mutation, Proposal, ReadSet, Rejection, Totals};
 use zephyrfs_testkit::conformance::sequences;
 
 use super::support::{
-    MAX_WAIT, database, file, leader, options_with_counts, proposal, register_nodes, sql, start, start_with,
-    wait_until,
+    MAX_WAIT, confirmation, database, file, leader, options_with_counts, proposal, register_nodes, set_quota,
+    sql, start, start_with, wait_until,
 };
 use super::usage::USAGE_DIFFERENCES;
 use crate::PostgresEngine;
+use crate::error::StoreError;
+use crate::load::{LoadMode, load};
+use crate::session::Session;
+use crate::write::{ADDS_USAGE, ProposalMutations, Write};
 
 /// Number of concurrent workers.
 const WORKERS: usize = 8;
@@ -215,5 +222,143 @@ async fn writes_during_polls_are_counted_once() {
             .unwrap();
         assert_eq!(engine.totals().value.files, files);
     }
+    engine.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
+async fn instances_share_quotas_exactly_and_conflict_only_at_their_end() {
+    let url = database("quotas");
+    let engines = [start(&url, "one").await, start(&url, "other").await];
+    register_nodes(&engines[0]).await;
+    set_quota(&engines[0], "a/", 250 << 22).await;
+    set_quota(&engines[0], "a/b/", 230 << 22).await;
+    let register = async |round: usize| {
+        let write = |number: usize| {
+            engines[number % 2].execute(
+                file(&format!("{}{round}-{number}", ["a/", "a/b/"][number / 2 % 2]), 1),
+                MAX_WAIT,
+            )
+        };
+        let refused: Vec<_> = join_all((0..400).map(write))
+            .await
+            .into_iter()
+            .filter_map(Result::err)
+            .collect();
+        for error in &refused {
+            assert!(
+                matches!(
+                    error,
+                    EngineError::Rejected {
+                        rejection: Rejection::QuotaExceeded { .. },
+                        ..
+                    }
+                ),
+                "{error}"
+            );
+        }
+        400 - refused.len()
+    };
+    assert_eq!(register(1).await, 400);
+    assert_eq!(outdated_writes("quotas"), 0);
+    assert_eq!(register(2).await, 50 + 30);
+    assert_eq!(
+        sql("quotas", "SELECT count(*) FROM files WHERE file_id LIKE 'a/b/%'"),
+        "230"
+    );
+    invariants::check(&rows(&engines[1]).await.1).unwrap();
+    join_all(engines.iter().map(|engine| engine.stop())).await;
+}
+
+/// Counts conflicts without timeouts of locks, which a busy machine can cause.
+fn outdated_writes(database: &str) -> usize {
+    super::support::log_of(database)
+        .iter()
+        .filter(|line| line.contains("ERROR") && !line.contains("lock timeout"))
+        .count()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
+async fn commands_that_share_a_chunk_share_batches() {
+    let engine = start(&database("equal"), "one").await;
+    register_nodes(&engine).await;
+    let run = async |commands: Vec<Proposal>| {
+        for result in join_all(
+            commands
+                .into_iter()
+                .map(|command| engine.execute(command, MAX_WAIT)),
+        )
+        .await
+        {
+            result.unwrap();
+        }
+        invariants::check(&rows(&engine).await.1).unwrap();
+    };
+    let ids = || (0..200).map(|number| FileId::from(format!("f{number:03}")));
+    let copy = |id| {
+        let mut copy = file("f", 1);
+        if let Command::RegisterFile(register) = &mut copy.command {
+            register.file = id;
+        }
+        copy
+    };
+    run(ids()
+        .map(copy)
+        .chain(["n1", "n2", "n3"].map(|node| confirmation(node, "f")))
+        .collect())
+    .await;
+    assert_eq!(outdated_writes("equal"), 0);
+    assert_eq!(
+        sql("equal", "SELECT count(DISTINCT xmin::text) < 50 FROM files"),
+        "t"
+    );
+    // Each deletion passes the chunk to a sharer, which the batch may not have loaded.
+    run(ids()
+        .take(150)
+        .map(|file| {
+            proposal(Command::DeleteFile(DeleteFile {
+                file,
+                keep_for: Default::default(),
+            }))
+        })
+        .collect())
+    .await;
+    assert_eq!(
+        sql("equal", "SELECT home_file_id, sharers FROM chunks"),
+        "f150|49"
+    );
+    engine.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
+async fn move_out_of_an_inner_quota_competes_with_a_new_file() {
+    let url = database("moved_out");
+    let engine = start(&url, "one").await;
+    register_nodes(&engine).await;
+    for prefix in ["a/", "a/b/"] {
+        set_quota(&engine, prefix, 4 << 20).await;
+    }
+    engine.execute(file("a/b/f", 1), MAX_WAIT).await.unwrap();
+    let mut session = Session::lasting(PgConnection::connect(&url).await.unwrap());
+    let reads = ReadSet {
+        policies: true,
+        ..ReadSet::default()
+    };
+    let loaded = load(&mut session, &reads, LoadMode::Write).await.unwrap();
+    let mut inner = loaded.view.policies.0["a/b/"].clone();
+    (inner.files, inner.bytes) = (0, 0);
+    let moved = ProposalMutations {
+        id: file("unused", 0).id,
+        mutations: &[Mutation::PutPolicy("a/b/".to_owned(), inner)],
+        version: ADDS_USAGE,
+    };
+    let write = Write::prepare(&mut session, &[moved], loaded).await.unwrap();
+    engine.execute(file("a/new", 1), MAX_WAIT).await.unwrap();
+    assert!(matches!(
+        write.run(&mut session).await,
+        Err(StoreError::Conflict(_))
+    ));
     engine.stop().await;
 }

@@ -20,7 +20,7 @@ use crate::error::StoreError;
 use crate::load::{LoadMode, load};
 use crate::schema;
 use crate::session::Session;
-use crate::write::{ProposalMutations, write};
+use crate::write::{ProposalMutations, Write};
 
 /// A database that is emptied before each sequence.
 struct Database {
@@ -44,6 +44,10 @@ impl Database {
         let connection = runtime.block_on(async {
             let mut connection = Session::lasting(PgConnection::connect(&database(name)).await.unwrap());
             schema::prepare(&mut connection, "test").await.unwrap();
+            connection
+                .set(&crate::connect::SESSION_SETTINGS.map(|(name, value)| (name, value.to_owned())))
+                .await
+                .unwrap();
             connection
         });
         let connection = Mutex::new(connection);
@@ -83,10 +87,10 @@ impl StoreUnderTest for Tables {
         self.last = context.now;
         let decided = self.run(async |connection| {
             let mut transaction = connection
-                .begin_with("BEGIN ISOLATION LEVEL REPEATABLE READ")
+                .begin_with("BEGIN ISOLATION LEVEL READ COMMITTED")
                 .await
                 .unwrap();
-            let loaded = load(&mut transaction, &envelope.proposal.reads(), LoadMode::Snapshot)
+            let loaded = load(&mut transaction, &envelope.proposal.reads(), LoadMode::Write)
                 .await
                 .unwrap();
             let effects = decide(envelope, &loaded.view, &context)?;
@@ -95,7 +99,10 @@ impl StoreUnderTest for Tables {
                 mutations: &effects.mutations,
                 version: context.version,
             };
-            let mut written = write(&mut transaction, &[decided], &loaded).await.unwrap();
+            let write = Write::prepare(&mut transaction, &[decided], loaded)
+                .await
+                .unwrap();
+            let mut written = write.run(&mut transaction).await.unwrap();
             transaction.commit().await.unwrap();
             Ok((effects.response, written.remove(0).changes))
         });
@@ -154,7 +161,7 @@ impl StoreUnderTest for Tables {
 
     fn view(&self, reads: &ReadSet) -> Option<View> {
         let loaded: Result<_, StoreError> =
-            self.run(async |connection| load(connection, reads, LoadMode::Snapshot).await);
+            self.run(async |connection| load(connection, reads, LoadMode::Write).await);
         Some(loaded.unwrap().view)
     }
 }

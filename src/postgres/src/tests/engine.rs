@@ -8,7 +8,8 @@ use zephyrfs_core::units::{Millis, Timestamp};
 use zephyrfs_core::{Command, Idempotency, ReadSet, Rejection, Response};
 
 use super::support::{
-    MAX_WAIT, database, file, leader, log_of, node, proposal, register_nodes, sql, start, wait_until,
+    MAX_WAIT, confirmation, database, file, leader, log_of, node, proposal, register_nodes, set_quota, sql,
+    start, wait_until,
 };
 
 fn one_file(id: &str) -> ReadSet {
@@ -143,8 +144,12 @@ async fn registering_a_file_takes_few_statements() {
         register.file = FileId::from("g");
     }
     let of_known_chunks = of_writing(shared).await;
-    // The commit is included.
-    assert!((5..=9).contains(&of_known_chunks.len()), "{of_known_chunks:#?}");
+    assert_eq!(of_known_chunks.len(), 2, "{of_known_chunks:#?}");
+    let of_confirmation = of_writing(confirmation("n1", "f")).await;
+    assert_eq!(of_confirmation.len(), 3, "{of_confirmation:#?}");
+    set_quota(&engine, "", 1 << 30).await;
+    let under_quota = of_writing(file("h", 8)).await;
+    assert_eq!(under_quota.len(), 2, "{under_quota:#?}");
     engine.stop().await;
 }
 

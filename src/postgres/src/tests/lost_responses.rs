@@ -109,8 +109,7 @@ async fn register_while_nodes_unregister(name: &str, held: HeldCommits) -> Resul
     let other = start(&url, "other").await;
     leader(&[&other]).await;
     register_nodes(&other).await;
-    // A file with an existing chunk needs a transaction, which keeps its rows locked until the server knows its
-    // outcome.
+    // A file that is too large for a batch has a transaction, which keeps its rows locked until the server knows its outcome.
     let mut first = file("f", 1);
     if let Command::RegisterFile(register) = &mut first.command {
         register.file = FileId::from("first");
@@ -124,7 +123,7 @@ async fn register_while_nodes_unregister(name: &str, held: HeldCommits) -> Resul
     faults.commits_to_hold.store(1, Ordering::SeqCst);
     let registering = tokio::spawn({
         let engine = Arc::clone(&engine);
-        async move { engine.execute(file("f", 2), MAX_WAIT).await }
+        async move { engine.execute(file("f", 513), MAX_WAIT).await }
     });
     wait_until("the commit is held back", || {
         faults.held_commits.load(Ordering::SeqCst) == 1

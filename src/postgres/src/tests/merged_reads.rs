@@ -10,7 +10,7 @@ use zephyrfs_core::model::Model;
 use zephyrfs_core::{Command, ReadSet};
 use zephyrfs_testkit::conformance::{Sequence, sequences};
 
-use crate::load::{Loaded, merge_read_sets};
+use crate::load::{merge_read_sets, view_for};
 
 /// Approximate size of small files.
 const SMALL: usize = 8;
@@ -136,12 +136,9 @@ fn batched_commands_get_the_same_rows_as_single_ones() {
             // A rejected command is part of the sequence, too.
             let _refused = model.apply(envelope, index);
             for batch in [&made, &next_read_sets(&sequence, applied)] {
-                let loaded = Loaded {
-                    view: model.view(&merge_read_sets(batch)),
-                    ..Loaded::default()
-                };
+                let loaded = model.view(&merge_read_sets(batch));
                 for reads in batch {
-                    let (part, alone) = (loaded.view_for(reads), model.view(reads));
+                    let (part, alone) = (view_for(&loaded, reads), model.view(reads));
                     prop_assert_eq!(part, alone, "{:?} among {:?}", reads, batch);
                 }
             }

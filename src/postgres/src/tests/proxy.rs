@@ -22,7 +22,7 @@ pub(super) struct Faults {
     pub(super) held_commits: AtomicUsize,
     /// What happens to the held commits.
     pub(super) held_action: watch::Sender<HeldCommits>,
-    /// Freezes the proxy after this number of messages on a connection, counted from the first transaction of a
+    /// Freezes the proxy after this number of messages on a connection, counted from the first statement of a
     /// command.
     pub(super) freeze_after: Option<usize>,
     /// Address of another server for new connections.
@@ -112,7 +112,8 @@ async fn forward(client: TcpStream, server: TcpStream, faults: Arc<Faults>) -> s
     let mut message_count = None;
     loop {
         let read = from_client.read(&mut buffer).await?;
-        if buffer[..read].windows(15).any(|here| here == b"REPEATABLE READ") {
+        let has = |words: &[u8]| buffer[..read].windows(words.len()).any(|here| here == words);
+        if has(b"READ COMMITTED") || has(b"WITH of_Clock") {
             message_count = message_count.or(Some(0));
         }
         if let (Some(count), Some(after)) = (&mut message_count, faults.freeze_after) {

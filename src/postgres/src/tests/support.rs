@@ -4,7 +4,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
-use zephyrfs_core::command::{ChunkPlan, RegisterFile, RegisterNode};
+use zephyrfs_core::command::{
+    ApplyPolicies, ChangePolicy, ChunkPlan, HeldChunk, RecordInventory, RegisterFile, RegisterNode,
+};
 use zephyrfs_core::engine::Freshness;
 use zephyrfs_core::id::{ChunkId, ContentHash, FileId, NodeId, RequestId};
 use zephyrfs_core::units::{ByteSize, Millis};
@@ -255,4 +257,38 @@ pub(super) fn file(id: &str, chunks: u32) -> Proposal {
         repeats: Vec::new(),
         keep_for: Default::default(),
     }))
+}
+
+/// Confirms the first chunk of a [`file`].
+pub(super) fn confirmation(node: &str, file: &str) -> Proposal {
+    proposal(Command::RecordInventory(RecordInventory {
+        node: node.into(),
+        held: vec![HeldChunk {
+            chunk: format!("{file}-0").into(),
+            hash: format!("hash of {file}-0").into(),
+            size: ByteSize::new(4 << 20),
+        }],
+        missing: Vec::new(),
+        quarantine: Millis::new(0),
+        max_copies: 10,
+        removed: Vec::new(),
+        order: None,
+        is_verified: false,
+    }))
+}
+
+/// Sets a quota that counts only new files.
+pub(super) async fn set_quota(engine: &PostgresEngine, prefix: &str, bytes: u64) {
+    let change = proposal(Command::ChangePolicy(ChangePolicy {
+        prefix: prefix.to_owned(),
+        quota: Some(Some(ByteSize::new(bytes))),
+        ..ChangePolicy::default()
+    }));
+    let applied = ApplyPolicies {
+        files: Vec::new(),
+        finished: Some((prefix.to_owned(), change.id)),
+    };
+    for step in [change, proposal(Command::ApplyPolicies(applied))] {
+        engine.execute(step, MAX_WAIT).await.unwrap();
+    }
 }

@@ -194,7 +194,7 @@ async fn command_fails_at_any_step_when_server_stops_responding() {
     register_nodes(&engine).await;
     engine.execute(file("f", 2), MAX_WAIT).await.unwrap();
     let attempts = (0..8).flat_map(|after| {
-        // A file with existing chunks, which needs a transaction, and a command that is not batched.
+        // A file with existing chunks, and a command that is not batched.
         let mut shares = file("f", 2);
         if let Command::RegisterFile(register) = &mut shares.command {
             register.file = FileId::from(format!("shares-{after}"));

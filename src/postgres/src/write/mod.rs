@@ -1,156 +1,157 @@
 //! Writes the result of decisions: rows, changes of the totals, and events.
 
-mod insert_only;
 mod plan;
+mod policy_usage;
 mod proposal_mutations;
 mod record;
 
-use zephyrfs_core::engine::TaskKey;
+use std::borrow::Cow;
+
+use zephyrfs_core::ReadSet;
 use zephyrfs_core::id::FileId;
 use zephyrfs_core::row::FileRow;
 
-use self::plan::WritePlan;
+use self::plan::{WritePlan, deleted, written};
+use self::policy_usage::write_policies;
 use self::record::record;
 use crate::columns::{Time, Uuid};
 use crate::error::StoreError;
-use crate::load::{Loaded, tasks_by_key};
+use crate::load::{LoadMode, Loaded, apply, load};
 use crate::session::Session;
 use crate::statement::{Statement, WriteMode};
 use crate::tables::events::NewEvent;
 use crate::tables::{
-    chunks, cluster, events, files, heartbeats, nodes, policies, releases, requests, sharers, tasks, tokens,
+    chunks, cluster, events, files, heartbeats, nodes, releases, requests, sharers, tasks, tokens,
 };
 
-pub(crate) use insert_only::InsertOnlyWrite;
+pub(crate) use policy_usage::ADDS_USAGE;
 pub(crate) use proposal_mutations::ProposalMutations;
 pub(crate) use record::ChangeRecord;
 
-/// Writes the mutations of proposals that were decided on `loaded`. No two of them may write the same row, except a policy.
-///
-/// # Errors
-/// The transaction must not be committed after an error.
-pub(crate) async fn write(
-    connection: &mut Session,
-    decided: &[ProposalMutations<'_>],
-    loaded: &Loaded,
-) -> Result<Vec<ChangeRecord>, StoreError> {
-    let plan = WritePlan::of(decided);
-    let more_tasks: Vec<TaskKey> = plan.unloaded_tasks(&loaded.view);
-    let more_tasks = tasks_by_key(connection, &more_tasks).await?;
-    let written: Vec<ChangeRecord> = decided
-        .iter()
-        .map(|one| record(one, &loaded.view, &more_tasks))
-        .collect();
-    plan.lock(connection, &loaded.view).await?;
-    let copies = plan.copies(loaded);
-    let view = &loaded.view;
+/// One statement with the mutations of proposals.
+pub(crate) struct Write {
+    statement: Statement,
+    records: Vec<ChangeRecord>,
+}
 
-    let nodes = split(&plan.nodes, |(id, _)| view.nodes.contains_key(*id));
-    let beats = split(&plan.beats, |(id, _)| view.beats.contains_key(*id));
-    let chunks = split(&plan.chunks, |(id, _)| view.chunks.contains_key(*id));
-    let files = split(&plan.files, |(id, _)| view.files.contains_key(*id));
-    let sharers = split(&plan.sharers, |(chunk, file, _)| {
-        view.sharers.contains_key(&((*chunk).clone(), (*file).clone()))
-    });
-    let tasks = split(&plan.tasks, |(node, chunk, _)| {
-        let key = ((*node).clone(), (*chunk).clone());
-        view.tasks.contains_key(&key) || more_tasks.contains_key(&key)
-    });
-
-    let policies: Vec<_> = plan
-        .policies
-        .iter()
-        .map(|(prefix, row)| (*prefix, *row))
-        .collect();
-    let policies = split(&policies, |(prefix, _)| view.policies.0.contains_key(*prefix));
-
-    let mut inserts = Statement::default();
-    policies::put(&mut inserts, &policies.new, WriteMode::Insert)?;
-    nodes::put(&mut inserts, &nodes.new, WriteMode::Insert)?;
-    heartbeats::put(&mut inserts, &beats.new, WriteMode::Insert)?;
-    chunks::put(&mut inserts, &chunks.new, WriteMode::Insert)?;
-    copies.insert(&mut inserts)?;
-    files::put(&mut inserts, &files.new, WriteMode::Insert)?;
-    sharers::put(&mut inserts, &sharers.new, WriteMode::Insert)?;
-    tasks::put(&mut inserts, &tasks.new, WriteMode::Insert)?;
-    for &(id, row) in plan
-        .releases
-        .iter()
-        .filter(|(id, _)| !view.releases.contains_key(id))
-    {
-        releases::insert(&mut inserts, id, row)?;
+impl Write {
+    /// Prepares the write of proposals that were decided in this order, the first one on `loaded`.
+    pub(crate) async fn prepare(
+        connection: &mut Session,
+        decided: &[ProposalMutations<'_>],
+        mut loaded: Loaded,
+    ) -> Result<Self, StoreError> {
+        let plan = WritePlan::of(decided);
+        // Decisions end tasks without a look at them, and give a chunk with stored copies a file without a look at its nodes.
+        let further = ReadSet {
+            tasks: plan
+                .tasks
+                .keys()
+                .filter(|key| !loaded.view.tasks.contains_key(*key))
+                .cloned()
+                .collect(),
+            nodes: plan
+                .nodes_with_new_copies(&loaded.view)
+                .into_iter()
+                .filter(|id| !loaded.view.nodes.contains_key(*id))
+                .cloned()
+                .collect(),
+            ..ReadSet::default()
+        };
+        if further != ReadSet::default() {
+            let further = load(connection, &further, LoadMode::Write).await?;
+            loaded.view.tasks.extend(further.view.tasks);
+            loaded.versions.append(further.versions);
+        }
+        let (mut view, mut records) = (Cow::Borrowed(&loaded.view), Vec::new());
+        for one in decided {
+            records.push(record(one, &view));
+            if records.len() < decided.len() {
+                apply(view.to_mut(), one.mutations);
+            }
+        }
+        let mut statement = Statement::default();
+        plan.lock(&mut statement, &loaded)?;
+        write_rows(&mut statement, &plan, &loaded)?;
+        insert_events(&mut statement, decided, &records, &loaded)?;
+        // Last, because other writers wait for these rows from here until the commit.
+        let version = decided.iter().map(|one| one.version).min().unwrap_or_default();
+        write_policies(&mut statement, &plan.policies, &loaded, version)?;
+        Ok(Self { statement, records })
     }
-    for &(key, row) in plan
-        .requests
-        .iter()
-        .filter(|(key, _)| !view.requests.contains_key(*key))
-    {
-        requests::insert(&mut inserts, key, row)?;
-    }
-    for &(id, row) in plan
-        .tokens
-        .iter()
-        .filter(|(id, _)| !view.tokens.contains_key(*id))
-    {
-        tokens::insert(&mut inserts, id, row)?;
-    }
-    insert_events(&mut inserts, decided, &written, loaded)?;
-    inserts.run(connection).await?;
 
-    let mut updates = Statement::default();
-    policies::put(&mut updates, &policies.existing, WriteMode::Update)?;
-    nodes::put(&mut updates, &nodes.existing, WriteMode::Update)?;
-    heartbeats::put(&mut updates, &beats.existing, WriteMode::Update)?;
-    chunks::put(&mut updates, &chunks.existing, WriteMode::Update)?;
-    copies.update(&mut updates)?;
+    /// Runs the statement. Outside of a transaction, that commits it.
+    pub(crate) async fn run(self, connection: &mut Session) -> Result<Vec<ChangeRecord>, StoreError> {
+        self.statement.run(connection).await?;
+        Ok(self.records)
+    }
+}
+
+fn write_rows(statement: &mut Statement, plan: &WritePlan<'_>, loaded: &Loaded) -> Result<(), StoreError> {
+    let (view, copies) = (&loaded.view, plan.copies(loaded));
     let has_new_content = |(id, row): &(&FileId, &FileRow)| {
-        let old = view.files.get(*id);
-        old.is_none_or(|old| !old.has_same_content(row) || old.created_at != row.created_at)
+        view.files
+            .get(*id)
+            .is_none_or(|old| !old.has_same_content(row) || old.created_at != row.created_at)
     };
-    let (replaced, renamed): (Vec<_>, Vec<_>) = files.existing.iter().partition(|file| has_new_content(file));
-    files::put(&mut updates, &replaced, WriteMode::Update)?;
-    sharers::put(&mut updates, &sharers.existing, WriteMode::Update)?;
-    tasks::put(&mut updates, &tasks.existing, WriteMode::Update)?;
-    for &(id, row) in plan
-        .releases
-        .iter()
-        .filter(|(id, _)| view.releases.contains_key(id))
-    {
-        releases::update_progress(&mut updates, id, row.done)?;
+    for mode in [WriteMode::Insert, WriteMode::Update] {
+        nodes::put(statement, &written(&plan.nodes, &view.nodes, mode), mode)?;
+        heartbeats::put(statement, &written(&plan.beats, &view.beats, mode), mode)?;
+        let (replaced, renamed): (Vec<_>, Vec<_>) = written(&plan.files, &view.files, mode)
+            .into_iter()
+            .partition(has_new_content);
+        files::put(statement, &replaced, mode)?;
+        files::rename(statement, &renamed)?;
+        chunks::put(statement, &written(&plan.chunks, &view.chunks, mode), mode)?;
+        let rows = written(&plan.sharers, &view.sharers, mode).into_iter();
+        sharers::put(
+            statement,
+            &rows
+                .map(|((chunk, file), index)| (chunk, file, *index))
+                .collect::<Vec<_>>(),
+            mode,
+        )?;
+        let rows = written(&plan.tasks, &view.tasks, mode).into_iter();
+        tasks::put(
+            statement,
+            &rows
+                .map(|((node, chunk), task)| (node, chunk, task))
+                .collect::<Vec<_>>(),
+            mode,
+        )?;
+        requests::put(statement, &written(&plan.requests, &view.requests, mode), mode)?;
+        for (id, row) in written(&plan.releases, &view.releases, mode) {
+            match mode {
+                WriteMode::Insert => releases::insert(statement, *id, row)?,
+                WriteMode::Update => releases::update_progress(statement, *id, row.done)?,
+            }
+        }
+        for (id, row) in written(&plan.tokens, &view.tokens, mode) {
+            match mode {
+                WriteMode::Insert => tokens::insert(statement, id, row)?,
+                WriteMode::Update => tokens::update(statement, id, row)?,
+            }
+        }
     }
-    for &(key, row) in plan
-        .requests
-        .iter()
-        .filter(|(key, _)| view.requests.contains_key(*key))
-    {
-        requests::update(&mut updates, key, row)?;
-    }
-    for &(id, row) in plan.tokens.iter().filter(|(id, _)| view.tokens.contains_key(*id)) {
-        tokens::update(&mut updates, id, row)?;
-    }
-    updates.run(connection).await?;
-    // A separate statement, because some databases do not support two writes to a table in the same statement.
-    for (id, row) in renamed {
-        let mut rename = Statement::default();
-        files::rename(&mut rename, id, row)?;
-        rename.run(connection).await?;
-    }
-
-    let mut deletions = Statement::default();
-    files::delete(&mut deletions, &plan.deleted_files)?;
-    chunks::delete(&mut deletions, &plan.deleted_chunks)?;
-    copies.delete(&mut deletions)?;
-    sharers::delete(&mut deletions, &plan.deleted_sharers)?;
-    releases::delete(&mut deletions, &plan.deleted_releases)?;
-    requests::delete(&mut deletions, &plan.deleted_requests)?;
-    policies::delete(&mut deletions, &plan.deleted_policies)?;
-    tokens::delete(&mut deletions, &plan.deleted_tokens)?;
-    tasks::delete(&mut deletions, &plan.deleted_tasks.iter().collect::<Vec<_>>())?;
-    deletions.run(connection).await?;
-    if let Some(row) = plan.cluster {
-        cluster::put(connection, row).await?;
-    }
-    Ok(written)
+    copies.insert(statement)?;
+    copies.update(statement)?;
+    copies.delete(statement)?;
+    files::delete(statement, &deleted(&plan.files, &view.files))?;
+    chunks::delete(statement, &deleted(&plan.chunks, &view.chunks))?;
+    sharers::delete(statement, &deleted(&plan.sharers, &view.sharers))?;
+    releases::delete(statement, &deleted(&plan.releases, &view.releases))?;
+    requests::delete(
+        statement,
+        &[
+            deleted(&plan.requests, &view.requests),
+            deleted(&plan.requests, &view.request_expiries),
+        ]
+        .concat(),
+    )?;
+    tokens::delete(statement, &deleted(&plan.tokens, &view.tokens))?;
+    tasks::delete(statement, &deleted(&plan.tasks, &view.tasks))?;
+    plan.cluster
+        .map_or(Ok(()), |row| cluster::put(statement, row, view.cluster.is_some()))
 }
 
 /// Adds the events of the proposals.
@@ -171,15 +172,4 @@ fn insert_events(
         usage: &written.usage,
     });
     events::insert(statement, Time(loaded.now), &events.collect::<Vec<_>>())
-}
-
-/// Rows, split by whether they existed when they were read.
-struct Split<T> {
-    existing: Vec<T>,
-    new: Vec<T>,
-}
-
-fn split<T: Copy>(rows: &[T], exists: impl Fn(&T) -> bool) -> Split<T> {
-    let (existing, new) = rows.iter().partition(|row| exists(row));
-    Split { existing, new }
 }

@@ -1,8 +1,7 @@
-//! Groups mutations by table.
+//! The rows that a sequence of decisions leaves, by table.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use sqlx::query;
 use zephyrfs_core::engine::TaskKey;
 use zephyrfs_core::id::{ChunkId, FileId, NodeId, RequestId};
 use zephyrfs_core::row::{
@@ -14,34 +13,47 @@ use zephyrfs_core::{Mutation, View};
 use super::ProposalMutations;
 use crate::error::StoreError;
 use crate::load::Loaded;
-use crate::session::Session;
+use crate::row_versions::Lock::{Exclusive, Shared};
+use crate::row_versions::{Versioned, task_key};
+use crate::statement::{Statement, WriteMode};
 use crate::tables::chunks::CopyChanges;
-use crate::tables::sharers::Sharer;
 
-/// Mutations by table. Nodes, heartbeats, chunks and tasks are sorted by key, so that concurrent transactions lock them
-/// in the same order.
+/// The last value of each row; `None` if it is deleted.
+pub(super) type Rows<'m, K, V> = BTreeMap<K, Option<&'m V>>;
+
 #[derive(Default)]
 pub(super) struct WritePlan<'m> {
-    pub(super) nodes: Vec<(&'m NodeId, &'m NodeRow)>,
-    pub(super) beats: Vec<(&'m NodeId, &'m HeartbeatRow)>,
-    pub(super) files: Vec<(&'m FileId, &'m FileRow)>,
-    pub(super) deleted_files: Vec<&'m FileId>,
-    pub(super) chunks: Vec<(&'m ChunkId, &'m ChunkRow)>,
-    pub(super) deleted_chunks: Vec<&'m ChunkId>,
-    pub(super) sharers: Vec<Sharer<'m>>,
-    pub(super) deleted_sharers: Vec<(&'m ChunkId, &'m FileId)>,
-    pub(super) releases: Vec<(RequestId, &'m ReleaseRow)>,
-    pub(super) requests: Vec<(&'m str, &'m RequestRow)>,
-    pub(super) deleted_releases: Vec<RequestId>,
-    pub(super) deleted_requests: Vec<&'m str>,
-    pub(super) tasks: Vec<(&'m NodeId, &'m ChunkId, &'m TaskRow)>,
-    pub(super) deleted_tasks: Vec<TaskKey>,
-    pub(super) tokens: Vec<(&'m str, &'m TokenRow)>,
-    pub(super) deleted_tokens: Vec<&'m str>,
-    /// The commands of a batch change the usage one after the other, so the last row counts.
-    pub(super) policies: BTreeMap<&'m String, &'m PolicyRow>,
-    pub(super) deleted_policies: Vec<&'m str>,
+    pub(super) nodes: Rows<'m, NodeId, NodeRow>,
+    pub(super) beats: Rows<'m, NodeId, HeartbeatRow>,
+    pub(super) files: Rows<'m, FileId, FileRow>,
+    pub(super) chunks: Rows<'m, ChunkId, ChunkRow>,
+    pub(super) sharers: Rows<'m, (ChunkId, FileId), u32>,
+    pub(super) releases: Rows<'m, RequestId, ReleaseRow>,
+    pub(super) requests: Rows<'m, String, RequestRow>,
+    pub(super) tasks: Rows<'m, TaskKey, TaskRow>,
+    pub(super) tokens: Rows<'m, String, TokenRow>,
+    pub(super) policies: Rows<'m, String, PolicyRow>,
     pub(super) cluster: Option<&'m ClusterRow>,
+}
+
+/// Returns the rows to insert, or those to update.
+pub(super) fn written<'r, K: Ord, V, L>(
+    rows: &'r Rows<'_, K, V>,
+    loaded: &BTreeMap<K, L>,
+    mode: WriteMode,
+) -> Vec<(&'r K, &'r V)> {
+    let rows = rows
+        .iter()
+        .filter(|(key, _)| loaded.contains_key(key) == (mode == WriteMode::Update));
+    rows.filter_map(|(key, row)| Some((key, (*row)?))).collect()
+}
+
+/// Returns the rows to delete. One that was not loaded can only be the new row of another transaction.
+pub(super) fn deleted<'r, K: Ord, V, L>(rows: &'r Rows<'_, K, V>, loaded: &BTreeMap<K, L>) -> Vec<&'r K> {
+    rows.iter()
+        .filter(|(key, row)| row.is_none() && loaded.contains_key(key))
+        .map(|(key, _)| key)
+        .collect()
 }
 
 impl<'m> WritePlan<'m> {
@@ -49,160 +61,114 @@ impl<'m> WritePlan<'m> {
         let mut plan = Self::default();
         for mutation in decided.iter().flat_map(|one| one.mutations) {
             match mutation {
-                Mutation::PutNode(id, row) => plan.nodes.push((id, row)),
-                Mutation::PutBeat(id, row) => plan.beats.push((id, row)),
-                Mutation::PutFile(id, row) => plan.files.push((id, row)),
-                Mutation::DeleteFile(id) => plan.deleted_files.push(id),
-                Mutation::PutChunk(id, row) => plan.chunks.push((id, row)),
-                Mutation::DeleteChunk(id) => plan.deleted_chunks.push(id),
-                Mutation::PutSharer(chunk, file, index) => plan.sharers.push((chunk, file, *index)),
-                Mutation::DeleteSharer(chunk, file) => plan.deleted_sharers.push((chunk, file)),
-                Mutation::DeleteRelease(id) => plan.deleted_releases.push(*id),
-                Mutation::DeleteRequest(key) => plan.deleted_requests.push(key),
-                Mutation::PutTask(node, chunk, row) => plan.tasks.push((node, chunk, row)),
-                Mutation::DeleteTask(node, chunk) => plan.deleted_tasks.push((node.clone(), chunk.clone())),
-                Mutation::PutRelease(id, row) => plan.releases.push((*id, row)),
-                Mutation::PutRequest(key, row) => plan.requests.push((key, row)),
-                Mutation::PutToken(id, row) => plan.tokens.push((id, row)),
-                Mutation::DeleteToken(id) => plan.deleted_tokens.push(id),
-                Mutation::PutPolicy(prefix, row) => drop(plan.policies.insert(prefix, row)),
-                Mutation::DeletePolicy(prefix) => plan.deleted_policies.push(prefix),
+                Mutation::PutNode(id, row) => _ = plan.nodes.insert(id.clone(), Some(row)),
+                Mutation::PutBeat(id, row) => _ = plan.beats.insert(id.clone(), Some(row)),
+                Mutation::PutFile(id, row) => _ = plan.files.insert(id.clone(), Some(row)),
+                Mutation::DeleteFile(id) => _ = plan.files.insert(id.clone(), None),
+                Mutation::PutChunk(id, row) => _ = plan.chunks.insert(id.clone(), Some(row)),
+                Mutation::DeleteChunk(id) => _ = plan.chunks.insert(id.clone(), None),
+                Mutation::PutSharer(chunk, file, index) => {
+                    _ = plan.sharers.insert((chunk.clone(), file.clone()), Some(index))
+                }
+                Mutation::DeleteSharer(chunk, file) => {
+                    _ = plan.sharers.insert((chunk.clone(), file.clone()), None)
+                }
+                Mutation::PutRelease(id, row) => _ = plan.releases.insert(*id, Some(row)),
+                Mutation::DeleteRelease(id) => _ = plan.releases.insert(*id, None),
+                Mutation::PutRequest(key, row) => _ = plan.requests.insert(key.clone(), Some(row)),
+                Mutation::DeleteRequest(key) => _ = plan.requests.insert(key.clone(), None),
+                Mutation::PutTask(node, chunk, row) => {
+                    _ = plan.tasks.insert((node.clone(), chunk.clone()), Some(row))
+                }
+                Mutation::DeleteTask(node, chunk) => {
+                    _ = plan.tasks.insert((node.clone(), chunk.clone()), None)
+                }
+                Mutation::PutToken(id, row) => _ = plan.tokens.insert(id.clone(), Some(row)),
+                Mutation::DeleteToken(id) => _ = plan.tokens.insert(id.clone(), None),
+                Mutation::PutPolicy(prefix, row) => _ = plan.policies.insert(prefix.clone(), Some(row)),
+                Mutation::DeletePolicy(prefix) => _ = plan.policies.insert(prefix.clone(), None),
                 Mutation::PutCluster(row) => plan.cluster = Some(row),
             }
         }
-        plan.nodes.sort_unstable_by_key(|(id, _)| *id);
-        plan.beats.sort_unstable_by_key(|(id, _)| *id);
-        plan.chunks.sort_unstable_by_key(|(id, _)| *id);
-        plan.tasks
-            .sort_unstable_by_key(|(node, chunk, _)| (*node, *chunk));
         plan
     }
 
-    /// Returns true if the mutations only insert files, chunks and stored responses, and add no stored copies, which
-    /// would require a lock against the end of a drain.
-    pub(super) fn is_insert_only(&self, view: &View) -> bool {
-        let others = self.nodes.len()
-            + self.beats.len()
-            + self.sharers.len()
-            + self.releases.len()
-            + self.tasks.len()
-            + self.deleted_files.len()
-            + self.deleted_chunks.len()
-            + self.deleted_sharers.len()
-            + self.deleted_releases.len()
-            + self.deleted_requests.len()
-            + self.deleted_tasks.len()
-            + self.tokens.len()
-            + self.deleted_tokens.len()
-            + self.policies.len()
-            + self.deleted_policies.len()
-            + usize::from(self.cluster.is_some());
-        let known = view.files.len() + view.chunks.len() + view.requests.len();
-        others == 0 && known == 0 && self.nodes_with_new_copies(view).is_empty()
-    }
-
-    /// Tasks that are written or deleted but were not loaded.
-    pub(super) fn unloaded_tasks(&self, view: &View) -> Vec<TaskKey> {
-        let put = self
-            .tasks
-            .iter()
-            .map(|(node, chunk, _)| ((*node).clone(), (*chunk).clone()));
-        put.chain(self.deleted_tasks.iter().cloned())
-            .filter(|key| !view.tasks.contains_key(key))
-            .collect()
-    }
-
-    /// Touches or locks rows that the decision depends on but does not write. See "Isolation" in `DESIGN.md`.
-    pub(super) async fn lock(&self, connection: &mut Session, view: &View) -> Result<(), StoreError> {
-        let written: BTreeSet<&ChunkId> = self
-            .chunks
-            .iter()
-            .map(|(id, _)| *id)
-            .chain(self.deleted_chunks.iter().copied())
-            .collect();
-        let read = view.chunks.keys().filter(|id| !written.contains(id));
-        let read: Vec<&str> = read.map(ChunkId::as_str).collect();
-        if !read.is_empty() {
-            query("UPDATE chunks SET sharers = sharers WHERE chunk_id = ANY($1)")
-                .bind(&read)
-                .execute(&mut *connection)
-                .await?;
-        }
-        let written: BTreeSet<&FileId> = self
-            .files
-            .iter()
-            .map(|(id, _)| *id)
-            .chain(self.deleted_files.iter().copied())
-            .collect();
-        let read = view.files.keys().filter(|id| !written.contains(id));
-        let read: Vec<&str> = read.map(FileId::as_str).collect();
-        if !read.is_empty() {
-            query("SELECT 1 FROM files WHERE file_id = ANY($1) ORDER BY file_id FOR SHARE")
-                .bind(&read)
-                .execute(&mut *connection)
-                .await?;
-        }
-        // A concurrent heartbeat must see the new state of its node, and this transaction must see the heartbeat. Both
-        // write the same row here, so the second one fails and decides again.
-        let with_heartbeat =
-            |id: &&NodeId| view.beats.contains_key(*id) && self.beats.iter().all(|(beat, _)| beat != id);
-        let with_heartbeat: Vec<&str> = self
+    /// Locks the rows that the decisions depend on, and checks that they are unchanged. See "Isolation" in `DESIGN.md`.
+    pub(super) fn lock(
+        &self,
+        statement: &mut Statement,
+        Loaded { view, versions, .. }: &Loaded,
+    ) -> Result<(), StoreError> {
+        versions.check(statement, Versioned::Nodes, Exclusive, self.nodes.keys())?;
+        versions.check(
+            statement,
+            Versioned::Nodes,
+            Shared,
+            self.nodes_with_new_copies(view),
+        )?;
+        versions.check(
+            statement,
+            Versioned::Heartbeats,
+            Exclusive,
+            self.beats.keys().chain(self.nodes.keys()),
+        )?;
+        versions.check(statement, Versioned::Files, Exclusive, view.files.keys())?;
+        versions.check(statement, Versioned::Chunks, Exclusive, view.chunks.keys())?;
+        versions.check(statement, Versioned::Releases, Exclusive, self.releases.keys())?;
+        versions.check(statement, Versioned::Requests, Exclusive, self.requests.keys())?;
+        versions.check(
+            statement,
+            Versioned::Tasks,
+            Exclusive,
+            self.tasks.keys().map(|(node, chunk)| task_key(node, chunk)),
+        )?;
+        versions.check(statement, Versioned::Tokens, Exclusive, self.tokens.keys())?;
+        versions.check(statement, Versioned::Cluster, Exclusive, self.cluster.map(|_| ""))?;
+        // These get new versions, so that a concurrent decision about them is made again.
+        let chunks = view.chunks.keys().filter(|id| !self.chunks.contains_key(*id));
+        let beats = self
             .nodes
-            .iter()
-            .map(|(id, _)| *id)
-            .filter(with_heartbeat)
-            .map(NodeId::as_str)
-            .collect();
-        if !with_heartbeat.is_empty() {
-            query("UPDATE heartbeats SET beat_at = beat_at WHERE node_id = ANY($1)")
-                .bind(&with_heartbeat)
-                .execute(&mut *connection)
-                .await?;
-        }
-        let nodes_with_new_copies = self.nodes_with_new_copies(view);
-        if !nodes_with_new_copies.is_empty() {
-            query("SELECT 1 FROM nodes WHERE node_id = ANY($1) ORDER BY node_id FOR SHARE")
-                .bind(&nodes_with_new_copies)
-                .execute(&mut *connection)
-                .await?;
+            .keys()
+            .filter(|id| view.beats.contains_key(*id) && !self.beats.contains_key(*id));
+        for (update, ids) in [
+            (
+                "chunks SET sharers = sharers WHERE chunk_id",
+                chunks.map(ChunkId::as_str).collect::<Vec<_>>(),
+            ),
+            (
+                "heartbeats SET beat_at = beat_at WHERE node_id",
+                beats.map(NodeId::as_str).collect(),
+            ),
+        ] {
+            if !ids.is_empty() {
+                let at = statement.bind(ids)?;
+                statement.add(&format!("UPDATE {update} = ANY(${at})"));
+            }
         }
         Ok(())
     }
 
     /// Nodes that get additional stored copies. A drain of these nodes must not finish at the same time.
-    pub(super) fn nodes_with_new_copies(&self, view: &View) -> Vec<&'m str> {
+    pub(super) fn nodes_with_new_copies(&self, view: &View) -> BTreeSet<&'m NodeId> {
         let mut nodes = BTreeSet::new();
-        for &(id, row) in &self.chunks {
-            let before: BTreeSet<&NodeId> = view.chunks.get(id).map(users).into_iter().flatten().collect();
+        for (id, row) in &self.chunks {
+            let before: Vec<&NodeId> = view.chunks.get(id).into_iter().flat_map(users).collect();
             nodes.extend(
-                users(row)
-                    .filter(|node| !before.contains(node))
-                    .map(NodeId::as_str),
+                row.iter()
+                    .copied()
+                    .flat_map(users)
+                    .filter(|node| !before.contains(node)),
             );
         }
-        nodes.into_iter().collect()
+        nodes
     }
 
-    pub(super) fn copies<'r>(&self, loaded: &'r Loaded) -> CopyChanges<'r>
-    where
-        'm: 'r,
-    {
+    pub(super) fn copies<'r>(&'r self, loaded: &'r Loaded) -> CopyChanges<'r> {
         let mut changes = CopyChanges::default();
-        let known = |id: &ChunkId| {
-            let row = loaded.view.chunks.get(id);
-            let positions = loaded.positions.get(id);
-            (
-                row.map_or(&[][..], |row| &row.replicas),
-                positions.map_or(&[][..], Vec::as_slice),
-            )
-        };
-        for &(id, row) in &self.chunks {
-            let (old, positions) = known(id);
-            changes.add(id, old, positions, &row.replicas);
-        }
-        for &id in &self.deleted_chunks {
-            let (old, positions) = known(id);
-            changes.add(id, old, positions, &[]);
+        for (id, new) in &self.chunks {
+            let [old, new] =
+                [loaded.view.chunks.get(id), *new].map(|row| row.map_or(&[][..], |row| &row.replicas));
+            changes.add(id, old, loaded.positions.get(id).map_or(&[], Vec::as_slice), new);
         }
         changes
     }

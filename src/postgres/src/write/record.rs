@@ -1,11 +1,8 @@
 //! Records the changes of a write, for watchers and for the totals.
 
-use std::collections::BTreeMap;
-
 use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::TaskKey;
 use zephyrfs_core::event::{Change, ChunkChanged, PreviousFile, Recorder};
-use zephyrfs_core::row::TaskRow;
 use zephyrfs_core::{Mutation, Totals, View};
 
 use super::ProposalMutations;
@@ -29,17 +26,16 @@ impl ChangeRecord {
 /// Initial value of the counts. It is in the middle of their range, so that they can go down.
 const INITIAL_COUNT: u64 = 1 << 62;
 
-/// Compares mutations with the rows that they replace. `more_tasks` are tasks that are not in the view.
+/// Compares mutations with the rows that they replace.
 pub(super) fn record(
     &ProposalMutations {
         mutations, version, ..
     }: &ProposalMutations<'_>,
     view: &View,
-    more_tasks: &BTreeMap<TaskKey, TaskRow>,
 ) -> ChangeRecord {
     let mut totals = Totals::from_counts([INITIAL_COUNT; Totals::COUNTS]);
     let mut recorder = Recorder::new(&mut totals);
-    let old_task = |key: &TaskKey| view.tasks.get(key).or_else(|| more_tasks.get(key));
+    let old_task = |key: &TaskKey| view.tasks.get(key);
     for mutation in mutations {
         match mutation {
             Mutation::PutNode(id, row) => {
@@ -105,7 +101,6 @@ pub(super) fn record(
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
 
     use zephyrfs_core::encoding::{Version, encode};
     use zephyrfs_core::id::RequestId;
@@ -138,7 +133,7 @@ mod tests {
                 mutations: &[Mutation::PutChunk("c".into(), row("second"))],
                 version,
             };
-            let changes = record(&proposal, &view, &BTreeMap::new()).changes;
+            let changes = record(&proposal, &view).changes;
             assert_eq!(changes.len(), expected);
             assert!(encode(&changes).unwrap().version <= version);
         }

@@ -326,7 +326,7 @@ impl Files {
     ) -> Result<KnownChunks, ServiceError> {
         let reads = ReadSet {
             chunks: file.chunks.iter().map(|chunk| chunk.id.clone()).collect(),
-            policies: true,
+            file_policies: vec![file.id.clone()],
             ..ReadSet::default()
         };
         let view = self

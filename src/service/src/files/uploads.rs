@@ -69,7 +69,7 @@ impl Files {
         file.iter().try_for_each(|file| context.scope.check_file(file))?;
         let reads = ReadSet {
             files: file.iter().cloned().collect(),
-            policies: true,
+            file_policies: file.iter().cloned().collect(),
             ..ReadSet::default()
         };
         let At { index, value: view } = self

@@ -121,11 +121,13 @@ impl ComposeFile {
             )
         });
         let file_chunks: Vec<_> = sources.chain([(self.target.clone(), usize::MAX)]).collect();
+        let files: Vec<_> = file_chunks.iter().map(|(file, _)| file.clone()).collect();
         ReadSet {
-            sharers: Some(file_chunks.iter().map(|(file, _)| file.clone()).collect()),
+            sharers: Some(files.clone()),
+            file_policies: files,
             file_chunks,
             copy_nodes: true,
-            policies: true,
+
             ..ReadSet::default()
         }
     }

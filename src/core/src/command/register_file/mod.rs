@@ -33,7 +33,7 @@ impl RegisterFile {
             nodes: self.nodes.iter().chain(&self.owner).cloned().collect(),
             files: vec![self.file.clone()],
             file_chunks: vec![(self.file.clone(), usize::MAX)],
-            policies: true,
+            file_policies: vec![self.file.clone()],
             chunks: self.chunk_ids(),
             sharers: Some(vec![self.file.clone()]),
             copy_nodes: true,

@@ -1,0 +1,83 @@
+//! Writes policies. Every file below one changes its usage, so writers add their differences instead of replacing the row.
+
+use zephyrfs_core::encoding::Version;
+use zephyrfs_core::row::PolicyRow;
+
+use super::plan::{Rows, deleted, written};
+use crate::error::StoreError;
+use crate::load::Loaded;
+use crate::row_versions::{Lock, Versioned};
+use crate::statement::{Statement, WriteMode};
+use crate::tables::policies::{self, AddedUsage};
+
+/// Instances of older releases see only the usage in the row of a policy.
+pub(crate) const ADDS_USAGE: Version = Version(15);
+
+pub(super) fn write_policies(
+    statement: &mut Statement,
+    rows: &Rows<'_, String, PolicyRow>,
+    loaded: &Loaded,
+    version: Version,
+) -> Result<(), StoreError> {
+    if rows.is_empty() {
+        return Ok(());
+    }
+    let (before, mut after) = (&loaded.view.policies, loaded.view.policies.clone());
+    let updated = written(rows, &before.0, WriteMode::Update);
+    after
+        .0
+        .extend(updated.iter().map(|&(prefix, row)| (prefix.clone(), row.clone())));
+    let (mut replaced, mut additions) = (Vec::new(), Vec::new());
+    // A file that moves out of an inner quota uses up the outer one, although the row of that stays the same.
+    let is_affected = |outer: &str| {
+        updated.iter().any(|(prefix, _)| {
+            prefix
+                .trim_start_matches('/')
+                .starts_with(outer.trim_start_matches('/'))
+        })
+    };
+    for ((prefix, old), new) in before.0.iter().zip(after.0.values()) {
+        if !is_affected(prefix) || rows.get(prefix) == Some(&None) {
+            continue;
+        }
+        let added = loaded.added_usage.get(prefix).copied().unwrap_or_default();
+        let mut row = new.clone();
+        let [was, is] = [before, &after].map(|policies| i128::from(policies.usage(prefix).1.get()));
+        if version >= ADDS_USAGE && (new.files, new.bytes, is) != (old.files, old.bytes, was) {
+            (row.files, row.bytes) = (old.files, old.bytes);
+
+            let quota = new.settings.quota.map(|quota| i128::from(quota.get()));
+            // Others may use the same room meanwhile. The rules let only files that exist already exceed a quota.
+            let limit = quota
+                .filter(|quota| was < is && is <= *quota)
+                .map(|quota| added.charged + quota - was);
+            let more = AddedUsage {
+                files: new.files.wrapping_sub(old.files).cast_signed(),
+                bytes: i128::from(new.bytes) - i128::from(old.bytes),
+                charged: is - was,
+            };
+            additions.push((prefix.as_str(), more, limit));
+        }
+        if row != *old {
+            added.count(&mut row, -1);
+            replaced.push((prefix, row));
+        }
+    }
+    loaded.versions.check(
+        statement,
+        Versioned::Policies,
+        Lock::Exclusive,
+        rows.keys()
+            .map(String::as_str)
+            .chain(additions.iter().map(|(prefix, ..)| *prefix)),
+    )?;
+    policies::put(
+        statement,
+        &written(rows, &before.0, WriteMode::Insert),
+        WriteMode::Insert,
+    )?;
+    let replaced: Vec<_> = replaced.iter().map(|(prefix, row)| (*prefix, row)).collect();
+    policies::put(statement, &replaced, WriteMode::Update)?;
+    policies::add_usage(statement, &additions)?;
+    policies::delete(statement, &deleted(rows, &before.0))
+}
