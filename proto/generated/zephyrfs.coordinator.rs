@@ -725,6 +725,9 @@ pub struct NodeStateResponse {
 pub struct GetChunkRequest {
     #[prost(string, tag = "1")]
     pub chunk_id: ::prost::alloc::string::String,
+    /// Also finds a chunk that only deleted versions need.
+    #[prost(bool, tag = "2")]
+    pub with_deleted: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetChunkResponse {

@@ -126,6 +126,13 @@ async fn legacy_access_is_not_for_prefixes_or_for_nodes_without_a_task() {
         );
     }
     assert_eq!(network.read("limited", "n1/a").await.unwrap(), "one");
+    let deleted = network.run("operator", &["file", "delete", "n1/a"]).await;
+    assert_eq!(deleted.code, Some(0), "{deleted:?}");
+    assert_eq!(
+        network.at_node("operator", "DELETE", 0, &chunk).await,
+        409,
+        "the file can still be restored"
+    );
     let status = network.run("operator", &["status", "-o", "table"]).await;
     assert!(status.stdout.contains("auth.legacy_node_access"), "{status:?}");
     let metrics = format!("{}/metrics", network.stores[0].address());

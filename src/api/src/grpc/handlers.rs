@@ -268,8 +268,14 @@ impl CoordinatorService for Handlers {
     }
 
     async fn get_chunk(&self, request: Request<wire::GetChunkRequest>) -> RpcResult<wire::GetChunkResponse> {
-        let (context, wire::GetChunkRequest { chunk_id }) = accept(request)?;
-        respond_or_reject(self.service.copies.chunk(chunk_id, context).await)
+        let (
+            context,
+            wire::GetChunkRequest {
+                chunk_id,
+                with_deleted,
+            },
+        ) = accept(request)?;
+        respond_or_reject(self.service.copies.chunk(chunk_id, with_deleted, context).await)
     }
 
     async fn explain_chunk(

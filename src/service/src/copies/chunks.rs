@@ -211,11 +211,15 @@ impl Copies {
     pub async fn chunk(
         &self,
         chunk_id: String,
+        with_deleted: bool,
         context: RequestContext,
     ) -> Result<At<ChunkDetails>, ServiceError> {
         let id: ChunkId = validate::id(&self.base.limits, "chunk_id", chunk_id)?;
         let At { index, value: view } = self.view_of_chunks(std::slice::from_ref(&id), &context).await?;
-        let mut chunk = require_chunk(&view, &id, index)?.clone();
+        let mut chunk = match view.referenced_chunk(&id) {
+            Some(chunk) if with_deleted => chunk.clone(),
+            _ => require_chunk(&view, &id, index)?.clone(),
+        };
         // A joined node learns no names.
         if context
             .scope

@@ -84,7 +84,7 @@ pub(crate) enum NodeError {
     #[error("no coordinator answers: {0}; try again")]
     Unanswered(String),
     /// A file needs the chunk.
-    #[error("file {file} needs the chunk; delete the file, or drain the node")]
+    #[error("file {file} needs the chunk; delete the file with its versions, or drain the node")]
     Needed {
         /// Id of the file.
         file: String,
@@ -276,6 +276,7 @@ impl Node {
     /// Asks the coordinator about a chunk.
     async fn look_up(&self, id: ChunkId) -> Result<wire::GetChunkResponse, NodeError> {
         let question = wire::GetChunkRequest {
+            with_deleted: true,
             chunk_id: id.to_string(),
         };
         let links = self.links();

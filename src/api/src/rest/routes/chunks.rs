@@ -43,7 +43,7 @@ pub(in crate::rest) async fn one(
     ReadContext(context): ReadContext,
 ) -> ApiResult<ChunkDetails> {
     respond(
-        state.service.copies.chunk(chunk, context).await,
+        state.service.copies.chunk(chunk, false, context).await,
         ChunkDetails::convert,
     )
 }

@@ -212,7 +212,10 @@ impl Call<'_> {
                 rpc!(list_files(request), |it| fields!(it, items))
             }
             Self::GetChunk(id) => {
-                let request = wire::GetChunkRequest { chunk_id: id.into() };
+                let request = wire::GetChunkRequest {
+                    chunk_id: id.into(),
+                    with_deleted: false,
+                };
                 rpc!(get_chunk(request), |it| match &it.chunk {
                     Some(chunk) => json!(chunk),
                     None => fields!(it, success, message),

@@ -75,7 +75,7 @@ async fn chunks_of_unregistered_node_are_copied_to_another_node() {
         .replica
         .service
         .copies
-        .chunk("x".to_owned(), plain())
+        .chunk("x".to_owned(), false, plain())
         .await
         .unwrap()
         .value;
