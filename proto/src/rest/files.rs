@@ -230,3 +230,15 @@ pub struct CandidateDetails {
     #[schema(required)]
     pub reason: Option<String>,
 }
+
+/// A page of files with their health.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct CheckedFiles {
+    /// Files by ascending id.
+    pub items: Vec<crate::coordinator::FileHealth>,
+    /// `page_token` for the request of the next page. Null on the last page.
+    pub next_page_token: Option<String>,
+    /// With `unhealthy`: the number of healthy files on this page that are not listed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub omitted: Option<u64>,
+}

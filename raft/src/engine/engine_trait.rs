@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::StreamExt;
+use futures::channel::oneshot;
 use openraft::type_config::AsyncRuntime;
 use zephyrfs_core::command::ExpireNodes;
 use zephyrfs_core::engine::{
@@ -12,6 +13,7 @@ use zephyrfs_core::engine::{
     EventsError, Freshness, KnownNode, NodeWithHeartbeat, Page, ScanCursor, StorageReport, TaskKey,
 };
 use zephyrfs_core::id::{ChunkId, FileId, NodeId, RequestId};
+use zephyrfs_core::repair::Sieve;
 use zephyrfs_core::row::{ChunkRow, FileRow, Row, TaskRow, TokenRow};
 use zephyrfs_core::store::RowStore;
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
@@ -20,7 +22,7 @@ use zephyrfs_trace::Stage;
 
 use super::RaftEngine;
 use crate::error::StoreError;
-use crate::machine::WatchError;
+use crate::machine::{StateStore, WatchError};
 use crate::state::State;
 
 /// Reads of files with more chunks than this take turns, with a pause after each.
@@ -36,6 +38,10 @@ const LOCAL: Freshness = Freshness {
     max_staleness: None,
 };
 
+/// Limits of one search for unsettled chunks or files. It takes a few hundredths of a second.
+const PAGES_PER_SEARCH: usize = 100;
+const CHUNKS_PER_SEARCH: usize = 50_000;
+
 /// Number of nodes to check per lock. This takes less than a millisecond.
 const NODES_AT_ONCE: usize = 10_000;
 
@@ -49,6 +55,28 @@ impl<R: AsyncRuntime> RaftEngine<R> {
             index: applied(&state),
             value,
         })
+    }
+
+    /// Searches on a thread of its own, so that requests wait neither for it nor for its reads from the disk. Writes do wait while it
+    /// holds the state, so it has to work in short steps.
+    async fn search<T: Send + 'static>(
+        &self,
+        search: impl FnOnce(&StateStore) -> Result<T, StoreError> + Send + 'static,
+    ) -> Result<T, EngineError> {
+        self.check_trusted()?;
+        let (store, (send, found)) = (Arc::clone(&self.store), oneshot::channel());
+        // The caller may have left.
+        let work = async move { drop(send.send(search(&store))) };
+        self.store
+            .workers()
+            .start("search", Box::pin(work))
+            .map_err(|error| EngineError::Overloaded {
+                reason: format!("cannot start a thread: {error}"),
+            })?;
+        let found = found.await.map_err(|_| EngineError::Unavailable {
+            reason: "a search of the state ended early".to_owned(),
+        })?;
+        found.map_err(|error| self.store_error(&error))
     }
 
     /// Fails if the other replicas have shown that the data of this one is wrong.
@@ -187,6 +215,61 @@ impl<R: AsyncRuntime> Engine for RaftEngine<R> {
     async fn scan_chunks(&self, cursor: Option<ScanCursor>, limit: usize) -> Result<ChunkScan, EngineError> {
         let scan = self.read(|state| state.pages().chunks_after(cursor.as_ref(), limit))?;
         Ok(scan.value)
+    }
+
+    async fn unsettled_chunks(
+        &self,
+        sieve: &Sieve,
+        factor: usize,
+        cursor: Option<ScanCursor>,
+        limit: usize,
+    ) -> Result<(ChunkScan, u64), EngineError> {
+        let sieve = sieve.clone();
+        self.search(move |store| {
+            let (mut scan, mut settled) = (
+                ChunkScan {
+                    items: Vec::new(),
+                    next: cursor,
+                },
+                0,
+            );
+            for _ in 0..PAGES_PER_SEARCH {
+                let (page, skipped) =
+                    store
+                        .read()
+                        .pages()
+                        .unsettled_after(&sieve, factor, scan.next.as_ref(), limit)?;
+                scan.items.extend(page.items);
+                (scan.next, settled) = (page.next, settled + skipped);
+                if scan.next.is_none() || scan.items.len() >= limit {
+                    break;
+                }
+            }
+            Ok((scan, settled))
+        })
+        .await
+    }
+
+    async fn are_settled(
+        &self,
+        sieve: &Sieve,
+        factor: usize,
+        files: Vec<FileId>,
+    ) -> Result<Vec<bool>, EngineError> {
+        let sieve = sieve.clone();
+        self.search(move |store| {
+            let (mut answers, mut chunks) = (Vec::new(), 0);
+            for file in &files {
+                let (read, is_settled) = store.read().pages().is_settled(file, &sieve, factor)?;
+                answers.push(is_settled);
+                chunks += read;
+                if chunks >= CHUNKS_PER_SEARCH {
+                    break;
+                }
+            }
+            Ok(answers)
+        })
+        .await
     }
 
     async fn chunks_on(

@@ -1,17 +1,17 @@
 //! Deciding a command on a state, and writing the result.
 
 use zephyrfs_core::event::Change;
-use zephyrfs_core::store::RowStore;
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
 use zephyrfs_core::{Context, Effects, Envelope, Rejection, Response, decide};
 
 use crate::error::StoreError;
-use crate::state::State;
+use crate::state::{LoadedSegments, State};
 
 /// Result of a command that is not written to the state yet.
 pub(crate) struct PendingDecision {
     effects: Result<Effects, Rejection>,
     at: Timestamp,
+    segments: LoadedSegments,
 }
 
 /// Decides a command that is the log entry at `index`.
@@ -23,12 +23,13 @@ pub(crate) fn decide_command(
     index: AppliedIndex,
     envelope: &Envelope,
 ) -> Result<PendingDecision, StoreError> {
-    let view = state.load(&envelope.proposal.reads())?;
+    let (view, segments) = state.load_for_write(&envelope.proposal.reads())?;
     let header = state.header();
     let context = Context::following(header.last_time, index, envelope.proposed_at, header.version());
     Ok(PendingDecision {
         effects: decide(envelope, &view, &context),
         at: context.now,
+        segments,
     })
 }
 
@@ -38,11 +39,15 @@ pub(crate) fn decide_command(
 /// The reason why the state cannot be written.
 pub(crate) fn write_decision(
     state: &mut State,
-    PendingDecision { effects, at }: PendingDecision,
+    PendingDecision {
+        effects,
+        at,
+        segments,
+    }: PendingDecision,
 ) -> Result<(Result<Response, Rejection>, Vec<Change>), StoreError> {
     let written = match effects {
         Ok(effects) => {
-            let changes = state.write(&effects.mutations)?;
+            let changes = state.write_loaded(&effects.mutations, segments)?;
             (Ok(effects.response), changes)
         }
         Err(rejection) => (Err(rejection), Vec::new()),

@@ -1,11 +1,11 @@
 //! Chunk lookup, and batched changes of chunks in segments.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry as MapEntry;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use zephyrfs_core::encoding::Version;
-use zephyrfs_core::id::ChunkId;
+use zephyrfs_core::id::{ChunkId, PackedId};
 use zephyrfs_core::row::ChunkRow;
 
 use super::node_index::NodeIndex;
@@ -52,7 +52,7 @@ impl IndexEntry {
                     format!("chunk {id} is not in its segment"),
                 )
             })?;
-            if segment.record(id).is_some() {
+            if segment.record(&PackedId::new(id.as_str())).is_some() {
                 return Ok(Some((segment_key, segment)));
             }
         }
@@ -92,46 +92,69 @@ impl IndexEntry {
     }
 }
 
+/// Segments that a reader keeps. This is enough for a page of chunks, and takes a few megabytes.
+const MAX_LOADED: usize = 1_024;
+
+/// Decoded segments, as they are stored. They pass from the load of a command to its write, which then needs no lookup.
+#[derive(Default)]
+pub(crate) struct LoadedSegments {
+    segments: BTreeMap<SegmentKey, Segment>,
+    places: HashMap<ChunkId, SegmentKey>,
+}
+
 /// Reads chunks by id. Those of a file mostly share a segment, so it looks in the last one before it asks the index.
 pub(super) struct ChunkReader<'a> {
     tables: &'a LayeredTables,
     registry: &'a Registry,
-    last: Option<Segment>,
+    last: SegmentKey,
+    pub(super) loaded: LoadedSegments,
 }
 
 impl<'a> ChunkReader<'a> {
-    pub(super) const fn new(tables: &'a LayeredTables, registry: &'a Registry) -> Self {
+    pub(super) fn new(tables: &'a LayeredTables, registry: &'a Registry) -> Self {
         Self {
             tables,
             registry,
-            last: None,
+            last: SegmentKey::default(),
+            loaded: LoadedSegments::default(),
         }
     }
 
     pub(super) fn load(&mut self, id: &ChunkId) -> Result<Option<ChunkRow>, StoreError> {
-        if self.last.as_ref().is_none_or(|last| last.record(id).is_none()) {
-            self.last = IndexEntry::load(self.tables, id)?
-                .find(self.tables, id)?
-                .map(|(_, segment)| segment);
+        // Previous content rarely exists, which the index shows at once.
+        if !id.is_previous()
+            && let Some(row) = self.row_in(self.last, id)?
+        {
+            return Ok(Some(row));
         }
-        let row = |segment: &Segment| Some(segment.to_row(segment.record(id)?, self.registry));
-        self.last.as_ref().and_then(row).transpose()
+        let entry = IndexEntry::load(self.tables, id)?;
+        if let Some(key) = SegmentKey::from_bytes(entry.segment_keys())
+            && let Some(row) = self.row_in(key, id)?
+        {
+            return Ok(Some(row));
+        }
+        let Some((key, segment)) = entry.find(self.tables, id)? else {
+            return Ok(None);
+        };
+        if self.loaded.segments.len() >= MAX_LOADED {
+            self.loaded = LoadedSegments::default();
+        }
+        self.loaded.segments.insert(key, segment);
+        self.row_in(key, id)
     }
-}
 
-/// Appends the chunks whose records are in an encoded segment.
-pub(super) fn append_rows(
-    stored: &[u8],
-    registry: &Registry,
-    into: &mut Vec<(ChunkId, ChunkRow)>,
-) -> Result<(), StoreError> {
-    let segment: Segment = decode(Table::Segments, stored)?;
-    for entry in &segment.entries {
-        if let SegmentEntry::Stored(record) = entry {
-            into.push((record.id.clone(), segment.to_row(record, registry)?));
-        }
+    /// Returns `None` unless the segment is loaded and has the chunk.
+    fn row_in(&mut self, key: SegmentKey, id: &ChunkId) -> Result<Option<ChunkRow>, StoreError> {
+        let Some(segment) = self.loaded.segments.get(&key) else {
+            return Ok(None);
+        };
+        let Some(record) = segment.record(&PackedId::new(id.as_str())) else {
+            return Ok(None);
+        };
+        self.last = key;
+        self.loaded.places.insert(id.clone(), key);
+        segment.to_row(id, record, self.registry).map(Some)
     }
-    Ok(())
 }
 
 pub(super) fn read_segment(
@@ -145,14 +168,14 @@ pub(super) fn read_segment(
 /// A segment with the changes so far.
 struct Changed {
     segment: Segment,
-    /// Its nodes as they are stored.
+    /// Its [holders](Segment::holders) as they are stored.
     nodes_before: Vec<u32>,
 }
 
 impl Changed {
     fn of(segment: Segment) -> Self {
         Self {
-            nodes_before: segment.nodes(),
+            nodes_before: segment.holders(),
             segment,
         }
     }
@@ -161,13 +184,15 @@ impl Changed {
 /// Changed segments. Each one is decoded and encoded once per batch.
 pub(super) struct SegmentChanges {
     segments: BTreeMap<SegmentKey, Changed>,
+    loaded: LoadedSegments,
     /// A chunk can get another home while its first file still lists it. Uploads and deleted versions allow that.
     homes_move: bool,
 }
 
 impl SegmentChanges {
-    pub(super) fn new(version: Version) -> Self {
+    pub(super) fn new(version: Version, loaded: LoadedSegments) -> Self {
         Self {
+            loaded,
             segments: BTreeMap::new(),
             homes_move: version >= Version::STAGES,
         }
@@ -204,17 +229,24 @@ impl SegmentChanges {
     fn find(
         &mut self,
         tables: &LayeredTables,
-        (id, entry): (&ChunkId, &IndexEntry),
+        (id, packed): (&ChunkId, &PackedId),
     ) -> Result<Option<(SegmentKey, &mut Segment)>, StoreError> {
+        let known = match self.loaded.places.get(id) {
+            Some(key) => Some(*key),
+            None => SegmentKey::from_bytes(IndexEntry::load(tables, id)?.segment_keys()),
+        };
+        if let Some((key, segment)) = known.and_then(|key| self.loaded.segments.remove_entry(&key)) {
+            self.segments.entry(key).or_insert_with(|| Changed::of(segment));
+        }
         let has_record = |key: &SegmentKey| {
             self.segments
                 .get(key)
-                .is_some_and(|open| open.segment.record(id).is_some())
+                .is_some_and(|open| open.segment.record(packed).is_some())
         };
-        let key = match SegmentKey::from_bytes(entry.segment_keys()).filter(has_record) {
+        let key = match known.filter(has_record) {
             Some(key) => key,
             None => {
-                let Some((key, found)) = entry.find(tables, id)? else {
+                let Some((key, found)) = IndexEntry::load(tables, id)?.find(tables, id)? else {
                     return Ok(None);
                 };
                 self.segments.entry(key).or_insert_with(|| Changed::of(found));
@@ -233,8 +265,8 @@ impl SegmentChanges {
         id: &ChunkId,
         row: &ChunkRow,
     ) -> Result<bool, StoreError> {
-        let homes_move = self.homes_move;
-        let Some((_, segment)) = self.find(tables, (id, &IndexEntry::load(tables, id)?))? else {
+        let (homes_move, packed) = (self.homes_move, PackedId::new(id.as_str()));
+        let Some((_, segment)) = self.find(tables, (id, &packed))? else {
             return Ok(false);
         };
         let missing = || {
@@ -243,8 +275,8 @@ impl SegmentChanges {
                 format!("chunk {id} is not in its segment"),
             )
         };
-        let old = segment.record(id).ok_or_else(missing)?;
-        let before = segment.to_row(old, registry)?;
+        let old = segment.record(&packed).ok_or_else(missing)?;
+        let before = segment.to_row(id, old, registry)?;
         let mut record = segment.to_record(id, row, registry)?;
         if homes_move {
             record.list_at(old.listed_index());
@@ -252,7 +284,7 @@ impl SegmentChanges {
         counts.usages.remove(old);
         counts.usages.add(&record);
         for entry in &mut segment.entries {
-            if matches!(entry, SegmentEntry::Stored(old) if old.id == *id) {
+            if matches!(entry, SegmentEntry::Stored(old) if old.id == packed) {
                 *entry = SegmentEntry::Stored(record);
                 break;
             }
@@ -269,12 +301,12 @@ impl SegmentChanges {
         counts: &mut Counts<'_>,
         id: &ChunkId,
     ) -> Result<(), StoreError> {
-        let index_entry = IndexEntry::load(tables, id)?;
-        let Some((segment_key, segment)) = self.find(tables, (id, &index_entry))? else {
+        let packed = PackedId::new(id.as_str());
+        let Some((segment_key, segment)) = self.find(tables, (id, &packed))? else {
             return Ok(());
         };
-        if let Some(record) = segment.record(id) {
-            let before = segment.to_row(record, registry)?;
+        if let Some(record) = segment.record(&packed) {
+            let before = segment.to_row(id, record, registry)?;
             counts.usages.remove(record);
             counts.recorder.chunk_deleted(id, &before);
             if !before.is_referenced() {
@@ -283,8 +315,8 @@ impl SegmentChanges {
         }
         segment
             .entries
-            .retain(|entry| !matches!(entry, SegmentEntry::Stored(record) if record.id == *id));
-        index_entry.remove(tables, segment_key);
+            .retain(|entry| !matches!(entry, SegmentEntry::Stored(record) if record.id == packed));
+        IndexEntry::load(tables, id)?.remove(tables, segment_key);
         Ok(())
     }
 
@@ -299,7 +331,7 @@ impl SegmentChanges {
         ) in self.segments
         {
             segment.follow_commit();
-            index.update(tables, segment_key, &nodes_before, &segment)?;
+            index.update(tables, segment_key, nodes_before, &segment)?;
             if segment.entries.is_empty() {
                 tables.delete(Table::Segments, &segment_key.to_bytes());
             } else {

@@ -6,7 +6,8 @@ use zephyrfs_core::id::RequestId;
 use zephyrfs_core::row::{PolicyRow, Row};
 
 use super::registry::Registry;
-use super::{chunks, decode, files, sharers, tasks, text_key};
+use super::segment::Segment;
+use super::{decode, files, sharers, tasks, text_key};
 use crate::error::StoreError;
 use crate::kv::{LayeredTables, Pair, Table};
 
@@ -26,10 +27,7 @@ pub(super) fn rows<'a>(
     let files = files::page(tables, "", None)?.map(|file| file.map(|(id, row)| Row::File(id, row)));
     let chunks = tables
         .range(Table::Segments, ALL_KEYS)?
-        .flat_map(|pair| match chunks_of(pair, registry) {
-            Ok(rows) => rows.into_iter().map(Ok).collect(),
-            Err(error) => vec![Err(error)],
-        });
+        .flat_map(|pair| chunks_of(pair, registry));
     let sharers = tables.range(Table::Sharers, ALL_KEYS)?.map(|pair| {
         let (key, value) = pair?;
         let (chunk, file) = sharers::parse_key(&key)?;
@@ -55,16 +53,21 @@ pub(super) fn rows<'a>(
             decode(Table::Tokens, &value)?,
         ))
     });
-    Ok(nodes
-        .chain(beats)
-        .chain(files)
-        .chain(chunks)
-        .chain(sharers)
-        .chain(releases)
-        .chain(requests)
-        .chain(tasks)
-        .chain(tokens)
-        .chain(policies(tables)?.map(|policy| policy.map(|(prefix, row)| Row::Policy(prefix, row)))))
+    let policies = policies(tables)?.map(|policy| policy.map(|(prefix, row)| Row::Policy(prefix, row)));
+    // Rows are large, and a chain would copy each one through all its links.
+    let kinds: [Box<dyn Iterator<Item = _> + Send>; 10] = [
+        Box::new(nodes),
+        Box::new(beats),
+        Box::new(files),
+        Box::new(chunks),
+        Box::new(sharers),
+        Box::new(releases),
+        Box::new(requests),
+        Box::new(tasks),
+        Box::new(tokens),
+        Box::new(policies),
+    ];
+    Ok(kinds.into_iter().flatten())
 }
 
 pub(super) fn policies(
@@ -79,13 +82,21 @@ pub(super) fn policies(
     }))
 }
 
-fn chunks_of(pair: Result<Pair, StoreError>, registry: &Registry) -> Result<Vec<Row>, StoreError> {
-    let mut chunks_in_segment = Vec::new();
-    chunks::append_rows(&pair?.1, registry, &mut chunks_in_segment)?;
-    Ok(chunks_in_segment
+fn chunks_of(
+    pair: Result<Pair, StoreError>,
+    registry: &Registry,
+) -> impl Iterator<Item = Result<Row, StoreError>> {
+    let chunks = match pair.and_then(|(_, value)| decode::<Segment>(Table::Segments, &value)) {
+        Ok(segment) => {
+            let mut chunks = Vec::with_capacity(segment.entries.len());
+            chunks.extend(segment.records().map(|record| segment.to_chunk(record, registry)));
+            chunks
+        }
+        Err(error) => vec![Err(error)],
+    };
+    chunks
         .into_iter()
-        .map(|(id, row)| Row::Chunk(id, row))
-        .collect())
+        .map(|chunk| chunk.map(|(id, row)| Row::Chunk(id, row)))
 }
 
 pub(super) fn release_id(key: &[u8]) -> Result<RequestId, StoreError> {

@@ -5,13 +5,13 @@ use std::ops::Bound;
 
 use serde::{Deserialize, Serialize};
 use zephyrfs_core::event::PreviousFile;
-use zephyrfs_core::id::{ChunkId, ContentHash, FileId, NodeId};
+use zephyrfs_core::id::{ChunkId, ContentHash, FileId, NodeId, PackedId};
 use zephyrfs_core::row::{AppliedPolicies, Attributes, ChunkRow, FileChunk, FileRow, Metadata, Provenance};
 use zephyrfs_core::units::{ByteSize, Timestamp};
 
 use super::chunks::{self, IndexEntry, SegmentChanges};
 use super::registry::Registry;
-use super::segment::{SEGMENT_CHUNKS, Segment, SegmentEntry, SegmentKey};
+use super::segment::{Record, SEGMENT_CHUNKS, Segment, SegmentEntry, SegmentKey, chunk_id};
 use super::usages::Counts;
 use super::{decode, encode};
 use crate::error::StoreError;
@@ -44,6 +44,41 @@ pub(super) fn load(tables: &LayeredTables, id: &FileId) -> Result<Option<FileRow
 /// Returns the number of chunks of a file without reading them; 0 if it does not exist.
 pub(super) fn count_chunks(tables: &LayeredTables, id: &FileId) -> Result<usize, StoreError> {
     Ok(read(tables, id)?.map_or(0, |stored| stored.chunks as usize))
+}
+
+/// Returns true if a file exists, and `test` accepts the records of all its chunks.
+pub(super) fn all_records(
+    tables: &LayeredTables,
+    id: &FileId,
+    mut test: impl FnMut(&Record) -> bool,
+) -> Result<bool, StoreError> {
+    let Some(StoredFile { handle, chunks, .. }) = read(tables, id)? else {
+        return Ok(false);
+    };
+    let (mut other, mut count) = (None::<Segment>, 0);
+    for segment in 0..segment_count(chunks) {
+        let segment = chunks::read_segment(tables, SegmentKey { handle, segment })?
+            .ok_or_else(|| missing_chunks(handle))?;
+        for entry in &segment.entries {
+            let record = match entry {
+                SegmentEntry::Stored(record) => Some(record),
+                SegmentEntry::Reference(packed, _) => {
+                    if other.as_ref().is_none_or(|other| other.record(packed).is_none()) {
+                        let id = chunk_id(packed)?;
+                        other = IndexEntry::load(tables, &id)?
+                            .find(tables, &id)?
+                            .map(|(_, segment)| segment);
+                    }
+                    other.as_ref().and_then(|other| other.record(packed))
+                }
+            };
+            if !record.is_some_and(&mut test) {
+                return Ok(false);
+            }
+            count += 1;
+        }
+    }
+    Ok(count == chunks)
 }
 
 /// All files after an id.
@@ -91,13 +126,13 @@ fn to_row(tables: &LayeredTables, stored: StoredFile) -> Result<FileRow, StoreEr
     for segment in 0..segment_count(chunks) {
         let segment = chunks::read_segment(tables, SegmentKey { handle, segment })?
             .ok_or_else(|| missing_chunks(handle))?;
-        file_chunks.extend(segment.entries.iter().map(|entry| {
+        for entry in &segment.entries {
             let (id, index) = entry.chunk();
-            FileChunk {
-                id: id.clone(),
+            file_chunks.push(FileChunk {
+                id: chunk_id(id)?,
                 index,
-            }
-        }));
+            });
+        }
     }
     if file_chunks.len() != chunks as usize {
         return Err(missing_chunks(handle));
@@ -236,7 +271,7 @@ fn has_same_chunks(tables: &LayeredTables, stored: &StoredFile, row: &FileRow) -
             if row
                 .chunks
                 .get(position)
-                .is_none_or(|chunk| chunk.id != *id || chunk.index != index)
+                .is_none_or(|chunk| PackedId::new(chunk.id.as_str()) != *id || chunk.index != index)
             {
                 return Ok(false);
             }
@@ -277,7 +312,7 @@ fn write_chunks(
                     counts.usages.add(&record);
                     SegmentEntry::Stored(record)
                 }
-                None => SegmentEntry::Reference(id.clone(), *index),
+                None => SegmentEntry::Reference(PackedId::new(id.as_str()), *index),
             };
             segment.entries.push(entry);
         }

@@ -18,6 +18,7 @@ mod store;
 mod tasks;
 mod usages;
 
+pub(crate) use chunks::LoadedSegments;
 pub(crate) use header::{Header, LogIdRecord, MembershipRecord};
 pub(crate) use store::State;
 

@@ -62,7 +62,7 @@ impl NodeIndex {
         let mut buckets = vec![Vec::new(); BUCKETS];
         for (key, value) in batch {
             let key = SegmentKey::parse(&key)?;
-            for node in decode::<Segment>(Table::Segments, &value)?.nodes() {
+            for node in distinct(decode::<Segment>(Table::Segments, &value)?.holders()) {
                 buckets[usize::from(bucket(node))].push((key, node));
             }
             self.until = Some(key);
@@ -78,13 +78,17 @@ impl NodeIndex {
         &self,
         tables: &mut LayeredTables,
         key: SegmentKey,
-        old: &[u32],
+        old: Vec<u32>,
         segment: &Segment,
     ) -> Result<(), StoreError> {
         if Some(key) > self.until {
             return Ok(());
         }
-        let new = &*segment.nodes();
+        let new = segment.holders();
+        if old == new {
+            return Ok(());
+        }
+        let (old, new) = (&distinct(old), &distinct(new));
         for (nodes, others, is_present) in [(old, new, false), (new, old, true)] {
             for node in nodes.iter().filter(|node| !others.contains(node)) {
                 set(tables, (key, *node), is_present)?;
@@ -92,6 +96,12 @@ impl NodeIndex {
         }
         Ok(())
     }
+}
+
+fn distinct(mut nodes: Vec<u32>) -> Vec<u32> {
+    nodes.sort_unstable();
+    nodes.dedup();
+    nodes
 }
 
 /// Encoded segments after a key.

@@ -4,14 +4,15 @@ use std::ops::Bound;
 
 use zephyrfs_core::engine::{ChunkScan, Page, ScanCursor, TaskKey};
 use zephyrfs_core::id::{ChunkId, FileId, NodeId, RequestId};
+use zephyrfs_core::repair::Sieve;
 use zephyrfs_core::row::{ChunkRow, FileRow, TaskRow, TokenRow};
 use zephyrfs_core::units::Timestamp;
 
 use super::chunks::ChunkReader;
 use super::node_index::{self, NodeIndex};
 use super::registry::Registry;
-use super::segment::{Segment, SegmentKey};
-use super::{chunks, decode, decode_expiry, dump, files, tasks, text_key};
+use super::segment::{Record, Segment, SegmentKey};
+use super::{decode, decode_expiry, dump, files, tasks, text_key};
 use crate::error::StoreError;
 use crate::kv::{LayeredTables, Table};
 
@@ -194,7 +195,7 @@ impl Pages<'_> {
                 .records()
                 .filter(|record| record.nodes().any(|other| other == node))
             {
-                items.push((record.id.clone(), segment.to_row(record, self.registry)?));
+                items.push(segment.to_chunk(record, self.registry)?);
             }
             if items.len() >= limit || count >= max_segments {
                 next = Some(key);
@@ -205,18 +206,63 @@ impl Pages<'_> {
         Ok(ChunkScan { items, next })
     }
 
+    /// Returns the number of chunks that were read, and true if all chunks of a file are settled.
+    pub(crate) fn is_settled(
+        &self,
+        file: &FileId,
+        sieve: &Sieve,
+        factor: usize,
+    ) -> Result<(usize, bool), StoreError> {
+        let mut chunks = 0;
+        let is_settled = files::all_records(self.tables, file, |record| {
+            chunks += 1;
+            record.is_settled(sieve, factor, self.registry)
+        })?;
+        Ok((chunks, is_settled))
+    }
+
+    /// Like [`Self::chunks_after`], without the chunks that are settled with the replication factor. Also returns their number.
+    pub(crate) fn unsettled_after(
+        &self,
+        sieve: &Sieve,
+        factor: usize,
+        cursor: Option<&ScanCursor>,
+        limit: usize,
+    ) -> Result<(ChunkScan, u64), StoreError> {
+        let mut settled = 0;
+        let scan = self.select(cursor, limit, |record| {
+            let is_settled =
+                record.wanted(factor) == factor && record.is_settled(sieve, factor, self.registry);
+            settled += u64::from(is_settled);
+            !is_settled
+        })?;
+        Ok((scan, settled))
+    }
+
     /// Returns chunks in storage order, and the cursor of the next page.
     pub(crate) fn chunks_after(
         &self,
         cursor: Option<&ScanCursor>,
         limit: usize,
     ) -> Result<ChunkScan, StoreError> {
+        self.select(cursor, limit, |_| true)
+    }
+
+    fn select(
+        &self,
+        cursor: Option<&ScanCursor>,
+        limit: usize,
+        mut is_wanted: impl FnMut(&Record) -> bool,
+    ) -> Result<ChunkScan, StoreError> {
         let mut page = Vec::new();
         let mut segments = 0;
         let start = cursor.map_or(Bound::Unbounded, |cursor| Bound::Excluded(cursor.as_bytes()));
         for pair in self.tables.range(Table::Segments, (start, Bound::Unbounded))? {
             let (key, value) = pair?;
-            chunks::append_rows(&value, self.registry, &mut page)?;
+            let segment: Segment = decode(Table::Segments, &value)?;
+            for record in segment.records().filter(|record| is_wanted(record)) {
+                page.push(segment.to_chunk(record, self.registry)?);
+            }
             segments += 1;
             // Segments that contain only references cost as much to read.
             if page.len() >= limit || segments >= limit.div_ceil(MIN_CHUNKS_PER_SEGMENT) {

@@ -1,7 +1,12 @@
 //! Stored form of chunks: segments of up to [`SEGMENT_CHUNKS`].
 
-use serde::{Deserialize, Serialize};
-use zephyrfs_core::id::{ChunkId, ContentHash, FileId, NodeId, Stage};
+use std::fmt;
+
+use serde::de::{SeqAccess, Visitor};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use smallvec::SmallVec;
+use zephyrfs_core::id::{ChunkId, ContentHash, FileId, NodeId, PackedId, Stage};
+use zephyrfs_core::repair::Sieve;
 use zephyrfs_core::row::{ChunkCopy, ChunkRow, CopyState};
 use zephyrfs_core::units::{ByteSize, Timestamp};
 
@@ -69,15 +74,19 @@ pub(crate) struct Segment {
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "a box would cost an allocation for each record"
+)]
 pub(crate) enum SegmentEntry {
     Stored(Record),
     /// Id and index of a chunk of the file whose record is in another segment.
-    Reference(ChunkId, u32),
+    Reference(PackedId, u32),
 }
 
 impl SegmentEntry {
     /// Returns the chunk's id and its index in this segment's file.
-    pub(crate) const fn chunk(&self) -> (&ChunkId, u32) {
+    pub(crate) const fn chunk(&self) -> (&PackedId, u32) {
         match self {
             Self::Stored(record) => (&record.id, record.listed_index()),
             Self::Reference(id, index) => (id, *index),
@@ -88,7 +97,7 @@ impl SegmentEntry {
 /// A stored chunk. Values that are the same for most chunks of a segment take one byte.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Record {
-    pub(crate) id: ChunkId,
+    pub(crate) id: PackedId,
     /// `None` if equal to the id.
     hash: Option<ContentHash>,
     size: ByteSize,
@@ -98,8 +107,7 @@ pub(crate) struct Record {
     home: Home,
     sharers: u32,
     unreferenced_since: Option<Timestamp>,
-    /// Handle of the node times four, plus the number of the state.
-    replicas: Vec<u32>,
+    replicas: Replicas,
     /// States without a number, in the order of their replicas.
     #[serde(default, rename = "other_states@7")]
     other_states: Vec<CopyState>,
@@ -112,6 +120,44 @@ pub(crate) struct Record {
     listed_at: Option<u32>,
     #[serde(default, rename = "other_sizes@15")]
     other_sizes: Vec<(NodeId, ByteSize)>,
+}
+
+/// For each copy, the handle of its node times four, plus the number of its state.
+#[derive(Debug, Clone, Default, PartialEq)]
+struct Replicas(SmallVec<[u32; 4]>);
+
+impl Serialize for Replicas {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.0.as_slice().serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Replicas {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_seq(Self::default())
+    }
+}
+
+impl<'de> Visitor<'de> for Replicas {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a list of copies")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(mut self, mut list: A) -> Result<Self, A::Error> {
+        while let Some(copy) = list.next_element()? {
+            self.0.push(copy);
+        }
+        Ok(self)
+    }
+}
+
+pub(super) fn chunk_id(packed: &PackedId) -> Result<ChunkId, StoreError> {
+    packed
+        .unpack()
+        .map(ChunkId::new)
+        .map_err(|error| StoreError::corrupt(Table::Segments.name(), error))
 }
 
 /// File that the chunk's row names as its home.
@@ -136,13 +182,31 @@ impl Record {
         self.listed_at = (index != self.index).then_some(index);
     }
 
+    /// See [`ChunkRow::wanted`].
+    pub(super) fn wanted(&self, factor: usize) -> usize {
+        ChunkRow::wanted_by(&self.needs, self.sharers, factor)
+    }
+
+    /// Returns true if the chunk belongs to a file, and is settled with the copies that it needs.
+    pub(super) fn is_settled(&self, sieve: &Sieve, factor: usize, registry: &Registry) -> bool {
+        // An unknown handle is reported when the row is built.
+        let holder = |copy: &u32| {
+            registry
+                .node_of(copy >> STATE_BITS)
+                .ok()
+                .filter(|_| copy & STATE_MASK == STORED)
+        };
+        self.home != Home::Unreferenced
+            && sieve.is_settled_on(self.replicas.0.iter().map(holder), self.wanted(factor))
+    }
+
     pub(super) const fn size(&self) -> ByteSize {
         self.size
     }
 
     /// Handles of the nodes with a replica in any state.
     pub(super) fn nodes(&self) -> impl Iterator<Item = u32> {
-        self.replicas.iter().map(|stored| stored >> STATE_BITS)
+        self.replicas.0.iter().map(|stored| stored >> STATE_BITS)
     }
 
     /// Handles of the nodes whose usage includes the chunk, as in [`zephyrfs_core::users`].
@@ -150,6 +214,7 @@ impl Record {
         let is_referenced = self.home != Home::Unreferenced;
         let counts = move |stored: &&u32| is_referenced && **stored & STATE_MASK == STORED;
         self.replicas
+            .0
             .iter()
             .filter(counts)
             .map(|stored| stored >> STATE_BITS)
@@ -164,11 +229,10 @@ impl Segment {
         })
     }
 
-    /// Handles of the nodes with replicas, in ascending order.
-    pub(super) fn nodes(&self) -> Vec<u32> {
-        let mut nodes: Vec<u32> = self.records().flat_map(Record::nodes).collect();
-        nodes.sort_unstable();
-        nodes.dedup();
+    /// Handle of the node of each replica.
+    pub(super) fn holders(&self) -> Vec<u32> {
+        let mut nodes = Vec::with_capacity(4 * self.entries.len());
+        self.records().for_each(|record| nodes.extend(record.nodes()));
         nodes
     }
 
@@ -188,7 +252,7 @@ impl Segment {
     }
 
     /// Returns the record of a chunk if this segment contains it.
-    pub(crate) fn record(&self, id: &ChunkId) -> Option<&Record> {
+    pub(crate) fn record(&self, id: &PackedId) -> Option<&Record> {
         self.records().find(|record| record.id == *id)
     }
 
@@ -214,7 +278,7 @@ impl Segment {
         } = row;
         let states = replicas.iter().map(|replica| replica.state);
         Ok(Record {
-            id: id.clone(),
+            id: PackedId::new(id.as_str()),
             hash: (hash.as_str() != id.as_str()).then(|| hash.clone()),
             size: *size,
             index: *index,
@@ -231,7 +295,8 @@ impl Segment {
                 .map(
                     |replica| Ok(registry.handle_of(&replica.node)? << STATE_BITS | number_of(replica.state)),
                 )
-                .collect::<Result<_, StoreError>>()?,
+                .collect::<Result<_, StoreError>>()
+                .map(Replicas)?,
             other_states: states.filter(|state| number_of(*state) == OTHER).collect(),
             is_lost: *is_lost,
             needs: needs.clone(),
@@ -240,10 +305,25 @@ impl Segment {
         })
     }
 
+    /// Converts a record of this segment to a chunk's id and row.
+    pub(super) fn to_chunk(
+        &self,
+        record: &Record,
+        registry: &Registry,
+    ) -> Result<(ChunkId, ChunkRow), StoreError> {
+        let id = chunk_id(&record.id)?;
+        self.to_row(&id, record, registry).map(|row| (id, row))
+    }
+
     /// Converts a record of this segment to a chunk's row.
-    pub(crate) fn to_row(&self, record: &Record, registry: &Registry) -> Result<ChunkRow, StoreError> {
+    pub(crate) fn to_row(
+        &self,
+        id: &ChunkId,
+        record: &Record,
+        registry: &Registry,
+    ) -> Result<ChunkRow, StoreError> {
         let Record {
-            id,
+            id: _,
             hash,
             size,
             index,
@@ -259,6 +339,10 @@ impl Segment {
             listed_at: _,
         } = record;
         let mut other_states = other_states.iter().copied();
+        let mut copies = Vec::with_capacity(replicas.0.len());
+        for &stored in &replicas.0 {
+            copies.push(decode_replica(stored, &mut other_states, registry)?);
+        }
         Ok(ChunkRow {
             hash: hash.clone().unwrap_or_else(|| ContentHash::from(id)),
             size: *size,
@@ -271,10 +355,7 @@ impl Segment {
             index: *index,
             sharers: *sharers,
             unreferenced_since: *unreferenced_since,
-            replicas: replicas
-                .iter()
-                .map(|&stored| decode_replica(stored, &mut other_states, registry))
-                .collect::<Result<_, _>>()?,
+            replicas: copies,
             is_lost: *is_lost,
             needs: needs.clone(),
             other_sizes: other_sizes.clone(),

@@ -7,7 +7,7 @@ use zephyrfs_core::row::{ClusterRow, Policies, Row};
 use zephyrfs_core::store::RowStore;
 use zephyrfs_core::{Dumper, Mutation, ReadSet, View};
 
-use super::chunks::{ChunkReader, SegmentChanges};
+use super::chunks::{ChunkReader, LoadedSegments, SegmentChanges};
 use super::dump;
 use super::files::{self, PendingChunks};
 use super::header::{Header, LogIdRecord};
@@ -197,12 +197,9 @@ impl State {
             .map(|table| Ok((table.name(), base.estimate_rows(table)?)))
             .collect()
     }
-}
 
-impl RowStore for State {
-    type Error = StoreError;
-
-    fn load(&self, reads: &ReadSet) -> Result<View, StoreError> {
+    /// Loads rows. The segments are valid until the next write.
+    pub(crate) fn load_for_write(&self, reads: &ReadSet) -> Result<(View, LoadedSegments), StoreError> {
         let mut loader = Loader {
             chunks: ChunkReader::new(&self.tables, &self.registry),
             tables: &self.tables,
@@ -217,7 +214,12 @@ impl RowStore for State {
         Ok((view, loader.chunks.loaded))
     }
 
-    fn write(&mut self, mutations: &[Mutation]) -> Result<Vec<Change>, StoreError> {
+    /// Like [`RowStore::write`], with the segments of the last load.
+    pub(crate) fn write_loaded(
+        &mut self,
+        mutations: &[Mutation],
+        loaded: LoadedSegments,
+    ) -> Result<Vec<Change>, StoreError> {
         let Self {
             tables,
             registry,
@@ -227,7 +229,7 @@ impl RowStore for State {
             ..
         } = self;
         let has_index = header.version() >= node_index::FIRST_VERSION;
-        let mut changes = SegmentChanges::new(header.version());
+        let mut changes = SegmentChanges::new(header.version(), loaded);
         let Header {
             totals,
             next_handle,
@@ -318,6 +320,18 @@ impl RowStore for State {
             node_index.keep_up(tables, *last_time)?;
         }
         Ok(counts.recorder.into_changes())
+    }
+}
+
+impl RowStore for State {
+    type Error = StoreError;
+
+    fn load(&self, reads: &ReadSet) -> Result<View, StoreError> {
+        self.load_for_write(reads).map(|(view, _)| view)
+    }
+
+    fn write(&mut self, mutations: &[Mutation]) -> Result<Vec<Change>, StoreError> {
+        self.write_loaded(mutations, LoadedSegments::default())
     }
 
     fn dump(&self, take: &mut dyn FnMut(Row) -> bool) -> Result<(), StoreError> {

@@ -4,11 +4,15 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use tempfile::TempDir;
+use zephyrfs_core::command::{LocationChange, UnregisterNode, UpdateChunkLocations};
 use zephyrfs_core::engine::{Consistency, Engine, EngineError, Freshness};
 use zephyrfs_core::id::FileId;
+use zephyrfs_core::placement::{Candidate, Topology};
+use zephyrfs_core::repair::Sieve;
+use zephyrfs_core::units::ByteSize;
 use zephyrfs_core::{Command, ReadSet, Rejection, Response};
 
-use super::support::{TIMEOUT, file, node, release, start, start_with, try_start};
+use super::support::{TIMEOUT, file, node, proposal, release, start, start_with, try_start};
 use crate::disk::{DatabaseKind, Files, Memory, open_database};
 use crate::kv::{Base, Layer, Table};
 
@@ -379,4 +383,74 @@ async fn log_is_purged_although_the_replica_restarts_before_each_snapshot() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn searches_skip_only_chunks_with_all_copies_on_working_nodes() {
+    let engine = start(Memory::default()).await;
+    let run = async |proposal| engine.execute(proposal, TIMEOUT).await.unwrap();
+    let (nodes, mut copy) = (["n1", "n2", "n3"], file("whole", 20));
+    if let Command::RegisterFile(register) = &mut copy.command {
+        register.file = "copy".into();
+    }
+    for step in nodes
+        .map(node)
+        .into_iter()
+        .chain([file("whole", 20), copy, file("partial", 20)])
+    {
+        run(step).await;
+    }
+    for (at, (chunk, _)) in engine
+        .scan_chunks(None, 100)
+        .await
+        .unwrap()
+        .items
+        .into_iter()
+        .enumerate()
+    {
+        let nodes = nodes[usize::from(at == 39)..]
+            .iter()
+            .map(|id| (*id).into())
+            .collect();
+        run(proposal(Command::UpdateChunkLocations(UpdateChunkLocations {
+            chunk,
+            nodes,
+            change: LocationChange::Add,
+            max_copies: 10,
+            hash: None,
+        })))
+        .await;
+    }
+    let search = async |factor| {
+        let reads = ReadSet {
+            nodes: nodes.map(Into::into).into(),
+            ..ReadSet::default()
+        };
+        let view = engine.view(reads, FRESH).await.unwrap().value;
+        let candidates = view
+            .nodes
+            .iter()
+            .map(|(id, row)| Candidate::new(id.clone(), row, None, ByteSize::ZERO, engine.now()));
+        let sieve = Sieve::new(&view, Topology::new(candidates).into());
+        let (found, skipped) = engine.unsettled_chunks(&sieve, factor, None, 100).await.unwrap();
+        let mut expected = engine.scan_chunks(None, 100).await.unwrap();
+        expected.items.retain(|(_, row)| !sieve.is_settled(row, factor));
+        assert_eq!(found, expected);
+        let files = ["whole", "copy", "partial", "unknown"].map(FileId::from);
+        (
+            skipped,
+            engine.are_settled(&sieve, factor, files.into()).await.unwrap(),
+        )
+    };
+    assert_eq!(search(3).await, (39, vec![true, true, false, false]));
+    for factor in [2, 4] {
+        assert_eq!(search(factor).await, (0, vec![false; 4]));
+    }
+    run(proposal(Command::UnregisterNode(UnregisterNode {
+        node: "n2".into(),
+        reason: String::new(),
+    })))
+    .await;
+    assert_eq!(search(3).await, (0, vec![false; 4]));
+    engine.stop().await.unwrap();
 }

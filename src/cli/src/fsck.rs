@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use clap::Args;
 use serde::Serialize;
 use zephyrfs_client::Request;
-use zephyrfs_proto::rest::{FileHealth, List};
+use zephyrfs_proto::rest::{CheckedFiles, FileHealth};
 
 use crate::arguments::ClientArgs;
 use crate::display;
@@ -48,7 +48,15 @@ impl FsckCommand {
                 .query("prefix", self.prefix.as_deref().unwrap_or_default())
                 .query("limit", MAX_PAGE_SIZE.to_string())
                 .query("page_token", token.as_str());
-            let page: List<FileHealth> = session.send(&request).await?.read()?;
+            let request = if self.unhealthy {
+                request.query("unhealthy", "true")
+            } else {
+                request
+            };
+            let page: CheckedFiles = session.send(&request).await?.read()?;
+            if let Some(files @ 1..) = page.omitted {
+                *report.counts.entry("healthy".to_owned()).or_default() += files;
+            }
             for file in page.items {
                 *report.counts.entry(file.health.clone()).or_default() += 1;
                 if !self.unhealthy || file.health != "healthy" || !file.shared_domain.is_empty() {

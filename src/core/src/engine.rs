@@ -11,6 +11,7 @@ use crate::envelope::Proposal;
 use crate::event::EventGroup;
 use crate::id::{ChunkId, FileId, NodeId, RequestId};
 use crate::rejection::Rejection;
+use crate::repair::Sieve;
 use crate::response::Response;
 use crate::row::{ChunkRow, FileRow, HeartbeatRow, NodeRow, Row, TaskRow, TokenRow};
 use crate::totals::Totals;
@@ -420,6 +421,40 @@ pub trait Engine: Send + Sync + 'static {
     /// # Errors
     /// Same as [`Engine::view`].
     async fn scan_chunks(&self, cursor: Option<ScanCursor>, limit: usize) -> Result<ChunkScan, EngineError>;
+
+    /// Like [`Engine::scan_chunks`], without the chunks that [`Sieve::is_settled`] accepts. Also returns their number, which can be far
+    /// above `limit`.
+    ///
+    /// # Errors
+    /// Same as [`Engine::view`].
+    async fn unsettled_chunks(
+        &self,
+        sieve: &Sieve,
+        factor: usize,
+        cursor: Option<ScanCursor>,
+        limit: usize,
+    ) -> Result<(ChunkScan, u64), EngineError> {
+        let mut scan = self.scan_chunks(cursor, limit).await?;
+        let settled = scan
+            .items
+            .extract_if(.., |(_, row)| sieve.is_settled(row, factor))
+            .count();
+        Ok((scan, settled as u64))
+    }
+
+    /// Says for each of the first files if all its chunks are settled in this replica's state. Engines answer only as far as that costs
+    /// less than loading the chunks, and for a limited time.
+    ///
+    /// # Errors
+    /// Same as [`Engine::view`].
+    async fn are_settled(
+        &self,
+        _sieve: &Sieve,
+        _factor: usize,
+        _files: Vec<FileId>,
+    ) -> Result<Vec<bool>, EngineError> {
+        Ok(Vec::new())
+    }
 
     /// Returns a page of the chunks with a replica on a node, in any state, referenced or not. It behaves like
     /// [`Engine::scan_chunks`]; a page before the last may be empty. Engines with an index do not read the other chunks.

@@ -258,12 +258,13 @@ pub(super) fn can_be_verified(row: &ChunkRow, view: &View, context: &Context) ->
 pub(super) fn remember_losses(mutations: &mut [Mutation], view: &View) {
     for mutation in mutations {
         if let Mutation::PutChunk(id, row) = mutation {
-            let was_stored = view
-                .referenced_chunk(id)
-                .is_some_and(|old| old.hash == row.hash && old.was_stored());
-            row.is_lost = (row.is_lost || was_stored)
-                && row.is_referenced()
-                && row.nodes_in(CopyState::Stored).next().is_none();
+            let was_stored = || {
+                view.referenced_chunk(id)
+                    .is_some_and(|old| old.hash == row.hash && old.was_stored())
+            };
+            row.is_lost = row.is_referenced()
+                && row.nodes_in(CopyState::Stored).next().is_none()
+                && (row.is_lost || was_stored());
         }
     }
 }

@@ -69,6 +69,17 @@ pub struct HeldChunk {
     pub size: ByteSize,
 }
 
+impl HeldChunk {
+    /// Returns the rows of the current and of the previous content.
+    fn rows<'v>(&self, view: &'v View, context: &Context) -> [Option<(&'v ChunkId, &'v ChunkRow)>; 2] {
+        let previous = view.chunks.get_key_value(&self.chunk.previous());
+        [
+            view.chunks.get_key_value(&self.chunk),
+            previous.filter(|_| context.requires_proof()),
+        ]
+    }
+}
+
 /// Numbers of copies for the response.
 #[derive(Default)]
 struct InventoryCounts {
@@ -120,10 +131,12 @@ impl RecordInventory {
             if !seen.insert(held.chunk.clone()) {
                 continue;
             }
-            if context.requires_proof() {
-                seen.insert(held.chunk.previous());
+            let known = held.rows(view, context);
+            seen.extend(known[1].map(|(previous, _)| previous.clone()));
+            for row in known.into_iter().flatten() {
+                self.record_known(held, row, node, (view, context), &mut mutations, &mut counts);
             }
-            if !self.record_known(held, node, view, context, &mut mutations, &mut counts) {
+            if known.iter().all(Option::is_none) {
                 let row = self.quarantined_chunk(held, context);
                 mutations.push(Mutation::PutChunk(held.chunk.clone(), row));
                 counts.quarantined += 1;
@@ -213,49 +226,33 @@ impl RecordInventory {
         Ok(())
     }
 
-    /// Records a copy that the node has under the id of a known chunk, with its current or previous content. Returns false
-    /// if the chunk is unknown.
+    /// Records a copy that the node has under the id of a known chunk, with its current or previous content.
     fn record_known(
         &self,
         held: &HeldChunk,
+        (id, row): (&ChunkId, &ChunkRow),
         node: &NodeRow,
-        view: &View,
-        context: &Context,
+        (view, context): (&View, &Context),
         mutations: &mut Vec<Mutation>,
         counts: &mut InventoryCounts,
-    ) -> bool {
-        let ids = [held.chunk.clone(), held.chunk.previous()];
-        let ids = if context.requires_proof() {
-            &ids[..]
-        } else {
-            &ids[..1]
-        };
-        let mut is_known = false;
-        for id in ids {
-            let Some(row) = view.chunks.get(id) else {
-                continue;
-            };
-            is_known = true;
-            if context.has_content(row, &held.hash, held.size) {
-                let mut changed = self.with_copy(id, row, node, (view, context), mutations, counts);
-                let is_measured = context.checks_uploads()
-                    && node.exchanges_over_http()
-                    && id.as_str() == held.hash.as_str();
-                if is_measured && (held.size != row.size || !row.other_sizes.is_empty()) {
-                    changed.get_or_insert_with(|| row.clone()).record_size(
-                        &self.node,
-                        held.size,
-                        self.is_verified,
-                    );
-                    changed.take_if(|changed| changed == row);
-                }
-                mutations.extend(changed.map(|row| Mutation::PutChunk(id.clone(), row)));
-            } else {
-                // The content differs, so the node does not have this one.
-                self.record_missing(id, row, node, context, mutations, counts);
+    ) {
+        if context.has_content(row, &held.hash, held.size) {
+            let mut changed = self.with_copy(id, row, node, (view, context), mutations, counts);
+            let is_measured =
+                context.checks_uploads() && node.exchanges_over_http() && id.as_str() == held.hash.as_str();
+            if is_measured && (held.size != row.size || !row.other_sizes.is_empty()) {
+                changed.get_or_insert_with(|| row.clone()).record_size(
+                    &self.node,
+                    held.size,
+                    self.is_verified,
+                );
+                changed.take_if(|changed| changed == row);
             }
+            mutations.extend(changed.map(|row| Mutation::PutChunk(id.clone(), row)));
+        } else {
+            // The content differs, so the node does not have this one.
+            self.record_missing(id, row, node, context, mutations, counts);
         }
-        is_known
     }
 
     fn quarantined_chunk(&self, held: &HeldChunk, context: &Context) -> ChunkRow {

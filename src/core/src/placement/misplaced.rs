@@ -12,7 +12,7 @@ impl Topology {
     /// Returns the node whose copy would share fewer failure domains with the others if it moved to another node that
     /// accepts chunks. If there are several, returns the worst placed; `None` if no move improves the spread.
     pub fn misplaced<'a>(&self, nodes: &'a [NodeId]) -> Option<&'a NodeId> {
-        if !self.may_be_misplaced(nodes) {
+        if !self.may_be_misplaced(&self.leaves_of(nodes)) {
             return None;
         }
         let movable = nodes
@@ -21,13 +21,34 @@ impl Topology {
         self.worst_of(movable, nodes, true)
     }
 
+    /// Returns true if copies on these ascending leaves have the best spread, and none is misplaced.
+    pub(crate) fn is_well_spread(&self, leaves: &[u32]) -> bool {
+        let nodes = || {
+            leaves
+                .iter()
+                .map(|leaf| self.leaf(*leaf).id.clone())
+                .collect::<Vec<_>>()
+        };
+        let spread = self.spread_of_leaves(leaves);
+        // No move helps where each copy has a domain of its own, or where all share the only one.
+        let is_even = |level: usize| {
+            usize::from(spread.0[level]) == leaves.len()
+                || leaves
+                    .first()
+                    .is_none_or(|leaf| self.domain(*leaf, level) == self.all_leaves())
+        };
+        spread == self.best_spread(leaves.len())
+            && ((0..LEVELS).all(is_even)
+                || !self.may_be_misplaced(leaves)
+                || self.misplaced(&nodes()).is_none())
+    }
+
     /// Fast check without false negatives: returns true if, at some level, a domain that accepts chunks has at least
     /// two copies fewer than another domain. It is a false positive only if that domain lies in a wider one that
     /// already has its share of copies.
-    fn may_be_misplaced(&self, nodes: &[NodeId]) -> bool {
-        let leaves = self.leaves_of(nodes);
+    fn may_be_misplaced(&self, leaves: &[u32]) -> bool {
         (0..LEVELS).any(|level| {
-            let mut rest = leaves.as_slice();
+            let mut rest = leaves;
             let mut used_and_accepting = 0;
             let mut most = 0;
             let mut fewest = usize::MAX;

@@ -155,8 +155,13 @@ impl Topology {
     }
 
     /// Leaf index of a node.
-    pub(super) fn leaf_of(&self, node: &NodeId) -> Option<u32> {
+    pub(crate) fn leaf_of(&self, node: &NodeId) -> Option<u32> {
         self.by_id.get(node)
+    }
+
+    /// Ids of the nodes, by leaf index.
+    pub(crate) fn ids(&self) -> impl Iterator<Item = &NodeId> {
+        self.leaves.iter().map(|leaf| &leaf.id)
     }
 
     pub(super) fn leaf(&self, at: u32) -> &Leaf {

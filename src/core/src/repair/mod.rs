@@ -31,6 +31,7 @@ mod outage_sweep;
 mod pace;
 mod plan;
 mod rebalance;
+mod sieve;
 mod standing;
 mod successors;
 #[cfg(test)]
@@ -59,8 +60,9 @@ pub use missing_disk::{Listed, is_listed_loss, missing_disk};
 pub use node_liveness::NodeLiveness;
 pub use outage::{Outage, UNLISTED_SINCE_RESTORE, blind_spot, explains_report};
 pub use pace::CongestionWindow;
-pub use plan::{Finding, RepairPlan, RepairRound, awaits_upload, has_lost_disk, is_settled, plan};
+pub use plan::{Finding, RepairPlan, RepairRound, awaits_upload, has_lost_disk, plan};
 pub use rebalance::Imbalance;
+pub use sieve::Sieve;
 pub use standing::{Access, Reason, Standing, readable_on};
 pub use successors::{Successors, earlier_ids};
 pub use verification::{address_sharers, addresses_to_test, choose_verifier, holders_to_verify};

@@ -9,7 +9,7 @@ mod trim;
 use std::collections::BTreeMap;
 
 use super::{
-    Access, ChunkHealth, ChunkSummary, Condition, Imbalance, NodeLookup, Reason, RepairMemory, RepairPolicy,
+    ChunkHealth, ChunkSummary, Condition, Imbalance, NodeLookup, Reason, RepairMemory, RepairPolicy,
     Standing, TaskClass, Workload, assess, drains_verifiable_copy, readable_on,
 };
 use crate::command::{CopyPlan, TrimPlan, VerificationPlan};
@@ -93,29 +93,9 @@ impl Finding {
 
 /// Returns true if a new chunk with these copies is certainly [`ChunkSummary::UNCONFIRMED`] and needs no [`plan`].
 pub fn awaits_upload(replicas: &[ChunkCopy], nodes: &impl NodeLookup, wanted: usize) -> bool {
-    replicas.len() == wanted && are_on_working_nodes(replicas, CopyState::Assigned, nodes)
-}
-
-/// Returns true if a chunk with these copies is certainly healthy and needs no [`plan`].
-pub fn is_settled(
-    replicas: &[ChunkCopy],
-    nodes: &impl NodeLookup,
-    topology: &Topology,
-    wanted: usize,
-) -> bool {
-    let holders: Vec<_> = replicas.iter().map(|replica| replica.node.clone()).collect();
-    replicas.len() == wanted
-        && are_on_working_nodes(replicas, CopyState::Stored, nodes)
-        && topology.spread_of(&holders) == topology.best_spread(wanted)
-        && topology.misplaced(&holders).is_none()
-}
-
-fn are_on_working_nodes(replicas: &[ChunkCopy], state: CopyState, nodes: &impl NodeLookup) -> bool {
-    replicas.iter().all(|replica| {
-        let copy = Standing::at_worst(replica.state, nodes.node(&replica.node));
-        replica.state == state
-            && (copy.reason == Reason::Assigned || copy.is_available() && copy.access == Access::Readable)
-    })
+    let is_awaited =
+        |copy: &ChunkCopy| Standing::at_worst(copy.state, nodes.node(&copy.node)).reason == Reason::Assigned;
+    replicas.len() == wanted && replicas.iter().all(is_awaited)
 }
 
 /// Returns true if a node's disk has been lost for at least `delay`. Before that it may only be mounted late.

@@ -111,11 +111,16 @@ impl ChunkRow {
 
     /// Returns the highest number of copies that any of its files needs. Those without a policy need `default`.
     pub fn wanted(&self, default: usize) -> usize {
-        let Some(&(highest, _)) = self.needs.last() else {
+        Self::wanted_by(&self.needs, self.sharers, default)
+    }
+
+    /// Like [`Self::wanted`], from the fields of a row.
+    pub fn wanted_by(needs: &[(u32, u32)], sharers: u32, default: usize) -> usize {
+        let Some(&(highest, _)) = needs.last() else {
             return default;
         };
-        let with_policy: u64 = self.needs.iter().map(|(_, files)| u64::from(*files)).sum();
-        let has_others = with_policy <= u64::from(self.sharers);
+        let with_policy: u64 = needs.iter().map(|(_, files)| u64::from(*files)).sum();
+        let has_others = with_policy <= u64::from(sharers);
         (highest as usize).max(if has_others { default } else { 1 })
     }
 

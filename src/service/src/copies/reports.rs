@@ -72,7 +72,7 @@ impl Copies {
         let node: NodeId = validate::id(&self.base.limits, "node_id", node_id)?;
         context.scope.check(node.as_str())?;
         let held = validate::stored_chunks(&self.base.limits, chunks)?;
-        let ids: BTreeSet<ChunkId> = held.iter().map(|held| held.chunk.clone()).collect();
+
         let settings = self.base.settings();
         let removed = validate::removed_chunks(&self.base.limits, removed)?;
         let results = validate::verifications(
@@ -119,13 +119,14 @@ impl Copies {
             });
             index = self.base.propose(command, None, context.deadline).await?.index;
         }
-        if recorded == ids.len() as u64 {
+        if recorded == held.len() as u64 {
             return Ok(At {
                 index,
                 value: RejectedCopies::default(),
             });
         }
         // Some copies counted before, or do not count.
+        let ids: BTreeSet<ChunkId> = held.iter().map(|held| held.chunk.clone()).collect();
         let reads = ReadSet {
             chunks: ids.iter().cloned().collect(),
             ..ReadSet::default()

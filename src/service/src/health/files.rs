@@ -11,7 +11,7 @@ use crate::base::{ListPage, RequestContext, ServiceError, encode_token, inconsis
 use crate::files::FileListQuery;
 use crate::placement::NodeMap;
 
-/// A page ends with the file that reaches this number of chunks.
+/// A page ends with the file that reaches this number of chunks that are loaded. Those of settled files are not.
 const CHUNKS_PER_PAGE: usize = 5_000;
 
 /// Health of a file.
@@ -48,11 +48,29 @@ impl Health {
         } else {
             self.placement.cached_node_map(deadline).await?
         };
+        let (ids, factor) = (
+            page.items.iter().map(|item| item.id.clone()),
+            self.base.settings().replication_factor as usize,
+        );
+        let sifting = self
+            .base
+            .engine
+            .are_settled(node_map.sieve(), factor, ids.collect());
+        let mut are_settled = self
+            .base
+            .read("the files' chunks", deadline, sifting)
+            .await?
+            .into_iter();
+        let mut settled = Vec::new();
         let (mut reads, mut chunks, mut next_page_token) = (ReadSet::default(), 0, page.next_page_token);
         for item in page.items {
             if chunks >= CHUNKS_PER_PAGE {
                 next_page_token = reads.file_chunks.last().map(|(id, _)| encode_token(id.as_str()));
                 break;
+            }
+            if are_settled.next() == Some(true) {
+                settled.push((item.id, item.file.chunks.len()));
+                continue;
             }
             chunks += item.file.chunks.len();
             reads.file_chunks.push((item.id, usize::MAX));
@@ -73,6 +91,21 @@ impl Health {
                 shared_domain: self.shared_domain_of(file, &view, &node_map),
             });
         }
+        items.extend(settled.into_iter().map(|(id, chunks)| {
+            let affected = if is_restoring { chunks } else { 0 };
+            FileHealth {
+                id,
+                condition: if affected > 0 {
+                    Condition::Unconfirmed
+                } else {
+                    Condition::Healthy
+                },
+                chunks,
+                affected,
+                shared_domain: None,
+            }
+        }));
+        items.sort_by(|one, other| one.id.cmp(&other.id));
         let value = ListPage {
             items,
             next_page_token,

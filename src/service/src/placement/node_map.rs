@@ -10,7 +10,9 @@ use tokio::sync::Mutex;
 use zephyrfs_core::engine::{EngineError, Freshness, NodeWithHeartbeat};
 use zephyrfs_core::id::{NodeId, NodePositions};
 use zephyrfs_core::placement::{Candidate, Exclusion, Topology};
-use zephyrfs_core::repair::{Brake, BrakePolicy, NodeLiveness, NodeLookup, Successors, Witnesses, brake};
+use zephyrfs_core::repair::{
+    Brake, BrakePolicy, NodeLiveness, NodeLookup, Sieve, Successors, Witnesses, brake,
+};
 use zephyrfs_core::row::{HeartbeatRow, NodeRow};
 use zephyrfs_core::units::{ByteSize, Millis, Timestamp};
 use zephyrfs_core::{Engine, ReadSet};
@@ -45,7 +47,7 @@ pub(crate) struct NodeMap {
     /// Candidates for placement, in the same order.
     pub(crate) candidates: Vec<Candidate>,
     /// Candidates arranged for the placement planner.
-    pub(crate) topology: Topology,
+    pub(crate) topology: Arc<Topology>,
     /// Set if very many nodes fell silent together.
     pub(crate) brake: Option<Brake>,
     /// Time of creation by the engine's clock; `built_at` is the same by the monotonic clock of this process.
@@ -54,6 +56,7 @@ pub(crate) struct NodeMap {
     /// Nodes that can verify copies, once the data version allows it.
     verifiers: Vec<NodeId>,
     successors: OnceLock<Successors>,
+    sieve: OnceLock<Sieve>,
     witnesses: OnceLock<Witnesses>,
     memory: OnceLock<NodeMemory>,
     late_after: Millis,
@@ -112,6 +115,11 @@ impl NodeMap {
     /// Returns the latest registration at each address.
     pub(crate) fn successors(&self) -> &Successors {
         self.successors.get_or_init(|| Successors::of(self.nodes()))
+    }
+
+    pub(crate) fn sieve(&self) -> &Sieve {
+        self.sieve
+            .get_or_init(|| Sieve::new(self, Arc::clone(&self.topology)))
     }
 
     /// Returns what the nodes say about each other.
@@ -216,9 +224,10 @@ impl NodeMap {
         Self {
             verifiers: Vec::new(),
             successors: OnceLock::new(),
+            sieve: OnceLock::new(),
             witnesses: OnceLock::new(),
             memory: OnceLock::new(),
-            topology: Topology::new(candidates.iter().cloned()),
+            topology: Arc::new(Topology::new(candidates.iter().cloned())),
             candidates,
             positions: nodes.iter().map(|(id, _)| id).collect(),
             nodes,

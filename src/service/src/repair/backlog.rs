@@ -9,7 +9,7 @@ use zephyrfs_core::event::{Change, ChunkChanged, TaskChanged};
 use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::repair::{
     ChunkSummary, Finding, Forecast, HealthCounts, NodeLookup, RepairMemory, Standing, TaskClass, Workload,
-    awaits_upload, has_lost_disk, is_settled,
+    awaits_upload, has_lost_disk,
 };
 use zephyrfs_core::row::{ChunkRow, CopyState, DiskState, NodeRow, Reach};
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
@@ -194,7 +194,7 @@ impl Backlog {
                     .record(id, file, ChunkSummary::UNCONFIRMED, false);
             }
             Change::Chunk(id, ChunkChanged::Replicas { replicas })
-                if is_settled(replicas, nodes, &nodes.topology, wanted) && !memory.has_surplus(id) =>
+                if nodes.sieve().are_settled(replicas, wanted) && !memory.has_surplus(id) =>
             {
                 self.forget(id)
             }

@@ -252,8 +252,23 @@ impl Repairer {
         let Some(mut pass) = round.backlog.pass.clone() else {
             return Ok(false);
         };
-        let page = self.base.engine.scan_chunks(pass.cursor, CHUNKS_PER_PAGE);
-        let ChunkScan { items, next } = self.base.read("a page of chunks", None, page).await?;
+        let (engine, backlog) = (&self.base.engine, &*round.backlog);
+        let page = async {
+            match pass.reason {
+                // These correct what is recorded about chunks that have become settled without an event.
+                PassReason::Audit | PassReason::Spread => {
+                    Ok((engine.scan_chunks(pass.cursor, CHUNKS_PER_PAGE).await?, 0))
+                }
+                PassReason::First | PassReason::MissedEvents | PassReason::Recount => {
+                    let factor = backlog.policy.replication_factor as usize;
+                    engine
+                        .unsettled_chunks(backlog.nodes.sieve(), factor, pass.cursor, CHUNKS_PER_PAGE)
+                        .await
+                }
+            }
+        };
+        let (ChunkScan { items, next }, settled) = self.base.read("a page of chunks", None, page).await?;
+        pass.chunks += settled;
         pass.chunks += items.iter().filter(|(_, row)| row.is_referenced()).count() as u64;
         pass.cursor = next;
         self.handle_page(items, true, round).await?;

@@ -3,12 +3,13 @@
 use axum::extract::State;
 use utoipa::IntoParams;
 use utoipa_axum::{router::OpenApiRouter, routes};
+use zephyrfs_proto::rest::CheckedFiles;
 use zephyrfs_service::{FileListQuery, Limits};
 
 use super::lists::FilePageParams;
 use crate::convert::Convert;
 use crate::rest::api_error::ApiError;
-use crate::rest::dto::{self, CheckStopResponse, ErrorBody, FileHealth, Id, List, OptionalId};
+use crate::rest::dto::{self, CheckStopResponse, ErrorBody, Id, List, OptionalId};
 use crate::rest::request::{FreshnessParams, FromQuery, Query, QueryPairs, ReadContext};
 use crate::rest::response::{ApiResult, respond};
 use crate::rest::state::RestState;
@@ -19,6 +20,14 @@ pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
         .routes(routes!(ok_to_stop))
 }
 
+struct OnlyUnhealthy(bool);
+
+impl FromQuery for OnlyUnhealthy {
+    fn from_query(pairs: &QueryPairs<'_>, _: &Limits) -> Result<Self, ApiError> {
+        pairs.flag("unhealthy").map(Self)
+    }
+}
+
 /// List files with their health
 ///
 /// Pages of large files have fewer items than the limit. Continue until `next_page_token` is null.
@@ -26,18 +35,34 @@ pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
     get, path = "/api/v1/fsck", operation_id = "check_files", tag = "files",
     params(
         ("prefix" = Option<OptionalId>, Query, description = "Check only files whose ids start with this text."),
+        ("unhealthy" = Option<bool>, Query, description = "Only count the files that are healthy and well spread. A page may then be empty."),
         FilePageParams, FreshnessParams,
     ),
-    responses((status = 200, description = "A page of files", body = List<FileHealth>)),
+    responses((status = 200, description = "A page of files", body = CheckedFiles)),
 )]
 async fn fsck(
     State(state): State<RestState>,
     Query(query): Query<FileListQuery>,
+    Query(OnlyUnhealthy(only_unhealthy)): Query<OnlyUnhealthy>,
     ReadContext(context): ReadContext,
-) -> ApiResult<List<FileHealth>> {
+) -> ApiResult<CheckedFiles> {
     respond(
         state.service.health.check_files(query, context).await,
-        dto::list_page,
+        |mut page| {
+            let is_omitted = |file: &mut zephyrfs_service::FileHealth| {
+                only_unhealthy && file.affected == 0 && file.shared_domain.is_none()
+            };
+            let omitted = page.items.extract_if(.., is_omitted).count() as u64;
+            let List {
+                items,
+                next_page_token,
+            } = dto::list_page(page);
+            CheckedFiles {
+                items,
+                next_page_token,
+                omitted: only_unhealthy.then_some(omitted),
+            }
+        },
     )
 }
 

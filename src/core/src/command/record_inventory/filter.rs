@@ -12,8 +12,11 @@ impl RecordInventory {
         };
         let is_news = |held: &&HeldChunk| {
             let (mut mutations, mut counts) = (Vec::new(), InventoryCounts::default());
-            let is_known = self.record_known(held, node, view, context, &mut mutations, &mut counts);
-            !is_known || !mutations.is_empty()
+            let known = held.rows(view, context);
+            for row in known.into_iter().flatten() {
+                self.record_known(held, row, node, (view, context), &mut mutations, &mut counts);
+            }
+            known.iter().all(Option::is_none) || !mutations.is_empty()
         };
         self.held.iter().filter(is_news).cloned().collect()
     }
