@@ -19,11 +19,13 @@ pub enum Operation {
     UpdateChunkLocations,
     /// Looks up the nodes that store a chunk.
     FindChunkLocations,
+    /// Reports that a node stores several chunks.
+    ReportChunks,
 }
 
 impl Operation {
     /// All operations, in the order of their declaration and of reports.
-    pub const ALL: [Operation; 7] = [
+    pub const ALL: [Operation; 8] = [
         Operation::RegisterNode,
         Operation::NodeHeartbeat,
         Operation::HeartbeatStream,
@@ -31,6 +33,7 @@ impl Operation {
         Operation::RegisterFiles,
         Operation::UpdateChunkLocations,
         Operation::FindChunkLocations,
+        Operation::ReportChunks,
     ];
 
     /// Returns the name in the `.proto` file.
@@ -44,6 +47,7 @@ impl Operation {
             Operation::RegisterFiles => "RegisterFiles",
             Operation::UpdateChunkLocations => "UpdateChunkLocations",
             Operation::FindChunkLocations => "FindChunkLocations",
+            Operation::ReportChunks => "ReportChunks",
         }
     }
 }

@@ -8,7 +8,8 @@ use zephyrfs_proto::coordinator::coordinator_service_client::CoordinatorServiceC
 use zephyrfs_proto::coordinator::{
     FindChunkLocationsRequest, FindChunkLocationsResponse, NodeHeartbeatRequest, NodeHeartbeatResponse,
     RegisterFileRequest, RegisterFileResponse, RegisterFilesRequest, RegisterFilesResponse,
-    RegisterNodeRequest, RegisterNodeResponse, UpdateChunkLocationsRequest, UpdateChunkLocationsResponse,
+    RegisterNodeRequest, RegisterNodeResponse, ReportChunksRequest, ReportChunksResponse,
+    UpdateChunkLocationsRequest, UpdateChunkLocationsResponse,
 };
 
 use crate::operation::Operation;
@@ -79,6 +80,13 @@ rpc!(
     FindChunkLocationsRequest,
     FindChunkLocationsResponse,
     find_chunk_locations
+);
+
+rpc!(
+    ReportChunks,
+    ReportChunksRequest,
+    ReportChunksResponse,
+    report_chunks
 );
 
 impl Rpc for RegisterFilesRequest {

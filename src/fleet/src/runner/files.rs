@@ -109,7 +109,7 @@ impl FileLoad {
         }
     }
 
-    fn check(
+    pub(super) fn check(
         &self,
         chunks: &[ChunkMetadata],
         reply: RegisterFileResponse,

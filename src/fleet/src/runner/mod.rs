@@ -28,6 +28,7 @@ use crate::verify::{ChunkSample, Verification, Verifier};
 
 pub mod failures;
 pub mod files;
+mod filling;
 pub mod heartbeat_schedule;
 pub mod nodes;
 pub mod pacer;
@@ -259,6 +260,7 @@ fn register_files(
     if args.chunks.is_none() {
         begin.cancel();
     }
+    let in_batches = args.batches;
     let files_first = args.chunks.map(|chunks| chunks.div_ceil(shape.chunks as u64));
     let recorder = Arc::clone(&shared.recorder);
     let load = {
@@ -288,9 +290,12 @@ fn register_files(
         }
         if let Some(files) = files_first {
             let pacer = Pacer::new(UNLIMITED, Some(files), Instant::now());
-            load(pacer, ConfirmedBy::Client, clients as u64)
-                .run(clients)
-                .await;
+            let load = load(pacer, ConfirmedBy::Client, clients as u64);
+            if in_batches {
+                load.fill_in_batches(files).await;
+            } else {
+                load.run(clients).await;
+            }
             recorder.start_phase(STEADY);
         }
         begin.cancel();
