@@ -82,7 +82,7 @@ impl Sink {
             dump: dump.map_err(|error| write_failed(&error))?,
             bar: bar(
                 estimated_rows(totals),
-                "{bar:40} {human_pos} of about {human_len} rows, {per_sec}",
+                "{bar:40} {human_pos} of about {human_len} rows, {eta} left",
             ),
             failed: None,
         })
