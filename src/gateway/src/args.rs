@@ -54,6 +54,9 @@ pub(crate) struct Args {
     /// With --encryption-key, also serve plain files. Without one, let them replace encrypted files
     #[arg(long, env = "GATEWAY_ALLOW_UNENCRYPTED")]
     pub(crate) allow_unencrypted: bool,
+    /// Zone of this machine; chunks are read from the nearest working node
+    #[arg(long, env = "GATEWAY_ZONE")]
+    pub(crate) zone: Option<String>,
     /// Certificate for HTTPS, in PEM format. It is never shown to coordinators or nodes
     #[arg(
         long,

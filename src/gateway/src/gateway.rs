@@ -72,6 +72,7 @@ impl Gateway {
                 args.ca_file.clone(),
                 encryption.clone(),
                 args.allow_unencrypted,
+                args.zone.clone(),
             )?,
             secrets: Secrets::new(key),
             has_key_file: args.gateway_key.is_some(),

@@ -117,6 +117,9 @@ pub(crate) struct GetArgs {
     /// With a key, also read files that are not encrypted
     #[arg(long)]
     allow_unencrypted: bool,
+    /// Zone of this machine; chunks are read from the nearest working node
+    #[arg(long, env = "COORDINATOR_ZONE")]
+    zone: Option<String>,
 }
 
 /// Result of `file get`.
@@ -323,8 +326,17 @@ pub(super) async fn get(args: GetArgs, session: &mut Session<'_>) -> Result<(), 
         Some(moment) => files.get_at(&args.id, &moment, to, &options).await,
         None => files.get(&args.id, to, &options).await,
     };
-    let read = match with_bar(session, &args.keys, async |files| {
-        read(files.with_unencrypted(args.allow_unencrypted)).await
+    let read = match with_bar(session, &args.keys, async |mut files: Files| {
+        // The bar would overwrite the content on a terminal, or the output of the next program.
+        if args.to == Path::new(STANDARD) {
+            files = files.with_progress(|_, _| {});
+        }
+        read(
+            files
+                .with_unencrypted(args.allow_unencrypted)
+                .with_zone(args.zone.clone()),
+        )
+        .await
     })
     .await?
     {

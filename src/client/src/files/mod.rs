@@ -57,6 +57,7 @@ pub struct Files {
     progress: Arc<dyn Fn(u64, u64) + Send + Sync>,
     confirm: Arc<Confirmation>,
     keys: keys::Keys,
+    zone: Option<String>,
     relayed: Option<relay::Relayed>,
 }
 
@@ -70,6 +71,7 @@ impl Files {
             timeout: TIMEOUT,
             keys: keys::Keys::default(),
             relayed: None,
+            zone: None,
             progress: Arc::new(|_, _| {}),
             confirm: Arc::new(|_, _, _| true),
         }
@@ -79,6 +81,12 @@ impl Files {
     #[must_use]
     pub fn with_random(self, random: Random) -> Self {
         Self { random, ..self }
+    }
+
+    /// Prefers to read from working nodes in this zone, and then from those in its region.
+    #[must_use]
+    pub fn with_zone(self, zone: Option<String>) -> Self {
+        Self { zone, ..self }
     }
 
     /// Limits each request to the coordinator. For storage nodes, see [`NodeClient::with_timeout`].

@@ -47,13 +47,14 @@ pub struct Relay {
 pub struct Caller(Files);
 
 impl Relay {
-    /// See [`Files::with_encryption`] and [`Files::with_unencrypted`] for the last arguments.
+    /// See [`Files::with_encryption`], [`Files::with_unencrypted`] and [`Files::with_zone`] for the last arguments.
     pub fn new(
         endpoints: Endpoints,
         user_agent: &'static str,
         ca: Option<PathBuf>,
         keys: Vec<EncryptionKey>,
         allows_plain: bool,
+        zone: Option<String>,
     ) -> Result<Self, ClientError> {
         let trusted = ClientFiles { ca, identity: None };
         let client = Client::with_access(
@@ -66,7 +67,8 @@ impl Relay {
             files: files
                 .with_timeout(TIMEOUT)
                 .with_encryption(keys)
-                .with_unencrypted(allows_plain),
+                .with_unencrypted(allows_plain)
+                .with_zone(zone),
             common: Relayed::default(),
         })
     }

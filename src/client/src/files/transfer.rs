@@ -1,6 +1,6 @@
 //! Access to the coordinator and to storage nodes while files are transferred.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -47,6 +47,17 @@ pub(super) struct Node {
     pub(super) address: String,
     /// Only active nodes get new chunks. Others may still serve theirs.
     pub(super) is_active: bool,
+    pub(super) distance: Distance,
+    zone: Option<String>,
+    region: Option<String>,
+}
+
+/// What a node has in common with the client, the nearest first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Distance {
+    Zone,
+    Region,
+    Far,
 }
 
 impl Transfer {
@@ -142,7 +153,24 @@ impl Transfer {
     }
 
     async fn read_nodes(&self) -> Result<Arc<Nodes>, ClientError> {
-        let nodes = self.list(Request::get(["nodes"]), Node::of).await?;
+        let mut nodes = self.list(Request::get(["nodes"]), Node::of).await?;
+        let is_near = |node: &Node| node.zone.is_some() && node.zone == self.files.zone;
+        let regions: BTreeSet<_> = nodes
+            .iter()
+            .filter(|node| is_near(node))
+            .filter_map(|node| node.region.clone())
+            .collect();
+        for node in &mut nodes {
+            if is_near(node) {
+                node.distance = Distance::Zone;
+            } else if node
+                .region
+                .as_ref()
+                .is_some_and(|region| regions.contains(region))
+            {
+                node.distance = Distance::Region;
+            }
+        }
         let nodes = Arc::new(Nodes(
             nodes.into_iter().map(|node| (node.id.clone(), node)).collect(),
         ));
@@ -223,6 +251,9 @@ impl Node {
         capabilities.get(CHUNKS_HTTP)?;
         Some(Self {
             id: node_id,
+            distance: Distance::Far,
+            zone: capabilities.get("zone").cloned(),
+            region: capabilities.get("region").cloned(),
             is_active: status == "active",
             address: addresses.into_iter().next()?,
         })

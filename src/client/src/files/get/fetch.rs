@@ -88,7 +88,14 @@ impl Downloads {
             sources.extend(nodes.all().filter(|node| !holders.contains(&node.id)));
         }
         self.transfer.files.random.draw(|rng| sources.shuffle(rng));
-        sources.sort_by_cached_key(|node| (!holders.contains(&node.id), is_suspect(node), !node.is_active));
+        sources.sort_by_cached_key(|node| {
+            (
+                !holders.contains(&node.id),
+                is_suspect(node),
+                !node.is_active,
+                node.distance,
+            )
+        });
         sources.truncate(holders.len() + MAX_UNLISTED);
         sources.into()
     }
