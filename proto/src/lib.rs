@@ -2,6 +2,7 @@
 //!
 //! `scripts/generate-proto` writes that code, so builds need not compile the generator. CI checks that it is current.
 
+pub mod batch;
 pub mod rest;
 pub mod task;
 

@@ -18,6 +18,7 @@
 mod access;
 pub mod agent;
 mod attempt;
+mod batches;
 mod calls;
 mod client;
 mod endpoint;

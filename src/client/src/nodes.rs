@@ -12,10 +12,12 @@ use reqwest::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE};
 use reqwest::redirect::Policy;
 use reqwest::{Body, Method, RequestBuilder, Response, StatusCode, Url};
 use tokio::time::{Instant, sleep, timeout};
+use zephyrfs_proto::batch::{self, Item};
 use zephyrfs_proto::coordinator::IssueTicketsResponse;
 use zephyrfs_runtime::text::ends_in_folder;
 use zephyrfs_tls::{ClientConfig, ClientFiles, Token, for_joined_node};
 
+use crate::batches::{Batches, Destination, Lane};
 use crate::error::ClientError;
 use crate::stall::{Stalls, Watch};
 use crate::transport::{Http, Resolver, Transport, TransportError};
@@ -44,6 +46,9 @@ const MIN_UPLOAD_RATE: u64 = 8 << 10;
 /// Minimum rate at which a node reads or syncs a chunk, in bytes per second.
 const MIN_DISK_RATE: u64 = 8 << 20;
 
+/// Longest time for a batch of reads. One chunk on a disk that hangs delays all of them.
+const READ_BATCH_TIME: Duration = Duration::from_secs(1);
+
 /// Joined nodes whose connections are kept.
 const MAX_JOINED: usize = 1_024;
 /// Part of an error message that is shown.
@@ -58,6 +63,9 @@ pub struct NodeClient {
     timeout: Duration,
     stalls: Arc<Stalls>,
     joined: Arc<Mutex<JoinedNodes>>,
+    /// Name that the certificate of a joined node must have.
+    server_name: Option<Arc<str>>,
+    batches: Arc<Batches>,
 }
 
 /// Clients by the name in a node's certificate. They share no connections, because two nodes may claim one address.
@@ -174,6 +182,8 @@ impl NodeClient {
             timeout: STALL_TIMEOUT,
             stalls: Arc::default(),
             joined: Arc::default(),
+            batches: Arc::default(),
+            server_name: None,
         })
     }
 
@@ -198,6 +208,8 @@ impl NodeClient {
             timeout: STALL_TIMEOUT,
             stalls: Arc::default(),
             joined: Arc::default(),
+            batches: Arc::default(),
+            server_name: None,
         })
     }
 
@@ -249,6 +261,7 @@ impl NodeClient {
             )?,
         };
         joined.clients.insert(name.clone(), client.http.client.clone());
+        client.server_name = Some(name.as_str().into());
         // A volunteer must not get credentials that are valid at other nodes.
         if matches!(client.pass, Pass::Legacy { .. }) {
             client.pass = Pass::Legacy {
@@ -331,8 +344,68 @@ impl NodeClient {
             .run(self.http.send(request))
             .await
             .ok_or_else(|| stalled(address, watch))?;
-        let mut response = response.map_err(|error| unreachable(address, &error))?;
+        let response = response.map_err(|error| unreachable(address, &error))?;
         watch.step();
+        self.accept(address, response).await
+    }
+
+    /// Tries to read a chunk, or to store `content`, in a batch. Without a response, the caller sends its own request, and keeps the
+    /// lane meanwhile.
+    async fn send_with_others(
+        &self,
+        address: &str,
+        chunk: &str,
+        content: Option<Bytes>,
+        wants_receipt: bool,
+    ) -> Result<(Option<Response>, Arc<Lane>), NodeError> {
+        let (id, node) = split_node(chunk);
+        let (
+            Route {
+                url,
+                certified,
+                ticket,
+            },
+            is_write,
+        ) = (self.route(address, "batch", node)?, content.is_some());
+        let lane = self.batches.enter(Destination {
+            url,
+            server_name: self.server_name.clone(),
+            shows_certificate: certified.is_some(),
+            is_write,
+        });
+        let authorization = ticket
+            .map(|ticket| ticket.header().as_bytes().to_vec())
+            .unwrap_or_default();
+        let http = Http {
+            client: certified.unwrap_or(&self.http.client).clone(),
+            transport: self.http.transport.clone(),
+        };
+        let within = (self.timeout / 4).min(if is_write { Duration::MAX } else { READ_BATCH_TIME });
+        let reply = lane
+            .send(
+                Item {
+                    chunk_id: id.to_owned(),
+                    authorization,
+                    content,
+                    wants_receipt,
+                },
+                http,
+                within,
+            )
+            .await;
+        let response = reply.and_then(|batch::Reply { status, body }| {
+            let mut response = http::Response::builder()
+                .status(u16::try_from(status).ok()?)
+                .header(CONTENT_LENGTH, body.len());
+            if wants_receipt && !body.is_empty() {
+                response = response.header(RECEIPT, &*body);
+            }
+            response.body(body).ok().map(Response::from)
+        });
+        Ok((response, lane))
+    }
+
+    async fn accept(&self, address: &str, mut response: Response) -> Result<Response, NodeError> {
         let status = response.status();
         if status.is_success() {
             return Ok(response);
@@ -375,20 +448,31 @@ impl NodeClient {
         body: Body,
         wants_receipt: bool,
     ) -> Result<Option<String>, NodeError> {
+        let receipt = |response: Response| {
+            let text = response.headers().get(RECEIPT)?.to_str().ok();
+            text.filter(|text| text.len() <= MAX_RECEIPT).map(str::to_owned)
+        };
+        let watch = self.watch(address, size);
+        let _lane = match body
+            .as_bytes()
+            .filter(|content| content.len() <= batch::MAX_CHUNK)
+            .map(Bytes::copy_from_slice)
+        {
+            None => None,
+            content => match Box::pin(self.send_with_others(address, chunk, content, wants_receipt)).await? {
+                (Some(response), _) => return self.accept(address, response).await.map(receipt),
+                (None, lane) => Some(lane),
+            },
+        };
         let request = self.request(Method::PUT, address, chunk)?;
         let request = if wants_receipt {
             request.header(RECEIPT, "wanted")
         } else {
             request
         };
-        let receipt = |response: Response| {
-            let text = response.headers().get(RECEIPT)?.to_str().ok();
-            text.filter(|text| text.len() <= MAX_RECEIPT).map(str::to_owned)
-        };
         let request = request
             .header(CONTENT_TYPE, "application/octet-stream")
             .header(CONTENT_LENGTH, size);
-        let watch = self.watch(address, size);
         tokio::select! {
             biased;
             response = self.send(address, request.body(body), &watch) => response.map(receipt),
@@ -425,19 +509,51 @@ impl NodeClient {
     /// # Errors
     /// [`NodeError`].
     pub async fn get(&self, address: &str, chunk: &str) -> Result<Download, NodeError> {
+        self.get_sized(address, chunk, u64::MAX).await
+    }
+
+    /// Like [`Self::get`], for a chunk of the expected size. Small ones that are read at the same time share their requests.
+    ///
+    /// # Errors
+    /// [`NodeError`].
+    pub async fn get_sized(&self, address: &str, chunk: &str, size: u64) -> Result<Download, NodeError> {
         let watch = self.watch(address, 0);
+        let batched = if size <= batch::MAX_CHUNK as u64 {
+            Some(Box::pin(self.send_with_others(address, chunk, None, false)).await?)
+        } else {
+            None
+        };
+        let response = match batched {
+            Some((Some(response), _)) => self.accept(address, response).await?,
+            _ => {
+                self.send(address, self.request(Method::GET, address, chunk)?, &watch)
+                    .await?
+            }
+        };
         Ok(Download {
             address: address.to_owned(),
-            response: self
-                .send(address, self.request(Method::GET, address, chunk)?, &watch)
-                .await?,
+            response,
             watch,
             idle_since: Instant::now(),
         })
     }
 
-    /// Builds a request. The address comes from a node, and the id of the chunk from any user, so neither may choose the path.
     fn request(&self, method: Method, address: &str, chunk: &str) -> Result<RequestBuilder, NodeError> {
+        let (id, node) = split_node(chunk);
+        let Route {
+            url,
+            certified,
+            ticket,
+        } = self.route(address, id, node)?;
+        let request = certified.unwrap_or(&self.http.client).request(method, url);
+        Ok(match ticket {
+            Some(ticket) => request.header(AUTHORIZATION, ticket.header()),
+            None => request,
+        })
+    }
+
+    /// The address comes from a node, and the id of the chunk from any user, so neither may choose the path.
+    fn route(&self, address: &str, id: &str, node: Option<&str>) -> Result<Route<'_>, NodeError> {
         let scheme = if address.contains("://") { "" } else { "http://" };
         let base = Url::parse(&format!("{scheme}{address}")).ok();
         let base = base.filter(|url| matches!(url.scheme(), "http" | "https") && ends_in_folder(address));
@@ -446,14 +562,12 @@ impl NodeClient {
             reason: "this is not a storage node address".to_owned(),
         })?;
         let (is_encrypted, has_path) = (url.scheme() == "https", url.path() != "/");
-        let (id, node) = chunk
-            .split_once("?node=")
-            .map_or((chunk, None), |(id, node)| (id, Some(node)));
+
         if let Ok(mut path) = url.path_segments_mut() {
             path.pop_if_empty().extend(["chunks", id]);
         }
         url.set_query(node.map(|node| format!("node={node}")).as_deref());
-        let (client, ticket) = match &self.pass {
+        let (certified, ticket) = match &self.pass {
             _ if !is_encrypted => (None, None),
             Pass::Ticket(ticket) => (None, Some(ticket.clone())),
             // Below a path may be another service that trusts the certificate.
@@ -462,12 +576,26 @@ impl NodeClient {
                 token.as_ref().and_then(Token::ticket),
             ),
         };
-        let request = client.unwrap_or(&self.http.client).request(method, url);
-        Ok(match ticket {
-            Some(ticket) => request.header(AUTHORIZATION, ticket.header()),
-            None => request,
+        Ok(Route {
+            url,
+            certified,
+            ticket,
         })
     }
+}
+
+/// Where a request goes, and what it shows.
+struct Route<'c> {
+    url: Url,
+    certified: Option<&'c reqwest::Client>,
+    ticket: Option<Token>,
+}
+
+/// Splits the result of [`NodeClient::on_node`].
+fn split_node(chunk: &str) -> (&str, Option<&str>) {
+    chunk
+        .split_once("?node=")
+        .map_or((chunk, None), |(id, node)| (id, Some(node)))
 }
 
 impl Download {

@@ -10,6 +10,8 @@ use std::path::Path;
 use rustix::fs::Mode;
 use rustix::process::{Resource, getrlimit, setrlimit};
 
+use crate::direct;
+
 /// Makes the files and directories that this process creates from now on private to its user.
 pub fn keep_private() {
     rustix::process::umask(Mode::RWXG | Mode::RWXO);
@@ -126,11 +128,15 @@ impl OpenFile for File {
     }
 
     fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
-        FileExt::read_exact_at(self, buffer, offset)
+        direct::transfer(self, direct::is_suitable(buffer, offset), || {
+            FileExt::read_exact_at(self, buffer, offset)
+        })
     }
 
     fn write_all_at(&self, content: &[u8], offset: u64) -> io::Result<()> {
-        FileExt::write_all_at(self, content, offset)
+        direct::transfer(self, direct::is_suitable(content, offset), || {
+            FileExt::write_all_at(self, content, offset)
+        })
     }
 
     fn sync(&self) -> io::Result<()> {

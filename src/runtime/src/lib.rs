@@ -3,6 +3,7 @@
 //! Internal: any release may change this crate, except for what `zephyrfs-client` exposes.
 
 pub mod clock;
+pub mod direct;
 pub mod duration;
 pub mod files;
 pub mod json_field;

@@ -3,6 +3,7 @@
 use std::fs;
 
 use serde_json::json;
+use zephyrfs_proto::batch::{self, Item, Reply};
 use zephyrfs_tests::{TestStore, run_to_end, until};
 use zephyrfs_tls::Token;
 
@@ -322,5 +323,63 @@ async fn node_takes_its_id_from_its_certificate_whose_expiry_is_a_problem() {
         (status.contains("certificates_expire") && status.contains("node brief")).then_some(())
     })
     .await;
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_chunk_of_a_batch_needs_its_own_ticket_and_content() {
+    let network = Network::start(2, &["auth.legacy_node_access=false"]).await;
+    network.put("client", "a", "one").await;
+    network.put("client", "b", "two").await;
+    let ticket = async |operation| {
+        format!(
+            "Bearer {}",
+            network
+                .ticket("client", operation, "a", (&hash("one"), "s0"))
+                .await
+                .unwrap()
+        )
+    };
+    let (read, write) = (ticket("read").await, ticket("write").await);
+    let cases = [
+        (&*read, "one", None, 200),
+        (&read, "two", None, 401),
+        ("", "one", None, 401),
+        (&read, "one", Some("one"), 403),
+        (&write, "one", Some("one"), 201),
+        (&write, "one", Some("bad"), 400),
+        (&write, "two", Some("two"), 401),
+    ];
+    let items = cases.map(|(ticket, chunk, content, _)| Item {
+        chunk_id: hash(chunk),
+        authorization: ticket.into(),
+        content: content.map(Into::into),
+        wants_receipt: false,
+    });
+    let send = async |query: &str| {
+        let url = format!("{}/chunks/batch?{query}", network.stores[0].address());
+        network
+            .request("", "POST", &url)
+            .body(batch::encode(&items))
+            .send()
+            .await
+            .unwrap()
+    };
+    let replies: Vec<Reply> = batch::decode(send("chunks=7").await.bytes().await.unwrap(), 7).unwrap();
+    assert_eq!(
+        replies.iter().map(|reply| reply.status).collect::<Vec<_>>(),
+        cases.map(|case| case.3),
+        "{replies:?}"
+    );
+    assert_eq!(replies[0].body, "one");
+    for (query, status) in [
+        ("chunks=6", 400),
+        ("chunks=8", 400),
+        ("chunks=65", 400),
+        ("chunks=7&node=s1", 421),
+    ] {
+        assert_eq!(send(query).await.status(), status, "{query}");
+    }
+    assert_eq!(network.read("viewer", "a").await.unwrap(), "one");
     network.end().await;
 }

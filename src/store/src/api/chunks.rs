@@ -16,15 +16,19 @@ use futures::{Stream, TryStreamExt as _};
 use http_range_header::{EndPosition, StartPosition, parse_range_header};
 use tokio::time::timeout;
 use zephyrfs_client::{RECEIPT, RECEIVED_BYTES};
+use zephyrfs_runtime::direct::Block;
 
 use super::error::ApiError;
 use super::state::{ApiState, Lane, SMALL_PART};
 use crate::chunk_id::ChunkId;
-use crate::disk::{ChunkReader, RangeReader};
+use crate::disk::{ChunkReader, PART, RangeReader};
 use crate::node::Node;
 
 /// Time without data after which an upload fails. A client that has lost its network never closes its connection.
 const MAX_SILENCE: Duration = Duration::from_secs(120);
+
+/// Each part of an upload costs a change of threads and a wait for the disk.
+const WRITTEN_PART: usize = 1 << 20;
 
 /// Stores the body. The response comes when it is durable and the coordinator knows it.
 pub(super) async fn put(
@@ -36,7 +40,7 @@ pub(super) async fn put(
     let id: ChunkId = id.parse()?;
     let size = headers.get(header::CONTENT_LENGTH);
     let size = size.and_then(|size| size.to_str().ok()?.parse().ok());
-    let (lane, upload) = (state.lane(size), state.begin_upload(id));
+    let (lane, upload) = (state.lane(size, WRITTEN_PART), state.begin_upload(id));
     let content = pin!(until_silent(body).inspect_ok(|part| upload.add(part.len())));
     state.node.store(id, size, lane.part, content).await?;
     let receipt = if headers.contains_key(RECEIPT) {
@@ -94,16 +98,16 @@ pub(super) async fn get(
         .open(id, move |reader| Opened::of(reader, is_whole))
         .await?;
     let reader = match opened.ok_or_else(ApiError::not_found)? {
-        Opened::Reader(reader) => *reader,
+        Opened::Reader(reader) => reader,
         Opened::Content(content) => {
-            let content = content.map_err(|error| unreadable(&state.node, id, &error))?;
+            let content = whole(&state.node, id, content)?;
             let size = content.len() as u64;
-            state.node.metrics().sent(size);
+
             return Ok(with_length(content.into(), size));
         }
     };
     let size = reader.size();
-    let lane = state.lane(Some(size));
+    let lane = state.lane(Some(size), PART);
     match range.map_or(Requested::Whole, |range| requested_range(range, size)) {
         Requested::Whole => Ok(with_length(stream(state.node, id, reader, lane), size)),
         Requested::Part(range) => part(&state.node, id, reader, range, lane).await,
@@ -117,19 +121,26 @@ pub(super) async fn get(
 }
 
 /// A chunk to send. A small one is read at once, because changing threads costs more than reading it.
-enum Opened {
-    Content(io::Result<Vec<u8>>),
-    Reader(Box<ChunkReader>),
+pub(super) enum Opened {
+    Content(io::Result<Block>),
+    Reader(ChunkReader),
 }
 
 impl Opened {
-    fn of(mut reader: ChunkReader, is_whole: bool) -> Self {
+    pub(super) fn of(mut reader: ChunkReader, is_whole: bool) -> Self {
         if !is_whole || reader.size() > SMALL_PART as u64 {
-            return Self::Reader(Box::new(reader));
+            return Self::Reader(reader);
         }
-        let mut content = Vec::new();
-        Self::Content(reader.read_up_to(SMALL_PART, &mut content).map(|()| content))
+        let mut content = Block::new(reader.size() as usize);
+        Self::Content(reader.read(&mut content).map(|()| content))
     }
+}
+
+/// Returns a small chunk that is about to be sent.
+pub(super) fn whole(node: &Node, id: ChunkId, content: io::Result<Block>) -> Result<Bytes, ApiError> {
+    let content = content.map_err(|error| unreadable(node, id, &error))?;
+    node.metrics().sent(content.len() as u64);
+    Ok(Bytes::from_owner(content))
 }
 
 fn unreadable(node: &Node, id: ChunkId, error: &io::Error) -> ApiError {
@@ -218,18 +229,18 @@ async fn part(
 
 /// Reads parts of a chunk.
 trait Parts: Send + 'static {
-    fn read(&mut self, max: usize, part: &mut Vec<u8>) -> io::Result<()>;
+    fn read(&mut self, part: &mut Block) -> io::Result<()>;
 }
 
 impl Parts for ChunkReader {
-    fn read(&mut self, max: usize, part: &mut Vec<u8>) -> io::Result<()> {
-        self.read_up_to(max, part)
+    fn read(&mut self, part: &mut Block) -> io::Result<()> {
+        Self::read(self, part)
     }
 }
 
 impl Parts for RangeReader {
-    fn read(&mut self, max: usize, part: &mut Vec<u8>) -> io::Result<()> {
-        self.read_up_to(max, part)
+    fn read(&mut self, part: &mut Block) -> io::Result<()> {
+        Self::read(self, part)
     }
 }
 
@@ -238,9 +249,9 @@ fn stream<R: Parts>(node: Arc<Node>, id: ChunkId, reader: R, lane: Lane) -> Body
     Body::from_stream(try_unfold(
         (node, reader, lane),
         move |(node, mut reader, lane)| async move {
-            let (max, mut part) = (lane.part, Vec::with_capacity(lane.part));
+            let mut part = Block::new(lane.part);
             let (read, part, reader) = node
-                .on_disks(move |_| (reader.read(max, &mut part), part, reader))
+                .on_disks(move |_| (reader.read(&mut part), part, reader))
                 .await
                 .map_err(io::Error::other)?;
             if let Err(error) = read {
@@ -249,7 +260,7 @@ fn stream<R: Parts>(node: Arc<Node>, id: ChunkId, reader: R, lane: Lane) -> Body
             }
             node.metrics().sent(part.len() as u64);
             let is_end = part.is_empty();
-            Ok((!is_end).then(|| (Bytes::from(part), (node, reader, lane))))
+            Ok((!is_end).then(|| (Bytes::from_owner(part), (node, reader, lane))))
         },
     ))
 }

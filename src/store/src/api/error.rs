@@ -11,8 +11,8 @@ use crate::node::NodeError;
 /// An error response.
 #[derive(Debug)]
 pub(super) struct ApiError {
-    status: StatusCode,
-    reason: String,
+    pub(super) status: StatusCode,
+    pub(super) reason: String,
 }
 
 impl ApiError {

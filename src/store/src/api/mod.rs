@@ -1,6 +1,7 @@
 //! HTTP API: chunks, health and metrics.
 
 mod access;
+mod batch;
 mod chunks;
 mod completion;
 mod error;
@@ -12,9 +13,8 @@ use axum::extract::{Path, Request, State};
 use axum::http::{Extensions, Method, StatusCode, header};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
+use axum::routing::{get, post};
 use axum::{Json, Router};
-use percent_encoding::percent_decode_str;
 use serde_json::json;
 use zephyrfs_tls::{ChunkOperation, ClientInfo};
 
@@ -37,6 +37,8 @@ pub(crate) fn router(node: Arc<Node>, gate: Gate) -> Router {
     Router::new()
         .route("/chunks/{id}", chunk)
         .route_layer(from_fn_with_state(state.clone(), authorize))
+        // It authorizes each of its items.
+        .route("/chunks/batch", post(batch::post))
         .route("/metrics", get(metrics))
         .route("/health", get(health))
         .route("/live", get(async || "ok\n"))
@@ -58,17 +60,7 @@ async fn authorize(
         _ => Some(ChunkOperation::Delete),
     };
     let (parts, body) = request.into_parts();
-    let named = parts
-        .uri
-        .query()
-        .and_then(|query| query.split('&').find_map(|pair| pair.strip_prefix("node=")));
-    let own = state.node.disks().node_id().unwrap_or_default();
-    if named.is_some_and(|named| !percent_decode_str(named).eq(own.bytes())) {
-        return Err(ApiError::new(
-            StatusCode::MISDIRECTED_REQUEST,
-            &format!("this is node {own}; another node advertises its address"),
-        ));
-    }
+    state.check_named_node(&parts.uri)?;
     let client = parts.extensions.get::<ClientInfo>();
     // Only valid ids are worth a question to the coordinator.
     id.parse::<ChunkId>()?;

@@ -4,17 +4,24 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use axum::http::{StatusCode, Uri};
 use parking_lot::Mutex;
+use percent_encoding::percent_decode_str;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use zephyrfs_runtime::files::descriptor_limit;
 
 use super::access::Gate;
+use super::error::ApiError;
 use crate::chunk_id::ChunkId;
-use crate::disk::PART;
+
 use crate::node::Node;
 
 /// Transfers that use large parts, which saves time. Further ones use small parts instead of waiting, so that slow clients
 /// cannot block others. The limit on connections bounds their memory.
 const FAST_TRANSFERS: usize = 16;
+
+/// Chunks in all batches together. Each needs memory, and a descriptor beyond those of the connections.
+const BATCHED_CHUNKS: usize = 512;
 
 /// Size of a small part in bytes.
 pub(super) const SMALL_PART: usize = 16 << 10;
@@ -25,6 +32,7 @@ pub(super) struct ApiState {
     pub(super) node: Arc<Node>,
     pub(super) gate: Arc<Gate>,
     fast_transfers: Arc<Semaphore>,
+    batched: Arc<Semaphore>,
     /// Bytes that the running uploads of each chunk have received together.
     uploads: Arc<Mutex<HashMap<ChunkId, Arc<AtomicU64>>>>,
 }
@@ -50,19 +58,40 @@ impl ApiState {
             gate: Arc::new(gate),
             fast_transfers: Arc::new(Semaphore::new(FAST_TRANSFERS)),
             uploads: Arc::default(),
+            batched: Arc::new(Semaphore::new(BATCHED_CHUNKS.min(descriptor_limit() / 16))),
         }
     }
 
     /// Returns the memory for the transfer of a chunk of this size.
-    pub(super) fn lane(&self, size: Option<u64>) -> Lane {
+    pub(super) fn lane(&self, size: Option<u64>, large_part: usize) -> Lane {
         let is_large = size.is_none_or(|size| size > SMALL_PART as u64);
         let permit = is_large
             .then(|| Arc::clone(&self.fast_transfers).try_acquire_owned().ok())
             .flatten();
         Lane {
-            part: if permit.is_some() { PART } else { SMALL_PART },
+            part: if permit.is_some() { large_part } else { SMALL_PART },
             _permit: permit,
         }
+    }
+
+    /// Returns `None` while other batches have too many chunks.
+    pub(super) fn room_for_batch(&self, chunks: u32) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.batched).try_acquire_many_owned(chunks).ok()
+    }
+
+    /// Rejects a request for another node.
+    pub(super) fn check_named_node(&self, uri: &Uri) -> Result<(), ApiError> {
+        let named = uri
+            .query()
+            .and_then(|query| query.split('&').find_map(|pair| pair.strip_prefix("node=")));
+        let own = self.node.disks().node_id().unwrap_or_default();
+        if named.is_some_and(|named| !percent_decode_str(named).eq(own.bytes())) {
+            return Err(ApiError::new(
+                StatusCode::MISDIRECTED_REQUEST,
+                &format!("this is node {own}; another node advertises its address"),
+            ));
+        }
+        Ok(())
     }
 
     pub(super) fn begin_upload(&self, id: ChunkId) -> Upload<'_> {

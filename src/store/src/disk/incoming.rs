@@ -19,7 +19,8 @@ pub(crate) struct Incoming {
     files: Arc<dyn FileSystem>,
     path: PathBuf,
     file: Box<dyn OpenFile>,
-    hasher: Hasher,
+    /// Boxed, because it has two kilobytes and moves between threads.
+    hasher: Box<Hasher>,
     is_kept: bool,
 }
 
@@ -31,7 +32,7 @@ impl Incoming {
             file: files.create(&path).map_err(DiskError::at(&directory))?,
             files: Arc::clone(files),
             path,
-            hasher: Hasher::new(),
+            hasher: Box::default(),
             is_kept: false,
         })
     }

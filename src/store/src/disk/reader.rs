@@ -4,6 +4,7 @@ use std::io;
 use std::ops::Range;
 
 use blake3::Hasher;
+use zephyrfs_runtime::direct::Block;
 
 use super::file_system::OpenFile;
 use crate::chunk_id::ChunkId;
@@ -16,7 +17,8 @@ pub(crate) const PART: usize = 256 << 10;
 pub(crate) struct ChunkReader {
     id: ChunkId,
     file: Box<dyn OpenFile>,
-    hasher: Hasher,
+    /// Boxed, because it has two kilobytes and moves between threads.
+    hasher: Box<Hasher>,
     size: u64,
     position: u64,
 }
@@ -27,7 +29,7 @@ impl ChunkReader {
         Ok(Self {
             id,
             file,
-            hasher: Hasher::new(),
+            hasher: Box::default(),
             size,
             position: 0,
         })
@@ -41,13 +43,8 @@ impl ChunkReader {
     ///
     /// # Errors
     /// `InvalidData` if the content is damaged, or another error of the disk.
-    pub(crate) fn read(&mut self, part: &mut Vec<u8>) -> io::Result<()> {
-        self.read_up_to(PART, part)
-    }
-
-    /// Like [`Self::read`], with parts of at most `max` bytes.
-    pub(crate) fn read_up_to(&mut self, max: usize, part: &mut Vec<u8>) -> io::Result<()> {
-        read_part(&*self.file, self.position..self.size, max, part)?;
+    pub(crate) fn read(&mut self, part: &mut Block) -> io::Result<()> {
+        read_part(&*self.file, self.position..self.size, part)?;
         self.hasher.update(part);
         self.position += part.len() as u64;
         if self.position == self.size && !self.id.is_hash(&self.hasher.finalize()) {
@@ -61,7 +58,7 @@ impl ChunkReader {
 
     /// Reads everything to check it.
     pub(crate) fn verify(&mut self) -> io::Result<()> {
-        let mut part = Vec::new();
+        let mut part = Block::new(PART);
         loop {
             self.read(&mut part)?;
             if part.is_empty() {
@@ -89,18 +86,15 @@ pub(crate) struct RangeReader {
 
 impl RangeReader {
     /// Replaces the content of `part` with the next part, which is empty at the end.
-    pub(crate) fn read_up_to(&mut self, max: usize, part: &mut Vec<u8>) -> io::Result<()> {
-        read_part(&*self.file, self.left.clone(), max, part)?;
+    pub(crate) fn read(&mut self, part: &mut Block) -> io::Result<()> {
+        read_part(&*self.file, self.left.clone(), part)?;
         self.left.start += part.len() as u64;
         Ok(())
     }
 }
 
 /// Reads the first part of `left`. Fails if the file is shorter.
-fn read_part(file: &dyn OpenFile, left: Range<u64>, max: usize, part: &mut Vec<u8>) -> io::Result<()> {
-    part.resize(
-        usize::try_from(left.end - left.start).map_or(max, |left| left.min(max)),
-        0,
-    );
+fn read_part(file: &dyn OpenFile, left: Range<u64>, part: &mut Block) -> io::Result<()> {
+    part.resize(left.end - left.start);
     file.read_exact_at(part, left.start)
 }

@@ -13,13 +13,14 @@ use rand::seq::IndexedRandom as _;
 use tokio::sync::watch;
 use zephyrfs_client::agent::SeenState;
 use zephyrfs_runtime::Random;
+use zephyrfs_runtime::direct::Block;
 use zephyrfs_runtime::files::OpenFile;
 use zephyrfs_runtime::panics::Panicked;
 use zephyrfs_runtime::shared_syncs::{Batches, NewFile, SharedSync, Syncs, finish_alone};
 
 use crate::chunk_id::ChunkId;
 use crate::disk::{
-    ChunkReader, Directory, DiskError, FileSystem, Finding, Incoming, Mounts, StoredChunk, TICK,
+    ChunkReader, Directory, DiskError, FileSystem, Finding, Incoming, Mounts, PART, StoredChunk, TICK,
 };
 
 /// The disks of the node.
@@ -372,7 +373,7 @@ impl Disks {
 
     /// Stores a deleted chunk again, from its open file.
     pub(crate) fn put_back(self: &Arc<Self>, id: ChunkId, mut deleted: ChunkReader) -> Result<(), DiskError> {
-        let (mut chunk, mut part) = (self.begin(id, Some(deleted.size()))?, Vec::new());
+        let (mut chunk, mut part) = (self.begin(id, Some(deleted.size()))?, Block::new(PART));
         loop {
             deleted.read(&mut part).map_err(chunk.directory.volume.error())?;
             if part.is_empty() {

@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use futures::{Stream, StreamExt as _};
 use rand::RngExt;
@@ -21,6 +22,7 @@ use tonic::Status;
 use zephyrfs_client::agent::{Confirmations, Links, Process, SharedLinks, Storage, Unconfirmed};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::task::Source;
+use zephyrfs_runtime::direct::Block;
 use zephyrfs_runtime::panics::{self, Panicked};
 
 use crate::chunk_id::ChunkId;
@@ -160,22 +162,46 @@ impl Node {
         mut content: impl Stream<Item = Result<Bytes, E>> + Unpin,
     ) -> Result<(), NodeError> {
         let mut chunk = Partial(None);
-        let mut parts = Vec::new();
-        let mut pending = 0;
+        let mut block = Block::new(part_size);
         while let Some(part) = content.next().await {
             let part = part.map_err(|error| NodeError::Incomplete(error.to_string()))?;
-            pending += part.len();
-            parts.push(part);
-            if pending >= part_size {
-                pending = 0;
-                let parts = std::mem::take(&mut parts);
-                let begun = chunk.0.take();
-                chunk.0 = Some(
-                    self.on_disks(move |disks| write(disks, id, size, begun, &parts))
-                        .await??,
-                );
+            let mut rest = block.fill(&part);
+            while block.len() == part_size {
+                let (begun, written) = (chunk.0.take(), block);
+                let (begun, written) = self
+                    .on_disks(move |disks| (write(disks, id, size, begun, &written), written))
+                    .await?;
+                (chunk.0, block) = (Some(begun?), written);
+                block.resize(0);
+                rest = block.fill(rest);
             }
         }
+        self.complete(id, size, chunk, Bytes::from_owner(block)).await
+    }
+
+    /// Stores small chunks like [`Self::store`], with one change of threads to create all their files.
+    pub(crate) async fn store_all(
+        &self,
+        chunks: Vec<(ChunkId, Bytes)>,
+    ) -> Result<Vec<Result<(), NodeError>>, NodeError> {
+        let begun = self.on_disks(|disks| {
+            let begin =
+                |(id, content): (_, Bytes)| (disks.begin(id, Some(content.len() as u64)), id, content);
+            chunks.into_iter().map(begin).collect::<Vec<_>>()
+        });
+        let completing = begun.await?.into_iter().map(|(chunk, id, content)| async move {
+            self.complete(id, None, Partial(Some(chunk?)), content).await
+        });
+        Ok(join_all(completing).await)
+    }
+
+    async fn complete(
+        &self,
+        id: ChunkId,
+        size: Option<u64>,
+        mut chunk: Partial,
+        rest: Bytes,
+    ) -> Result<(), NodeError> {
         // A task to delete the chunk must not come between.
         let _lock = self.locks.lock(id).await;
         let chunk = match chunk.0.take() {
@@ -185,7 +211,7 @@ impl Node {
         let finishing = self.disks.finish(ReceivedChunk {
             id,
             chunk,
-            rest: parts,
+            rest: vec![rest],
         });
         let size = self.disks.unless_hung(Box::pin(finishing)).await???;
         self.metrics.received(size);
@@ -197,23 +223,41 @@ impl Node {
     pub(crate) async fn open<T: Send + 'static>(
         &self,
         id: ChunkId,
-        begin: impl FnOnce(ChunkReader) -> T + Send + 'static,
+        begin: impl Fn(ChunkReader) -> T + Send + 'static,
     ) -> Result<Option<T>, NodeError> {
-        // An empty file is never read, so its hash is checked here.
-        let is_plausible = move |reader: &ChunkReader| reader.size() > 0 || id.is_hash(&blake3::hash(b""));
-        let open =
-            move |disks: &Arc<Disks>| disks.read(id).map(|found| found.filter(is_plausible).map(begin));
-        let opened = self.on_disks(open).await?;
-        // A copy that was unreadable counts again once it is verified.
-        let was_unreadable = self
-            .disks
-            .directories()
-            .iter()
-            .any(|directory| directory.is_unreadable(id));
-        if was_unreadable || !matches!(opened, Ok(Some(_))) {
-            self.suspect(id);
-        }
-        Ok(opened?)
+        self.open_all(vec![id], begin).await?.pop().ok_or(Panicked)?
+    }
+
+    /// Like [`Self::open`], with one change of threads for all chunks.
+    pub(crate) async fn open_all<T: Send + 'static>(
+        &self,
+        ids: Vec<ChunkId>,
+        begin: impl Fn(ChunkReader) -> T + Send + 'static,
+    ) -> Result<Vec<Result<Option<T>, NodeError>>, NodeError> {
+        let opening = self.on_disks(move |disks| {
+            let open = |id: ChunkId| {
+                // An empty file is never read, so its hash is checked here.
+                let is_plausible = |reader: &ChunkReader| reader.size() > 0 || id.is_hash(&blake3::hash(b""));
+                (
+                    id,
+                    disks.read(id).map(|found| found.filter(is_plausible).map(&begin)),
+                )
+            };
+            ids.into_iter().map(open).collect::<Vec<_>>()
+        });
+        let opened = opening.await?.into_iter().map(|(id, opened)| {
+            // A copy that was unreadable counts again once it is verified.
+            let was_unreadable = self
+                .disks
+                .directories()
+                .iter()
+                .any(|directory| directory.is_unreadable(id));
+            if was_unreadable || !matches!(opened, Ok(Some(_))) {
+                self.suspect(id);
+            }
+            Ok(opened?)
+        });
+        Ok(opened.collect())
     }
 
     /// Has a chunk examined in the background, because reading it failed.
@@ -425,15 +469,13 @@ fn write(
     id: ChunkId,
     size: Option<u64>,
     chunk: Option<NewChunk>,
-    parts: &[Bytes],
+    part: &[u8],
 ) -> Result<NewChunk, DiskError> {
     let mut chunk = match chunk {
         Some(chunk) => chunk,
         None => disks.begin(id, size)?,
     };
-    for part in parts {
-        chunk.write(part)?;
-    }
+    chunk.write(part)?;
     Ok(chunk)
 }
 

@@ -76,7 +76,7 @@ impl Verifier {
             if known.contains(&source.node_id) {
                 is_present(node, source, id).await
             } else {
-                has_content(node, source, id).await
+                has_content(node, source, id, task.size).await
             }
         };
         let reads = join_all(task.sources.iter().map(|source| timeout(limit, check(source)))).await;
@@ -131,12 +131,18 @@ impl Verifier {
 }
 
 /// Opens a copy on another node.
-pub(super) async fn open(node: &Node, source: &Source, id: ChunkId) -> Result<Download, TransferError> {
+pub(super) async fn open(
+    node: &Node,
+    source: &Source,
+    id: ChunkId,
+    size: u64,
+) -> Result<Download, TransferError> {
     let nodes = node.links().reader(&id.to_string(), source).await?;
     nodes
-        .get(
+        .get_sized(
             &source.address,
             &NodeClient::on_node(&id.to_string(), &source.node_id),
+            size,
         )
         .await
 }
@@ -152,8 +158,8 @@ pub(super) async fn is_present(node: &Node, source: &Source, id: ChunkId) -> Res
         .await
 }
 
-async fn has_content(node: &Node, source: &Source, id: ChunkId) -> Result<bool, TransferError> {
-    let mut download = open(node, source, id).await?;
+async fn has_content(node: &Node, source: &Source, id: ChunkId, size: u64) -> Result<bool, TransferError> {
+    let mut download = open(node, source, id, size).await?;
     let mut hasher = blake3::Hasher::new();
     while let Some(part) = download.next().await? {
         hasher.update(&part);

@@ -93,7 +93,7 @@ fn damaged_or_wrong_content_is_never_returned_completely() {
     for damaged in [&flipped[..], &large[1..], b""] {
         fs::write(file_of(&root, id), damaged).unwrap();
         let mut reader = disks.read(id).unwrap().unwrap();
-        let (mut received, mut part) = (0, Vec::new());
+        let (mut received, mut part) = (0, zephyrfs_runtime::direct::Block::new(crate::disk::PART));
         let error = loop {
             match reader.read(&mut part) {
                 Ok(()) => received += part.len(),

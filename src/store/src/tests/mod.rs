@@ -6,6 +6,7 @@ mod files;
 mod hangs;
 mod mounts;
 mod sequences;
+mod shared_requests;
 mod uploads;
 
 use std::sync::Arc;
@@ -54,7 +55,10 @@ pub(crate) fn store(disks: &Arc<Disks>, content: &[u8]) -> ChunkId {
 /// Returns the content of a chunk, which must not be damaged.
 fn content(disks: &Disks, id: ChunkId) -> Option<Vec<u8>> {
     let mut reader = disks.read(id).unwrap()?;
-    let (mut content, mut part) = (Vec::new(), Vec::new());
+    let (mut content, mut part) = (
+        Vec::new(),
+        zephyrfs_runtime::direct::Block::new(crate::disk::PART),
+    );
     loop {
         reader.read(&mut part).unwrap();
         if part.is_empty() {

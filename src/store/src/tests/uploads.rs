@@ -20,26 +20,7 @@ const MINUTE: Duration = Duration::from_secs(60);
 
 #[tokio::test(start_paused = true)]
 async fn slow_upload_continues_until_it_is_silent_for_two_minutes() {
-    let machine = Machine::new(1);
-    let settings = Settings {
-        id: None,
-        data: machine.roots(),
-        max_size: None,
-        address: "http://node".to_owned(),
-        capabilities: HashMap::new(),
-        heartbeat: None,
-        scrub: MINUTE,
-        disk_timeout: MINUTE,
-    };
-    let coordinators = [Uri::from_static("http://coordinator")];
-    let (mut api, _work) = embed(
-        settings,
-        &coordinators,
-        Arc::new(machine),
-        Arc::new(NoNetwork),
-        Random::default(),
-    )
-    .unwrap();
+    let mut api = api_of(Machine::new(1));
     let parts = stream::iter(["a", "b", "c"]).then(|part| async move {
         sleep(MINUTE).await;
         io::Result::Ok(part)
@@ -54,4 +35,28 @@ async fn slow_upload_continues_until_it_is_silent_for_two_minutes() {
         (response.status(), began.elapsed().as_secs()),
         (StatusCode::BAD_REQUEST, 300)
     );
+}
+
+/// Returns the routes of a node without a coordinator.
+pub(super) fn api_of(machine: Machine) -> axum::Router {
+    let settings = Settings {
+        id: None,
+        data: machine.roots(),
+        max_size: None,
+        address: "http://node".to_owned(),
+        capabilities: HashMap::new(),
+        heartbeat: None,
+        scrub: MINUTE,
+        disk_timeout: MINUTE,
+    };
+    let coordinators = [Uri::from_static("http://coordinator")];
+    let (api, _work) = embed(
+        settings,
+        &coordinators,
+        Arc::new(machine),
+        Arc::new(NoNetwork),
+        Random::default(),
+    )
+    .unwrap();
+    api
 }

@@ -117,7 +117,14 @@ impl Downloads {
                 }
                 let client = self.client_for(node, chunk).await?;
                 asked.push((node, Instant::now()));
-                opening.push(async move { (node, client.get(&node.address, &chunk.info.chunk_id).await) });
+                opening.push(async move {
+                    (
+                        node,
+                        client
+                            .get_sized(&node.address, &chunk.info.chunk_id, chunk.stored_size())
+                            .await,
+                    )
+                });
             }
             let (node, opened) = tokio::select! {
                 biased;

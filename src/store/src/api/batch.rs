@@ -1,0 +1,204 @@
+//! Many small chunks in one request. Each is authorized, verified and answered as if it came alone.
+
+use std::time::Duration;
+
+use axum::body::to_bytes;
+use axum::extract::{Query, Request, State};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use bytes::Bytes;
+use futures::future::join_all;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::timeout;
+use zephyrfs_proto::batch::{self, Item, MAX_CHUNK, MAX_ITEMS, MAX_MESSAGE, Reply};
+use zephyrfs_tls::{ChunkOperation, ClientInfo};
+
+use super::access::Denied;
+use super::chunks::{Opened, whole};
+use super::error::ApiError;
+use super::state::ApiState;
+use crate::chunk_id::ChunkId;
+
+/// Time for the body to arrive. Clients on slow lines send single chunks.
+const READ_TIME: Duration = Duration::from_secs(10);
+
+#[derive(serde::Deserialize)]
+pub(super) struct Size {
+    chunks: u8,
+}
+
+/// The body of a response. It counts against the limit until it is sent.
+struct Replies {
+    encoded: Vec<u8>,
+    _room: OwnedSemaphorePermit,
+}
+
+impl AsRef<[u8]> for Replies {
+    fn as_ref(&self) -> &[u8] {
+        &self.encoded
+    }
+}
+
+/// A permitted item, and its position in the batch.
+struct Permitted {
+    at: usize,
+    id: ChunkId,
+    headers: HeaderMap,
+    item: Item,
+}
+
+type Outcomes = Vec<(usize, Result<(StatusCode, Bytes), ApiError>)>;
+
+pub(super) async fn post(
+    State(state): State<ApiState>,
+    Query(Size { chunks }): Query<Size>,
+    request: Request,
+) -> Result<Bytes, ApiError> {
+    let ((head, body), count) = (request.into_parts(), usize::from(chunks));
+    state.check_named_node(&head.uri)?;
+    let invalid = || {
+        ApiError::new(
+            StatusCode::BAD_REQUEST,
+            &format!(
+                "expected as many items as `chunks` says: 1 to {MAX_ITEMS}, each with at most {MAX_CHUNK} bytes"
+            ),
+        )
+    };
+    if !(1..=MAX_ITEMS).contains(&count) {
+        return Err(invalid());
+    }
+    let room = state.room_for_batch(chunks.into()).ok_or_else(|| {
+        ApiError::new(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "too many batches are in progress; send single chunks",
+        )
+    })?;
+    let body = timeout(READ_TIME, to_bytes(body, count * MAX_MESSAGE))
+        .await
+        .map_err(|_| {
+            ApiError::new(
+                StatusCode::REQUEST_TIMEOUT,
+                "the batch arrives too slowly; send single chunks",
+            )
+        })?;
+    let items = body
+        .ok()
+        .and_then(|body| batch::decode(body, count))
+        .ok_or_else(invalid)?;
+    let (mut outcomes, mut reads, mut writes) = (Outcomes::new(), Vec::new(), Vec::new());
+    // In turn, so that one answer of the coordinator serves all, and a guesser gains nothing from a batch.
+    for (at, item) in items.into_iter().enumerate() {
+        match permit(&state, head.extensions.get(), at, item).await {
+            Ok(permitted) if permitted.item.content.is_some() => writes.push(permitted),
+            Ok(permitted) => reads.push(permitted),
+            // Each further item would wait for a coordinator too.
+            Err(error) if error.status == StatusCode::SERVICE_UNAVAILABLE => return Err(error),
+            Err(error) => outcomes.push((at, Err(error))),
+        }
+    }
+    if !writes.is_empty() {
+        outcomes.extend(write(&state, writes).await?);
+    }
+    if !reads.is_empty() {
+        outcomes.extend(read(&state, reads).await?);
+    }
+    outcomes.sort_by_key(|(at, _)| *at);
+    let replies = outcomes.into_iter().map(|(_, outcome)| {
+        let (status, body) = outcome.unwrap_or_else(|error| (error.status, error.reason.into()));
+        Reply {
+            status: status.as_u16().into(),
+            body,
+        }
+    });
+    Ok(Bytes::from_owner(Replies {
+        encoded: batch::encode(&replies.collect::<Vec<_>>()),
+        _room: room,
+    }))
+}
+
+async fn permit(
+    state: &ApiState,
+    client: Option<&ClientInfo>,
+    at: usize,
+    item: Item,
+) -> Result<Permitted, ApiError> {
+    let (id, mut headers) = (item.chunk_id.parse()?, HeaderMap::new());
+    if !item.authorization.is_empty() {
+        headers.insert(
+            header::AUTHORIZATION,
+            HeaderValue::from_bytes(&item.authorization).map_err(|_| Denied::Unknown)?,
+        );
+    }
+    let operation = match &item.content {
+        Some(content) if content.len() > MAX_CHUNK => return Err(too_large()),
+        Some(content) => {
+            headers.insert(header::CONTENT_LENGTH, content.len().into());
+            ChunkOperation::Write
+        }
+        None => ChunkOperation::Read,
+    };
+    state
+        .gate
+        .check(client, &headers, Some(operation), &item.chunk_id)
+        .await?;
+    Ok(Permitted {
+        at,
+        id,
+        headers,
+        item,
+    })
+}
+
+async fn write(state: &ApiState, items: Vec<Permitted>) -> Result<Outcomes, ApiError> {
+    let chunks = items
+        .iter()
+        .map(|one| (one.id, one.item.content.clone().unwrap_or_default()));
+    let stored = state.node.store_all(chunks.collect()).await?;
+    let outcomes = items.into_iter().zip(stored).map(
+        |(
+            Permitted {
+                at, headers, item, ..
+            },
+            stored,
+        )| async move {
+            let receipt = match stored {
+                Ok(()) if item.wants_receipt => state
+                    .gate
+                    .receipt(&headers, &item.chunk_id)
+                    .await
+                    .map_err(ApiError::from),
+                Ok(()) => Ok(String::new()),
+                Err(error) => Err(error.into()),
+            };
+            (at, receipt.map(|receipt| (StatusCode::CREATED, receipt.into())))
+        },
+    );
+    Ok(join_all(outcomes).await)
+}
+
+async fn read(state: &ApiState, items: Vec<Permitted>) -> Result<Outcomes, ApiError> {
+    let ids = items.iter().map(|one| one.id).collect();
+    let opened = state
+        .node
+        .open_all(ids, |reader| Opened::of(reader, true))
+        .await?;
+    let outcomes = items
+        .into_iter()
+        .zip(opened)
+        .map(|(Permitted { at, id, .. }, opened)| {
+            let content = match opened {
+                Ok(Some(Opened::Content(content))) => whole(&state.node, id, content),
+                Ok(Some(Opened::Reader(_))) => Err(too_large()),
+                Ok(None) => Err(ApiError::not_found()),
+                Err(error) => Err(error.into()),
+            };
+            (at, content.map(|content| (StatusCode::OK, content)))
+        });
+    Ok(outcomes.collect())
+}
+
+fn too_large() -> ApiError {
+    ApiError::new(
+        StatusCode::PAYLOAD_TOO_LARGE,
+        "the chunk is too large for a batch",
+    )
+}
