@@ -99,7 +99,7 @@ pub struct RunArgs {
         help_heading = "Files"
     )]
     pub chunks: Option<u64>,
-    /// Register and confirm those chunks in batches, which is faster; repair should be paused meanwhile
+    /// Register and confirm those chunks in batches; repair should be paused meanwhile
     #[arg(long, requires = "chunks", help_heading = "Files")]
     pub batches: bool,
     /// Stop after this many files, not counting those of --chunks
