@@ -2152,6 +2152,36 @@ pub struct UploadLimits {
     #[serde(default)]
     #[schema(required)]
     pub can_compose: bool,
+    /// The policy of the file requires encryption.
+    #[prost(bool, tag = "8")]
+    #[serde(default)]
+    #[schema(required)]
+    pub requires_encryption: bool,
+    /// Not set if the file has none.
+    #[prost(message, optional, tag = "9")]
+    #[serde(default)]
+    #[schema(required)]
+    pub quota: ::core::option::Option<FileQuota>,
+}
+/// The quota of a file.
+#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FileQuota {
+    /// Its prefix is this many bytes of the file's id, both without a leading slash.
+    #[prost(uint32, tag = "1")]
+    #[serde(default)]
+    #[schema(required)]
+    pub prefix_length: u32,
+    /// Bytes that are left; negative if it is exceeded.
+    #[prost(int64, tag = "2")]
+    #[serde(default)]
+    #[schema(required)]
+    pub free: i64,
+    /// Bytes that the file takes now.
+    #[prost(int64, tag = "3")]
+    #[serde(default)]
+    #[schema(required)]
+    pub file_size: i64,
 }
 /// Uploads to begin or to continue.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
@@ -2587,6 +2617,10 @@ pub struct ComposeFileRequest {
     #[prost(bool, tag = "10")]
     #[serde(default)]
     pub clear_metadata: bool,
+    /// Change nothing, and return what the result would be.
+    #[prost(bool, tag = "11")]
+    #[serde(default)]
+    pub dry_run: bool,
 }
 /// A current file, one of its versions, or an upload of the target.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]

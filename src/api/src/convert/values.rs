@@ -8,6 +8,7 @@ use zephyrfs_core::id::{ChunkId, ContentHash, FileId, NodeId, TaskId};
 use zephyrfs_core::repair::TaskClass;
 use zephyrfs_core::row::{CopyState, NodeStatus};
 use zephyrfs_core::units::{AppliedIndex, ByteSize, Timestamp};
+use zephyrfs_proto::coordinator::FileQuota;
 use zephyrfs_proto::rest::{Object, WholeNumber};
 
 use super::{Convert, rfc3339};
@@ -26,6 +27,7 @@ macro_rules! values {
 values! {
     bool => bool: |value| value;
     f64 => f64: |value| value;
+    FileQuota => FileQuota: |quota| quota;
     String => String: |text| text;
     &str, NodeId, FileId, ChunkId, ContentHash => String: |text| text.into();
     &NodeId, NodeStatus, CopyState, TaskClass => String: |word| word.as_str().to_owned();

@@ -190,9 +190,7 @@ impl Copying<'_> {
             Some(old) if old.has_content_of(version) => Outcome::Unchanged,
             Some(_) => Outcome::Replaced,
         };
-        if self.options.dry_run {
-            return Ok(expected);
-        }
+
         let request = ComposeFileRequest {
             file_id: target.to_owned(),
             sources: vec![FileSource {
@@ -203,6 +201,9 @@ impl Copying<'_> {
             replaces: (!may_replace).then(String::new),
             ..ComposeFileRequest::default()
         };
+        if self.options.dry_run {
+            return Ok(self.transfer.rehearse(request, version.size, expected).await?);
+        }
         match self.transfer.compose(&request).await {
             Err(error) if error.status() == Some(StatusCode::PRECONDITION_FAILED) => Err(exists()),
             outcome => Ok(outcome?),

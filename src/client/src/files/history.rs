@@ -16,6 +16,9 @@ use crate::{ClientError, Request, StatusCode};
 const LAST_TIME: Duration = Duration::from_secs(253_402_300_799);
 const MAX_AGE: Duration = Duration::from_hours(36_500 * 24);
 
+const EXPIRED: &str =
+    "its version of that moment has expired; `coordinator file list --deleted` shows the later ones";
+
 /// A point in the history of files.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
@@ -44,6 +47,19 @@ impl Moment {
     /// Reads the time that a coordinator has made of a moment. Further requests need it, because an age would drift.
     pub(super) fn pinned(text: &str) -> Option<Self> {
         humantime::parse_rfc3339(text).ok().map(Self::Time)
+    }
+}
+
+/// Returns the request that makes a version current again.
+pub(super) fn restoration(id: &str, version: &str) -> ComposeFileRequest {
+    ComposeFileRequest {
+        file_id: id.to_owned(),
+        sources: vec![FileSource {
+            file_id: id.to_owned(),
+            version: version.to_owned(),
+            ..FileSource::default()
+        }],
+        ..ComposeFileRequest::default()
     }
 }
 
@@ -78,18 +94,31 @@ impl Rollback {
         then.sort_by_key(|(_, version)| version.since);
         for (id, version) in then {
             match (now.get(&id), taken.in_way_of(&id)) {
-(Some(_), _) if version.kind == Kind::Folder => {}
-(Some(_), _) if version.follows_gap && overwrite => plan.report.failures.push((id, TransferError::Rejected(
-"its version of that moment has expired; `coordinator file list --deleted` shows the later ones".to_owned()))),
-(Some(current), _) if current.has_content_of(&version) => plan.report.add(id, version.size, Outcome::Unchanged),
-(Some(_), _) | (None, Some(_)) if !overwrite => plan.report.record(vec![(version.entry(id), Ok(Outcome::Skipped))]),
-(None, Some(other)) => plan.report.failures.push((id, clashes::refusal(&other))),
-_ if version.token.is_empty() => plan.report.failures.push((id, TransferError::Rejected("it has changed in the meantime; repeat the command".to_owned()))),
-_ => {
-taken.0.insert(id.clone());
-if leaving.in_way_of(&id).is_some() { plan.waiting.push((id, version)); } else { plan.restores.push((id, version)); }
-}
-}
+                (Some(_), _) if version.kind == Kind::Folder => {}
+                (Some(_), _) if version.follows_gap && overwrite => plan
+                    .report
+                    .failures
+                    .push((id, TransferError::Rejected(EXPIRED.to_owned()))),
+                (Some(current), _) if current.has_content_of(&version) => {
+                    plan.report.add(id, version.size, Outcome::Unchanged)
+                }
+                (Some(_), _) | (None, Some(_)) if !overwrite => plan
+                    .report
+                    .record(vec![(version.entry(id), Ok(Outcome::Skipped))]),
+                (None, Some(other)) => plan.report.failures.push((id, clashes::refusal(&other))),
+                _ if version.token.is_empty() => plan.report.failures.push((
+                    id,
+                    TransferError::Rejected("it has changed in the meantime; repeat the command".to_owned()),
+                )),
+                _ => {
+                    taken.0.insert(id.clone());
+                    if leaving.in_way_of(&id).is_some() {
+                        plan.waiting.push((id, version));
+                    } else {
+                        plan.restores.push((id, version));
+                    }
+                }
+            }
         }
         plan
     }
@@ -215,20 +244,19 @@ impl Transfer {
         let restore = |(id, version): (String, Version)| async move {
             let current = now.get(&id);
             let request = ComposeFileRequest {
-                file_id: id.clone(),
-                sources: vec![FileSource {
-                    file_id: id.clone(),
-                    version: version.token.clone(),
-                    ..FileSource::default()
-                }],
                 // A file without a hash cannot be named in a condition.
                 replaces: current.map_or(Some(String::new()), |current| {
                     Some(current.hash.clone()).filter(|hash| !hash.is_empty())
                 }),
-                ..ComposeFileRequest::default()
+                ..restoration(&id, &version.token)
             };
             let result = if dry_run {
-                Ok(current.map_or(Outcome::New, |_| Outcome::Replaced))
+                self.rehearse(
+                    request,
+                    version.size,
+                    current.map_or(Outcome::New, |_| Outcome::Replaced),
+                )
+                .await
             } else {
                 self.compose(&request).await
             };
@@ -260,6 +288,13 @@ impl Transfer {
                 )
             }));
             return report;
+        }
+        if dry_run && !waiting.is_empty() {
+            for Entry { id, .. } in &deletions {
+                if let Err(error) = self.rehearse_write(id, 0, false).await {
+                    report.failures.push((id.clone(), error.into()));
+                }
+            }
         }
         self.delete_all(deletions, dry_run, &mut report).await;
         report.record(

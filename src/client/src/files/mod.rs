@@ -4,6 +4,7 @@ mod attributes;
 pub mod chunking;
 mod clashes;
 mod copy;
+mod dry_run;
 mod error;
 mod folders;
 mod get;

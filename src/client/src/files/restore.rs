@@ -9,6 +9,7 @@ use zephyrfs_proto::coordinator::{DeletedFile, FileSummary, RestoreFileRequest, 
 use super::attributes::Kind;
 use super::clashes::{self, Taken};
 use super::folders::{Entry, REQUESTS, all_below, prefix_of};
+use super::history::restoration;
 use super::{Files, Moment, Outcome, Report, Transfer, TransferError};
 use crate::calls::post;
 use crate::{ClientError, Request, StatusCode};
@@ -126,7 +127,9 @@ impl Files {
         }
         let restore = |(Version { token, entry, .. }, expected): (Version, Outcome)| async move {
             let outcome = if options.dry_run {
-                Ok(expected)
+                transfer
+                    .rehearse(restoration(&entry.id, &token), entry.size, expected)
+                    .await
             } else {
                 transfer
                     .restore(&entry.id, token, is_single || options.overwrite)

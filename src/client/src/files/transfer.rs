@@ -12,6 +12,7 @@ use zephyrfs_proto::coordinator::FileRecord;
 use zephyrfs_proto::rest::{GetFileInfoResponse, List, NodeRecord};
 
 use super::Files;
+use super::dry_run::Growth;
 use super::suspects::Suspects;
 use super::tickets::TicketQueue;
 use super::window::Window;
@@ -34,6 +35,7 @@ pub(super) struct Transfer {
     pub(super) window: Window,
     pub(super) suspects: Suspects,
     pub(super) ticket_queue: TicketQueue,
+    pub(super) growth: Growth,
 }
 
 /// Storage nodes that serve chunks over HTTP, by id.
@@ -76,6 +78,7 @@ impl Transfer {
                     .map(|relayed| Arc::clone(&relayed.suspects)),
             ),
             ticket_queue: TicketQueue::default(),
+            growth: Growth::default(),
         }
     }
 

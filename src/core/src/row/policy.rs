@@ -218,13 +218,18 @@ impl Policies {
         self.of(file).find_map(|(_, row)| row.settings.expire_after)
     }
 
+    /// Returns the prefix of the policy that forbids plain content in a file.
+    pub fn encryption_of<'p>(&'p self, file: &'p FileId) -> Option<&'p String> {
+        let (prefix, is_required) = self
+            .of(file)
+            .find_map(|(prefix, row)| Some((prefix, row.settings.requires_encryption?)))?;
+        is_required.then_some(prefix)
+    }
+
     /// Checks that a file may get this content.
     pub(crate) fn check_encryption(&self, file: &FileId, row: &FileRow) -> Result<(), Rejection> {
-        match self
-            .of(file)
-            .find_map(|(prefix, row)| Some((prefix, row.settings.requires_encryption?)))
-        {
-            Some((prefix, true)) if *row.kind() == FileKind::Regular && !is_encrypted(row.hash.as_str()) => {
+        match self.encryption_of(file) {
+            Some(prefix) if *row.kind() == FileKind::Regular && !is_encrypted(row.hash.as_str()) => {
                 Err(Rejection::NotEncrypted {
                     prefix: prefix.clone(),
                 })

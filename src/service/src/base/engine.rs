@@ -10,7 +10,7 @@ use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{At, Consistency, EngineError, Freshness};
 use zephyrfs_core::row::Fingerprint;
 use zephyrfs_core::units::{AppliedIndex, Millis};
-use zephyrfs_core::{Command, Context, Idempotency, Proposal, ReadSet, Response, View};
+use zephyrfs_core::{Command, Context, Envelope, Idempotency, Proposal, ReadSet, Response, View, decide};
 
 use super::deadline::{DEFAULT_TIMEOUT, has_passed, missed_before_write, run_before, time_left};
 use super::engine_error::translate;
@@ -48,6 +48,37 @@ impl Base {
         let is_keyed = idempotency.is_some();
         let result = self.execute(command, idempotency, time_left(deadline)).await;
         result.map_err(|error| translate(error, is_keyed))
+    }
+
+    /// Returns the response that a command would get, without changing anything.
+    pub(crate) async fn rehearse(
+        &self,
+        command: Command,
+        context: &RequestContext,
+    ) -> Result<At<Response>, ServiceError> {
+        let envelope = Envelope {
+            proposed_at: self.now(),
+            proposal: Proposal {
+                id: self.ids.request(),
+                idempotency: None,
+                command,
+            },
+        };
+        let At { index, value: view } = self
+            .view(
+                "the rows for a dry run",
+                envelope.proposal.reads(),
+                context.freshness,
+                context.deadline,
+            )
+            .await?;
+        match decide(&envelope, &view, &self.rules_context()) {
+            Ok(effects) => Ok(At {
+                index,
+                value: effects.response,
+            }),
+            Err(rejection) => Err(ServiceError::Rejected { rejection, index }),
+        }
     }
 
     /// Proposes a command of a background job. It bypasses admission control, so it takes no slot from clients, and has

@@ -34,6 +34,7 @@ impl Files {
             .iter_mut()
             .map(|source| std::mem::take(&mut source.receipts))
             .collect();
+        let is_dry_run = request.dry_run;
         let mut command = self.composition(request)?;
         let idempotency = self.base.idempotency(&context, || fingerprint_of(&command))?;
         self.access.authorize(&mut command, receipts, &context).await?;
@@ -41,6 +42,13 @@ impl Files {
             self.bound(&mut command.sources, &context).await?;
         }
         let _turn = self.turns.take(0, &context).await?;
+        if is_dry_run {
+            return outcome_of(
+                self.base
+                    .rehearse(Command::ComposeFile(command), &context)
+                    .await?,
+            );
+        }
         let (target, is_restore) = (command.target.clone(), command.is_restore());
         let moved: Vec<FileId> = command
             .sources
@@ -60,20 +68,12 @@ impl Files {
                 .propose(Command::ComposeFile(command), idempotency, context.deadline),
             result_of,
         );
-        match context
-            .scope
-            .audit_all(&moved, composing, |_| Some("moved"))
-            .await?
-        {
-            At {
-                index,
-                value: Response::FilePromoted { outcome },
-            } => Ok(At {
-                index,
-                value: outcome,
-            }),
-            _ => Err(unexpected_response("compose_file")),
-        }
+        outcome_of(
+            context
+                .scope
+                .audit_all(&moved, composing, |_| Some("moved"))
+                .await?,
+        )
     }
 
     fn composition(&self, request: wire::ComposeFileRequest) -> Result<ComposeFile, ServiceError> {
@@ -88,6 +88,7 @@ impl Files {
             content_type,
             metadata,
             clear_metadata,
+            dry_run: _,
         } = request;
         let limits = &self.base.limits;
         let file: FileId = id(&limits.for_files(), "file_id", file_id)?;
@@ -157,6 +158,16 @@ impl Files {
             at_most("sources", "chunks", chunks, self.base.limits.max_chunks_per_file)?;
         }
         byte_size("sources", size.to_wire(), self.base.limits.max_file_size).map(drop)
+    }
+}
+
+fn outcome_of(At { index, value }: At<Response>) -> Result<At<FileOutcome>, ServiceError> {
+    match value {
+        Response::FilePromoted { outcome } => Ok(At {
+            index,
+            value: outcome,
+        }),
+        _ => Err(unexpected_response("compose_file")),
     }
 }
 

@@ -11,7 +11,7 @@ use zephyrfs_core::id::{FileId, NodeId, RequestId, Stage};
 use zephyrfs_core::repair::NodeLookup as _;
 use zephyrfs_core::row::{Attributes, FileKind, Metadata};
 use zephyrfs_core::units::ByteSize;
-use zephyrfs_core::{Command, FileOutcome, ReadSet, Rejection, Response, UploadTargets};
+use zephyrfs_core::{Command, FileOutcome, ReadSet, Rejection, Response, UploadTargets, View};
 use zephyrfs_proto::coordinator as wire;
 
 use super::batch::FileResults;
@@ -38,6 +38,10 @@ pub struct UploadLimits {
     pub timeout: Duration,
     /// The cluster has compositions and metadata.
     pub can_compose: bool,
+    /// The policy of the file requires encryption.
+    pub requires_encryption: bool,
+    /// Quota of the file.
+    pub quota: Option<wire::FileQuota>,
 }
 
 /// An upload that has begun.
@@ -77,16 +81,14 @@ impl Files {
             .view("the policies", reads, context.freshness, context.deadline)
             .await?;
         self.require(Version::STAGES)?;
-        let mut max_file_size = ByteSize::new(self.base.limits.max_file_size);
-        if let Some(file) = &file
-            && let Err(Rejection::QuotaExceeded { quota, used, .. }) =
-                view.policies.check_quota(file, max_file_size)
-        {
-            let own = view.files.get(file).map_or(ByteSize::ZERO, |row| row.size);
-            max_file_size = max_file_size.min(quota.minus(used).plus(own));
-        }
+        let quota = file.as_ref().and_then(|file| quota_of(file, &view));
+        let room = quota.map_or(u64::MAX, |quota| {
+            quota.free.max(0).unsigned_abs() + quota.file_size.unsigned_abs()
+        });
         let value = UploadLimits {
-            max_file_size,
+            max_file_size: ByteSize::new(self.base.limits.max_file_size.min(room)),
+            quota,
+            requires_encryption: file.is_some_and(|file| view.policies.encryption_of(&file).is_some()),
             max_chunk_size: ByteSize::new(self.base.limits.max_chunk_size),
             max_chunks: self.base.limits.max_chunks_per_file,
             max_files: self.base.limits.max_files_per_request,
@@ -296,6 +298,23 @@ impl Files {
             At { index, .. } => Ok(At { index, value: () }),
         }
     }
+}
+
+/// Returns `None` without a quota, or while its files are being counted.
+fn quota_of(file: &FileId, view: &View) -> Option<wire::FileQuota> {
+    let prefix = view.policies.quota_of(file)?;
+    let quota = view
+        .policies
+        .0
+        .get(prefix)
+        .filter(|row| row.is_counted)?
+        .settings
+        .quota?;
+    Some(wire::FileQuota {
+        prefix_length: u32::try_from(prefix.strip_prefix('/').unwrap_or(prefix).len()).ok()?,
+        free: quota.to_wire() - view.policies.usage(prefix).1.to_wire(),
+        file_size: view.files.get(file).map_or(0, |row| row.size.to_wire()),
+    })
 }
 
 fn discard(upload: FileId) -> Command {

@@ -10,7 +10,7 @@ use serde_json::json;
 use tokio::io::{AsyncWriteExt as _, duplex};
 use tokio::time::{Instant, sleep};
 use zephyrfs_client::{
-    CopyOptions, EncryptionKey, Files, ListOptions, Moment, PutOptions, RestoreOptions, StoreOptions,
+    CopyOptions, EncryptionKey, Files, ListOptions, Moment, PutOptions, Report, RestoreOptions, StoreOptions,
     TransferError,
 };
 use zephyrfs_testkit::simulation::in_virtual_time;
@@ -341,5 +341,84 @@ fn restore_asks_before_it_deletes_most_of_a_folder() {
             Err(TransferError::Rejected(_))
         ));
         assert!(files.exists("d/a").await.unwrap());
+    });
+}
+
+/// Runs a call as a dry run and then for real. Both must have this many changes and failures.
+async fn assert_foreseen(
+    expected: (usize, usize),
+    call: impl AsyncFn(bool) -> Result<Report, TransferError>,
+) {
+    for dry_run in [true, false] {
+        let report = call(dry_run).await.unwrap();
+        assert_eq!(
+            (report.changes.len(), report.failures.len()),
+            expected,
+            "{dry_run}: {report:?}"
+        );
+    }
+}
+
+#[test]
+fn dry_runs_foresee_the_refusals_of_policies() {
+    in_virtual_time(async {
+        let scene = Scene::of(3, 3, false).await;
+        let files = &scene.world.files();
+        scene
+            .post(&["policies"], json!({"prefix": "q/", "quota": 25}))
+            .await;
+        scene
+            .post(&["policies"], json!({"prefix": "e/", "encryption": "required"}))
+            .await;
+        sleep(MINUTE).await;
+        for id in ["d/a", "d/b", "d/c"] {
+            put(files, id, 10).await;
+        }
+        let copying = |dry_run| {
+            let mut options = CopyOptions::default();
+            (options.recursive, options.dry_run) = (true, dry_run);
+            options
+        };
+        assert_foreseen((2, 1), async |dry| files.copy("d", "q/d", &copying(dry)).await).await;
+        assert_foreseen((0, 3), async |dry| files.copy("d", "e/d", &copying(dry)).await).await;
+        let before = mark().await;
+        assert_foreseen((2, 0), async |dry| {
+            files.rename("q/d", "q/moved", &copying(dry)).await
+        })
+        .await;
+        for (delete, expected) in [(false, (0, 2)), (true, (4, 0))] {
+            assert_foreseen(expected, async |dry| {
+                let mut options = RestoreOptions::default();
+                (options.at, options.delete, options.dry_run) = (ago(before), delete, dry);
+                files.restore("q", &options).await
+            })
+            .await;
+        }
+        assert_foreseen((0, 1), async |dry| {
+            let mut options = StoreOptions::default();
+            options.dry_run = dry;
+            files.put_stream("e/plain", &b"text"[..], &options).await
+        })
+        .await;
+    });
+}
+
+#[test]
+fn dry_run_of_a_restore_finds_unreadable_chunks() {
+    in_virtual_time(async {
+        let mut scene = Scene::of(2, 1, false).await;
+        let files = &scene.world.files();
+        scene
+            .post(&["policies"], json!({"prefix": "f", "keep_deleted": "1d"}))
+            .await;
+        scene.put("f", 1).await;
+        files.delete("f").await.unwrap();
+        scene.suffer(Kind::DeadNode, scene.holder(), 2).await;
+        assert_foreseen((0, 1), async |dry| {
+            let mut options = RestoreOptions::default();
+            options.dry_run = dry;
+            files.restore("f", &options).await
+        })
+        .await;
     });
 }

@@ -57,7 +57,7 @@ fn is_supported(operation: Operation, place: Place<'_>, name: &str) -> bool {
                 Place::Body("uploads"),
                 "replaces"
             )
-            | ("SetPolicy", Place::Body(""), "dry_run")
+            | ("SetPolicy" | "ComposeFile", Place::Body(""), "dry_run")
             | ("RemovePolicy", Place::Query, "dry_run")
     )
 }
@@ -115,7 +115,7 @@ fn check(operation: Operation, place: Place<'_>, name: &str, value: &str) -> Res
     let (is_wanted, advice) = if is_one_of(&DRY_RUNS) {
         (
             !says(&["false", "0", "no", "null"]),
-            "only policies have `dry_run`: in the body of POST, or in the query of DELETE",
+            "only policies and compositions have `dry_run`: in the body of POST, or in the query of DELETE",
         )
     } else {
         let is_condition = is_one_of(&CONDITIONS)

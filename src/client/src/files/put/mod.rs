@@ -395,7 +395,7 @@ impl Uploads {
     /// Returns what an upload would do.
     async fn compare(&self, file: &HashedFile) -> Result<Outcome, TransferError> {
         self.transfer.advance(file.size);
-        Ok(match self.transfer.file(&file.id).await? {
+        let outcome = match self.transfer.file(&file.id).await? {
             None => Outcome::New,
             Some(known)
                 if known.file_hash != file.hash || Kind::of(known.attributes.as_ref()) != file.kind() =>
@@ -404,7 +404,14 @@ impl Uploads {
             }
             Some(known) if self.has_uploads && known.attributes != file.attributes => Outcome::Updated,
             Some(_) => Outcome::Unchanged,
-        })
+        };
+        if self.limits.can_compose && matches!(outcome, Outcome::New | Outcome::Replaced) {
+            let is_plain = self.key().is_none() && file.kind() == Kind::File;
+            self.transfer
+                .rehearse_write(&file.id, file.size, is_plain)
+                .await?;
+        }
+        Ok(outcome)
     }
 
     fn key(&self) -> Option<&EncryptionKey> {

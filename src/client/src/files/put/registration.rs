@@ -26,6 +26,8 @@ pub(super) const LIMITS: UploadLimits = UploadLimits {
     max_chunks: 1 << 20,
     max_files: 1,
     can_compose: false,
+    requires_encryption: false,
+    quota: None,
     max_file_id_length: i64::MAX,
     timeout_seconds: u32::MAX as i64,
 };
