@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use futures::future::select_ok;
 use parking_lot::Mutex;
 use reqwest::header::HeaderMap;
 use reqwest::{StatusCode, Url};
@@ -32,6 +33,8 @@ const INITIAL_BACKOFF: Duration = Duration::from_millis(100);
 const MAX_BACKOFF: Duration = Duration::from_millis(500);
 /// Delay before the caller is told why there is no response yet.
 const NOTICE_AFTER: Duration = Duration::from_secs(1);
+/// Time without a response after which an endpoint is probed, and the least time that it gets for the probe.
+const PROBE_TIME: Duration = Duration::from_secs(2);
 /// Time for which reads share connections. It is short, because these keep the token and the certificate of their start.
 const REUSE_TIME: Duration = Duration::from_millis(500);
 
@@ -207,7 +210,7 @@ impl Client {
                 attempts: format!("{url} ({reason})"),
             })
         };
-        futures::future::select_ok(self.endpoints.urls().map(check).map(Box::pin))
+        select_ok(self.endpoints.urls().map(check).map(Box::pin))
             .await
             .map(drop)
     }
@@ -229,7 +232,12 @@ impl Client {
             if limit <= exchange.connect_timeout {
                 break;
             }
-            match exchange.attempt(endpoint, limit).await {
+            let others: Vec<_> = self
+                .ordered_endpoints()
+                .map(|(_, other)| other)
+                .filter(|other| untried > 0 && !std::ptr::eq(*other, endpoint))
+                .collect();
+            match exchange.attempt(endpoint, &others, limit).await {
                 Ok(result) => {
                     self.prefer(position);
                     return Some(result.map(|response| ApiResponse {
@@ -329,10 +337,17 @@ impl Exchange<'_> {
     async fn attempt(
         &mut self,
         endpoint: &Endpoint,
+        others: &[&Endpoint],
         limit: Duration,
     ) -> Result<Result<ApiResponse, ClientError>, String> {
         let url = endpoint.resource(&self.request.path, &self.request.query);
-        let (reason, may_have_taken_effect) = match send_once(&self.http, url, self.request, limit).await {
+        let may_leave = !others.is_empty() && self.request.retry_safety != RetrySafety::Unsafe;
+        let result = tokio::select! {
+            biased;
+            result = send_once(&self.http, url, self.request, limit) => result,
+            () = hangs(&self.http, endpoint, others), if may_leave => AttemptResult::NoResponse("it hangs".to_owned()),
+        };
+        let (reason, may_have_taken_effect) = match result {
             // Every response of the REST API is JSON.
             AttemptResult::Response { status, body }
                 if status == StatusCode::NOT_FOUND && serde_json::from_slice::<Value>(&body).is_err() =>
@@ -388,6 +403,25 @@ impl Exchange<'_> {
             }
         } else {
             ClientError::Unavailable { attempts }
+        }
+    }
+}
+
+/// Completes once an endpoint ignores a probe that another one answers. A slow request or a slow link does not look like that.
+async fn hangs(http: &Http, endpoint: &Endpoint, others: &[&Endpoint]) {
+    let probe = |endpoint: &Endpoint| Box::pin(http.send(http.client.get(format!("{endpoint}/live"))));
+    loop {
+        sleep(PROBE_TIME).await;
+        let overtaken = async {
+            let began = Instant::now();
+            select_ok(others.iter().copied().map(probe)).await.ok()?;
+            sleep(PROBE_TIME + began.elapsed() * 4).await;
+            Some(())
+        };
+        tokio::select! {
+            biased;
+            _ = probe(endpoint) => {}
+            Some(()) = overtaken => return,
         }
     }
 }

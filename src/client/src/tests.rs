@@ -113,6 +113,33 @@ async fn fails_over_from_hanging_replica_within_the_timeout() {
 }
 
 #[tokio::test]
+async fn hanging_replica_does_not_get_its_share_of_a_long_timeout() {
+    let (first, second) = (FakeServer::start([Reaction::Hang]), FakeServer::start([done()]));
+    let (urls, request) = ([first.url(), second.url()], keyed());
+    let response = tokio::time::timeout(Duration::from_secs(60), send(&urls, 3_600_000, &request)).await;
+    assert!(response.unwrap().unwrap().follows_unknown_outcome);
+    assert_eq!(second.lines(), ["GET /live", "POST /api/v1/files/register"]);
+}
+
+#[tokio::test]
+async fn slow_request_stays_with_a_replica_that_answers_probes() {
+    let (first, second) = (
+        FakeServer::start([Reaction::Hang, done()]),
+        FakeServer::start([done()]),
+    );
+    let (urls, request) = ([first.url(), second.url()], keyed());
+    let probed = async {
+        while first.lines().len() < 4 {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    tokio::select! {
+        response = send(&urls, 3_600_000, &request) => panic!("{response:?}"),
+        () = probed => assert!(second.lines().iter().all(|line| line == "GET /live")),
+    }
+}
+
+#[tokio::test]
 async fn next_request_starts_at_the_endpoint_that_responded() {
     let (first, second) = (
         FakeServer::start([Reaction::Close]),
