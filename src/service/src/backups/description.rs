@@ -1,6 +1,7 @@
 //! Description of a verified backup, stored next to it as JSON.
 
 use serde::{Deserialize, Serialize};
+use zephyrfs_core::row::ClusterRow;
 use zephyrfs_core::units::Timestamp;
 
 /// Must be incremented when older programs would misunderstand a description. New fields alone need no new version.
@@ -35,6 +36,12 @@ pub struct Description {
     /// It was written just before the data version rose.
     #[serde(default)]
     pub is_before_upgrade: bool,
+    /// Last supervision of the cluster before the backup.
+    #[serde(default)]
+    supervised_at: Timestamp,
+    /// As [`ClusterRow::gaps`].
+    #[serde(default)]
+    gaps: Vec<(Timestamp, Timestamp)>,
 }
 
 impl Description {
@@ -53,7 +60,25 @@ impl Description {
             is_stale: false,
             origins: Vec::new(),
             is_before_upgrade: false,
+            supervised_at: Timestamp::EPOCH,
+            gaps: Vec::new(),
         }
+    }
+
+    /// Records the times at which the cluster ran, as far as its state knows.
+    pub(super) fn set_history(&mut self, cluster: ClusterRow) {
+        (self.supervised_at, self.gaps) = (cluster.supervised_at, cluster.gaps);
+    }
+
+    /// Returns true if the cluster went back in time after an earlier backup. A busy one soon passes its old index, but its history
+    /// keeps a gap.
+    pub fn lacks_writes_of(&self, earlier: &Self) -> bool {
+        let seen = earlier.supervised_at;
+        self.index < earlier.index
+            || self
+                .gaps
+                .iter()
+                .any(|(before, after)| *before < seen && seen < *after)
     }
 
     /// Parses a description of a dump with this length; `None` if it belongs to other content or a newer format.

@@ -14,7 +14,7 @@ pub fn is_due(last: Option<Timestamp>, interval: Duration, now: Timestamp) -> bo
 /// Returns the names of the scheduled backups of a cluster beyond the `keep` newest ones. Others belong to operators. Those
 /// from the future have the time of a wrong clock: they are kept, and do not displace any others.
 ///
-/// If the index falls from one backup to the next, the disks went back in time, and only the earlier one has the lost writes. Both
+/// If the disks went back in time between two backups, only the earlier one has the lost writes. Both
 /// stay, because it takes both to see that.
 pub fn surplus(backups: &[StoredBackup], cluster_id: &str, keep: usize, now: Timestamp) -> Vec<String> {
     let mut scheduled: Vec<_> = backups
@@ -26,7 +26,7 @@ pub fn surplus(backups: &[StoredBackup], cluster_id: &str, keep: usize, now: Tim
     scheduled.sort_by_key(|(description, _)| std::cmp::Reverse(description.created_at()));
     let rollbacks = scheduled
         .windows(2)
-        .filter(|pair| pair[0].0.index < pair[1].0.index);
+        .filter(|pair| pair[0].0.lacks_writes_of(pair[1].0));
     let spared: Vec<&String> = rollbacks.flatten().map(|(_, name)| *name).collect();
     let surplus = scheduled
         .iter()
@@ -39,6 +39,7 @@ pub fn surplus(backups: &[StoredBackup], cluster_id: &str, keep: usize, now: Tim
 mod tests {
     use std::time::Duration;
 
+    use zephyrfs_core::row::ClusterRow;
     use zephyrfs_core::units::Timestamp;
 
     use super::super::description::Description;
@@ -73,6 +74,29 @@ mod tests {
         }
         let names: Vec<_> = backups.iter().map(|backup| backup.name.as_str()).collect();
         assert_eq!(names, ["200", "11", "302"]);
+    }
+
+    #[test]
+    fn rollback_is_seen_although_the_index_has_caught_up() {
+        let at = Timestamp::from_millis;
+        // The cluster was down from 10 to 15. At 35, it returned to its state of 25.
+        let gaps = [(at(10), at(15)), (at(25), at(35))];
+        let backups = [10, 20, 30, 40, 50, 60].map(|time| {
+            let mut description = Description::new("c".to_owned(), at(time), true);
+            description.index = time;
+            description.set_history(ClusterRow {
+                supervised_at: at(time),
+                gaps: gaps.into_iter().filter(|(_, end)| *end < at(time)).collect(),
+                ..ClusterRow::default()
+            });
+            StoredBackup {
+                name: time.to_string(),
+                bytes: 0,
+                modified_at: at(time),
+                description: Some(description),
+            }
+        });
+        assert_eq!(surplus(&backups, "c", 1, at(60)), ["50", "20", "10"]);
     }
 
     #[test]

@@ -239,10 +239,21 @@ async fn write(
     // Without a leader, a backup is needed most.
     let caught_up = timeout(
         CATCH_UP_TIME,
-        engine.view(ReadSet::default(), Freshness::default()),
+        engine.view(
+            ReadSet {
+                cluster: true,
+                ..ReadSet::default()
+            },
+            Freshness::default(),
+        ),
     )
     .await;
     description.is_stale = !matches!(caught_up, Ok(Ok(_)));
+    if let Ok(Ok(view)) = caught_up
+        && let Some(cluster) = view.value.cluster
+    {
+        description.set_history(cluster);
+    }
     location.prepare()?;
     let store = BackupStore::open(location)?;
     let mut backup = store
