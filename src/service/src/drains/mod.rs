@@ -1,5 +1,6 @@
 //! Takes nodes out of service. Repair moves their copies.
 
+mod missing;
 mod progress;
 mod states;
 mod stop_check;
@@ -20,6 +21,7 @@ pub struct Drains {
     base: Arc<Base>,
     placement: Arc<Placer>,
     repair: Arc<Repairer>,
+    slow_counts: missing::SlowCounts,
 }
 
 impl Drains {
@@ -28,6 +30,7 @@ impl Drains {
             base: Arc::clone(base),
             placement: Arc::clone(placement),
             repair: Arc::clone(repair),
+            slow_counts: missing::SlowCounts::default(),
         })
     }
 }

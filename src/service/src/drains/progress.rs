@@ -1,6 +1,5 @@
 //! Progress of node drains, and the reasons why chunks remain on a draining node.
 
-use std::ops::ControlFlow;
 use std::time::Instant;
 
 use zephyrfs_core::engine::{At, Freshness};
@@ -111,7 +110,8 @@ impl Drains {
         // Clients poll the progress, so a sound node is searched only when missing copies could be all that is left.
         let is_in_doubt = row.disk_fault().is_some() || row.disk.lost_since().is_some() || usage.is_empty();
         let remaining = if drain.done_at.is_none() && is_in_doubt {
-            usage.plus(self.copies_on_missing_disks(&node, row, deadline).await?)
+            self.with_missing_copies(&node, (row, drain, usage), deadline)
+                .await?
         } else {
             usage
         };
@@ -153,45 +153,6 @@ impl Drains {
                 (None, value.progress.done_permille.min(999));
         }
         Ok(value)
-    }
-
-    /// Counts the missing copies in a sample of a node's chunks: a disk that disappears is no progress.
-    pub(super) async fn copies_on_missing_disks(
-        &self,
-        node: &NodeId,
-        row: &NodeRow,
-        deadline: Option<Instant>,
-    ) -> Result<Usage, ServiceError> {
-        let mut usage = Usage::default();
-        self.sample_copies(node, deadline, |chunk, state| {
-            if is_missing_copy(chunk, state, row) {
-                usage.add(chunk.size);
-            }
-            ControlFlow::Continue(())
-        })
-        .await?;
-        Ok(usage)
-    }
-
-    /// Visits a bounded number of the referenced chunks on a node, each with the state of its copy.
-    async fn sample_copies(
-        &self,
-        node: &NodeId,
-        deadline: Option<Instant>,
-        mut visit: impl FnMut(&ChunkRow, CopyState) -> ControlFlow<()>,
-    ) -> Result<(), ServiceError> {
-        let mut scan = self.base.scan_node(node, deadline).at_most(SAMPLED_PAGES);
-        while let Some(page) = scan.next_page().await? {
-            let flow = page
-                .iter()
-                .filter(|(_, row)| row.is_referenced())
-                .filter_map(|(_, row)| Some((row, row.state_on(node)?)))
-                .try_for_each(|(row, state)| visit(row, state));
-            if flow.is_break() {
-                break;
-            }
-        }
-        Ok(())
     }
 
     /// Rejects a drain if the other nodes have no space for the chunks, or if fewer than `others_needed` are in
@@ -257,18 +218,15 @@ impl Drains {
             .values()
             .filter_map(|row| row.settings.copies)
             .fold(factor, u32::max);
-        let mut wanted = None;
-        self.sample_copies(node, deadline, |row, state| {
-            if state == CopyState::Stored {
-                wanted = wanted.max(Some(row.wanted(factor as usize)));
-            }
-            if wanted < Some(highest as usize) {
-                ControlFlow::Continue(())
-            } else {
-                ControlFlow::Break(())
-            }
-        })
-        .await?;
+        let (mut wanted, mut scan) = (None, self.base.scan_node(node, deadline).at_most(SAMPLED_PAGES));
+        while wanted < Some(highest as usize)
+            && let Some(page) = scan.next_page().await?
+        {
+            let stored = page
+                .iter()
+                .filter(|(_, row)| row.is_referenced() && row.state_on(node) == Some(CopyState::Stored));
+            wanted = wanted.max(stored.map(|(_, row)| row.wanted(factor as usize)).max());
+        }
         Ok(wanted)
     }
 

@@ -132,7 +132,7 @@ impl Drains {
             if let Some(row) = node_map.node(&node)
                 && self.base.rules_context().remembers_lost_disks()
             {
-                missing = self.copies_on_missing_disks(&node, row, context.deadline).await?;
+                (missing, _) = self.copies_on_missing_disks(&node, row, context.deadline).await?;
             }
         }
         let is_maintenance = matches!(change, NodeStateChange::Maintain { .. });

@@ -1,15 +1,17 @@
 //! Draining and decommissioning of nodes.
 
+use std::time::{Duration, Instant};
+
 use serde_json::json;
 use tonic::Code;
-use zephyrfs_coordinator::service::Repair;
+use zephyrfs_coordinator::service::{NodeStateRequest, Repair, RequestContext};
 use zephyrfs_core::encoding::Version;
 
 use super::start;
 use crate::harness::Replica;
 use crate::harness::calls::Call;
 use crate::harness::client::{Transport, over_both};
-use crate::harness::requests::file;
+use crate::harness::requests::{file, plain};
 use crate::harness::rest::text;
 use crate::repair::{add, repair_until, store, with_nodes};
 
@@ -97,6 +99,53 @@ async fn copy_that_is_expected_on_a_faulty_node_counts_as_left() {
     assert!(
         drain["copies_at_start"] == 1 && drain["copies_left"] == 1 && drain["chunks"][0]["chunk_id"] == "c",
         "{drain}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn all_copies_on_a_large_missing_disk_count_as_left() {
+    let replica = Replica::start().await;
+    replica.register_nodes(&["n1", "n2", "n3"]).await;
+    for number in 0..22 {
+        let ids: Vec<_> = (0..1_000).map(|chunk| format!("{number}-{chunk}")).collect();
+        let file = file(
+            &number.to_string(),
+            &ids.iter().map(String::as_str).collect::<Vec<_>>(),
+        );
+        let chunks = file.chunks.clone();
+        replica.add_file(file).await;
+        replica
+            .service
+            .copies
+            .report_chunks("n2".to_owned(), chunks, plain())
+            .await
+            .unwrap();
+    }
+    let faulty = json!({
+        "node_id": "n1", "addresses": ["n1:9000"], "storage_capacity": 0, "capabilities": {"disk-fault": "missing"},
+    });
+    assert_eq!(replica.post("/api/v1/nodes/register", faulty).await.status, 200);
+    let drains = &replica.service.drains;
+    let patient = || RequestContext {
+        deadline: Some(Instant::now() + Duration::from_secs(600)),
+        ..plain()
+    };
+    drains
+        .set_node_state(
+            "n1".to_owned(),
+            NodeStateRequest::Drain { force: true },
+            patient(),
+        )
+        .await
+        .unwrap();
+    let status = drains
+        .drain_status("n1".to_owned(), 0, patient())
+        .await
+        .unwrap()
+        .value;
+    assert_eq!(
+        (status.drain.copies, status.progress.left.copies),
+        (22_000, 22_000)
     );
 }
 
