@@ -82,6 +82,11 @@ impl Context {
         self.version >= Version::WITNESSES
     }
 
+    /// Returns true if a node that outlives its decommission is unregistered again once it stops.
+    pub fn completes_decommissions(&self) -> bool {
+        self.version >= Version::WITNESSES
+    }
+
     /// Returns true if a file with this hash meets the condition of a request. An empty `expected` means that the file must
     /// not exist. Before version 6, it also matched a file without a hash.
     pub(crate) fn is_expected_hash(&self, hash: &ContentHash, expected: &ContentHash) -> bool {

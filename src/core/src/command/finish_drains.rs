@@ -47,8 +47,10 @@ impl FinishDrains {
             let Some(node) = node else {
                 continue;
             };
-            let Some(drain) = node.drain() else { continue };
-            let changed = match drain.then {
+            let Some((drain, then)) = node.drain().zip(node.after_drain()) else {
+                continue;
+            };
+            let changed = match then {
                 AfterDrain::Stay if drain.done_at.is_some() => continue,
                 AfterDrain::Stay => {
                     drained.push(id.clone());

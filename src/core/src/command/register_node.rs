@@ -96,6 +96,8 @@ impl RegisterNode {
         if has_new_address && node.exchanges_over_http() && context.tests_all_addresses() {
             node.disk.reach = node.disk.reach.untested();
         }
+        node.disk.was_decommissioned = context.completes_decommissions()
+            && known.is_some_and(|known| known.is_decommissioned() || known.disk.was_decommissioned);
         let beat = HeartbeatRow {
             at: context.now,
             stats: view

@@ -7,7 +7,7 @@ use crate::effects::{Effects, Mutation};
 use crate::id::NodeId;
 use crate::rejection::Rejection;
 use crate::response::Response;
-use crate::row::{AfterDrain, DesiredState, Drain, NodeRow, Usage};
+use crate::row::{AfterDrain, DesiredState, DiskState, Drain, NodeRow, Usage};
 use crate::units::Millis;
 use crate::view::{ReadSet, View};
 
@@ -80,6 +80,10 @@ impl SetNodeState {
         };
         let changed = NodeRow {
             desired,
+            disk: DiskState {
+                was_decommissioned: false,
+                ..node.disk
+            },
             ..NodeRow::clone(node)
         };
         let response = Response::NodeStateSet {

@@ -61,6 +61,9 @@ pub struct DiskState {
     /// Last time at which the node was inactive, and all its chunks were healthy without it.
     #[serde(default, rename = "replaced_at@15")]
     pub replaced_at: Option<Timestamp>,
+    /// The node was still running after its decommission, and no operator has changed its state since.
+    #[serde(default, rename = "was_decommissioned@15")]
+    pub was_decommissioned: bool,
 }
 
 /// Evidence for the copies that a node confirmed before its last start.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{ChunkRow, Contact, CopyState, DiskState, Drain};
+use super::{AfterDrain, ChunkRow, Contact, CopyState, DiskState, Drain};
 use crate::Context;
 use crate::status::NodeStatus;
 use crate::units::{ByteSize, Millis, Timestamp};
@@ -136,6 +136,13 @@ impl NodeRow {
     /// Returns true if the node's drain is finished: it accepts no chunks and may be switched off at any time.
     pub fn is_drained(&self) -> bool {
         self.drain().is_some_and(|drain| drain.done_at.is_some())
+    }
+
+    /// Returns what happens to a draining node if it is empty now.
+    pub fn after_drain(&self) -> Option<AfterDrain> {
+        let has_left = self.disk.was_decommissioned && self.observed != ObservedState::Active;
+        self.drain()
+            .map(|drain| if has_left { AfterDrain::Remove } else { drain.then })
     }
 
     /// Returns the row of a drained node that has a copy to hand over after all; `None` if the node is not drained.

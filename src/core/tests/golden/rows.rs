@@ -173,6 +173,7 @@ golden!(complaints, "complaint", DiskState {
     DiskState { .. } => DiskState {
         reach: Reach { reader: Some(1), is_contested: true, ..Reach::default() }.accused(2, Cause::Timeout, None, time(3)),
         replaced_at: Some(time(4)),
+        was_decommissioned: true,
         ..DiskState::default()
     },
 });

@@ -52,8 +52,9 @@ impl Repairer {
         let draining: Vec<NodeId> = node_map
             .nodes()
             .filter(|node| {
-                let drain = node.row.drain();
-                drain.is_some_and(|drain| drain.done_at.is_none() || drain.then == AfterDrain::Remove)
+                node.row
+                    .after_drain()
+                    .is_some_and(|then| then == AfterDrain::Remove || !node.row.is_drained())
             })
             .map(|node| node.id.clone())
             .collect();

@@ -565,3 +565,25 @@ fn warnings_about_a_drain_follow_policies() {
         });
     }
 }
+
+#[test]
+fn node_that_outlives_its_decommission_is_unregistered_once_it_stops() {
+    in_virtual_time(async {
+        for is_activated in [false, true] {
+            let mut scene = Scene::of(4, 2, false).await;
+            scene.put("f", 8).await;
+            scene.post(&["nodes", "n0", "decommission"], json!({})).await;
+            sleep(MINUTE * 4).await;
+            assert_eq!(scene.get(&["network", "stats"]).await["removed_nodes"], 0);
+            if is_activated {
+                scene.post(&["nodes", "n0", "activate"], json!({})).await;
+                assert_eq!(scene.drain(0).await, None);
+            }
+            scene.suffer(Kind::DeadNode, 0, 2).await;
+            assert_eq!(
+                scene.get(&["network", "stats"]).await["removed_nodes"],
+                u64::from(!is_activated)
+            );
+        }
+    });
+}
