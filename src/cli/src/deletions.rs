@@ -67,7 +67,7 @@ fn render(status: &DeletionRecord) -> String {
         [] => "none".to_owned(),
         nodes => format!("{}: {}", nodes.len(), display::escaped(&nodes.join(", "))),
     };
-    table::fields(vec![
+    let mut fields = vec![
         (
             "Unknown chunks that wait for a decision",
             unknown(&status.waiting),
@@ -78,12 +78,14 @@ fn render(status: &DeletionRecord) -> String {
             nodes(&status.unconfirmed_nodes),
         ),
         ("Nodes from another cluster", nodes(&status.foreign_nodes)),
-        match status.as_of {
-            Some(as_of) => (
-                "To approve only these",
-                format!("coordinator deletions approve --as-of {as_of}"),
-            ),
-            None => ("Count", "may be incomplete; use a longer --timeout".to_owned()),
-        },
-    ])
+    ];
+    match status.as_of {
+        Some(_) if fields.iter().all(|(_, value)| value == "none") => {}
+        Some(as_of) => fields.push((
+            "To approve only these",
+            format!("coordinator deletions approve --as-of {as_of}"),
+        )),
+        None => fields.push(("Count", "may be incomplete; use a longer --timeout".to_owned())),
+    }
+    table::fields(fields)
 }

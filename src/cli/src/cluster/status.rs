@@ -62,7 +62,8 @@ pub(crate) fn render(status: &ClusterStatus) -> String {
             ),
         ));
     }
-    if status.legacy_node_access {
+    // A cluster that is still forming has no data version, and so no tickets yet.
+    if status.legacy_node_access && !status.cluster_id.is_empty() {
         let text =
             "storage nodes accept certificates and tickets for all chunks; turn off auth.legacy_node_access";
         fields.push(("Legacy access", text.to_owned()));

@@ -228,7 +228,7 @@ pub(crate) fn fail(
     for (name, error) in failures.into_iter().take(MAX_SHOWN) {
         let error = CliError::from(error);
         // The caller prints the first one.
-        if first.is_some() || !error.to_string().contains(&display::escaped(&name)) {
+        if first.is_some() || total > 1 && !error.to_string().contains(&display::escaped(&name)) {
             session.output.note(&format!("{}: {error}", display::text(&name)));
         }
         first.get_or_insert(error);

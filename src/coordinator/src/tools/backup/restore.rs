@@ -81,8 +81,9 @@ impl RestoreCommand {
                     .description
                     .as_ref()
                     .map_or_else(String::new, |description| format!(
-                        ", with {} files",
-                        description.files
+                        ", with {} file{}",
+                        description.files,
+                        if description.files == 1 { "" } else { "s" }
                     ))
             ));
             let source = Source::new(read(&store, backup)?, backup.bytes);
