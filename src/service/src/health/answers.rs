@@ -57,6 +57,24 @@ pub struct Answer {
     pub text: String,
 }
 
+impl Answer {
+    /// Adds a condition to a "yes" if only one node runs. A node is no witness of its own address.
+    pub(super) fn unless_unwitnessed(mut self, nodes: &NodeMap) -> Self {
+        let mut running = nodes
+            .nodes()
+            .filter(|node| node.row.verifies() && node.row.serves_reads());
+        if let (Some(only), None) = (running.next(), running.next())
+            && self.grade < Grade::Unknown
+        {
+            self.text = format!(
+                "{}, if clients can reach {}; no other node can test that",
+                self.text, only.id
+            );
+        }
+        self
+    }
+}
+
 /// For `node` and each wider level, the number of domains that may fail. Empty if that is unknown, or if there is no content.
 type Tolerance = Vec<(&'static str, u8)>;
 

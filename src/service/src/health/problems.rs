@@ -250,6 +250,7 @@ impl Health {
         let (read, may_fail, tolerance) = answers::about_files(counts, is_certain, &doubted, node_map);
         let (store, room, problem) =
             answers::about_uploads(node_map, statistics, status.database_problem.is_some(), &settings);
+        let [read, store] = [read, store].map(|answer| answer.unless_unwitnessed(node_map));
         found.extend(problem);
         found.push(self.certificate_problem(node_map));
         // A node that no witness reaches has its own problem.

@@ -326,3 +326,16 @@ fn unreachable_node_is_found_during_a_mass_failure() {
         );
     });
 }
+
+#[test]
+fn answers_name_a_node_that_has_no_witness() {
+    in_virtual_time(async {
+        let mut scene = Scene::with_file(2, 1, 2).await;
+        assert_eq!(scene.answer("can_read").await["text"], "yes");
+        scene.suffer(Kind::DeadNode, 0, 2).await;
+        assert_eq!(
+            scene.answer("can_read").await["text"],
+            "yes, if clients can reach n1; no other node can test that"
+        );
+    });
+}
