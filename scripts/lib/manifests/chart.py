@@ -11,7 +11,7 @@ from typing import Any
 import yaml
 
 from lib.manifests.facts import Facts
-from lib.manifests.kustomization import render, schema_problems
+from lib.manifests.kustomization import parse, render, schema_problems
 
 CHART = "k8s/chart"
 NAMESPACE = "zephyrfs"
@@ -126,7 +126,7 @@ def differences(root: Path, folder: str, values: dict[str, Any]) -> Iterator[str
 def rendered(root: Path, values: dict[str, Any] | str) -> tuple[list[dict[str, Any]], str | None]:
     """Returns the objects of the chart, or the error."""
     output, error = helm(root, ["template", "release"], values)
-    return [document for document in yaml.safe_load_all(output) if document], error
+    return parse(output), error
 
 
 def helm(root: Path, command: list[str], values: dict[str, Any] | str) -> tuple[str, str | None]:

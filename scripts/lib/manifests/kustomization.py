@@ -87,8 +87,12 @@ def check_example(objects: Objects, file: Path) -> Iterator[str]:
 def render(folder: Path) -> tuple[list[dict[str, Any]], str | None]:
     """Returns the rendered objects, and the error if rendering failed."""
     result = subprocess.run(["kubectl", "kustomize", str(folder)], capture_output=True, text=True)
-    documents = [document for document in yaml.safe_load_all(result.stdout) if document]
-    return documents, result.stderr.strip() if result.returncode != 0 else None
+    return parse(result.stdout), result.stderr.strip() if result.returncode != 0 else None
+
+
+def parse(text: str) -> list[dict[str, Any]]:
+    """Uses libyaml, because the parser in Python takes longer than rendering."""
+    return [document for document in yaml.load_all(text, yaml.CSafeLoader) if document]
 
 
 def schema_problems(document: dict[str, Any]) -> Iterator[str]:

@@ -59,11 +59,13 @@ impl RpcSchemas {
 }
 
 fn schemas_by_path(file: &FileDescriptorProto) -> Vec<(String, RpcSchema)> {
+    let package = format!(".{}.", file.package());
     let fields_of = |type_name: &str| {
+        let name = type_name.strip_prefix(&package);
         let message = file
             .message_type
             .iter()
-            .find(|message| type_name == format!(".{}.{}", file.package(), message.name()));
+            .find(|message| name == Some(message.name()));
         let fields = message.map(|message| message.field.as_slice());
         fields.unwrap_or_default().iter()
     };
