@@ -66,7 +66,7 @@ impl Description {
     }
 
     /// Records the times at which the cluster ran, as far as its state knows.
-    pub(super) fn set_history(&mut self, cluster: ClusterRow) {
+    pub fn set_history(&mut self, cluster: ClusterRow) {
         (self.supervised_at, self.gaps) = (cluster.supervised_at, cluster.gaps);
     }
 

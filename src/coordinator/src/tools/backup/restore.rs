@@ -169,6 +169,8 @@ fn doubt_about_newest(backups: &[StoredBackup]) -> Option<(&StoredBackup, String
     verified.find_map(|(backup, earlier)| {
         // A coordinator that lost its disk starts a new, empty cluster. A restored one has a new id too, but its files.
         let is_other = clusters.insert(&earlier.cluster_id);
+        // The last backup from before a rollback stays for good, but its writes lose their importance.
+        let is_recent = newest.created_at().since(earlier.created_at()) < RIVAL_AGE;
         let reason = if is_other && earlier.files > newest.files.saturating_mul(2) {
             format!(
                 "is from another cluster and has {} files instead of {}",
@@ -176,9 +178,11 @@ fn doubt_about_newest(backups: &[StoredBackup]) -> Option<(&StoredBackup, String
             )
         } else if is_other && newest.files == 0 {
             "is from another cluster, and may have deleted files that can be restored".to_owned()
-        } else if earlier.cluster_id == newest.cluster_id && earlier.index > newest.index {
+        } else if earlier.cluster_id == newest.cluster_id
+            && (earlier.index > newest.index || is_recent && newest.lacks_writes_of(earlier))
+        {
             "contains later writes".to_owned()
-        } else if newest.created_at().since(earlier.created_at()) < RIVAL_AGE
+        } else if is_recent
             && !newest.origins.is_empty()
             && !earlier.origins.is_empty()
             && !earlier.is_from(&newest.origins)
@@ -217,6 +221,7 @@ fn unreadable(error: &DumpReadError) -> CliError {
 
 #[cfg(test)]
 mod tests {
+    use zephyrfs_core::row::ClusterRow;
     use zephyrfs_core::units::Timestamp;
     use zephyrfs_service::backups::Description;
 
@@ -258,6 +263,18 @@ mod tests {
             let mut backups = [("restarted", files, 3, false), ("a", 20, 50, false)].map(backup);
             (backups[0].bytes, backups[1].bytes, backups[1].description) = (100, bytes, None);
             assert_eq!(find(&backups, LATEST).is_err(), is_refused, "{files} {bytes}");
+        }
+        for (seen, is_refused) in [(10, false), (15, true), (20, false)] {
+            let mut backups = [("a", 20, 60, false), ("a", 20, 50, false)].map(backup);
+            let [before, after, supervised_at] = [10, 20, seen].map(Timestamp::from_millis);
+            for backup in &mut backups {
+                backup.description.as_mut().unwrap().set_history(ClusterRow {
+                    supervised_at,
+                    gaps: vec![(before, after)],
+                    ..ClusterRow::default()
+                });
+            }
+            assert_eq!(find(&backups, LATEST).is_err(), is_refused, "{seen}");
         }
         for (origins, is_refused) in [(&["y", "z"][..], false), (&[], false), (&["drill"], true)] {
             let mut backups = [("recovered", 20, 60, false), ("a", 20, 50, false)].map(backup);
