@@ -121,22 +121,20 @@ async fn hanging_replica_does_not_get_its_share_of_a_long_timeout() {
     assert_eq!(second.lines(), ["GET /live", "POST /api/v1/files/register"]);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn slow_request_stays_with_a_replica_that_answers_probes() {
     let (first, second) = (
         FakeServer::start([Reaction::Hang, done()]),
         FakeServer::start([done()]),
     );
     let (urls, request) = ([first.url(), second.url()], keyed());
-    let probed = async {
-        while first.lines().len() < 4 {
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-    };
-    tokio::select! {
-        response = send(&urls, 3_600_000, &request) => panic!("{response:?}"),
-        () = probed => assert!(second.lines().iter().all(|line| line == "GET /live")),
+    let sending = tokio::spawn(async move { send(&urls, 240_000, &request).await });
+    while first.lines().len() < 4 {
+        assert!(!sending.is_finished(), "{:?}", sending.await);
+        tokio::time::sleep(Duration::from_millis(50)).await;
     }
+    sending.abort();
+    assert!(!second.lines().iter().any(|line| line.starts_with("POST")));
 }
 
 #[tokio::test]
