@@ -81,7 +81,7 @@ macro_rules! problem_kinds {
 
 problem_kinds! {
     FilesLost, "files_lost", Critical, "Chunks of files are lost",
-        "List the files with `coordinator fsck --unhealthy`. If `file get` fails and no disk can return, upload them again or delete them.";
+        "List the files with `coordinator fsck --unhealthy`. Check that each node has all its disks and --data options. If `file get` fails and no disk can return, upload the files again or delete them.";
     FilesUnavailable, "files_unavailable", Critical, "Chunks of files cannot be read",
         "They become readable when their nodes or disks return. List the files with `coordinator fsck --unhealthy`.";
     DatabaseRefusesWrites, "database_refuses_writes", Critical, "The database takes no writes",
@@ -93,7 +93,7 @@ problem_kinds! {
     HealthUnknown, "health_unknown", Warning, "The health of the files is not known yet",
         "The leader has no current counts. `coordinator fsck` checks the files directly.";
     UnderReplicated, "under_replicated", Warning, "Chunks stay under-replicated",
-        "See `coordinator fsck --unhealthy` and `coordinator why file ID`.";
+        "See `coordinator fsck --unhealthy` and `coordinator why file ID`. Failed uploads count too: see `coordinator file list --uploads` and `file abort`.";
     PoorlySpread, "poorly_spread", Warning, "Chunks have their copies in too few failure domains",
         "Repair moves them while the other domains have space. List the files with `coordinator fsck --unhealthy`.";
     RepairPaused, "repair_paused", Warning, "Repair is paused",

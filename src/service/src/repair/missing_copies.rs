@@ -54,7 +54,7 @@ impl Repairer {
                 .filter(|id| self.hidden_copies(id, node_map).is_some())
                 .collect();
             return Ok(Wait::HeldUp(if nodes.is_empty() {
-                "all copies are lost; if `file get` fails, upload the file again, or delete it".to_owned()
+                "all copies are lost; if `file get` fails and no disk can return, upload the file again, or delete it".to_owned()
             } else {
                 format!(
                     "all known copies are lost, but drained or faulty nodes may have others: {}; start them, and check their disks",
