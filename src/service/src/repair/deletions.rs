@@ -5,8 +5,8 @@ use std::time::Duration;
 use zephyrfs_core::command::{DeleteCopies, PAGE};
 use zephyrfs_core::engine::Page;
 use zephyrfs_core::id::{ChunkId, NodeId};
-use zephyrfs_core::repair::{TaskLimits, deletable};
-use zephyrfs_core::row::{ChunkRow, ClusterRow};
+use zephyrfs_core::repair::{NodeLookup as _, TaskLimits, deletable};
+use zephyrfs_core::row::{ChunkRow, ClusterRow, DesiredState, NodeRow};
 use zephyrfs_core::units::Timestamp;
 use zephyrfs_core::{Command, ReadSet, Response, Usage};
 use zephyrfs_runtime::clock;
@@ -181,6 +181,15 @@ impl Repairer {
         let is_supervised = cluster
             .as_ref()
             .is_none_or(|cluster| cluster.is_supervised_since_before(unreferenced_since, self.base.now()));
+        // A decommissioned node that still runs registers again. Forgotten garbage would then look like unknown chunks.
+        let stopped_before = self
+            .base
+            .now()
+            .minus(self.base.settings().node_inactive_after.into());
+        let may_return = |row: &NodeRow| {
+            row.is_decommissioned()
+                && matches!(row.desired, DesiredState::Removed { at, .. } if at > stopped_before)
+        };
         let mut due = Vec::new();
         let mut is_all = true;
         for (id, row) in page {
@@ -192,7 +201,7 @@ impl Repairer {
                 continue;
             }
             for (node, needs_task) in deletable(&row, node_map) {
-                if needs_task && !open.add_deletion(node) {
+                if node_map.node(node).is_some_and(may_return) || needs_task && !open.add_deletion(node) {
                     is_all = false;
                     continue;
                 }
