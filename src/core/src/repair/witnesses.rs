@@ -31,6 +31,8 @@ pub struct Witnesses {
     failed_readers: BTreeMap<NodeId, Vec<NodeId>>,
     /// Witnesses that fail where others succeed.
     suspects: BTreeSet<NodeId>,
+    /// The last test of some running node has succeeded.
+    is_any_readable: bool,
 }
 
 impl Witnesses {
@@ -42,6 +44,7 @@ impl Witnesses {
         let (accused, mut this): (Vec<_>, _) = (accused.collect(), Self::default());
         for id in nodes.verifiers().iter().filter(|_| !accused.is_empty()) {
             if let Some(row) = nodes.node(id).filter(|row| row.serves_reads()) {
+                this.is_any_readable |= row.disk.reach.failures == 0;
                 this.running
                     .insert(Reach::digest(id), (id.clone(), DomainPath::of(&row.capabilities)));
             }
@@ -129,7 +132,8 @@ impl Witnesses {
         {
             return None;
         }
-        // A failure in both directions points to the link.
+
+        // A failure in both directions points to the link. If nothing can be read anywhere, all witnesses may share a fault.
         let accused_back = |witness| {
             nodes
                 .node(witness)
@@ -138,7 +142,7 @@ impl Witnesses {
         let is_cut_off = failed
             .iter()
             .filter_map(accused_back)
-            .any(|row| !row.is_unreachable());
+            .any(|row| !row.is_unreachable() || !self.is_any_readable);
         let is_doubtful = |witness| self.suspects.contains(witness) || accused_back(witness).is_some();
         Some(failed.len() < 2 || is_cut_off || failed.iter().all(is_doubtful))
     }
