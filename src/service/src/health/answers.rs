@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use zephyrfs_core::command::PromoteFile;
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::placement::{Exclusion, Purpose, Room};
-use zephyrfs_core::repair::{ChunkCounts, NodeLiveness};
+use zephyrfs_core::repair::{ChunkCounts, NodeLiveness, NodeLookup as _};
 use zephyrfs_core::row::CHUNKS_HTTP;
 use zephyrfs_core::units::ByteSize;
 
@@ -184,9 +184,14 @@ pub(super) fn about_uploads(
         .chain(of_policies.filter(|wanted| **wanted != settings.replication_factor));
     let (mut grade, mut texts, mut sizes, mut problems) =
         (Grade::Good, Vec::new(), BTreeMap::new(), Vec::new());
-    // Nothing can test the address of a node before a chunk is assigned to it.
-    let is_untested =
-        |node: &NodeLiveness<'_>| node.row.disk.reach.failures > 0 && node.has_chunks != Some(true);
+    // Only a chunk of a file can test an address. If a node has one, the test follows its start at once.
+    let is_untested = |node: &NodeLiveness<'_>| {
+        let disk = &node.row.disk;
+        let is_overdue = disk.reach.is_untested()
+            && nodes.verifiers().len() > 1
+            && nodes.now.since(disk.since) > settings.node_inactive_after.into();
+        is_overdue || disk.reach.failures > 0 && node.has_chunks != Some(true)
+    };
     let untested: BTreeSet<_> = registered().filter(is_untested).map(|node| node.id).collect();
     let tested = nodes.topology.targets(2, settings.placement(), &|id| {
         is_eligible(id) && !untested.contains(id)

@@ -64,7 +64,12 @@ impl<W: World> Story<'_, W> {
                 .any(|problem| kinds.contains(&text(&problem["kind"])))
         };
         let may_be_unknown = !is_exact && has(&["links_broken", "disk_fault", "nodes_in_doubt"]);
-        let has_empty_node = self.world.readable().iter().any(BTreeSet::is_empty);
+        let needed = self.registered_chunks().await?;
+        let has_empty_node = self
+            .world
+            .readable()
+            .iter()
+            .any(|chunks| !chunks.iter().any(|chunk| needed.contains_key(chunk)));
         let unreachable = self
             .faults
             .iter()

@@ -115,6 +115,18 @@ fn random_stories_that_once_failed_keep_all_properties() {
     }
 }
 
+/// These found forgotten garbage on a decommissioned node, an untested address behind unknown chunks, and witnesses that were all wrong.
+#[test]
+fn random_stories_of_all_kinds_that_once_failed_keep_all_properties() {
+    for seed in [1858, 1960, 3213] {
+        assert_eq!(
+            simulate(&Plan::random(seed, &Kind::all(), EVENTS)).0.finding,
+            None,
+            "seed {seed}"
+        );
+    }
+}
+
 #[test]
 fn seed_decides_every_command() {
     for seed in 0..2 {
