@@ -161,6 +161,7 @@ pub async fn play(plan: &Plan, world: &mut impl World) -> Report {
         clients: Clients::default(),
         faults: Vec::new(),
         faults_changed: Instant::now(),
+        grace_ends: Instant::now(),
         draining: BTreeSet::new(),
         report: Report::default(),
     };
@@ -199,6 +200,8 @@ struct Story<'a, W> {
     faults: Vec<(Instant, Kind, usize)>,
     /// Last time at which a fault began or ended.
     faults_changed: Instant,
+    /// End of the grace period of the files that users deleted after the faults.
+    grace_ends: Instant,
     /// Nodes that the operator wants to switch off.
     draining: BTreeSet<usize>,
     report: Report,

@@ -133,6 +133,8 @@ impl<W: World> Story<'_, W> {
             story.check_tidy().await
         })
         .await?;
+        // A lost file leaves no garbage to wait for, but its nodes are still told to delete it.
+        self.wait_until(self.grace_ends + self.beat * 6).await?;
         let disks = self.world.truth();
         for _ in 0..QUIET {
             self.wait(1).await?;
@@ -204,6 +206,7 @@ impl<W: World> Story<'_, W> {
             let id = text(&file["file_id"]);
             if !self.ledger.files.contains_key(id) && !self.clients.abandoned.contains(id) {
                 self.delete(id).await?;
+                self.grace_ends = Instant::now() + self.world.policy().gc_grace;
             }
         }
         Ok(())
