@@ -70,22 +70,9 @@ impl<W: World> Story<'_, W> {
             .readable()
             .iter()
             .any(|chunks| !chunks.iter().any(|chunk| needed.contains_key(chunk)));
-        let unreachable = self
-            .faults
-            .iter()
-            .filter(|(_, kind, _)| *kind == Kind::Unreachable);
-        let unmet: Vec<_> = unreachable
-            .map(|(.., node)| format!("if clients can reach n{node};"))
-            .collect();
         let check = |question: &str, symptom, failure: Option<String>| {
             let is_true = match text(&summary[question]["grade"]) {
                 "unknown" => may_be_unknown || question == "can_store" && has_empty_node,
-                _ if unmet
-                    .iter()
-                    .any(|condition| text(&summary[question]["text"]).contains(condition)) =>
-                {
-                    true
-                }
                 grade => (grade == "bad") == failure.is_some(),
             };
             if is_true {
@@ -122,12 +109,6 @@ impl<W: World> Story<'_, W> {
 
     async fn check_tolerance(&self, claimed: &Value, is_exact: bool) -> Result<(), Finding> {
         let (nodes, chunks) = (self.world.readable(), self.registered_chunks().await?);
-        // Only samples reveal a false confirmation, so it has no detection time. Each such node is one of the failures.
-        let liars = self
-            .faults
-            .iter()
-            .filter(|(_, kind, _)| *kind == Kind::FalseClaims)
-            .count() as u64;
         for (level, domains) in [("node", usize::MAX), ("zone", self.plan.zones)] {
             let spread = |chunk| {
                 let holders = (0..nodes.len()).filter(|node| nodes[*node].contains(chunk));
@@ -141,7 +122,7 @@ impl<W: World> Story<'_, W> {
                 continue;
             };
             let promised = claimed[level].as_u64().unwrap_or_default();
-            if promised > actual + liars || is_exact && promised < actual {
+            if promised > actual || is_exact && promised < actual {
                 return Property::Truthful.fails(
                     "the tolerance is wrong",
                     format!("{actual} for {level}, but {claimed}"),
