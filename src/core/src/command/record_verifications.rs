@@ -241,7 +241,11 @@ impl RecordVerifications {
                     && disk.reach.complaint_of(witness).is_none()
                     && !node.is_unreachable();
                 disk.reach = match found.failure {
-                    _ if *id == self.node => disk.reach,
+                    failure if *id == self.node => Reach {
+                        fails_self_test: !found.has_passed
+                            && failure.map_or(disk.reach.fails_self_test, |cause| cause != Cause::Content),
+                        ..disk.reach
+                    },
                     _ if found.has_passed && !found.has_lost_copy => disk.reach.read_by(witness),
                     Some(cause) => disk.reach.accused(
                         witness,

@@ -107,6 +107,9 @@ pub struct Reach {
     /// No witness can read, but the fault may be theirs.
     #[serde(default, rename = "is_contested@15")]
     pub is_contested: bool,
+    /// The node's last read from its own address has failed. Many routers cause that, so it matters only without witnesses.
+    #[serde(default, rename = "fails_self_test@15")]
+    pub fails_self_test: bool,
 }
 
 impl Reach {
@@ -267,6 +270,7 @@ impl Reach {
     pub fn cleared(self) -> Self {
         Self {
             shares_address: self.shares_address,
+            fails_self_test: self.fails_self_test,
             unreachable_since: self.unreachable_since.filter(|_| self.shares_address),
             ..Self::default()
         }

@@ -171,7 +171,7 @@ golden!(disk_states, "disk_state", DiskState {
 
 golden!(complaints, "complaint", DiskState {
     DiskState { .. } => DiskState {
-        reach: Reach { reader: Some(1), is_contested: true, ..Reach::default() }.accused(2, Cause::Timeout, None, time(3)),
+        reach: Reach { reader: Some(1), is_contested: true, fails_self_test: true, ..Reach::default() }.accused(2, Cause::Timeout, None, time(3)),
         replaced_at: Some(time(4)),
         was_decommissioned: true,
         ..DiskState::default()

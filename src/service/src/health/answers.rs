@@ -58,21 +58,26 @@ pub struct Answer {
 }
 
 impl Answer {
-    /// Adds a condition to a "yes" if only one node runs. A node is no witness of its own address.
-    pub(super) fn unless_unwitnessed(mut self, nodes: &NodeMap) -> Self {
-        let mut running = nodes
-            .nodes()
-            .filter(|node| node.row.verifies() && node.row.serves_reads());
-        if let (Some(only), None) = (running.next(), running.next())
-            && self.grade < Grade::Unknown
-        {
-            self.text = format!(
+    /// Adds a condition to a "yes" if only one node runs. A node cannot prove that others reach it.
+    pub(super) fn unless_unwitnessed(self, nodes: &NodeMap) -> Self {
+        match nodes.only_witness() {
+            Some(only) if self.grade < Grade::Bad && fails_self_test(&only) => Grade::Unknown.with(format!(
+                "unknown: {} cannot read from its own address, {}; check its --advertise and firewall",
+                only.id,
+                only.row.first_address()
+            )),
+            Some(only) if self.grade < Grade::Unknown => self.grade.with(format!(
                 "{}, if clients can reach {}; no other node can test that",
                 self.text, only.id
-            );
+            )),
+            _ => self,
         }
-        self
     }
+}
+
+/// Returns true if a node has failed to read from itself. Without chunks it cannot try again, so that no longer counts.
+pub(super) fn fails_self_test(node: &NodeLiveness<'_>) -> bool {
+    node.row.disk.reach.fails_self_test && node.has_chunks != Some(false)
 }
 
 /// For `node` and each wider level, the number of domains that may fail. Empty if that is unknown, or if there is no content.

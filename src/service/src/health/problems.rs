@@ -162,12 +162,12 @@ impl Problem {
 }
 
 /// Returns the problems of a node. A removed or drained node has none: it may be switched off.
-fn node_problems(node: &NodeRow, is_quiet: bool) -> impl Iterator<Item = ProblemKind> {
+fn node_problems(node: &NodeRow, may_be_gone: bool) -> impl Iterator<Item = ProblemKind> {
     let (disk, is_up) = (&node.disk, node.serves_reads());
     let is_needed = !node.is_removed() && !node.is_drained();
     let is_in_doubt = disk.needs_inventory
         || disk.reach.is_accused() && !node.is_unreachable()
-        || node.exchanges_over_http() && (is_quiet || disk.evidence == DiskEvidence::Missing);
+        || node.exchanges_over_http() && (may_be_gone || disk.evidence == DiskEvidence::Missing);
     [
         (ProblemKind::NodesDead, node.status() == NodeStatus::Inactive),
         (
@@ -227,6 +227,10 @@ impl Health {
         let (mut nodes, mut doubted) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
         let settings = self.base.settings();
         let two_beats = Millis::from((settings.heartbeat_interval + settings.heartbeat_flush) * 2);
+        let unwitnessed = node_map
+            .only_witness()
+            .filter(answers::fails_self_test)
+            .map(|node| node.id);
         for node in node_map.nodes() {
             // Heartbeats are writes too.
             let is_quiet = status.database_problem.is_none() && node.is_late(node_map.now, two_beats);
@@ -237,7 +241,7 @@ impl Health {
             {
                 doubted.push(node.id.clone());
             }
-            for kind in node_problems(node.row, is_quiet) {
+            for kind in node_problems(node.row, is_quiet || unwitnessed == Some(node.id)) {
                 nodes.entry(kind).or_default().push(node.id);
                 if matches!(kind, ProblemKind::NodesInDoubt | ProblemKind::SharedId) && failed_at.is_none() {
                     doubted.push(node.id.clone());

@@ -245,6 +245,14 @@ impl NodeMap {
         is_young && (is_current || self.nodes.len() > SMALL_NETWORK)
     }
 
+    /// Returns the only running node that verifies. No other one can test its address.
+    pub(crate) fn only_witness(&self) -> Option<NodeLiveness<'_>> {
+        let mut running = self
+            .nodes()
+            .filter(|node| node.row.verifies() && node.row.serves_reads());
+        running.next().filter(|_| running.next().is_none())
+    }
+
     /// Returns the first addresses of active nodes other than `node`. `seed` selects the start in the list of nodes.
     pub(crate) fn peers_for(&self, node: &NodeId, seed: u64) -> Vec<String> {
         let count = self.nodes.len();

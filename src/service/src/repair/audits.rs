@@ -16,6 +16,7 @@ use zephyrfs_core::{Command, ReadSet};
 use zephyrfs_runtime::clock;
 
 use super::Repairer;
+use super::read_backs::ReadBacks;
 use crate::base::{ServiceError, local};
 use crate::placement::NodeMap;
 
@@ -36,6 +37,8 @@ const INVENTORY_TIME: Millis = Millis::from_seconds(3_600);
 #[derive(Debug, Default)]
 pub(super) struct Audits {
     last_round: Option<Instant>,
+    /// Last time at which a node without witnesses was told to read from itself.
+    self_tested_at: Timestamp,
     nodes: BTreeMap<NodeId, Progress>,
 }
 
@@ -98,7 +101,12 @@ impl Progress {
 
 impl Repairer {
     /// Starts the audits that are due, once in each heartbeat interval.
-    pub(super) async fn audit(&self, node_map: &NodeMap, audits: &mut Audits) -> Result<(), ServiceError> {
+    pub(super) async fn audit(
+        &self,
+        node_map: &NodeMap,
+        audits: &mut Audits,
+        read_backs: &mut ReadBacks,
+    ) -> Result<(), ServiceError> {
         let beat = self.base.settings().heartbeat_interval;
         if audits.last_round.is_some_and(|last| clock::since(last) < beat)
             || !self.base.rules_context().tracks_copies()
@@ -158,10 +166,43 @@ impl Repairer {
             }
             plans.extend(plan);
         }
+        plans.extend(self.plan_self_test(node_map, audits).await?);
+        plans.extend(self.plan_read_backs(node_map, read_backs).await?);
         if review != ReviewDisks::default() {
             self.base.propose_internal(Command::ReviewDisks(review)).await?;
         }
         self.propose_verifications(&plans).await
+    }
+
+    /// Has the only running witness read from its own address. Neither result is a verdict, but a failure is reason for doubt.
+    async fn plan_self_test(
+        &self,
+        node_map: &NodeMap,
+        audits: &mut Audits,
+    ) -> Result<Vec<VerificationPlan>, ServiceError> {
+        let (now, beat) = (
+            self.base.now(),
+            Millis::from(self.base.settings().heartbeat_interval),
+        );
+        let is_due = |node: &NodeLiveness<'_>| {
+            let pause = if node.row.disk.reach.fails_self_test {
+                CONFLICT_PAUSE
+            } else {
+                USUAL_PAUSE
+            };
+            self.base.has_version(Version::WITNESSES)
+                && (now.since(audits.self_tested_at) >= beat.times(pause)
+                    || audits.self_tested_at < node.row.disk.since)
+        };
+        let Some(node) = node_map.only_witness().filter(is_due) else {
+            return Ok(Vec::new());
+        };
+        let cursor = &mut audits.nodes.entry(node.id.clone()).or_default().cursor;
+        let plans = self.plan_audits(node.id, &[node.id], node_map, cursor).await?;
+        if !plans.is_empty() {
+            audits.self_tested_at = now;
+        }
+        Ok(plans)
     }
 
     /// Returns nodes whose disks may differ from the state since an upgrade, or since a rollback that no node revealed.

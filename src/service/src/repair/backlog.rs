@@ -19,6 +19,7 @@ use super::Repairer;
 use super::balance::Balance;
 use super::node_scans::NodeScans;
 use super::queues::{Queue, Queues};
+use super::read_backs::ReadBacks;
 use crate::base::{ServiceError, Settings};
 use crate::placement::NodeMap;
 
@@ -90,6 +91,7 @@ pub(super) struct Backlog {
     /// End and duration of the last pass.
     pub(super) last_pass: Option<(Instant, Duration)>,
     pub(super) balance: Balance,
+    pub(super) read_backs: ReadBacks,
 }
 
 impl Repairer {
@@ -124,6 +126,7 @@ impl Repairer {
             next_pass: Some(PassReason::First),
             last_pass: None,
             balance: Balance::default(),
+            read_backs: ReadBacks::default(),
         });
         if is_new {
             // Their chunks must not wait for the first pass.

@@ -20,6 +20,7 @@ mod outages;
 mod pass_schedule;
 mod patrol;
 mod queues;
+mod read_backs;
 mod report;
 mod supervision;
 mod tasks;
@@ -168,7 +169,9 @@ impl Repairer {
             self.patrol(backlog, &mut open.workload, &mut repair.memory, true)
                 .await?;
             // Health and `ok-to-stop` need audits, above all during rolling restarts and outages.
-            return self.audit(&node_map, &mut repair.audits).await;
+            return self
+                .audit(&node_map, &mut repair.audits, &mut backlog.read_backs)
+                .await;
         }
         repair.pace.under_way(open.workload.under_way());
         let had_leader_gap = *repair
@@ -189,7 +192,8 @@ impl Repairer {
             &mut repair.unknown,
         )
         .await?;
-        self.audit(&node_map, &mut repair.audits).await?;
+        self.audit(&node_map, &mut repair.audits, &mut backlog.read_backs)
+            .await?;
         self.finish_drains(&node_map).await
     }
 

@@ -293,7 +293,18 @@ impl Repairer {
             let lost = self.lost_meanwhile(&page, &round.backlog.nodes).await?;
             page.retain(|(_, row)| !row.nodes_in(CopyState::Missing).any(|node| lost.contains(node)));
         }
+        for node in round.backlog.read_backs.follow(&page, &round.backlog.nodes) {
+            round
+                .memory
+                .failed(node, round.now, self.base.settings().task_time());
+        }
         let plan = self.plan_page(&page, round);
+        for copy in &plan.copies {
+            round
+                .backlog
+                .read_backs
+                .note_fetch(&copy.target, &copy.chunk, &round.backlog.nodes);
+        }
         if !round.is_stopped {
             self.propose_plan(&plan, &mut round.counts).await?;
             round.proposed.extend(plan.chunks().cloned());

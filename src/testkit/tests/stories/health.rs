@@ -339,3 +339,46 @@ fn answers_name_a_node_that_has_no_witness() {
         );
     });
 }
+
+#[test]
+fn only_node_that_cannot_read_from_itself_makes_the_answers_unknown() {
+    // The second fault is a router that does not lead back into its own network.
+    for (fault, takes_uploads) in [(Kind::Unreachable, false), (Kind::BlindNode, true)] {
+        in_virtual_time(async {
+            let mut scene = Scene::with_file(1, 1, 1).await;
+            scene.suffer(fault, 0, 6).await;
+            for question in ["can_read", "can_store"] {
+                let answer = scene.answer(question).await;
+                assert_eq!(answer["grade"], "unknown");
+                assert!(answer.to_string().contains("n0 cannot read from its own address"));
+            }
+            let upload = scene.world.put("later".to_owned(), vec![1; CHUNK].into(), 1);
+            assert_eq!(upload.await.is_ok(), takes_uploads);
+            scene.recover(fault, 0, 2).await;
+            assert_eq!(scene.answer("can_read").await["grade"], "good");
+        });
+    }
+}
+
+#[test]
+fn false_confirmation_of_a_repair_is_found_within_three_heartbeats() {
+    in_virtual_time(async {
+        let mut scene = Scene::with(2, 1, 3, false).await;
+        scene.put("repaired", 1).await;
+        scene.post(&["repair", "pause"], json!({})).await;
+        scene.suffer(Kind::FalseClaims, 0, 1).await;
+        // The node really stores uploads, so samples seldom find the copy that it lacks.
+        scene.put("uploaded", 60).await;
+        scene.post(&["repair", "resume"], json!({})).await;
+        let mut promised = Vec::new();
+        for _ in 0..60 {
+            sleep(MINUTE / 6).await;
+            promised.push(scene.answer("tolerated_failures").await["node"].as_u64());
+        }
+        assert!(promised.contains(&Some(1)), "{promised:?}");
+        assert!(
+            !promised.windows(4).any(|beats| beats == [Some(2); 4]),
+            "{promised:?}"
+        );
+    });
+}

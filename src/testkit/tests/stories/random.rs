@@ -115,10 +115,11 @@ fn random_stories_that_once_failed_keep_all_properties() {
     }
 }
 
-/// These found forgotten garbage on a decommissioned node, an untested address behind unknown chunks, and witnesses that were all wrong.
+/// These found forgotten garbage on a decommissioned node, an untested address behind unknown chunks, witnesses that were all wrong,
+/// and an unreachable node without witnesses.
 #[test]
 fn random_stories_of_all_kinds_that_once_failed_keep_all_properties() {
-    for seed in [1858, 1960, 3213] {
+    for seed in [1858, 1960, 3213, 721] {
         assert_eq!(
             simulate(&Plan::random(seed, &Kind::all(), EVENTS)).0.finding,
             None,
