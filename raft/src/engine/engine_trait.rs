@@ -16,7 +16,7 @@ use zephyrfs_core::id::{ChunkId, FileId, NodeId, RequestId};
 use zephyrfs_core::repair::Sieve;
 use zephyrfs_core::row::{ChunkRow, FileRow, Row, TaskRow, TokenRow};
 use zephyrfs_core::store::RowStore;
-use zephyrfs_core::units::{AppliedIndex, Timestamp};
+use zephyrfs_core::units::{AppliedIndex, ByteSize, Timestamp};
 use zephyrfs_core::{Proposal, ReadSet, Response, Totals, View};
 use zephyrfs_trace::Stage;
 
@@ -197,6 +197,16 @@ impl<R: AsyncRuntime> Engine for RaftEngine<R> {
             let next = items.last().filter(|_| more).map(|(id, _)| id.clone());
             Ok(Page { items, next })
         })
+    }
+
+    async fn file_sizes(
+        &self,
+        prefix: &str,
+        after: &FileId,
+        limit: usize,
+    ) -> Result<Option<Page<FileId, ByteSize>>, EngineError> {
+        let page = self.read(|state| state.pages().sizes_after(prefix, after, limit))?;
+        Ok(Some(page.value))
     }
 
     async fn unreferenced_chunks(

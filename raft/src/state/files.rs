@@ -6,7 +6,9 @@ use std::ops::Bound;
 use serde::{Deserialize, Serialize};
 use zephyrfs_core::event::PreviousFile;
 use zephyrfs_core::id::{ChunkId, ContentHash, FileId, NodeId, PackedId};
-use zephyrfs_core::row::{AppliedPolicies, Attributes, ChunkRow, FileChunk, FileRow, Metadata, Provenance};
+use zephyrfs_core::row::{
+    AppliedPolicies, Attributes, ChunkRow, FileChunk, FileKind, FileRow, Metadata, Provenance,
+};
 use zephyrfs_core::units::{ByteSize, Timestamp};
 
 use super::chunks::{self, IndexEntry, SegmentChanges};
@@ -87,6 +89,32 @@ pub(super) fn page<'a>(
     prefix: &'a str,
     after: Option<&'a FileId>,
 ) -> Result<impl Iterator<Item = Result<(FileId, FileRow), StoreError>> + 'a, StoreError> {
+    Ok(stored_after(tables, prefix, after)?.map(|file| {
+        let (id, stored) = file?;
+        Ok((id, to_row(tables, stored)?))
+    }))
+}
+
+/// Like [`page`], with only the sizes, so no segment is read. A folder has none.
+pub(super) fn sizes<'a>(
+    tables: &'a LayeredTables,
+    prefix: &'a str,
+    after: &'a FileId,
+) -> Result<impl Iterator<Item = Result<(FileId, Option<ByteSize>), StoreError>> + 'a, StoreError> {
+    Ok(stored_after(tables, prefix, Some(after))?.map(|file| {
+        let (id, stored) = file?;
+        let is_file = stored
+            .attributes
+            .is_none_or(|attributes| attributes.kind != FileKind::Folder);
+        Ok((id, is_file.then_some(stored.size)))
+    }))
+}
+
+fn stored_after<'a>(
+    tables: &'a LayeredTables,
+    prefix: &'a str,
+    after: Option<&'a FileId>,
+) -> Result<impl Iterator<Item = Result<(FileId, StoredFile), StoreError>> + 'a, StoreError> {
     let after = after.map(FileId::as_str).filter(|after| *after >= prefix);
     let from = after
         .map_or(Bound::Included(prefix), Bound::Excluded)
@@ -99,7 +127,7 @@ pub(super) fn page<'a>(
     Ok(below.map(|pair| {
         let (key, value) = pair?;
         let id = FileId::from(super::text_key(Table::Files, &key)?);
-        Ok((id, to_row(tables, decode(Table::Files, &value)?)?))
+        Ok((id, decode(Table::Files, &value)?))
     }))
 }
 

@@ -6,7 +6,7 @@ use zephyrfs_core::engine::{ChunkScan, Page, ScanCursor, TaskKey};
 use zephyrfs_core::id::{ChunkId, FileId, NodeId, RequestId};
 use zephyrfs_core::repair::Sieve;
 use zephyrfs_core::row::{ChunkRow, FileRow, TaskRow, TokenRow};
-use zephyrfs_core::units::Timestamp;
+use zephyrfs_core::units::{ByteSize, Timestamp};
 
 use super::chunks::ChunkReader;
 use super::node_index::{self, NodeIndex};
@@ -58,6 +58,22 @@ impl Pages<'_> {
             page.push((id, row));
         }
         Ok((page, false))
+    }
+
+    /// Returns the sizes of files with a prefix after an id. Folders count towards the limit, but are left out.
+    pub(crate) fn sizes_after(
+        &self,
+        prefix: &str,
+        after: &FileId,
+        limit: usize,
+    ) -> Result<Page<FileId, ByteSize>, StoreError> {
+        let (mut items, mut next) = (Vec::new(), None);
+        for (count, file) in (1..=limit).zip(files::sizes(self.tables, prefix, after)?) {
+            let (id, size) = file?;
+            next = (count == limit).then(|| id.clone());
+            items.extend(size.map(|size| (id, size)));
+        }
+        Ok(Page { items, next })
     }
 
     /// Returns unreferenced chunks after an id.

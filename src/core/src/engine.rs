@@ -15,7 +15,7 @@ use crate::repair::Sieve;
 use crate::response::Response;
 use crate::row::{ChunkRow, FileRow, HeartbeatRow, NodeRow, Row, TaskRow, TokenRow};
 use crate::totals::Totals;
-use crate::units::{AppliedIndex, Timestamp};
+use crate::units::{AppliedIndex, ByteSize, Timestamp};
 use crate::view::{ReadSet, View};
 
 /// A value with the applied index at which it took effect or was read.
@@ -402,6 +402,20 @@ pub trait Engine: Send + Sync + 'static {
         limit: usize,
         freshness: Freshness,
     ) -> Result<At<Page<FileId, FileRow>>, EngineError>;
+
+    /// Like [`Engine::files`] for this replica's state, with only the sizes, and without the entries of folders. `None` if that
+    /// would not be cheaper.
+    ///
+    /// # Errors
+    /// Same as [`Engine::view`].
+    async fn file_sizes(
+        &self,
+        _prefix: &str,
+        _after: &FileId,
+        _limit: usize,
+    ) -> Result<Option<Page<FileId, ByteSize>>, EngineError> {
+        Ok(None)
+    }
 
     /// Returns a page of chunks that no file references, from this replica's state, for garbage collection. The order
     /// is up to the engine; `cursor` comes from the previous page.

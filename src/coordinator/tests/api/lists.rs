@@ -1,6 +1,6 @@
 //! Paging and filters of lists.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::json;
 use zephyrfs_proto::coordinator as wire;
@@ -8,7 +8,7 @@ use zephyrfs_proto::coordinator as wire;
 use crate::harness::Replica;
 use crate::harness::calls::Call;
 use crate::harness::client::Transport;
-use crate::harness::requests::assert_invalid;
+use crate::harness::requests::{assert_invalid, json_file};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pages_cover_the_list_without_overlap() {
@@ -197,4 +197,56 @@ async fn folder_lists_one_level_from_any_start() {
         }
         assert_eq!(seen.join(" "), expected);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn large_subfolder_is_added_up_without_its_folders_and_deleted_files() {
+    let replica = Replica::start().await;
+    replica.register_nodes(&["n1"]).await;
+    let ids = (0..1_200).map(|number| format!("a/{number:04}"));
+    let files: Vec<_> = ids
+        .chain(["b/1".to_owned()])
+        .map(|id| json_file(&id, &[&id[2..]]))
+        .collect();
+    for batch in files.chunks(200) {
+        assert_eq!(
+            replica
+                .post("/api/v1/files", json!({"files": batch}))
+                .await
+                .status,
+            200
+        );
+    }
+    replica.delete_file("a/0500").await;
+    let folder =
+        json!({"file_id": "a/folder/", "file_size": 0, "chunks": [], "attributes": {"kind": "folder"}});
+    let begun = replica
+        .post("/api/v1/uploads", json!({"uploads": [folder]}))
+        .await;
+    let commit = json!({"file_id": "a/folder/", "upload_id": begun.body["results"][0]["upload_id"]});
+    replica
+        .post("/api/v1/uploads/commit", json!({"uploads": [commit]}))
+        .await;
+    assert_eq!(replica.get("/api/v1/files/a%2Ffolder%2F").await.status, 200);
+
+    let mut request = wire::ListFolderRequest {
+        delimiter: "/".into(),
+        with_sizes: true,
+        ..Default::default()
+    };
+    let mut sums = BTreeMap::<_, (i64, i64)>::new();
+    while sums.is_empty() || !request.page_token.is_empty() {
+        let page = replica
+            .grpc()
+            .list_folder(request.clone())
+            .await
+            .unwrap()
+            .into_inner();
+        for folder in page.folders {
+            let sum = sums.entry(folder.prefix).or_default();
+            *sum = (sum.0 + folder.files, sum.1 + folder.size);
+        }
+        request.page_token = page.next_page_token.unwrap_or_default();
+    }
+    assert_eq!(json!(sums), json!({"a/": [1_199, 1_199_000], "b/": [1, 1_000]}));
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use zephyrfs_core::command::{PAGE, PromoteFile, confirmed_copies};
 use zephyrfs_core::engine::At;
-use zephyrfs_core::id::FileId;
+use zephyrfs_core::id::{FileId, Stage};
 use zephyrfs_core::repair::Condition;
 use zephyrfs_core::retention::Retention;
 use zephyrfs_core::row::{FileChunk, FileKind, FileRow};
@@ -25,6 +25,8 @@ const MAX_CHUNKS: usize = 20_000;
 const MAX_TIME: Duration = Duration::from_secs(1);
 /// Rows that are read after a seek. The next subfolder may be skipped too.
 const ROWS_AFTER_SEEK: usize = 16;
+/// Rows that are read first if subfolders are added up. The rest of a large one needs no rows.
+const FIRST_ROWS_TO_ADD: usize = 128;
 
 /// A page of a folder.
 #[derive(Debug, Default)]
@@ -276,6 +278,9 @@ impl Files {
     ) -> Result<Option<String>, ServiceError> {
         let until = clock::now() + MAX_TIME.min(time_left(context.deadline) / 2);
         let mut rows = (lister.limit + 1).max(ROWS_AFTER_SEEK);
+        if lister.request.with_sizes {
+            rows = rows.min(FIRST_ROWS_TO_ADD);
+        }
         loop {
             let from = lister.seek().map_or_else(
                 || (lister.cursor.clone(), rows),
@@ -289,11 +294,48 @@ impl Files {
                 }
             }
             lister.cursor = page.next;
+            while !has_passed(Some(until)) && self.add_sizes(lister, context).await? {
+                tokio::task::yield_now().await;
+            }
             if lister.cursor.is_none() || has_passed(Some(until)) {
                 return Ok(lister.token());
             }
             tokio::task::yield_now().await;
         }
+    }
+
+    /// Adds further files to the subfolder at the cursor, without reading their chunks. Returns true if it may have more.
+    async fn add_sizes(
+        &self,
+        lister: &mut Lister<'_>,
+        context: &RequestContext,
+    ) -> Result<bool, ServiceError> {
+        let is_open = lister.request.with_sizes && lister.page.at.is_none() && lister.seek().is_none();
+        let (true, Some(cursor), Some(folder)) = (is_open, &lister.cursor, lister.page.folders.last_mut())
+        else {
+            return Ok(false);
+        };
+        let is_all_visible =
+            context.scope.reach().includes(&folder.prefix) && !Stage::AFTER_MARKS.starts_with(&folder.prefix);
+        if !is_all_visible || !cursor.as_str().starts_with(&folder.prefix) {
+            return Ok(false);
+        }
+        let sizes = self.base.engine.file_sizes(&folder.prefix, cursor, PAGE);
+        let Some(page) = self
+            .base
+            .read("the sizes of files", context.deadline, sizes)
+            .await?
+        else {
+            return Ok(false);
+        };
+        for (_, size) in &page.items {
+            (folder.files, folder.size) = (folder.files + 1, folder.size.saturating_add(size.to_wire()));
+        }
+        match page.next {
+            Some(next) => lister.cursor = Some(next),
+            None => lister.finished = Some(folder.prefix.clone()),
+        }
+        Ok(lister.seek().is_none())
     }
 
     /// Fills in the copies of the files that another upload could not improve.
