@@ -157,7 +157,7 @@ impl Importer {
             self.write_staged()?;
         }
         let mutation = match row {
-            Row::Node(id, row) => Mutation::PutNode(id, Box::new(row)),
+            Row::Node(id, row) => Mutation::PutNode(id, row),
             Row::Beat(id, row) => Mutation::PutBeat(id, row),
             Row::File(id, row) => return self.staging()?.add(&Staged::File(id, row)),
             Row::Chunk(id, row) => return self.staging()?.add(&Staged::Chunk(id, row)),

@@ -20,7 +20,7 @@ pub(super) fn rows<'a>(
 ) -> Result<impl Iterator<Item = Result<Row, StoreError>> + Send + 'a, StoreError> {
     let nodes = registry
         .iter()
-        .map(|(id, entry)| Ok(Row::Node(id.clone(), entry.row.as_ref().clone())));
+        .map(|(id, entry)| Ok(Row::Node(id.clone(), Box::new(entry.row.as_ref().clone()))));
     let beats = registry
         .iter()
         .filter_map(|(id, entry)| entry.beat.map(|beat| Ok(Row::Beat(id.clone(), beat))));

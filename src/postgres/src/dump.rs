@@ -104,7 +104,7 @@ fn node_id(row: &PgRow) -> Result<NodeId, StoreError> {
 }
 
 fn node(row: &PgRow) -> Result<Row, StoreError> {
-    Ok(Row::Node(node_id(row)?, nodes::read(row)?))
+    Ok(Row::Node(node_id(row)?, Box::new(nodes::read(row)?)))
 }
 
 fn beat(row: &PgRow) -> Result<Row, StoreError> {

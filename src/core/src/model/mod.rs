@@ -147,7 +147,7 @@ impl Model {
         let nodes = self
             .nodes
             .iter()
-            .map(|(id, row)| Row::Node(id.clone(), NodeRow::clone(row)));
+            .map(|(id, row)| Row::Node(id.clone(), Box::new(NodeRow::clone(row))));
         let beats = self.beats.iter().map(|(id, row)| Row::Beat(id.clone(), *row));
         let files = self
             .files

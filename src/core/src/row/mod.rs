@@ -50,13 +50,9 @@ use crate::units::Timestamp;
 
 /// A row of any kind with its key, as contained in dumps. Dumps list the kinds in the order of the variants.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[expect(
-    clippy::large_enum_variant,
-    reason = "rows are streamed, or held in small batches"
-)]
 pub enum Row {
-    /// Storage node.
-    Node(NodeId, NodeRow),
+    /// Storage node. Without the box, a scan would copy its size for each chunk.
+    Node(NodeId, Box<NodeRow>),
     /// Last heartbeat of a storage node.
     Beat(NodeId, HeartbeatRow),
     /// File.

@@ -13,7 +13,7 @@ use zephyrfs_core::{Response, Totals, Usage};
 use crate::examples::{chunk_id, drain, file_chunks, file_id, node, node_row, request, stats, task, time};
 
 golden!(rows, "row", Row {
-    Row::Node(..) => Row::Node(node("node-1"), node_row(DesiredState::InService, ObservedState::Active)),
+    Row::Node(..) => Row::Node(node("node-1"), node_row(DesiredState::InService, ObservedState::Active).into()),
     Row::Beat(..) => Row::Beat(node("node-1"), HeartbeatRow { at: time(1), stats: stats() }),
     Row::File(..) => Row::File(file_id(), FileRow {
         name: "holiday.mp4".to_owned(),

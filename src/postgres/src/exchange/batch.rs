@@ -49,7 +49,7 @@ impl RowBatch {
             Row::Node(..) | Row::Beat(..) | Row::Sharer(..) | Row::Task(..) | Row::Policy(..) => 1,
         };
         match row {
-            Row::Node(id, row) => self.nodes.push((id, row)),
+            Row::Node(id, row) => self.nodes.push((id, *row)),
             Row::Beat(id, row) => self.beats.push((id, row)),
             Row::File(id, row) => self.files.push((id, row)),
             Row::Chunk(id, row) => self.chunks.push((id, row)),

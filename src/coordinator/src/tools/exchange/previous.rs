@@ -274,7 +274,7 @@ impl Converter {
         let mut rows: Vec<Row> = self
             .nodes
             .iter()
-            .map(|(id, node)| Row::Node(id.clone(), node.clone()))
+            .map(|(id, node)| Row::Node(id.clone(), Box::new(node.clone())))
             .collect();
         rows.extend(self.nodes.keys().map(beat));
         rows.extend(self.files.into_iter().map(|(id, file)| Row::File(id, file)));

@@ -225,7 +225,7 @@ impl Engine for ScriptedEngine {
             })
         };
         let nodes = rows.iter().filter_map(|row| match row {
-            Row::Node(id, node) => Some((id.clone(), (Arc::new(node.clone()), beat_of(id)))),
+            Row::Node(id, node) => Some((id.clone(), (Arc::from(node.clone()), beat_of(id)))),
             _ => None,
         });
         let value = nodes.collect();
