@@ -104,6 +104,7 @@ def wrong_rules(spec: dict[str, Any]) -> Iterator[str]:
         if checked.returncode != 0:
             yield " ".join((checked.stdout + checked.stderr).split())
             return
+        tests = {}
         for rule in (rule for group in spec["groups"] for rule in group["rules"]):
             name = rule["alert"]
             if name not in CASES:
@@ -113,10 +114,13 @@ def wrong_rules(spec: dict[str, Any]) -> Iterator[str]:
                 (CASES[name].quiet_at, 0, "fires too early"),
                 (CASES[name].fires_at, 1, "does not fire"),
             ):
-                test = Path(directory) / "test.yaml"
-                test.write_text(yaml.safe_dump(unit_test(name, time, count)), encoding="utf-8")
-                if run(promtool, "test", "rules", str(test)).returncode != 0:
-                    yield f"{name} {problem}"
+                test = Path(directory) / f"{name}-{count}.yaml"
+                test.write_text(json.dumps(unit_test(name, time, count)), encoding="utf-8")
+                tests[str(test)] = f"{name} {problem}"
+        # Starting promtool takes longer than a test.
+        if run(promtool, "test", "rules", *tests).returncode != 0:
+            failed = [problem for file, problem in tests.items() if run(promtool, "test", "rules", file).returncode]
+            yield from failed or ["promtool cannot run the tests"]
 
 
 def unit_test(name: str, time: str, count: int) -> dict[str, Any]:

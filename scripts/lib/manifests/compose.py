@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-import subprocess
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
+import check_jsonschema
 import yaml
+from click.testing import CliRunner
 
 from lib.manifests.facts import IMAGE, PEER_PORT, Facts
 
@@ -203,10 +204,11 @@ def check_storage(file: Path, content: dict[str, Any], replicas: Services, facts
 
 
 def schema_problems(file: Path) -> Iterator[str]:
-    command = ["check-jsonschema", "--builtin-schema", "vendor.compose-spec", "--color", "never", file.name]
-    result = subprocess.run(command, cwd=file.parent, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
-    if result.returncode != 0:
-        yield " ".join(result.stdout.split())
+    """Runs check-jsonschema in this process, because its start takes longer than a check."""
+    arguments = ["--builtin-schema", "vendor.compose-spec", "--color", "never", str(file)]
+    result = CliRunner().invoke(check_jsonschema.main, arguments, catch_exceptions=False)
+    if result.exit_code != 0:
+        yield " ".join(result.output.split())
 
 
 # Compose file -> its additional rules.
