@@ -180,13 +180,17 @@ async fn report_if_lost(node: &Node, id: ChunkId) -> Result<(), NodeError> {
         return Ok(());
     }
     // A scan that misses chunks causes an inventory. That finds further losses, and is repeated until it arrives.
-    let has_all_disks = node.on_disks(move |disks| {
-        disks.scan(id.prefix()).map(|_| {
-            disks.fault().is_none() && disks.directories().iter().all(|directory| directory.is_current())
-        })
+    let is_lost = node.on_disks(move |disks| {
+        // The chunk may be on a disk that is away. The coordinator has its own delays for that.
+        let has_all_disks =
+            || disks.fault().is_none() && disks.directories().iter().all(|directory| directory.is_current());
+        let had_all_disks = has_all_disks();
+        // Such a disk may have returned while the coordinator answered, so only this scan proves the absence.
+        disks
+            .scan(id.prefix())
+            .map(|chunks| had_all_disks && has_all_disks() && chunks.iter().all(|chunk| chunk.id != id))
     });
-    // The chunk may be on a disk that is away. The coordinator has its own delays for that.
-    if has_all_disks.await?? && !is_listing && is_confirmed? {
+    if is_lost.await?? && !is_listing && is_confirmed? {
         node.metrics.damaged.inc();
         tracing::error!(chunk_id = %id, "A chunk is missing, and is copied from another node; find out what deleted it");
         node.report_removal(id).await?;
