@@ -201,6 +201,11 @@ pub(super) fn about_uploads(
     let tested = nodes.topology.targets(2, settings.placement(), &|id| {
         is_eligible(id) && !untested.contains(id)
     });
+    // Placement uses these as a last resort, in case that their witnesses are wrong.
+    let is_disputed = |id: &NodeId| nodes.node(id).is_some_and(|node| node.disk.reach.is_in_dispute());
+    let undisputed = nodes
+        .topology
+        .targets(2, settings.placement(), &|id| is_eligible(id) && !is_disputed(id));
     for &wanted in all {
         let room = nodes
             .topology
@@ -210,7 +215,7 @@ pub(super) fn about_uploads(
         } else {
             1
         };
-        let (mut answer, kind) = judge(room, wanted as usize, needed as usize);
+        let (mut answer, kind) = judge(room, undisputed, wanted as usize, needed as usize);
         problems.extend(kind.map(|kind| Problem::new(kind, 1, &answer.text)));
         if answer.grade < Grade::Unknown {
             // Only a policy lowers the default of `file put`.
@@ -270,7 +275,8 @@ pub(super) fn about_uploads(
 }
 
 /// Judges the room for files that want a number of copies, and cannot be committed with fewer than `needed`.
-fn judge(room: Room, wanted: usize, needed: usize) -> (Answer, Option<ProblemKind>) {
+/// Witnesses agree about `undisputed` of the targets.
+fn judge(room: Room, undisputed: usize, wanted: usize, needed: usize) -> (Answer, Option<ProblemKind>) {
     let Room {
         targets,
         nodes,
@@ -294,7 +300,7 @@ fn judge(room: Room, wanted: usize, needed: usize) -> (Answer, Option<ProblemKin
                 counted(targets as u64, "node")
             ),
         )
-    } else if nodes < needed {
+    } else if undisputed < needed {
         return (Grade::Unknown.with("the nodes cannot read from each other"), None);
     } else if targets < wanted.min(nodes) {
         (

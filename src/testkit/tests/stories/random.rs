@@ -116,10 +116,10 @@ fn random_stories_that_once_failed_keep_all_properties() {
 }
 
 /// These found forgotten garbage on a decommissioned node, an untested address behind unknown chunks, witnesses that were all wrong,
-/// and an unreachable node without witnesses.
+/// an unreachable node without witnesses, space only on disputed nodes, and a last copy that was reported lost as its disk returned.
 #[test]
 fn random_stories_of_all_kinds_that_once_failed_keep_all_properties() {
-    for seed in [1858, 1960, 3213, 721] {
+    for seed in [1858, 1960, 3213, 721, 772, 1468] {
         assert_eq!(
             simulate(&Plan::random(seed, &Kind::all(), EVENTS)).0.finding,
             None,
