@@ -16,7 +16,8 @@ use crate::layout::NodeIndex;
 use crate::node::StoreResult;
 
 const CHUNKS_PER_CALL: usize = 800;
-const CALLS_AT_ONCE: usize = 16;
+const REGISTRATIONS_AT_ONCE: usize = 4;
+const REPORTS_AT_ONCE: usize = 128;
 
 /// Size of a wave. A larger one would leave the coordinator's cache before it is confirmed.
 const CHUNKS_PER_NODE: usize = 8;
@@ -47,16 +48,20 @@ impl FileLoad {
 
     async fn send_wave(&self, files: Vec<RegisterFileRequest>) -> Result<(), WriteError> {
         let mut held = BTreeMap::<String, Vec<HeldChunk>>::new();
-        for files in files.chunks(CHUNKS_PER_CALL.div_ceil(self.shape.chunks)) {
-            let request = RegisterFilesRequest {
-                files: files.to_vec(),
-            };
-            let mut results = self
-                .coordinator
-                .write(request, None, self.retry_timeout, &self.stop)
-                .await?
-                .results
-                .into_iter();
+        let batches: Vec<_> = files
+            .chunks(CHUNKS_PER_CALL.div_ceil(self.shape.chunks))
+            .map(|files| async move {
+                let request = RegisterFilesRequest {
+                    files: files.to_vec(),
+                };
+                self.coordinator
+                    .write(request, None, self.retry_timeout, &self.stop)
+                    .await
+                    .map(|reply| (files, reply.results.into_iter()))
+            })
+            .collect();
+        let mut replies = stream::iter(batches).buffer_unordered(REGISTRATIONS_AT_ONCE);
+        while let Some((files, mut results)) = replies.try_next().await? {
             for file in files {
                 let placements = self.check(
                     &file.chunks,
@@ -86,7 +91,7 @@ impl FileLoad {
         }
         stream::iter(held)
             .map(Ok)
-            .try_for_each_concurrent(CALLS_AT_ONCE, |(node, chunks)| self.report(node, chunks))
+            .try_for_each_concurrent(REPORTS_AT_ONCE, |(node, chunks)| self.report(node, chunks))
             .await?;
         for chunk in files.iter().flat_map(|file| &file.chunks) {
             self.sample.offer(&ChunkId::from(chunk.chunk_id.as_str()));
