@@ -21,7 +21,7 @@ const SHAPE: FileShape = FileShape {
     chunk_size: ByteSize::mib(4),
 };
 
-/// Files in one RegisterFiles.
+/// Files in one RegisterFiles, and chunks in one FindChunks.
 pub(crate) const BATCH: usize = 100;
 
 /// An operation of the coordinator and its counterpart in etcd.
@@ -35,6 +35,8 @@ pub(crate) enum Operation {
     Read,
     /// The same read, answered from the local state of the member.
     ReadLocal,
+    /// FindChunks with [`BATCH`] chunks; in etcd a transaction of as many ranges. Both are linearizable.
+    ReadBatch,
     /// NodeHeartbeat; in etcd LeaseKeepAlive with one message.
     Heartbeat,
 }

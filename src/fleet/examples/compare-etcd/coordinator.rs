@@ -11,7 +11,7 @@ use tonic::transport::Channel;
 use tonic::{Request, Status};
 use zephyrfs_proto::coordinator::coordinator_service_client::CoordinatorServiceClient;
 use zephyrfs_proto::coordinator::{
-    FindChunkLocationsRequest, GetClusterStatusRequest, NodeHeartbeatRequest, NodeStats,
+    FindChunkLocationsRequest, FindChunksRequest, GetClusterStatusRequest, NodeHeartbeatRequest, NodeStats,
     RegisterFilesRequest, RegisterNodeRequest, VerifyClusterRequest,
 };
 
@@ -244,6 +244,21 @@ impl Api for Coordinator {
                     .await
             }
             Operation::ReadLocal => self.find(&chunks[content.pick(0..chunks.len())], "local").await,
+            Operation::ReadBatch => {
+                let request = FindChunksRequest {
+                    chunk_ids: (0..BATCH)
+                        .map(|_| chunks[content.pick(0..chunks.len())].clone())
+                        .collect(),
+                    skip_forbidden: false,
+                };
+                let reply = self.client.clone().find_chunks(request).await?.into_inner();
+                let found = reply
+                    .results
+                    .iter()
+                    .filter(|chunk| !chunk.node_ids.is_empty())
+                    .count();
+                accepted(found == BATCH, format!("found {found} of {BATCH} chunks"))
+            }
             Operation::Heartbeat => self.heartbeat(content.pick(0..HEARTBEAT_NODES)).await,
         }
     }

@@ -119,7 +119,7 @@ impl<A: Api> LoadClient for Client<A> {
             operation: match self.operation {
                 Operation::Write => Rpc::RegisterFile,
                 Operation::WriteBatch => Rpc::RegisterFiles,
-                Operation::Read | Operation::ReadLocal => Rpc::FindChunkLocations,
+                Operation::Read | Operation::ReadLocal | Operation::ReadBatch => Rpc::FindChunkLocations,
                 Operation::Heartbeat => Rpc::NodeHeartbeat,
             },
             message: format!("{:?}: {}", status.code(), status.message()),

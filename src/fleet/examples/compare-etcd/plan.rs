@@ -64,7 +64,7 @@ const fn same(name: &'static str, load: Load, goals: Goals) -> Row {
 }
 
 /// Compared loads.
-pub(crate) const ROWS: [Row; 11] = [
+pub(crate) const ROWS: [Row; 12] = [
     same(
         "RegisterFile, 1, leader",
         load(Operation::Write, 1, Target::Leader),
@@ -140,6 +140,14 @@ pub(crate) const ROWS: [Row; 11] = [
         load(Operation::ReadLocal, 64, Target::Spread),
         Goals {
             rate: Some(1.3),
+            ..NO_GOALS
+        },
+    ),
+    same(
+        "FindChunks of 100, 8, spread",
+        load(Operation::ReadBatch, 8, Target::Spread),
+        Goals {
+            rate: Some(2.0),
             ..NO_GOALS
         },
     ),

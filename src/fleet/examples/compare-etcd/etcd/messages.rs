@@ -72,13 +72,15 @@ pub(super) struct Compare {
 
 #[derive(Clone, PartialEq, Oneof)]
 pub(super) enum Request {
+    #[prost(message, tag = "1")]
+    Range(RangeRequest),
     #[prost(message, tag = "2")]
     Put(PutRequest),
 }
 
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct RequestOperation {
-    #[prost(oneof = "Request", tags = "2")]
+    #[prost(oneof = "Request", tags = "1, 2")]
     pub(super) request: Option<Request>,
 }
 
@@ -94,6 +96,14 @@ pub(super) struct TransactionRequest {
 pub(super) struct TransactionResponse {
     #[prost(bool, tag = "2")]
     pub(super) succeeded: bool,
+    #[prost(message, repeated, tag = "3")]
+    pub(super) responses: Vec<ResponseOperation>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct ResponseOperation {
+    #[prost(message, optional, tag = "1")]
+    pub(super) range: Option<RangeResponse>,
 }
 
 #[derive(Clone, PartialEq, Message)]

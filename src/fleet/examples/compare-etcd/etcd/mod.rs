@@ -13,7 +13,7 @@ use tonic::transport::Channel;
 use tonic::{Request, Status};
 use tonic_prost::ProstCodec;
 
-use crate::api::{Api, Content, MemberStatus, Operation, Timers};
+use crate::api::{Api, BATCH, Content, MemberStatus, Operation, Timers};
 use crate::error::CompareError;
 use crate::process::Launch;
 use messages::{
@@ -85,6 +85,27 @@ impl Etcd {
         match reply.kvs.as_slice() {
             [row] if !row.key.is_empty() && !row.value.is_empty() => Ok(()),
             _ => Err(Status::not_found("a written key is missing")),
+        }
+    }
+
+    async fn ranges(&self, keys: Vec<Vec<u8>>) -> Result<(), Status> {
+        let expected = keys.len();
+        let range = |key| RequestOperation {
+            request: Some(messages::Request::Range(RangeRequest {
+                key,
+                serializable: false,
+            })),
+        };
+        let request = TransactionRequest {
+            compare: Vec::new(),
+            success: keys.into_iter().map(range).collect(),
+        };
+        let reply: TransactionResponse = self.unary("/etcdserverpb.KV/Txn", request).await?;
+        let ranges = reply.responses.into_iter().filter_map(|response| response.range);
+        if ranges.filter(|range| range.kvs.len() == 1).count() == expected {
+            Ok(())
+        } else {
+            Err(Status::not_found("a written key is missing"))
         }
     }
 
@@ -218,6 +239,12 @@ impl Api for Etcd {
             Operation::WriteBatch => Err(Status::unimplemented("etcd has no batches")),
             Operation::Read => self.range(keys[content.pick(0..keys.len())].clone(), false).await,
             Operation::ReadLocal => self.range(keys[content.pick(0..keys.len())].clone(), true).await,
+            Operation::ReadBatch => {
+                let picked = (0..BATCH)
+                    .map(|_| keys[content.pick(0..keys.len())].clone())
+                    .collect();
+                self.ranges(picked).await
+            }
             Operation::Heartbeat => self.keep_lease(content.rng.random_range(1..=LEASES)).await,
         }
     }
