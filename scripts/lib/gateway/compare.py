@@ -20,7 +20,7 @@ from botocore.config import Config
 from lib.deployment import Deployment, deployed
 from lib.launcher import free_ports
 
-ROUNDS, KEY, SECRET = 3, "GK" + "1" * 24, "2" * 64
+ROUNDS, KEY, SECRET = 5, "GK" + "1" * 24, "2" * 64
 # Name, number of objects, their size, and connections.
 LOADS = [("4 KiB", 1000, 4096, 16), ("64 MiB", 2, 64 << 20, 2)]
 
