@@ -244,6 +244,28 @@ async fn volunteers_keep_encrypted_files_through_renewals_and_a_leader_failure()
     }
 }
 
+/// An inventory may report the loss first. That needs other permissions, so the copy then returns and is lost again.
+async fn lose_copy_until_a_read_reports_it(cluster: &Cluster, store: &TestStore, chunk: &str, copy: &Path) {
+    let until_stored = async |expected: bool| {
+        until_ok("the coordinator knows the state of the copy", async || {
+            let text = cluster.ask(&format!("coordinator chunk explain {chunk}")).await;
+            let is_stored = serde_json::from_str::<Value>(&text).unwrap()["replicas"][0]["state"] == "stored";
+            (is_stored == expected).then_some(()).ok_or(text)
+        })
+        .await;
+    };
+    let aside = store.disk(0).join("aside");
+    until("a failed read makes the node report the loss", async || {
+        until_stored(true).await;
+        fs::rename(copy, &aside).unwrap();
+        cluster.read().await.unwrap_err();
+        until_stored(false).await;
+        fs::rename(&aside, copy).unwrap();
+        (count(store, "A chunk is missing") > 0).then_some(())
+    })
+    .await;
+}
+
 async fn join_revoke_and_join_again(database: Option<&str>) {
     let cluster = Cluster::start(1, database).await;
     let invitation = cluster.invite("--zone attic").await;
@@ -316,12 +338,7 @@ async fn join_revoke_and_join_again(database: Option<&str>) {
             .contains("attic")
     );
 
-    fs::remove_file(copy).unwrap();
-    cluster.read().await.unwrap_err();
-    until("the node reports the loss", async || {
-        (count(&store, "A chunk is missing") > 0).then_some(())
-    })
-    .await;
+    lose_copy_until_a_read_reports_it(&cluster, &store, &chunk, &copy).await;
     assert_eq!(store.stop().await, Some(0));
 }
 
