@@ -115,7 +115,7 @@ impl StorageNetwork {
 
     /// Reads a file back and returns its content.
     async fn get(&self, id: &str) -> Vec<u8> {
-        let path = self.path(&format!("{id}.copy"));
+        let path = self.path(&format!("{}.copy", id.trim_start_matches('/')));
         let read = self
             .run(&["file", "get", id, "--to", &path.display().to_string()])
             .await;
