@@ -17,3 +17,7 @@ pub mod dishonest;
 pub mod disks;
 pub mod simulation;
 pub mod story;
+
+// Applies to all tests that use the kit. Simulations allocate a lot, and the system's allocator is slower.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

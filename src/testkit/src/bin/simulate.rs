@@ -11,9 +11,6 @@ use tracing_subscriber::EnvFilter;
 use zephyrfs_testkit::simulation::{EVENTS, shrink, simulate};
 use zephyrfs_testkit::story::{Kind, Plan};
 
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 /// Plays random stories in a simulated storage network, and prints those that fail. RUST_LOG shows the logs of all programs
 #[derive(Parser)]
 #[command(name = "scripts/simulate")]
