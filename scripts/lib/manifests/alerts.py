@@ -73,8 +73,6 @@ def check(root: Path) -> Iterator[str]:
     """Yields the problems."""
     spec = yaml.safe_load((root / RULES).read_text(encoding="utf-8"))["spec"]
     rules = [rule for group in spec["groups"] for rule in group["rules"]]
-    problems = list(wrong_rules(spec))
-    yield from problems
     runbook = (root / RUNBOOK).read_text(encoding="utf-8")
     for rule in rules:
         if f"\n## {rule['alert']}\n" not in runbook:
@@ -90,6 +88,7 @@ def check(root: Path) -> Iterator[str]:
         for name in METRIC.findall(expression):
             if name.removesuffix("_bucket") not in known:
                 yield f"{name} is no metric, but {file} uses it"
+    yield from wrong_rules(spec)
 
 
 def wrong_rules(spec: dict[str, Any]) -> Iterator[str]:

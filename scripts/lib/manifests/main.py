@@ -18,9 +18,9 @@ def kustomizations(root: Path) -> list[Path]:
     return sorted(file.parent for file in (root / "k8s").rglob("kustomization.yaml"))
 
 
-def check_kustomization(root: Path, folder: Path) -> list[str]:
+def check_kustomization(root: Path, folder: Path) -> Iterator[str]:
     name = folder.relative_to(root)
-    return [f"{name}: {problem}" for problem in kustomization.check(root, folder, Facts(root))]
+    return (f"{name}: {problem}" for problem in kustomization.check(root, folder, Facts(root)))
 
 
 def check_image(root: Path) -> list[str]:
@@ -61,7 +61,7 @@ def check_one(root: Path, file: str) -> Iterable[str]:
     if file in compose.FILES:
         return check_compose(root, file)
     if file == alerts.RULES:
-        return list(alerts.check(root))
+        return alerts.check(root)
     if file.startswith(chart.CHART) or file == chart_values.README:
         return chart_problems(root)
     return check_kustomization(root, (root / file).parent)

@@ -317,7 +317,7 @@ def self_test(repository: Path, check_one: Callable[[Path, str], Iterable[str]])
             found = []
             for problem in [] if error else check_one(root, file):
                 found.append(problem)
-                # The remaining checks of the chart take seconds.
+                # The remaining checks can take seconds.
                 if message in problem:
                     break
         if error:
