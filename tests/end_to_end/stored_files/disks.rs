@@ -472,19 +472,20 @@ async fn inventory_is_repeated_until_nothing_is_missing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn failed_read_names_the_damage() {
-    // A second node could read the copy, and find the damage first.
-    let network = StorageNetwork::start(1).await;
-    let chunk = chunk_ids(&network.create("f", 100), 4 << 20).remove(0);
-    network.put("f", &["--durability", "1"]).await;
-    flip_bit(&network.stores[0].chunks()[&chunk]);
-    let copy = network.path("copy");
-    let read = network
-        .run(&["file", "get", "f", "--to", copy.to_str().unwrap()])
-        .await;
-    assert!(
-        read.stderr.contains("the content is damaged") && !copy.exists(),
-        "{read:?}"
-    );
+    // A background check can find the damage first. The node then sets the copy aside, and no longer knows it.
+    until_ok("a read finds the damage", async || {
+        let network = StorageNetwork::start(1).await;
+        let chunk = chunk_ids(&network.create("f", 100), 4 << 20).remove(0);
+        network.put("f", &["--durability", "1"]).await;
+        flip_bit(&network.stores[0].chunks()[&chunk]);
+        let copy = network.path("copy");
+        let read = network
+            .run(&["file", "get", "f", "--to", copy.to_str().unwrap()])
+            .await;
+        assert!(read.code != Some(0) && !copy.exists(), "{read:?}");
+        read.stderr.find("the content is damaged").ok_or(read.stderr)
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
