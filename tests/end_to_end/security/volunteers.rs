@@ -244,7 +244,7 @@ async fn volunteers_keep_encrypted_files_through_renewals_and_a_leader_failure()
     }
 }
 
-/// An inventory may report the loss first. That needs other permissions, so the copy then returns and is lost again.
+/// Tests the permissions that a node needs after a failed read. If an inventory reports the loss first, this tries again.
 async fn lose_copy_until_a_read_reports_it(cluster: &Cluster, store: &TestStore, chunk: &str, copy: &Path) {
     let until_stored = async |expected: bool| {
         until_ok("the coordinator knows the state of the copy", async || {
