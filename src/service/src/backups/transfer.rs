@@ -1,15 +1,17 @@
 //! Files of a location as blocking readers and writers. Dumps are written and read by blocking code, also inside of
 //! async functions. So each transfer has its own thread with its own runtime.
 
+use std::fs::File;
 use std::io;
 use std::io::{Read, Write};
+use std::iter;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::JoinHandle;
 
 use bytes::{Buf as _, Bytes};
-use futures::StreamExt as _;
+use futures::{StreamExt as _, stream};
 use object_store::path::Path;
-use object_store::{MultipartUpload, ObjectStoreExt as _, PutPayload};
+use object_store::{GetResultPayload, MultipartUpload, ObjectStoreExt as _, PutPayload};
 use tokio::runtime::Builder;
 use tokio_util::task::AbortOnDropHandle;
 use zephyrfs_runtime::panics;
@@ -19,6 +21,9 @@ use super::location::Location;
 
 /// Number of pieces between the two threads.
 const QUEUE: usize = 4;
+
+/// Size of the pieces in which a local file is read.
+const PIECE_BYTES: usize = 256 << 10;
 
 /// Size of the parts of an upload. S3 allows 10,000 parts.
 const PART_BYTES: usize = 16 << 20;
@@ -222,13 +227,25 @@ async fn download(
     pieces: &SyncSender<io::Result<Bytes>>,
 ) -> io::Result<()> {
     let store = location.open().map_err(io::Error::other)?;
-    let mut content = store.get(path).await?.into_stream();
+    let mut content = match store.get(path).await?.payload {
+        // The library would read 8 KiB at a time, each on another thread.
+        GetResultPayload::File(file, _) => {
+            stream::iter(iter::from_fn(move || read_piece(&file).transpose())).boxed()
+        }
+        GetResultPayload::Stream(content) => content.map(|piece| Ok(piece?)).boxed(),
+    };
     while let Some(piece) = content.next().await {
         if pieces.send(Ok(piece?)).is_err() {
             break;
         }
     }
     Ok(())
+}
+
+fn read_piece(file: &File) -> io::Result<Option<Bytes>> {
+    let mut piece = Vec::with_capacity(PIECE_BYTES);
+    file.take(PIECE_BYTES as u64).read_to_end(&mut piece)?;
+    Ok((!piece.is_empty()).then(|| piece.into()))
 }
 
 #[cfg(test)]
