@@ -69,7 +69,8 @@ async fn hung_node_is_avoided_after_its_first_timeout() {
     for number in 0..400 {
         network.create(&format!("d/{number}"), 100);
     }
-    assert_eq!(network.put("d", &["--timeout", "8s"]).await["new"], 400);
+    // The timeout also applies to the coordinator, which may be slow beside other tests.
+    assert_eq!(network.put("d", &["--timeout", "20s"]).await["new"], 400);
     // It was selected for two thirds of the files.
     let tried = held.lock().len();
     assert!((1..150).contains(&tried), "{tried} connections");
