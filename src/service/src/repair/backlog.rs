@@ -90,6 +90,8 @@ pub(super) struct Backlog {
     next_pass: Option<PassReason>,
     /// End and duration of the last pass.
     pub(super) last_pass: Option<(Instant, Duration)>,
+    /// Time for which the first pass has waited for the engine in this round.
+    pub(super) searched: Duration,
     pub(super) balance: Balance,
     pub(super) read_backs: ReadBacks,
 }
@@ -125,6 +127,7 @@ impl Repairer {
             pass: None,
             next_pass: Some(PassReason::First),
             last_pass: None,
+            searched: Duration::ZERO,
             balance: Balance::default(),
             read_backs: ReadBacks::default(),
         });
@@ -137,6 +140,7 @@ impl Repairer {
                 backlog.request_scan(ScanReason::Failed, node.id);
             }
         }
+        backlog.searched = Duration::ZERO;
         backlog.most_copies = self.findings.most_copies();
         backlog.compare_nodes(nodes);
         let best = nodes
@@ -358,10 +362,12 @@ impl Backlog {
 
     /// Returns true unless chunks may be in a worse condition than the counts say.
     pub(super) fn is_current(&self) -> bool {
-        let reason = self.next_pass.max(self.pass.as_ref().map(|pass| pass.reason));
-        reason < Some(PassReason::MissedEvents)
-            && !self.health_counts.has_overflowed()
-            && !self.is_scanning(ScanReason::Failed)
+        !self.lacks_changes() && !self.health_counts.has_overflowed() && !self.is_scanning(ScanReason::Failed)
+    }
+
+    /// Returns true until a whole pass has followed the last change that was missed.
+    pub(super) fn lacks_changes(&self) -> bool {
+        self.next_pass.max(self.pass.as_ref().map(|pass| pass.reason)) >= Some(PassReason::MissedEvents)
     }
 }
 

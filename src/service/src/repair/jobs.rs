@@ -47,7 +47,14 @@ impl Job for RepairRounds {
         }
         let result = self.repair.repair(&mut self.progress, led_for).await;
         let ended = clock::now();
-        self.paused_until = ended + ended.duration_since(began).min(MAX_PAUSE);
+        // A search has left the thread to clients, so it counts as a part of the pause.
+        let searched = self
+            .progress
+            .backlog
+            .as_ref()
+            .map_or(Duration::ZERO, |backlog| backlog.searched);
+        let worked = ended.duration_since(began).saturating_sub(searched);
+        self.paused_until = ended + worked.saturating_sub(searched).min(MAX_PAUSE);
         Ok(result?)
     }
 }

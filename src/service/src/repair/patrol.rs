@@ -28,6 +28,10 @@ const CHUNKS_PER_PAGE: usize = 200;
 /// Time per round for all work. After that, each source of work still gets one page.
 const ROUND_TIME: Duration = Duration::from_millis(200);
 
+/// Further time per round in which the first pass waits for the engine. Health is unknown until that pass ends, and requests are
+/// served during a search, so it may fill the time until the next round.
+const SEARCH_TIME: Duration = Duration::from_millis(500);
+
 /// A blocked queue is tried completely within this many rounds, so that chunks without a suitable node do not hide others.
 const ROUNDS_PER_ROTATION: usize = 10;
 
@@ -165,7 +169,8 @@ impl Repairer {
                 took,
                 ended: now,
             };
-            let is_complete = backlog.is_current() || backlog.last_pass != last_pass;
+            let is_complete =
+                backlog.is_current() || backlog.last_pass != last_pass && !backlog.lacks_changes();
             self.findings.set_counts(report, is_complete && result.is_ok());
         }
         result
@@ -186,10 +191,12 @@ impl Repairer {
                 futile_pages += usize::from(round.proposed.len() == proposed);
                 let is_blocked = matches!(source, Source::Queue(queue @ Queue::Blocked(_))
                     if futile_pages * CHUNKS_PER_PAGE * ROUNDS_PER_ROTATION >= round.backlog.queues.len(queue));
+                let searched = round.backlog.searched;
                 if !has_more
                     || is_blocked
-                    || clock::since(began) >= source.time(round.backlog)
-                    || clock::since(round_began) >= ROUND_TIME
+                    || clock::since(began) >= source.time(round.backlog) + searched
+                    || clock::since(round_began) >= ROUND_TIME + searched
+                    || searched >= SEARCH_TIME
                 {
                     break;
                 }
@@ -267,7 +274,11 @@ impl Repairer {
                 }
             }
         };
+        let began = clock::now();
         let (ChunkScan { items, next }, settled) = self.base.read("a page of chunks", None, page).await?;
+        if pass.reason == PassReason::First {
+            round.backlog.searched += clock::since(began);
+        }
         pass.chunks += settled;
         pass.chunks += items.iter().filter(|(_, row)| row.is_referenced()).count() as u64;
         pass.cursor = next;

@@ -1,5 +1,6 @@
 //! The answers of `status`, witnesses that disagree, and repair under difficult conditions.
 
+use futures::future::join_all;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 use zephyrfs_testkit::simulation::in_virtual_time;
@@ -34,6 +35,30 @@ impl Scene {
         sleep(MINUTE * minutes).await;
         assert_eq!(self.warnings().await, [""; 0]);
     }
+}
+
+#[test]
+fn pass_during_which_changes_were_missed_does_not_make_the_counts_current() {
+    in_virtual_time(async {
+        let scene = Scene::start(1, 1).await;
+        // Each burst has more changes than the engine keeps. After the first ones, a pass takes several rounds.
+        let counted_after = async |bursts: std::ops::Range<u32>| {
+            for burst in bursts {
+                let register = async |file| {
+                    scene
+                        .register_without_upload(&format!("{burst}-{file}"), "hash")
+                        .await
+                };
+                tokio::join!(join_all((0..110).map(register)), sleep(MINUTE / 130));
+            }
+            scene.get(&["repair"]).await["report"]["last_pass"]["ended"].take()
+        };
+        let counted = counted_after(0..11).await;
+        assert_eq!(counted_after(11..17).await, counted);
+        let exact = scene.next_pass(["ended", "unconfirmed"]).await;
+        assert_ne!(exact[0], counted);
+        assert_eq!(exact[1], 17 * 110);
+    });
 }
 
 #[test]
