@@ -14,10 +14,10 @@ use zephyrfs_core::engine::{
 };
 use zephyrfs_core::id::{ChunkId, FileId, NodeId, RequestId};
 use zephyrfs_core::repair::Sieve;
-use zephyrfs_core::row::{ChunkRow, FileRow, Row, TaskRow, TokenRow};
+use zephyrfs_core::row::{ChunkRow, FileRow, TaskRow, TokenRow};
 use zephyrfs_core::store::RowStore;
 use zephyrfs_core::units::{AppliedIndex, ByteSize, Timestamp};
-use zephyrfs_core::{Proposal, ReadSet, Response, Totals, View};
+use zephyrfs_core::{EncodedRows, Proposal, ReadSet, Response, Totals, View};
 use zephyrfs_trace::Stage;
 
 use super::RaftEngine;
@@ -390,7 +390,10 @@ impl<R: AsyncRuntime> Engine for RaftEngine<R> {
         })
     }
 
-    async fn dump(&self, take: &mut (dyn FnMut(Row) -> bool + Send)) -> Result<AppliedIndex, EngineError> {
+    async fn dump(
+        &self,
+        take: &mut (dyn FnMut(EncodedRows) -> bool + Send),
+    ) -> Result<AppliedIndex, EngineError> {
         self.check_trusted()?;
         self.store
             .flush()
@@ -399,7 +402,7 @@ impl<R: AsyncRuntime> Engine for RaftEngine<R> {
         let (header, mut batches) = self.store.dump().map_err(|error| self.store_error(&error))?;
         while let Some(batch) = batches.next().await {
             let batch = batch.map_err(|error| self.store_error(&error))?;
-            if batch.is_empty() || !batch.into_iter().all(&mut *take) {
+            if batch.bytes() == 0 || !take(batch) {
                 return Ok(AppliedIndex::new(
                     header.applied.map_or(0, |applied| applied.index),
                 ));

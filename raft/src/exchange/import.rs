@@ -373,13 +373,8 @@ impl Importer {
     /// Checks that the written rows are equal to the added ones.
     fn check(&self, digest: DumpDigest) -> Result<(), StoreError> {
         let mut read = Dumper::default();
-        let mut failed = None;
-        self.state.dump(&mut |row| {
-            failed = read.add(&row).err();
-            failed.is_none()
-        })?;
-        if let Some(error) = failed {
-            return Err(inconsistent(error));
+        for batch in self.state.encoded_rows()? {
+            read.add_all(&batch?);
         }
         if read.digest() == digest {
             return Ok(());

@@ -6,9 +6,9 @@ use std::sync::atomic::AtomicU64;
 use futures::SinkExt;
 use futures::channel::{mpsc, oneshot};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use zephyrfs_core::EncodedRows;
 use zephyrfs_core::engine::Events;
 use zephyrfs_core::event::{Bounds, EventBuffer};
-use zephyrfs_core::row::Row;
 use zephyrfs_core::units::AppliedIndex;
 
 use super::apply_waiters::{ApplyWaiters, Closed};
@@ -63,10 +63,9 @@ pub(crate) enum WatchError {
 }
 
 /// Batches of rows from a dump. An empty batch marks the end.
-pub(crate) type RowBatches = mpsc::Receiver<Result<Vec<Row>, StoreError>>;
+pub(crate) type RowBatches = mpsc::Receiver<Result<EncodedRows, StoreError>>;
 
-/// Rows per batch of a dump, and number of batches in its channel.
-const DUMP_BATCH: usize = 256;
+/// Number of batches in the channel of a dump.
 const DUMP_BATCHES: usize = 4;
 
 /// Start a commit when the changes in memory exceed this size.
@@ -351,20 +350,10 @@ impl StateStore {
 /// Sends all rows in batches. The empty batch at the end shows that the dump is complete.
 async fn send_rows(
     state: &State,
-    send: &mut mpsc::Sender<Result<Vec<Row>, StoreError>>,
+    send: &mut mpsc::Sender<Result<EncodedRows, StoreError>>,
 ) -> Result<(), StoreError> {
-    let mut batch = Vec::with_capacity(DUMP_BATCH);
-    for row in state.all_rows()? {
-        batch.push(row?);
-        if batch.len() == DUMP_BATCH {
-            let full = std::mem::replace(&mut batch, Vec::with_capacity(DUMP_BATCH));
-            if send.send(Ok(full)).await.is_err() {
-                return Ok(());
-            }
-        }
-    }
-    for last in [batch, Vec::new()] {
-        if send.send(Ok(last)).await.is_err() {
+    for batch in state.encoded_rows()?.chain([Ok(EncodedRows::default())]) {
+        if send.send(Ok(batch?)).await.is_err() {
             return Ok(());
         }
     }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use zephyrfs_core::engine::KnownNode;
-use zephyrfs_core::id::{NodeId, NodePositions};
+use zephyrfs_core::id::{NodeId, NodePositions, PackedId};
 use zephyrfs_core::row::{HeartbeatRow, NodeRow};
 
 use super::{decode, encode, text_key};
@@ -23,6 +23,7 @@ pub(super) const HANDLE_LEN: usize = 4;
 #[derive(Debug, Clone)]
 pub(crate) struct NodeEntry {
     id: NodeId,
+    packed_id: PackedId,
     pub(crate) row: Arc<NodeRow>,
     pub(crate) beat: Option<HeartbeatRow>,
     tasks: u32,
@@ -87,6 +88,7 @@ impl Registry {
         self.handles.insert(id.clone(), handle);
         self.by_id.insert(id.clone(), handle);
         self.by_handle.push(NodeEntry {
+            packed_id: PackedId::new(id.as_str()),
             id,
             row: Arc::new(row),
             beat: None,
@@ -213,8 +215,15 @@ impl Registry {
     }
 
     pub(crate) fn node_of(&self, handle: u32) -> Result<&NodeId, StoreError> {
-        let entry = self.by_handle.get(handle as usize);
-        entry.map(|entry| &entry.id).ok_or_else(|| {
+        self.entry_of(handle).map(|entry| &entry.id)
+    }
+
+    pub(super) fn packed_id_of(&self, handle: u32) -> Result<&PackedId, StoreError> {
+        self.entry_of(handle).map(|entry| &entry.packed_id)
+    }
+
+    fn entry_of(&self, handle: u32) -> Result<&NodeEntry, StoreError> {
+        self.by_handle.get(handle as usize).ok_or_else(|| {
             StoreError::corrupt(Table::Segments.name(), format!("no node has handle {handle}"))
         })
     }

@@ -5,9 +5,10 @@ use std::fmt;
 use serde::de::{SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use smallvec::SmallVec;
+use zephyrfs_core::EncodedRows;
 use zephyrfs_core::id::{ChunkId, ContentHash, FileId, NodeId, PackedId, Stage};
 use zephyrfs_core::repair::Sieve;
-use zephyrfs_core::row::{ChunkCopy, ChunkRow, CopyState};
+use zephyrfs_core::row::{ChunkCopy, ChunkRow, CopyState, PackedChunk};
 use zephyrfs_core::units::{ByteSize, Timestamp};
 
 use super::registry::Registry;
@@ -49,8 +50,7 @@ impl SegmentKey {
     }
 
     pub(super) fn parse(bytes: &[u8]) -> Result<Self, StoreError> {
-        Self::from_bytes(bytes)
-            .ok_or_else(|| StoreError::corrupt(Table::Segments.name(), "key has the wrong length"))
+        Self::from_bytes(bytes).ok_or_else(|| corrupt("key has the wrong length"))
     }
 
     pub(crate) fn from_bytes(bytes: &[u8]) -> Option<Self> {
@@ -154,10 +154,7 @@ impl<'de> Visitor<'de> for Replicas {
 }
 
 pub(super) fn chunk_id(packed: &PackedId) -> Result<ChunkId, StoreError> {
-    packed
-        .unpack()
-        .map(ChunkId::new)
-        .map_err(|error| StoreError::corrupt(Table::Segments.name(), error))
+    packed.unpack().map(ChunkId::new).map_err(corrupt)
 }
 
 /// File that the chunk's row names as its home.
@@ -207,6 +204,22 @@ impl Record {
     /// Handles of the nodes with a replica in any state.
     pub(super) fn nodes(&self) -> impl Iterator<Item = u32> {
         self.replicas.0.iter().map(|stored| stored >> STATE_BITS)
+    }
+
+    /// The handle of the node and the state of each replica.
+    fn copies(&self) -> impl Iterator<Item = Result<(u32, CopyState), StoreError>> {
+        let mut other_states = self.other_states.iter().copied();
+        self.replicas.0.iter().map(move |stored| {
+            let state = match stored & STATE_MASK {
+                ASSIGNED => CopyState::Assigned,
+                STORED => CopyState::Stored,
+                DELETING => CopyState::Deleting,
+                _ => other_states
+                    .next()
+                    .ok_or_else(|| corrupt("a replica has an unknown state"))?,
+            };
+            Ok((stored >> STATE_BITS, state))
+        })
     }
 
     /// Handles of the nodes whose usage includes the chunk, as in [`zephyrfs_core::users`].
@@ -305,6 +318,41 @@ impl Segment {
         })
     }
 
+    /// Adds the rows of all records to a dump, without building them.
+    pub(super) fn encode_rows(&self, registry: &Registry, rows: &mut EncodedRows) -> Result<(), StoreError> {
+        let (file, mut copies) = (PackedId::new(self.file.as_str()), Vec::new());
+        for record in self.records() {
+            record.id.check().map_err(corrupt)?;
+            copies.clear();
+            for copy in record.copies() {
+                let (handle, state) = copy?;
+                copies.push((registry.packed_id_of(handle)?, state));
+            }
+            let chunk = PackedChunk {
+                hash: match &record.hash {
+                    Some(hash) => &PackedId::new(hash.as_str()),
+                    None => &record.id,
+                },
+                size: record.size,
+                created_at: record.created_at.unwrap_or(self.created_at),
+                home: match &record.home {
+                    Home::Segment => Some(&file),
+                    Home::Other(file) => Some(&PackedId::new(file.as_str())),
+                    Home::Unreferenced => None,
+                },
+                index: record.index,
+                sharers: record.sharers,
+                unreferenced_since: record.unreferenced_since,
+                replicas: &copies,
+                is_lost: record.is_lost,
+                needs: &record.needs,
+                other_sizes: &record.other_sizes,
+            };
+            rows.push_chunk(&record.id, &chunk).map_err(corrupt)?;
+        }
+        Ok(())
+    }
+
     /// Converts a record of this segment to a chunk's id and row.
     pub(super) fn to_chunk(
         &self,
@@ -332,16 +380,17 @@ impl Segment {
             sharers,
             unreferenced_since,
             replicas,
-            other_states,
+            other_states: _,
             is_lost,
             needs,
             other_sizes,
             listed_at: _,
         } = record;
-        let mut other_states = other_states.iter().copied();
         let mut copies = Vec::with_capacity(replicas.0.len());
-        for &stored in &replicas.0 {
-            copies.push(decode_replica(stored, &mut other_states, registry)?);
+        for copy in record.copies() {
+            let (handle, state) = copy?;
+            let node = registry.node_of(handle)?.clone();
+            copies.push(ChunkCopy { node, state });
         }
         Ok(ChunkRow {
             hash: hash.clone().unwrap_or_else(|| ContentHash::from(id)),
@@ -372,21 +421,6 @@ const fn number_of(state: CopyState) -> u32 {
     }
 }
 
-fn decode_replica(
-    stored: u32,
-    other_states: &mut impl Iterator<Item = CopyState>,
-    registry: &Registry,
-) -> Result<ChunkCopy, StoreError> {
-    let state = match stored & STATE_MASK {
-        ASSIGNED => CopyState::Assigned,
-        STORED => CopyState::Stored,
-        DELETING => CopyState::Deleting,
-        _ => other_states
-            .next()
-            .ok_or_else(|| StoreError::corrupt(Table::Segments.name(), "a replica has an unknown state"))?,
-    };
-    Ok(ChunkCopy {
-        node: registry.node_of(stored >> STATE_BITS)?.clone(),
-        state,
-    })
+fn corrupt(detail: impl fmt::Display) -> StoreError {
+    StoreError::corrupt(Table::Segments.name(), detail)
 }

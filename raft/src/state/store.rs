@@ -5,7 +5,7 @@ use std::sync::Arc;
 use zephyrfs_core::event::{Change, Recorder};
 use zephyrfs_core::row::{ClusterRow, Policies, Row};
 use zephyrfs_core::store::RowStore;
-use zephyrfs_core::{Dumper, Mutation, ReadSet, View};
+use zephyrfs_core::{Dumper, EncodedRows, Mutation, ReadSet, View};
 
 use super::chunks::{ChunkReader, LoadedSegments, SegmentChanges};
 use super::dump;
@@ -95,13 +95,11 @@ impl State {
     /// Returns a digest of all rows, or `None` as soon as it is not wanted any more. Programs with different layouts agree on it.
     pub(crate) fn digest(&self, is_wanted: impl Fn() -> bool) -> Result<Option<Vec<u8>>, StoreError> {
         let mut dumper = Dumper::default();
-        for row in self.all_rows()? {
+        for batch in self.encoded_rows()? {
             if !is_wanted() {
                 return Ok(None);
             }
-            dumper
-                .add(&row?)
-                .map_err(|error| StoreError::corrupt("rows", error))?;
+            dumper.add_all(&batch?);
         }
         self.digest_with(dumper.digest().to_string().as_bytes()).map(Some)
     }
@@ -182,11 +180,11 @@ impl State {
         self.tables.put(Table::ChunkIndex, &key, value);
     }
 
-    /// All rows, grouped by kind.
-    pub(crate) fn all_rows(
+    /// All rows, grouped by kind, in batches that are not empty.
+    pub(crate) fn encoded_rows(
         &self,
-    ) -> Result<impl Iterator<Item = Result<Row, StoreError>> + Send + '_, StoreError> {
-        dump::rows(&self.tables, &self.registry)
+    ) -> Result<impl Iterator<Item = Result<EncodedRows, StoreError>> + Send + '_, StoreError> {
+        dump::batches(&self.tables, &self.registry)
     }
 
     /// Number of rows per table in the last durable state; an estimate for large tables.
@@ -335,11 +333,6 @@ impl RowStore for State {
     }
 
     fn dump(&self, take: &mut dyn FnMut(Row) -> bool) -> Result<(), StoreError> {
-        for row in self.all_rows()? {
-            if !take(row?) {
-                break;
-            }
-        }
-        Ok(())
+        dump::visit(&self.tables, &self.registry, take)
     }
 }

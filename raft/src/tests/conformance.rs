@@ -9,7 +9,7 @@ use zephyrfs_core::id::{ChunkId, FileId, NodeId, Stage};
 use zephyrfs_core::row::{ChunkRow, Row};
 use zephyrfs_core::store::RowStore;
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
-use zephyrfs_core::{Command, Context, Envelope, ReadSet, Rejection, Response, Totals, View, decide};
+use zephyrfs_core::{Command, Context, Dumper, Envelope, ReadSet, Rejection, Response, Totals, View, decide};
 use zephyrfs_testkit::conformance::{Sequence, StoreUnderTest, check, run};
 
 use super::support::{deletion, file, node, proposal};
@@ -96,6 +96,17 @@ impl StoreUnderTest for StateInRedb {
                 true
             })
             .unwrap();
+        // Backups and comparisons encode chunks without building these rows.
+        let (mut built, mut direct) = (Dumper::default(), Dumper::default());
+        let mut expected = rows.iter().map(|row| built.add(row).unwrap());
+        for batch in self.state.encoded_rows().unwrap().map(Result::unwrap) {
+            batch
+                .iter()
+                .for_each(|row| assert_eq!(row, expected.next().unwrap()));
+            direct.add_all(&batch);
+        }
+        assert_eq!(expected.next(), None);
+        assert_eq!(direct, built);
         // The state stores chunks in another order than the model.
         rows.sort_by_key(order);
         rows

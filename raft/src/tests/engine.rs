@@ -243,8 +243,8 @@ async fn dump_of_many_batches_is_complete() {
     }
     let mut rows = 0;
     let index = engine
-        .dump(&mut |_| {
-            rows += 1;
+        .dump(&mut |batch| {
+            rows += batch.iter().count();
             true
         })
         .await
@@ -255,11 +255,11 @@ async fn dump_of_many_batches_is_complete() {
     engine
         .dump(&mut |_| {
             some += 1;
-            some < 300
+            some < 3
         })
         .await
         .unwrap();
-    assert_eq!(some, 300, "the dump continued after the caller stopped it");
+    assert_eq!(some, 3, "the dump continued after the caller stopped it");
     engine.stop().await.unwrap();
 }
 

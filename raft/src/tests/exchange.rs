@@ -14,6 +14,7 @@ use zephyrfs_core::row::Row;
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
 use zephyrfs_core::{Command, DumpDigest, Dumper, ReadSet};
 use zephyrfs_testkit::conformance::sequences;
+use zephyrfs_testkit::dumps::dumped_rows;
 
 use super::support::{
     TIMEOUT, TestEngine, content, disk, file, new_directory, node, options, proposal, release, start,
@@ -53,13 +54,7 @@ fn digest_of(rows: &[Row]) -> DumpDigest {
 }
 
 async fn rows_in(engine: &TestEngine) -> Vec<Row> {
-    let mut rows = Vec::new();
-    let mut take = |row| {
-        rows.push(row);
-        true
-    };
-    engine.dump(&mut take).await.unwrap();
-    rows
+    dumped_rows(&**engine).await.unwrap().1
 }
 
 /// Starts a replica with files whose state on disk is far behind its log.

@@ -62,7 +62,13 @@ fn run_history(seed: u64, in_journal: bool) -> String {
                 .unwrap();
         }
         let mut dumper = Dumper::default();
-        let index = engine.dump(&mut |row| dumper.add(&row).is_ok()).await.unwrap();
+        let index = engine
+            .dump(&mut |rows| {
+                dumper.add_all(&rows);
+                true
+            })
+            .await
+            .unwrap();
         let status = engine.status();
         engine.stop().await.unwrap();
         format!(

@@ -2,8 +2,11 @@
 //!
 //! Each engine lists the rows within a kind in its own order. Digests and totals of a dump do not depend on that order.
 
+use serde::Serialize;
+
 use crate::encoding::{self, DecodeError, EncodeError, Mark};
-use crate::row::Row;
+use crate::id::PackedId;
+use crate::row::{PackedChunk, Row};
 use crate::totals::Totals;
 
 /// Digest of all rows, independent of their order: replicas at the same applied index have equal digests, and so do
@@ -29,8 +32,75 @@ pub fn decode_row(bytes: &[u8]) -> Result<Row, DecodeError> {
     encoding::decode_marked(bytes, Mark::Byte)
 }
 
-/// Encodes rows while it computes their digest and totals.
+/// Position of [`Row::Chunk`] among the variants.
+const CHUNK_VARIANT: u32 = 3;
+
+/// Consecutive rows of a dump in one buffer, with their digest and totals.
 #[derive(Debug, Default)]
+pub struct EncodedRows {
+    bytes: Vec<u8>,
+    ends: Vec<usize>,
+    summary: Dumper,
+}
+
+impl EncodedRows {
+    /// Encodes a single row.
+    ///
+    /// # Errors
+    /// As [`Dumper::add`].
+    pub fn of(row: &Row) -> Result<Self, EncodeError> {
+        let mut summary = Dumper::default();
+        let bytes = summary.add(row)?;
+        Ok(Self {
+            ends: vec![bytes.len()],
+            bytes,
+            summary,
+        })
+    }
+
+    /// Adds a row.
+    ///
+    /// # Errors
+    /// As [`Dumper::add`]. Then no rows are left.
+    pub fn push(&mut self, row: &Row) -> Result<(), EncodeError> {
+        self.summary.totals.count(row);
+        self.append(row)
+    }
+
+    /// Adds the row of a chunk.
+    ///
+    /// # Errors
+    /// As [`Self::push`].
+    pub fn push_chunk(&mut self, id: &PackedId, chunk: &PackedChunk<'_>) -> Result<(), EncodeError> {
+        *self.summary.totals.chunk_count_mut(chunk.home.is_some()) += 1;
+        self.append(&(CHUNK_VARIANT, id, chunk))
+    }
+
+    fn append(&mut self, row: &impl Serialize) -> Result<(), EncodeError> {
+        let start = self.bytes.len();
+        self.bytes = encoding::append_marked(std::mem::take(&mut self.bytes), row, Mark::Byte)
+            .inspect_err(|_| *self = Self::default())?;
+        self.summary.add_bytes(&self.bytes[start..]);
+        self.ends.push(self.bytes.len());
+        Ok(())
+    }
+
+    /// Returns each row, as [`decode_row`] reads it.
+    pub fn iter(&self) -> impl Iterator<Item = &[u8]> {
+        let starts = std::iter::once(&0).chain(&self.ends);
+        starts
+            .zip(&self.ends)
+            .map(|(&start, &end)| &self.bytes[start..end])
+    }
+
+    /// Returns the size of all rows.
+    pub const fn bytes(&self) -> usize {
+        self.bytes.len()
+    }
+}
+
+/// Encodes rows while it computes their digest and totals.
+#[derive(Debug, Default, PartialEq, Eq)]
 pub struct Dumper {
     sum: [u64; 4],
     totals: Totals,
@@ -44,14 +114,27 @@ impl Dumper {
     /// If the row cannot be encoded. This cannot happen for rows that were stored before.
     pub fn add(&mut self, row: &Row) -> Result<Vec<u8>, EncodeError> {
         let bytes = encoding::encode_marked(row, Mark::Byte)?;
-        let digest = blake3::hash(&bytes);
-        let (parts, _) = digest.as_bytes().as_chunks::<8>();
-        for (sum, part) in self.sum.iter_mut().zip(parts) {
+        self.add_bytes(&bytes);
+        self.totals.count(row);
+        Ok(bytes)
+    }
+
+    /// Adds rows that are encoded already.
+    pub fn add_all(&mut self, rows: &EncodedRows) {
+        self.add_digest(&rows.summary.digest().0);
+        self.totals.add(&rows.summary.totals);
+        self.rows += rows.summary.rows;
+    }
+
+    fn add_bytes(&mut self, row: &[u8]) {
+        self.add_digest(blake3::hash(row).as_bytes());
+        self.rows += 1;
+    }
+
+    fn add_digest(&mut self, digest: &[u8; 32]) {
+        for (sum, part) in self.sum.iter_mut().zip(digest.as_chunks::<8>().0) {
             *sum = sum.wrapping_add(u64::from_le_bytes(*part));
         }
-        self.totals.count(row);
-        self.rows += 1;
-        Ok(bytes)
     }
 
     /// Returns the digest of the rows so far.

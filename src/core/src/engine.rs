@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
+use crate::dump::EncodedRows;
 use crate::encoding::Version;
 use crate::envelope::Proposal;
 use crate::event::EventGroup;
@@ -13,7 +14,7 @@ use crate::id::{ChunkId, FileId, NodeId, RequestId};
 use crate::rejection::Rejection;
 use crate::repair::Sieve;
 use crate::response::Response;
-use crate::row::{ChunkRow, FileRow, HeartbeatRow, NodeRow, Row, TaskRow, TokenRow};
+use crate::row::{ChunkRow, FileRow, HeartbeatRow, NodeRow, TaskRow, TokenRow};
 use crate::totals::Totals;
 use crate::units::{AppliedIndex, ByteSize, Timestamp};
 use crate::view::{ReadSet, View};
@@ -570,11 +571,14 @@ pub trait Engine: Send + Sync + 'static {
     /// Same as [`Engine::view`].
     async fn storage(&self) -> Result<StorageReport, EngineError>;
 
-    /// Passes every row of one consistent state to `visit`, kind by kind, until it returns `false`.
+    /// Passes all rows of one consistent state to `visit`, kind by kind, until it returns `false`.
     ///
     /// # Errors
     /// Same as [`Engine::view`].
-    async fn dump(&self, visit: &mut (dyn FnMut(Row) -> bool + Send)) -> Result<AppliedIndex, EngineError>;
+    async fn dump(
+        &self,
+        visit: &mut (dyn FnMut(EncodedRows) -> bool + Send),
+    ) -> Result<AppliedIndex, EngineError>;
 
     /// Returns the engine's clock: the timestamp that a command would get now.
     fn now(&self) -> Timestamp;

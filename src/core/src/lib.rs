@@ -44,7 +44,7 @@ pub use clock::ClusterClock;
 pub use command::Command;
 pub use context::Context;
 pub use decide::decide;
-pub use dump::{DumpDigest, Dumper, MAX_ROW_BYTES, decode_row};
+pub use dump::{DumpDigest, Dumper, EncodedRows, MAX_ROW_BYTES, decode_row};
 pub use effects::{Effects, Mutation};
 pub use engine::Engine;
 pub use envelope::{Envelope, Idempotency, Proposal};

@@ -81,10 +81,10 @@ impl Totals {
     /// Records that a chunk was written or deleted.
     pub fn chunk_changed(&mut self, old: Option<&ChunkRow>, new: Option<&ChunkRow>) {
         if let Some(new) = new {
-            *self.chunk_count_mut(new) += 1;
+            *self.chunk_count_mut(new.is_referenced()) += 1;
         }
         if let Some(old) = old {
-            decrease(self.chunk_count_mut(old));
+            decrease(self.chunk_count_mut(old.is_referenced()));
         }
     }
 
@@ -122,8 +122,14 @@ impl Totals {
         }
     }
 
-    fn chunk_count_mut(&mut self, chunk: &ChunkRow) -> &mut u64 {
-        if chunk.is_referenced() {
+    /// Adds the totals of other rows.
+    pub(crate) fn add(&mut self, other: &Self) {
+        let (own, other) = (self.to_counts(), other.to_counts());
+        *self = Self::from_counts(std::array::from_fn(|at| own[at] + other[at]));
+    }
+
+    pub(crate) const fn chunk_count_mut(&mut self, is_referenced: bool) -> &mut u64 {
+        if is_referenced {
             &mut self.chunks
         } else {
             &mut self.unreferenced_chunks

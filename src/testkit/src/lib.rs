@@ -15,6 +15,7 @@
 pub mod conformance;
 pub mod dishonest;
 pub mod disks;
+pub mod dumps;
 pub mod simulation;
 pub mod story;
 

@@ -10,12 +10,13 @@ use std::time::Duration;
 use openraft::storage::RaftLogStorage;
 use openraft::{EntryPayload, RaftLogReader};
 use zephyrfs_core::encoding::{self, Version};
-use zephyrfs_core::engine::{Consistency, Engine};
+use zephyrfs_core::engine::Consistency;
 use zephyrfs_core::id::{FileId, RequestId};
 use zephyrfs_core::model::Model;
 use zephyrfs_core::row::{FileRow, Row};
 use zephyrfs_core::units::AppliedIndex;
 use zephyrfs_core::{Envelope, ReadSet, Rejection, Response};
+use zephyrfs_testkit::dumps::dumped_rows;
 
 use super::reported_changes::ReportedChanges;
 use super::simulation::{Replica, Simulation};
@@ -45,8 +46,8 @@ fn encode(row: &Row) -> Vec<u8> {
 impl CommittedLog {
     /// Reads the log and rows of an idle replica.
     async fn of(replica: &Replica) -> Self {
-        let mut rows = BTreeSet::new();
-        let index = replica.dump(&mut |row| rows.insert(encode(&row))).await.unwrap();
+        let (index, rows) = dumped_rows(replica).await.unwrap();
+        let rows = rows.iter().map(encode).collect();
         let mut log = replica.log.clone();
         let mut reader = log.get_log_reader().await;
         let entries = reader.try_get_log_entries(0..=index.get()).await.unwrap();

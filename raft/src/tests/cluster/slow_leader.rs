@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use openraft::type_config::AsyncRuntime;
 use openraft_rt_sim::{SimInstant, SimRuntime};
-use zephyrfs_core::engine::Engine;
+use zephyrfs_testkit::dumps::dumped_rows;
 
 use super::each_seed;
 use super::network::now;
@@ -190,9 +190,8 @@ async fn assert_recovers(sim: &Simulation) {
     for name in names {
         let dumped = sim.call(&name, |engine| {
             Box::pin(async move {
-                let mut rows = BTreeSet::new();
-                let dumped = engine.dump(&mut |row| rows.insert(format!("{row:?}"))).await;
-                dumped.map(|_| rows)
+                let dumped = dumped_rows(&*engine).await;
+                dumped.map(|(_, rows)| rows.iter().map(|row| format!("{row:?}")).collect::<BTreeSet<_>>())
             })
         });
         all.push(dumped.await.unwrap().unwrap());

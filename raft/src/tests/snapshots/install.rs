@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use futures::StreamExt;
 use futures::executor::block_on;
 use openraft::storage::{RaftStateMachine, SnapshotMeta};
+use zephyrfs_core::decode_row;
 use zephyrfs_core::encoding::Version;
 use zephyrfs_core::row::Row;
 use zephyrfs_core::units::AppliedIndex;
@@ -39,7 +40,7 @@ fn readers_of_the_old_state_finish_before_its_space_is_freed() {
         let old = view_of(&receiver);
         let mut parts = old.parts(None).unwrap();
         let old_content = content(&old);
-        let mut rows = dump.next().await.unwrap().unwrap().len();
+        let mut rows = dump.next().await.unwrap().unwrap().iter().count();
         assert!(parts.next().await.is_some());
 
         let sender = open(&Memory::default(), SENDER, &threads());
@@ -53,7 +54,7 @@ fn readers_of_the_old_state_finish_before_its_space_is_freed() {
         );
 
         while let Some(batch) = dump.next().await {
-            rows += batch.unwrap().len();
+            rows += batch.unwrap().iter().count();
         }
         assert_eq!(
             rows,
@@ -151,7 +152,7 @@ fn writes_and_dumps_continue_during_and_after_an_installation() {
             files += batch
                 .unwrap()
                 .iter()
-                .filter(|row| matches!(row, Row::File(..)))
+                .filter(|row| matches!(decode_row(row).unwrap(), Row::File(..)))
                 .count();
         }
         assert_eq!(files, 50);

@@ -27,8 +27,8 @@ async fn backup_contains_all_rows_and_leaves_no_other_files() {
     let mut expected = Dumper::default();
     let index = replica
         .engine
-        .dump(&mut |row| {
-            expected.add(&row).unwrap();
+        .dump(&mut |rows| {
+            expected.add_all(&rows);
             true
         })
         .await

@@ -27,6 +27,9 @@ use deserializer::{Decoder, Input};
 use serializer::{CONFIGURATION, Encoder};
 pub use version::Version;
 
+/// Enough for the row of a chunk. Growing a buffer to that size in steps takes longer than the encoding.
+const USUAL_BYTES: usize = 192;
+
 /// Beginning of a value that is not in the first version. The version follows. The first version never begins like this.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mark {
@@ -78,8 +81,7 @@ pub enum DecodeError {
 /// # Errors
 /// [`EncodeError`].
 pub fn encode<T: Serialize + ?Sized>(value: &T) -> Result<Encoded, EncodeError> {
-    // Enough for the row of a chunk. Growing to that size in steps takes longer than the encoding.
-    let mut encoder = Encoder::new(Vec::with_capacity(192));
+    let mut encoder = Encoder::new(Vec::with_capacity(USUAL_BYTES));
     value.serialize(&mut encoder).map_err(EncodeError)?;
     let (version, bytes) = encoder.finish();
     Ok(Encoded { version, bytes })
@@ -117,11 +119,35 @@ pub fn decode_prefix<'a, T: Deserialize<'a>>(
 /// # Errors
 /// [`EncodeError`].
 pub fn encode_marked<T: Serialize + ?Sized>(value: &T, mark: Mark) -> Result<Vec<u8>, EncodeError> {
-    let Encoded { version, bytes } = encode(value)?;
+    append_marked(Vec::with_capacity(USUAL_BYTES), value, mark)
+}
+
+/// Like [`encode_marked`], at the end of a buffer.
+pub(crate) fn append_marked<T: Serialize + ?Sized>(
+    buffer: Vec<u8>,
+    value: &T,
+    mark: Mark,
+) -> Result<Vec<u8>, EncodeError> {
+    let (start, mut encoder) = (buffer.len(), Encoder::new(buffer));
+    value.serialize(&mut encoder).map_err(EncodeError)?;
+    let (version, bytes) = encoder.finish();
+    insert_mark(bytes, start, mark, version)
+}
+
+fn insert_mark(
+    mut bytes: Vec<u8>,
+    start: usize,
+    mark: Mark,
+    version: Version,
+) -> Result<Vec<u8>, EncodeError> {
     if version == Version::FIRST {
         return Ok(bytes);
     }
-    Ok([mark.bytes(), &encode(&version)?.bytes, &bytes].concat())
+    let end = bytes.len();
+    bytes.extend_from_slice(mark.bytes());
+    let mut bytes = append_marked(bytes, &version, mark)?;
+    bytes[start..].rotate_left(end - start);
+    Ok(bytes)
 }
 
 /// Decodes a value that [`encode_marked`] encoded.

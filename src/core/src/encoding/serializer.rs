@@ -42,6 +42,7 @@ impl Writer for Buffer {
 }
 
 impl Encoder {
+    /// Appends to the buffer.
     pub(super) fn new(buffer: Vec<u8>) -> Self {
         Self {
             inner: EncoderImpl::new(Buffer(buffer), CONFIGURATION),
@@ -64,7 +65,9 @@ impl Encoder {
         let (mut kept, mut position) = (0, 0);
         for (_, Range { start, end }) in defaults {
             if start > position {
-                bytes.copy_within(position..start, kept);
+                if kept < position {
+                    bytes.copy_within(position..start, kept);
+                }
                 kept += start - position;
             }
             position = position.max(end);

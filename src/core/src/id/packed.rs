@@ -46,6 +46,17 @@ impl PackedId {
     pub fn unpack(&self) -> Result<Arc<str>, PackError> {
         unpack(&self.0)
     }
+
+    /// Checks that there is a text. Decoding does not.
+    ///
+    /// # Errors
+    /// As [`unpack`].
+    pub fn check(&self) -> Result<(), PackError> {
+        match self.0.first() {
+            Some(&HEX) => Ok(()),
+            _ => self.unpack().map(drop),
+        }
+    }
 }
 
 impl Serialize for PackedId {
@@ -219,7 +230,7 @@ impl Visitor<'_> for PackedVisitor {
 mod tests {
     use proptest::prelude::{any, prop_assert_eq, proptest};
 
-    use super::{PackError, pack, unpack};
+    use super::{PackError, PackedId, pack, unpack};
     use crate::encoding::encode;
     use crate::id::NodeId;
 
@@ -237,6 +248,7 @@ mod tests {
     fn unpacking_invalid_bytes_fails() {
         for bytes in [&b""[..], b"\x02abc", b"\x03", b"\0\xff"] {
             assert_eq!(unpack(bytes), Err(PackError), "{bytes:?}");
+            assert_eq!(PackedId(bytes.into()).check(), Err(PackError), "{bytes:?}");
         }
     }
 

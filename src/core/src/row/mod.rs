@@ -13,6 +13,7 @@ mod drain;
 mod file;
 mod history;
 mod node;
+mod packed_chunk;
 mod policy;
 mod reach;
 mod release;
@@ -37,6 +38,7 @@ pub use history::History;
 pub use node::{
     CHUNKS_HTTP, DISK_FAULT, DesiredState, INCARNATION, NodeRow, ObservedState, READ_ONLY, VERIFIES,
 };
+pub use packed_chunk::PackedChunk;
 pub use policy::{AppliedPolicies, Policies, PolicyRow, PolicySettings, Reprieve};
 pub use reach::{Cause, Complaint, Reach};
 pub use release::ReleaseRow;

@@ -11,9 +11,9 @@ use zephyrfs_core::engine::{
     Freshness, KnownNode, NodeWithHeartbeat, Page, ScanCursor, StorageReport, TaskKey,
 };
 use zephyrfs_core::id::{ChunkId, FileId, NodeId, RequestId};
-use zephyrfs_core::row::{ChunkRow, FileRow, Row, TaskRow, TokenRow};
+use zephyrfs_core::row::{ChunkRow, FileRow, TaskRow, TokenRow};
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
-use zephyrfs_core::{Proposal, ReadSet, Response, Totals, View};
+use zephyrfs_core::{EncodedRows, Proposal, ReadSet, Response, Totals, View};
 
 use super::errors::not_applied;
 use super::node_chunks::chunks_on;
@@ -270,14 +270,19 @@ impl Engine for PostgresEngine {
             .await
     }
 
-    async fn dump(&self, take: &mut (dyn FnMut(Row) -> bool + Send)) -> Result<AppliedIndex, EngineError> {
+    async fn dump(
+        &self,
+        take: &mut (dyn FnMut(EncodedRows) -> bool + Send),
+    ) -> Result<AppliedIndex, EngineError> {
         let began = Instant::now();
         let mut connection = self.acquire().await.map_err(not_applied)?;
         // A dump may take long, but not the time between two rows.
         let received = watch::Sender::new(());
         let mut rows = received.subscribe();
+        let mut failed = None;
         let mut take = |row| {
-            let continues = take(row);
+            let encoded = EncodedRows::of(&row).map_err(|error| failed = Some(error));
+            let continues = encoded.is_ok_and(&mut *take);
             received.send_replace(());
             continues
         };
@@ -294,6 +299,11 @@ impl Engine for PostgresEngine {
             () = stalled => Err(StoreError::ConnectionLost("no further rows arrived".to_owned())),
         };
         self.report("dump", began, &dumped);
+        if let Some(error) = failed {
+            return Err(EngineError::Failed {
+                reason: error.to_string(),
+            });
+        }
         // The connection is closed, because it may have unread rows.
         dumped.map_err(not_applied)
     }

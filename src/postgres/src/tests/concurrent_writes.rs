@@ -17,6 +17,7 @@ use zephyrfs_core::row::{ChunkCopy, Row};
 use zephyrfs_core::units::AppliedIndex;
 use zephyrfs_core::{Command, Mutation, Proposal, ReadSet, Rejection, Totals};
 use zephyrfs_testkit::conformance::sequences;
+use zephyrfs_testkit::dumps::dumped_rows;
 
 use super::support::{
     MAX_WAIT, confirmation, database, file, leader, options_with_counts, proposal, register_nodes, set_quota,
@@ -137,13 +138,7 @@ async fn watch(
 }
 
 async fn rows(engine: &PostgresEngine) -> (AppliedIndex, Vec<Row>) {
-    let mut rows = Vec::new();
-    let mut take = |row| {
-        rows.push(row);
-        true
-    };
-    let index = engine.dump(&mut take).await.unwrap();
-    (index, rows)
+    dumped_rows(engine).await.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -8,7 +8,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use object_store::path::Path;
 use object_store::{Error as AccessError, ObjectMeta, ObjectStore, ObjectStoreExt as _, PutPayload};
 use zephyrfs_core::DumpDigest;
-use zephyrfs_core::row::Row;
+use zephyrfs_core::EncodedRows;
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
 
 use super::description::Description;
@@ -186,12 +186,12 @@ impl BackupStore {
 }
 
 impl NewBackup<'_> {
-    /// Adds a row. Rows must be grouped by kind. Blocks.
+    /// Adds rows, which must be grouped by kind. Blocks.
     ///
     /// # Errors
     /// [`WriteError`].
-    pub fn add(&mut self, row: &Row) -> Result<(), WriteError> {
-        self.writer.add(row)
+    pub fn add(&mut self, rows: &EncodedRows) -> Result<(), WriteError> {
+        self.writer.add_all(rows)
     }
 
     /// Completes the backup of the state at `index`, and reads it back. `is_abandoned` ends that early. Blocks.

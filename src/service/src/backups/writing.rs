@@ -9,7 +9,6 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
 use tracing::{error, info, warn};
 use zephyrfs_core::engine::{At, EngineError, Freshness};
-use zephyrfs_core::row::Row;
 use zephyrfs_core::units::Timestamp;
 use zephyrfs_core::{Engine, ReadSet};
 use zephyrfs_runtime::panics;
@@ -260,11 +259,11 @@ async fn write(
         .create(description.created_at())
         .map_err(BackupError::from)?;
     let mut failed = None;
-    let mut take = |row: Row| {
+    let mut take = |rows| {
         let result = if abandoned.load(Ordering::Relaxed) {
             Err(BackupError::Abandoned)
         } else {
-            backup.add(&row).map_err(BackupError::from)
+            backup.add(&rows).map_err(BackupError::from)
         };
         failed = result.err();
         failed.is_none()

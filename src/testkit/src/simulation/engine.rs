@@ -17,9 +17,9 @@ use zephyrfs_core::engine::{
 use zephyrfs_core::event::EventGroup;
 use zephyrfs_core::id::{ChunkId, FileId, NodeId, RequestId};
 use zephyrfs_core::model::Model;
-use zephyrfs_core::row::{ChunkRow, FileRow, Row, TaskRow, TokenRow};
+use zephyrfs_core::row::{ChunkRow, FileRow, TaskRow, TokenRow};
 use zephyrfs_core::units::{AppliedIndex, Millis, Timestamp};
-use zephyrfs_core::{ClusterClock, Engine, Envelope, Proposal, ReadSet, Response, Totals, View};
+use zephyrfs_core::{ClusterClock, EncodedRows, Engine, Envelope, Proposal, ReadSet, Response, Totals, View};
 
 /// Time before a command is applied, and again before its response. Other work happens in between.
 const LATENCY: Duration = Duration::from_millis(2);
@@ -356,10 +356,13 @@ impl Engine for MemoryEngine {
         Err(not_simulated())
     }
 
-    async fn dump(&self, visit: &mut (dyn FnMut(Row) -> bool + Send)) -> Result<AppliedIndex, EngineError> {
+    async fn dump(
+        &self,
+        visit: &mut (dyn FnMut(EncodedRows) -> bool + Send),
+    ) -> Result<AppliedIndex, EngineError> {
         let At { index, value: rows } = self.read(Model::rows);
         sleep(LATENCY * 25).await;
-        let _is_complete = rows.into_iter().all(visit);
+        let _is_complete = rows.iter().all(|row| visit(EncodedRows::of(row).unwrap()));
         Ok(index)
     }
 

@@ -16,7 +16,7 @@ use zephyrfs_core::id::{ChunkId, FileId, NodeId, RequestId};
 use zephyrfs_core::model::Model;
 use zephyrfs_core::row::{ChunkRow, FileRow, HeartbeatRow, Row, TaskRow, TokenRow};
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
-use zephyrfs_core::{Engine, Envelope, Proposal, ReadSet, Response, Totals, View};
+use zephyrfs_core::{EncodedRows, Engine, Envelope, Proposal, ReadSet, Response, Totals, View};
 
 use crate::harness::START;
 
@@ -434,7 +434,10 @@ impl Engine for ScriptedEngine {
         })
     }
 
-    async fn dump(&self, _: &mut (dyn FnMut(Row) -> bool + Send)) -> Result<AppliedIndex, EngineError> {
+    async fn dump(
+        &self,
+        _: &mut (dyn FnMut(EncodedRows) -> bool + Send),
+    ) -> Result<AppliedIndex, EngineError> {
         Ok(self.totals().index)
     }
 

@@ -5,7 +5,7 @@ use std::io::{BufWriter, Write};
 
 use zephyrfs_core::row::Row;
 use zephyrfs_core::units::AppliedIndex;
-use zephyrfs_core::{Dumper, MAX_ROW_BYTES, Totals};
+use zephyrfs_core::{Dumper, EncodedRows, MAX_ROW_BYTES, Totals};
 
 use super::{Checksum, DumpSummary, FORMAT_VERSION, MAGIC, WriteError};
 
@@ -48,12 +48,25 @@ impl<W: Write> DumpWriter<W> {
             .dumper
             .add(row)
             .map_err(|error| WriteError::Row(error.to_string()))?;
+        self.write_row(&row)
+    }
+
+    /// Like [`Self::add`], for rows that are encoded already.
+    ///
+    /// # Errors
+    /// [`WriteError`].
+    pub fn add_all(&mut self, rows: &EncodedRows) -> Result<(), WriteError> {
+        self.dumper.add_all(rows);
+        rows.iter().try_for_each(|row| self.write_row(row))
+    }
+
+    fn write_row(&mut self, row: &[u8]) -> Result<(), WriteError> {
         let length = u32::try_from(row.len())
             .ok()
             .filter(|_| row.len() <= MAX_ROW_BYTES)
             .ok_or_else(|| WriteError::Row(format!("its size of {} bytes exceeds the limit", row.len())))?;
         self.write(&length.to_le_bytes())?;
-        self.write(&row)
+        self.write(row)
     }
 
     /// Returns the number of rows added so far.

@@ -1,0 +1,28 @@
+//! The row of a chunk as a view of stored data.
+
+use serde::Serialize;
+
+use super::CopyState;
+use crate::id::{NodeId, PackedId};
+use crate::units::{ByteSize, Timestamp};
+
+/// Is encoded exactly like a [`ChunkRow`](super::ChunkRow), but borrows its ids in packed form. A dump of millions of chunks
+/// therefore neither allocates their ids nor converts them to text and back.
+#[derive(Debug, Serialize)]
+#[expect(missing_docs, reason = "`ChunkRow` describes the fields")]
+pub struct PackedChunk<'a> {
+    pub hash: &'a PackedId,
+    pub size: ByteSize,
+    pub created_at: Timestamp,
+    pub home: Option<&'a PackedId>,
+    pub index: u32,
+    pub sharers: u32,
+    pub unreferenced_since: Option<Timestamp>,
+    pub replicas: &'a [(&'a PackedId, CopyState)],
+    #[serde(rename = "is_lost@7")]
+    pub is_lost: bool,
+    #[serde(rename = "needs@10")]
+    pub needs: &'a [(u32, u32)],
+    #[serde(rename = "other_sizes@15")]
+    pub other_sizes: &'a [(NodeId, ByteSize)],
+}
