@@ -71,9 +71,14 @@ async fn hung_node_is_avoided_after_its_first_timeout() {
     }
     // The timeout also applies to the coordinator, which may be slow beside other tests.
     assert_eq!(network.put("d", &["--timeout", "20s"]).await["new"], 400);
-    // It was selected for two thirds of the files.
-    let tried = held.lock().len();
-    assert!((1..150).contains(&tried), "{tried} connections");
+    // Other connections check the progress and the node, so their number depends on the time.
+    let is_upload = |connection: &&TcpStream| {
+        let mut method = [0; 4];
+        connection.try_read(&mut method).is_ok() && matches!(&method, b"PUT " | b"POST")
+    };
+    let tried = held.lock().iter().filter(is_upload).count();
+    // It was selected for two thirds of the files, and 64 are sent at a time.
+    assert!((1..75).contains(&tried), "{tried} uploads");
     network.end().await;
 }
 
