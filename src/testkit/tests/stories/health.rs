@@ -45,9 +45,10 @@ fn pass_during_which_changes_were_missed_does_not_make_the_counts_current() {
         let counted_after = async |bursts: std::ops::Range<u32>| {
             for burst in bursts {
                 let register = async |file| {
-                    scene
-                        .register_without_upload(&format!("{burst}-{file}"), "hash")
-                        .await
+                    let id = format!("{burst}-{file}");
+                    let chunks = json!([{"chunk_id": id, "hash": "h", "size": 1, "index": 0}]);
+                    let file = json!({"file_id": id, "file_name": id, "file_size": 1, "file_hash": "h", "chunks": chunks});
+                    scene.post(&["files", "register"], file).await
                 };
                 tokio::join!(join_all((0..110).map(register)), sleep(MINUTE / 130));
             }
