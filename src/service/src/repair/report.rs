@@ -168,8 +168,10 @@ impl RepairState {
     pub(super) fn set_counts(&self, mut pass: PassReport, is_complete: bool) {
         let report = &mut self.lock().report;
         match &report.last_pass {
-            Some(last) if !is_complete => pass.ended = last.ended,
-            _ => report.since = Some(clock::now()),
+            _ if is_complete => report.since = Some(clock::now()),
+            Some(last) => pass.ended = last.ended,
+            // The first pass may lack any change since its start.
+            None => pass.ended = pass.ended.minus(pass.took.into()),
         }
         report.last_pass = Some(Arc::new(pass));
     }
@@ -319,5 +321,29 @@ impl RepairState {
         serde_json::from_slice(&report)
             .inspect_err(|error| tracing::debug!(%error, "Cannot read the repair statistics of the leader"))
             .ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::{ChunkCounts, PassReport, RepairState, Timestamp};
+
+    #[test]
+    fn incomplete_counts_are_as_old_as_the_first_pass() {
+        let state = RepairState::default();
+        for (now, is_complete, expected) in [(100, false, 40), (200, false, 40), (300, true, 300)] {
+            let pass = PassReport {
+                tally: ChunkCounts::default(),
+                took: Duration::from_millis(60),
+                ended: Timestamp::from_millis(now),
+                delay_ends_at: None,
+                time_left: None,
+            };
+            state.set_counts(pass, is_complete);
+            let stored = state.lock().report.last_pass.clone().unwrap();
+            assert_eq!(stored.ended, Timestamp::from_millis(expected));
+        }
     }
 }
