@@ -61,7 +61,7 @@ impl EncodedRows {
     /// Adds a row.
     ///
     /// # Errors
-    /// As [`Dumper::add`]. Then no rows are left.
+    /// As [`Dumper::add`]. A failure discards the earlier rows too.
     pub fn push(&mut self, row: &Row) -> Result<(), EncodeError> {
         self.summary.totals.count(row);
         self.append(row)

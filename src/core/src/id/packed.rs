@@ -47,7 +47,7 @@ impl PackedId {
         unpack(&self.0)
     }
 
-    /// Checks that there is a text. Decoding does not.
+    /// Checks that the id can be unpacked. Decoding accepts any bytes.
     ///
     /// # Errors
     /// As [`unpack`].

@@ -11,6 +11,8 @@ use crate::units::{ByteSize, Timestamp};
 ///
 /// Its home is the file under which it is shown. Further files that reference it have rows of their own
 /// ([`super::Row::Sharer`]), so that a chunk in ten thousand files costs no more to change than one in a single file.
+///
+/// Add new fields to [`super::PackedChunk`] too, or backups lack them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChunkRow {
     /// Hash of the content.
