@@ -22,6 +22,7 @@ mod inventories;
 mod jobs;
 mod lists;
 mod metrics;
+mod node_map;
 mod nodes;
 mod panics;
 mod repair;

@@ -162,15 +162,29 @@ impl Files {
             .iter()
             .flat_map(|chunk| chunk.stored.iter().chain(&chunk.assigned))
             .collect();
-        let mut node_map = placed.node_map;
-        if nodes.iter().any(|id| node_map.node(id).is_none()) || !avoid.is_empty() {
-            // A node that has failed may have another address by now.
-            node_map = self
-                .placement
-                .fresh_node_map(Freshness::default(), context.deadline)
-                .await?;
-        }
-        let address = |id: &NodeId| Some((id.clone(), node_map.node(id)?.first_address().to_owned()));
+        // A node that has failed may have another address by now.
+        let fresh = if nodes.iter().any(|id| placed.node_map.node(id).is_none()) || !avoid.is_empty() {
+            let reads = ReadSet {
+                nodes: nodes.iter().copied().cloned().collect(),
+                ..ReadSet::default()
+            };
+            let view = self.base.view(
+                "the nodes of the upload",
+                reads,
+                Freshness::default(),
+                context.deadline,
+            );
+            Some(view.await?.value)
+        } else {
+            None
+        };
+        let address = |id: &NodeId| {
+            let row = match &fresh {
+                Some(view) => view.node(id),
+                None => placed.node_map.node(id),
+            };
+            Some((id.clone(), row?.first_address().to_owned()))
+        };
         let value = BegunUpload {
             upload_id,
             copies: PromoteFile::copies_for(copies, placed.policy_copies),

@@ -3,6 +3,7 @@
 //! It shows this replica's state and is at most one second old, or up to ten seconds with very many nodes. If a
 //! placement based on it is rejected, the nodes are read again with the freshness that the caller needs.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -66,10 +67,11 @@ pub(crate) struct NodeMap {
 /// Holds the latest node map.
 #[derive(Default)]
 pub(crate) struct NodeMapCache {
+    /// The map, and the number of its build.
+    latest: parking_lot::Mutex<Option<(Arc<NodeMap>, u64)>>,
     /// Locked while a map is built, so that concurrent requests wait for the same one.
-    last: Mutex<Option<Arc<NodeMap>>>,
-    /// The same map, for metrics, which cannot wait for `last`.
-    latest: parking_lot::Mutex<Option<Arc<NodeMap>>>,
+    building: Mutex<()>,
+    next_build: AtomicU64,
 }
 
 impl NodeMap {
@@ -301,7 +303,7 @@ impl NodeLookup for NodeMap {
 impl NodeMapCache {
     /// Returns the last map that was built, of any age.
     pub(crate) fn latest(&self) -> Option<Arc<NodeMap>> {
-        self.latest.lock().clone()
+        self.latest.lock().clone().map(|(node_map, _)| node_map)
     }
 
     /// Returns the cached map, or builds a new one if it is too old.
@@ -311,22 +313,11 @@ impl NodeMapCache {
         reservations: &Reservations,
         policy: &BrakePolicy,
     ) -> Result<Arc<NodeMap>, EngineError> {
-        let mut last = self.last.lock().await;
-        // Read before the nodes: if a node registers in between, the next request builds a new map, at worst
-        // unnecessarily.
-        let version = engine.registry_version();
-        if let Some(node_map) = last
-            .as_ref()
-            .filter(|node_map| node_map.is_usable(version, clock::now()))
-        {
-            return Ok(Arc::clone(node_map));
-        }
-        let node_map = NodeMap::build(engine, reservations, version, policy).await?;
-        *self.latest.lock() = Some(Arc::clone(&node_map));
-        Ok(Arc::clone(last.insert(node_map)))
+        let is_usable = |node_map: &NodeMap, _| node_map.is_usable(engine.registry_version(), clock::now());
+        self.reuse_or_build(engine, reservations, policy, is_usable).await
     }
 
-    /// Builds and caches a new map of a state with the given freshness.
+    /// Returns a new map of a state with the given freshness. Requests that wait together share it.
     pub(crate) async fn refresh(
         &self,
         engine: &dyn Engine,
@@ -337,11 +328,39 @@ impl NodeMapCache {
         // Wait for the freshness before taking the lock: without a quorum this lasts until the deadline, and requests
         // that accept this replica's state must not wait for it.
         engine.view(ReadSet::default(), freshness).await?;
-        let mut last = self.last.lock().await;
+        // A build in progress may have read an older state.
+        let next = self.next_build.load(Ordering::SeqCst);
+        self.reuse_or_build(engine, reservations, policy, |_, build| build >= next)
+            .await
+    }
+
+    async fn reuse_or_build(
+        &self,
+        engine: &dyn Engine,
+        reservations: &Reservations,
+        policy: &BrakePolicy,
+        may_reuse: impl Fn(&NodeMap, u64) -> bool,
+    ) -> Result<Arc<NodeMap>, EngineError> {
+        let reusable = || {
+            let (node_map, build) = self.latest.lock().clone()?;
+            may_reuse(&node_map, build).then_some(node_map)
+        };
+        // The lock serves one request at a time, so heartbeats would queue behind every file of a batch.
+        if let Some(node_map) = reusable() {
+            return Ok(node_map);
+        }
+        let _building = self.building.lock().await;
+        if let Some(node_map) = reusable() {
+            return Ok(node_map);
+        }
+        let build = self.next_build.fetch_add(1, Ordering::SeqCst);
+        // Read before the nodes: if a node registers in between, the next request builds a new map, at worst
+        // unnecessarily.
         let version = engine.registry_version();
         let node_map = NodeMap::build(engine, reservations, version, policy).await?;
-        *self.latest.lock() = Some(Arc::clone(&node_map));
-        Ok(Arc::clone(last.insert(node_map)))
+        // Freeing a large map takes long, so that happens after the lock is released.
+        let _previous = self.latest.lock().replace((Arc::clone(&node_map), build));
+        Ok(node_map)
     }
 }
 

@@ -1,6 +1,7 @@
 //! Scripted engine of replica `a` in a cluster of three. It stores rows in the in-memory model; the test decides which
 //! replica leads and how requests end.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -8,8 +9,9 @@ use async_trait::async_trait;
 use tokio::sync::Notify;
 use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{
-    At, ChunkScan, ClusterChange, ClusterError, Consistency, EngineError, EngineStatus, Events, EventsError,
-    Freshness, KnownNode, Member, NodeWithHeartbeat, Page, ScanCursor, StorageReport, TaskKey,
+    At, ChunkScan, ClusterChange, ClusterError, ClusterVersion, Consistency, EngineError, EngineStatus,
+    Events, EventsError, Freshness, KnownNode, Member, NodeWithHeartbeat, Page, ScanCursor, StorageReport,
+    TaskKey,
 };
 use zephyrfs_core::event::{Change, ClusterChanged, EventGroup};
 use zephyrfs_core::id::{ChunkId, FileId, NodeId, RequestId};
@@ -30,6 +32,8 @@ pub(crate) struct Script {
     pub(crate) leader: Option<&'static str>,
     /// Raft term.
     pub(crate) term: u64,
+    /// Data version of the cluster.
+    pub(crate) version: Version,
     /// Address of the leader for clients.
     pub(crate) leader_address: Option<&'static str>,
     /// Reason why this replica is not ready.
@@ -42,6 +46,8 @@ pub(crate) struct Script {
     pub(crate) loses_writes: bool,
     /// A scan of all chunks never returns its second page.
     pub(crate) scan_hangs: bool,
+    /// Fixed version of the list of nodes. Otherwise every write counts as a change to it.
+    pub(crate) registry_version: Option<u64>,
     /// Reads panic.
     pub(crate) panics: bool,
     /// Writes fail immediately.
@@ -75,6 +81,7 @@ pub(crate) struct ScriptedEngine {
     shared_report: Mutex<(u64, Vec<u8>)>,
     /// Notified by each request that blocks.
     blocked: Notify,
+    node_scans: AtomicUsize,
 }
 
 impl ScriptedEngine {
@@ -86,12 +93,14 @@ impl ScriptedEngine {
             script: Mutex::new(Script {
                 leader: Some("b"),
                 term: 3,
+                version: Version::default(),
                 leader_address: Some("b.example:8080"),
                 not_ready: None,
                 stalled: None,
                 waits_for_leader: false,
                 loses_writes: false,
                 scan_hangs: false,
+                registry_version: None,
                 panics: false,
                 rejects_writes: false,
                 discarded_through: 0,
@@ -102,12 +111,18 @@ impl ScriptedEngine {
             changes: Mutex::default(),
             shared_report: Mutex::default(),
             blocked: Notify::new(),
+            node_scans: AtomicUsize::new(0),
         }
     }
 
     /// Waits until a request blocks.
     pub(crate) async fn wait_until_blocked(&self) {
         self.blocked.notified().await;
+    }
+
+    /// Returns how often all nodes were read.
+    pub(crate) fn node_scans(&self) -> usize {
+        self.node_scans.load(Ordering::Relaxed)
     }
 
     /// Changes the script.
@@ -218,6 +233,9 @@ impl Engine for ScriptedEngine {
     async fn nodes(&self, freshness: Freshness) -> Result<At<Vec<(NodeId, NodeWithHeartbeat)>>, EngineError> {
         self.freshen(freshness).await?;
         let At { index, value: rows } = self.read(Model::rows);
+        self.node_scans.fetch_add(1, Ordering::Relaxed);
+        // With a real engine, other requests run in the meantime.
+        tokio::task::yield_now().await;
         let beat_of = |id: &NodeId| -> Option<HeartbeatRow> {
             rows.iter().find_map(|row| match row {
                 Row::Beat(node, beat) if node == id => Some(*beat),
@@ -369,7 +387,9 @@ impl Engine for ScriptedEngine {
     }
 
     fn registry_version(&self) -> u64 {
-        self.totals().index.get()
+        self.script()
+            .registry_version
+            .unwrap_or(self.totals().index.get())
     }
 
     fn status(&self) -> EngineStatus {
@@ -406,6 +426,10 @@ impl Engine for ScriptedEngine {
                 member("d", false, true, 900),
             ],
             not_ready: script.not_ready.map(str::to_owned),
+            version: ClusterVersion {
+                current: script.version,
+                pending: None,
+            },
             ..EngineStatus::default()
         }
     }
