@@ -92,11 +92,14 @@ fn other_threads_read_during_writes() {
     let mut journal = Journal::create(Directory::new(directory.path()), [1; 16], SEGMENT_BYTES).unwrap();
     let reader = journal.reader();
     let last = AtomicU64::new(0);
+    // First key that each reader still needs. A reader may be suspended for any time.
+    let needed = [AtomicU64::new(0), AtomicU64::new(0)];
     thread::scope(|scope| {
-        let read = || {
+        let read = |needed: &AtomicU64| {
             while last.load(Ordering::Acquire) < 600 {
                 let end = last.load(Ordering::Acquire);
                 let first = end.saturating_sub(50);
+                needed.store(first, Ordering::Release);
                 let found = reader
                     .read(first)
                     .take((end - first) as usize)
@@ -104,11 +107,12 @@ fn other_threads_read_during_writes() {
                 assert!(found.eq((first..end).flat_map(records)));
             }
         };
-        let readers = [scope.spawn(read), scope.spawn(read)];
+        let readers = needed.each_ref().map(|needed| scope.spawn(move || read(needed)));
         for key in 0..600 {
             journal.append(records(key), Vec::new).unwrap();
             last.store(key + 1, Ordering::Release);
-            journal.release(key.saturating_sub(200)).unwrap();
+            let oldest = needed.iter().map(|key| key.load(Ordering::Acquire)).min();
+            journal.release(oldest.unwrap()).unwrap();
         }
         readers.into_iter().for_each(|reader| reader.join().unwrap());
     });
