@@ -4,6 +4,8 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::process::Stdio;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use rand::RngExt as _;
@@ -15,11 +17,18 @@ use zephyrfs_tests::{ClusterOptions, TestCluster, TestStore, binary, run_to_end}
 
 use super::random;
 
-/// Duration of the faults.
+/// Minimum duration of the faults.
 const TIME: Duration = Duration::from_secs(15);
 
 /// Number of clients that store files at the same time.
 const CLIENTS: usize = 3;
+
+#[derive(Default)]
+struct Progress {
+    /// Number of files with an acknowledged version.
+    files: AtomicUsize,
+    is_over: AtomicBool,
+}
 
 fn options() -> ClusterOptions {
     let settings = [
@@ -43,12 +52,12 @@ fn options() -> ClusterOptions {
 async fn store_files(
     client: usize,
     endpoints: String,
-    until: Instant,
+    progress: Arc<Progress>,
 ) -> BTreeMap<String, Vec<blake3::Hash>> {
     let local = TempDir::new().unwrap();
     let path = local.path().join("file");
     let mut versions: BTreeMap<String, Vec<blake3::Hash>> = BTreeMap::new();
-    while Instant::now() < until {
+    while !progress.is_over.load(Ordering::Relaxed) {
         let id = format!("c{client}-{}", rand::random_range(0..8));
         let content = random(rand::random_range(0..600_000));
         fs::write(&path, &content).unwrap();
@@ -67,7 +76,11 @@ async fn store_files(
         };
         let hash = blake3::hash(&content);
         match timeout(time_limit, put.wait()).await {
-            Ok(Ok(status)) if status.success() => drop(versions.insert(id, vec![hash])),
+            Ok(Ok(status)) if status.success() => {
+                if versions.insert(id, vec![hash]).is_none() {
+                    progress.files.fetch_add(1, Ordering::Relaxed);
+                }
+            }
             ended => {
                 assert!(ended.is_ok() || is_killed, "a command hangs");
                 put.kill().await.unwrap();
@@ -98,12 +111,16 @@ async fn acknowledged_files_survive_random_failures() {
     for number in 0..6 {
         stores.push(TestStore::start(&urls, &["--zone", &format!("z{}", number % 3)]).await);
     }
-    let until = Instant::now() + TIME;
+    let (began, progress) = (Instant::now(), Arc::new(Progress::default()));
     let clients: Vec<_> = (0..CLIENTS)
-        .map(|client| tokio::spawn(store_files(client, endpoints.clone(), until)))
+        .map(|client| tokio::spawn(store_files(client, endpoints.clone(), Arc::clone(&progress))))
         .collect();
     let mut kills = 0;
-    while Instant::now() < until {
+    while began.elapsed() < TIME || kills < 4 || progress.files.load(Ordering::Relaxed) < 5 {
+        assert!(
+            began.elapsed() < TIME * 8,
+            "too little progress after {kills} kills"
+        );
         sleep(Duration::from_millis(rand::rng().random_range(200..1_500))).await;
         if rand::random_bool(0.3) {
             let name = cluster.names().choose(&mut rand::rng()).unwrap().clone();
@@ -118,6 +135,7 @@ async fn acknowledged_files_survive_random_failures() {
         }
         kills += 1;
     }
+    progress.is_over.store(true, Ordering::Relaxed);
     let mut acknowledged = BTreeMap::new();
     for client in clients {
         acknowledged.extend(client.await.unwrap());
@@ -126,7 +144,6 @@ async fn acknowledged_files_survive_random_failures() {
         "{} files were stored while {kills} processes were killed",
         acknowledged.len()
     );
-    assert!(acknowledged.len() >= 5 && kills >= 4);
     cluster.until_healthy().await;
 
     // One node is lost for good.

@@ -5,9 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use serde_json::Value;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
-use zephyrfs_tests::{TestStore, until, until_ok};
+use tokio::process::Command;
+use tokio::time::timeout;
+use zephyrfs_tests::{TestStore, binary, until, until_ok};
 
 use super::{StorageNetwork, chunk_ids, random};
 
@@ -70,7 +73,24 @@ async fn hung_node_is_avoided_after_its_first_timeout() {
         network.create(&format!("d/{number}"), 100);
     }
     // The timeout also applies to the coordinator, which may be slow beside other tests.
-    assert_eq!(network.put("d", &["--timeout", "20s"]).await["new"], 400);
+    let put = Command::new(binary("coordinator"))
+        .args([
+            "file",
+            "put",
+            "--timeout",
+            "20s",
+            "--endpoint",
+            network.rest().base(),
+        ])
+        .arg(network.path("d"))
+        .env_clear()
+        .env("HOME", network.settings.path())
+        .kill_on_drop(true)
+        .output();
+    // After that wait, the usual minute for a command is too short on a busy machine.
+    let put = timeout(Duration::from_secs(180), put).await.unwrap().unwrap();
+    assert!(put.status.success(), "{put:?}");
+    assert_eq!(serde_json::from_slice::<Value>(&put.stdout).unwrap()["new"], 400);
     // Other connections check the progress and the node, so their number depends on the time.
     let is_upload = |connection: &&TcpStream| {
         let mut method = [0; 4];
