@@ -188,8 +188,7 @@ async fn too_few_nodes_and_paused_repair(prometheus: &mut Prometheus) -> TestNod
     let coordinator = start(prometheus, "thin", &["coordinator.node_inactive_after=10m"]).await;
     store_one_copy(&coordinator).await;
     prometheus.until_fired(&["CoordinatorUnderReplicated"]).await;
-    let paused = coordinator.rest().post("/api/v1/repair/pause", &json!({})).await;
-    assert_eq!(paused.status, 200, "{paused:?}");
+    coordinator.pause_repair().await;
     coordinator
 }
 

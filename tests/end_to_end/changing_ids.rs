@@ -142,8 +142,7 @@ async fn lookups_name_the_new_id_at_the_address_but_count_no_copy() {
         );
     }
     // Repair must not assign the chunks to the new ids, which would name them too.
-    let paused = coordinator.rest().post("/api/v1/repair/pause", &json!({})).await;
-    assert_eq!(paused.status, 200, "{paused:?}");
+    coordinator.pause_repair().await;
     register(&coordinator, "neighbour", "old:1", json!({})).await;
     register(&coordinator, "old", "old:1", json!({})).await;
     unregister(&coordinator, "old").await;

@@ -149,8 +149,7 @@ async fn file_contains_equal_chunks_with_other_sizes() {
 async fn nine_original_rpcs_return_what_existing_nodes_expect() {
     let mut node = TestNode::start().await;
     // Repair could replace the copy that is removed below before the test looks.
-    let paused = node.rest().post("/api/v1/repair/pause", &json!({})).await;
-    assert_eq!(paused.status, 200, "{paused:?}");
+    node.pause_repair().await;
     let mut grpc = node.grpc().await;
 
     let refused = grpc

@@ -9,7 +9,7 @@ use tempfile::TempDir;
 use crate::endpoints::Endpoints;
 use crate::process::{LaunchOptions, Process};
 use crate::rest::Rest;
-use crate::{GrpcClient, engine};
+use crate::{GrpcClient, engine, until};
 
 /// Data directory of a replica.
 enum DataDirectory {
@@ -199,6 +199,19 @@ impl TestNode {
     pub async fn start_again(&mut self) {
         self.process = Process::start(self.data.path(), &self.launch);
         self.endpoints = self.process.ready().await;
+    }
+
+    /// Pauses repair, once it has started.
+    ///
+    /// # Panics
+    /// If the coordinator refuses.
+    pub async fn pause_repair(&self) {
+        let response = until("repair has started", async || {
+            let response = self.rest().post("/api/v1/repair/pause", &json!({})).await;
+            (response.status != 503).then_some(response)
+        })
+        .await;
+        assert_eq!(response.status, 200, "{response:?}");
     }
 
     /// Registers storage nodes `n1`, `n2`, ... over REST.

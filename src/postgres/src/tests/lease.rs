@@ -82,9 +82,11 @@ async fn replaced_leader_stops_and_assigns_no_sequence_numbers() {
     let old = one.status().term;
     // Simulates a long pause, during which another process took the lease.
     let_another_lead("replaced");
+    wait_until("the instance knows its successor", || {
+        one.status().leader.as_deref() == Some("third")
+    })
+    .await;
     wait_until("the instance does not lead", || !one.status().leads).await;
-    let status = one.status();
-    assert_eq!(status.leader.as_deref(), Some("third"));
     one.execute(file("f", 1), MAX_WAIT).await.unwrap();
     let mut connection = Session::lasting(PgConnection::connect(&url).await.unwrap());
     assert_eq!(
