@@ -3,6 +3,7 @@
 //! It shows this replica's state and is at most one second old, or up to ten seconds with very many nodes. If a
 //! placement based on it is rejected, the nodes are read again with the freshness that the caller needs.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -139,13 +140,13 @@ impl NodeMap {
         self.nodes.get(at as usize).map(|(_, node)| node)
     }
 
-    /// Builds a map of this replica's nodes.
+    /// Builds a map of this replica's nodes. Also returns the reservations that it includes and the previous map lacks.
     async fn build(
         engine: &dyn Engine,
         reservations: &Reservations,
         registry_version: u64,
         policy: &BrakePolicy,
-    ) -> Result<Arc<Self>, EngineError> {
+    ) -> Result<(Arc<Self>, BTreeMap<NodeId, ByteSize>), EngineError> {
         reservations.release_abandoned(engine).await?;
         let nodes = engine.nodes(local()).await?.value;
         // Chunks may have arrived after the last heartbeat of a node that seems empty.
@@ -191,7 +192,7 @@ impl NodeMap {
                 ..node
             });
             node_map.brake = brake(nodes, now, &policy);
-            Arc::new(node_map)
+            (Arc::new(node_map), ledger.since_node_map().clone())
         };
         if is_small {
             return Ok(build_map());
@@ -357,9 +358,13 @@ impl NodeMapCache {
         // Read before the nodes: if a node registers in between, the next request builds a new map, at worst
         // unnecessarily.
         let version = engine.registry_version();
-        let node_map = NodeMap::build(engine, reservations, version, policy).await?;
-        // Freeing a large map takes long, so that happens after the lock is released.
-        let _previous = self.latest.lock().replace((Arc::clone(&node_map), build));
+        let (node_map, included) = NodeMap::build(engine, reservations, version, policy).await?;
+        // Freeing a large map takes long, so that happens after the locks are released.
+        let _previous = {
+            let mut ledger = reservations.lock();
+            ledger.on_node_map_in_use(&included);
+            self.latest.lock().replace((Arc::clone(&node_map), build))
+        };
         Ok(node_map)
     }
 }

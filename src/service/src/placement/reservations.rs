@@ -242,7 +242,6 @@ impl Ledger {
     /// Updates the reservations for a new node map with these nodes, ordered by id. Drops those that a heartbeat includes,
     /// and those of nodes that no longer exist. The new map includes the rest, see [`Self::unreported`].
     pub(crate) fn on_new_node_map(&mut self, nodes: &[(NodeId, NodeWithHeartbeat)]) {
-        self.since_node_map.clear();
         self.unreported.retain(|node, reservation| {
             let Ok(at) = nodes.binary_search_by(|(id, _)| id.cmp(node)) else {
                 return false;
@@ -251,6 +250,14 @@ impl Ledger {
                 reservation.heard(beat);
             }
             !reservation.parts.is_empty()
+        });
+    }
+
+    /// Notes that plans now use the map with the reservations `included`. Until then, they use the previous one.
+    pub(crate) fn on_node_map_in_use(&mut self, included: &BTreeMap<NodeId, ByteSize>) {
+        self.since_node_map.retain(|node, bytes| {
+            *bytes = bytes.minus(included.get(node).copied().unwrap_or_default());
+            *bytes > ByteSize::ZERO
         });
     }
 
@@ -349,8 +356,14 @@ mod tests {
         let a = NodeId::from("a");
         ledger.reserve(1, &a, ByteSize::new(10), None);
         ledger.on_new_node_map(&[node("a", None)]);
-        assert!(ledger.since_node_map().is_empty());
+        let included = ledger.since_node_map().clone();
         ledger.reserve(1, &a, ByteSize::new(5), None);
+        assert_eq!(
+            ledger.since_node_map()[&a],
+            ByteSize::new(15),
+            "the previous map is still in use"
+        );
+        ledger.on_node_map_in_use(&included);
         assert_eq!(ledger.since_node_map()[&a], ByteSize::new(5));
         assert_eq!(ledger.unreported(&a), ByteSize::new(15));
         ledger.release(1, &a, ByteSize::new(5));
@@ -364,6 +377,8 @@ mod tests {
         let mut ledger = reservations.lock();
         ledger.reserve(1, &NodeId::from("gone"), ByteSize::new(10), None);
         ledger.on_new_node_map(&[]);
+        let included = ledger.since_node_map().clone();
+        ledger.on_node_map_in_use(&included);
         assert!(ledger.unreported.is_empty() && ledger.since_node_map().is_empty());
     }
 }
