@@ -10,7 +10,7 @@ use crate::rest::Rest;
 
 /// Longer than any request limit of the coordinator. A stopped or partitioned process never responds, so the client
 /// must give up.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(40);
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// The address of a coordinator and the ports of its APIs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -6,6 +6,8 @@ use reqwest::ClientBuilder;
 use serde_json::Value;
 use zephyrfs_tls::{ClientConfig, unverified};
 
+use crate::endpoints::REQUEST_TIMEOUT;
+
 /// A response of the REST API.
 #[derive(Debug, Clone)]
 pub struct Response {
@@ -63,7 +65,11 @@ impl Rest {
     /// If the HTTP client cannot be created.
     pub fn encrypted(base: String, tls: ClientConfig) -> Self {
         Self {
-            client: build(reqwest::Client::builder().tls_backend_preconfigured(tls)),
+            client: build(
+                reqwest::Client::builder()
+                    .timeout(REQUEST_TIMEOUT)
+                    .tls_backend_preconfigured(tls),
+            ),
             base,
         }
     }

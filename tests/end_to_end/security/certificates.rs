@@ -4,7 +4,7 @@ use serde_json::json;
 use tonic::{Code, Request};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::coordinator::coordinator_service_client::CoordinatorServiceClient;
-use zephyrfs_tests::until;
+use zephyrfs_tests::{until, until_ok};
 
 use super::network::{Network, hash};
 
@@ -42,12 +42,19 @@ async fn revoked_certificate_loses_its_connections_and_its_tickets() {
     assert_eq!(network.send("operator", "DELETE", &path, &json!({})).await.0, 404);
     network.coordinator.stop().await;
     network.coordinator.start_again().await;
-    let refused = network
-        .request("client", "GET", "/nodes")
-        .send()
-        .await
-        .unwrap_err();
-    assert!(format!("{refused:?}").contains("Revoked"), "{refused:?}");
+    // Every attempt must fail. The HTTP client loses the reason if it arrives before the request is sent.
+    until_ok("the refusal has a reason", async || {
+        let refused = format!(
+            "{:?}",
+            network
+                .request("client", "GET", "/nodes")
+                .send()
+                .await
+                .unwrap_err()
+        );
+        refused.contains("Revoked").then_some(()).ok_or(refused)
+    })
+    .await;
     let listed = network.run("client", &["file", "list"]).await;
     assert!(listed.stderr.contains("certificate was revoked"), "{listed:?}");
     assert_eq!(network.run("client", &["watch"]).await.code, Some(2));
@@ -57,6 +64,26 @@ async fn revoked_certificate_loses_its_connections_and_its_tickets() {
         200,
         "a new certificate with the same name"
     );
+    network.end().await;
+}
+
+/// The last write before a crash is applied only after the ports have opened.
+#[tokio::test(flavor = "multi_thread")]
+async fn revocation_holds_right_after_a_crash() {
+    let mut network = Network::start(0, &[]).await;
+    for _ in 0..3 {
+        network.authority.issue("client", "client");
+        assert_eq!(network.get("client", "/nodes").await.0, 200);
+        let revoked = network
+            .run("operator", &["cert", "revoke", &network.path_of("client.crt")])
+            .await;
+        assert_eq!(revoked.code, Some(0), "{revoked:?}");
+        network.coordinator.kill().await;
+        network.coordinator.start_again().await;
+        if let Ok(response) = network.request("client", "GET", "/nodes").send().await {
+            assert_eq!(response.status(), 401);
+        }
+    }
     network.end().await;
 }
 

@@ -3,6 +3,7 @@
 mod certificates;
 mod changing_tls;
 mod dishonest;
+mod missed_revocations;
 mod network;
 mod provider;
 mod roles;

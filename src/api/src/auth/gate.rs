@@ -2,16 +2,18 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use axum::http::HeaderMap;
 use futures::FutureExt as _;
 use parking_lot::Mutex;
-use zephyrfs_service::{Caller, Identity, Reach, Scope, Service};
+use zephyrfs_runtime::clock;
+use zephyrfs_service::{Caller, Credential, Identity, Reach, Scope, Service};
 use zephyrfs_tls::{ClientInfo, Subject};
 use zephyrfs_trace::{Stage, StageTimer, Trace};
 
 use super::audit::Origin;
+use super::doubt::Doubt;
 use super::forwarded::TrustedProxies;
 use super::lapse::Lapse;
 use super::operations::Operation;
@@ -22,6 +24,9 @@ use crate::request_trace::start_trace;
 
 /// Interval at which the token of an open stream is checked.
 const STREAM_CHECK_INTERVAL: Duration = Duration::from_secs(3);
+
+/// Time for which a replica relies on the revocations that it has confirmed. An election takes less.
+const MAX_REVOCATIONS_AGE: Duration = Duration::from_secs(5);
 
 /// Effect of missing permissions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,6 +48,7 @@ struct Rules {
     proxies: TrustedProxies,
     metrics: Option<AccessMetrics>,
     tokens: Tokens,
+    revocations_confirmed_at: Mutex<Option<Instant>>,
 }
 
 /// The token of a request.
@@ -79,6 +85,7 @@ impl Gate {
             proxies,
             metrics,
             tokens: Tokens::new(provider),
+            revocations_confirmed_at: Mutex::default(),
         }))
     }
 
@@ -104,6 +111,20 @@ impl Gate {
     /// Makes a change of tokens take effect at once on this replica.
     pub fn forget_tokens(&self) {
         self.0.tokens.forget();
+    }
+
+    /// Notes that the state and the ports of this replica reflect all revocations before `at`. Unless that is recent, each request
+    /// needs a check of its own.
+    pub fn confirm_revocations(&self, at: Instant) {
+        if !self.knows_revocations() {
+            self.forget_tokens();
+        }
+        *self.0.revocations_confirmed_at.lock() = Some(at);
+    }
+
+    fn knows_revocations(&self) -> bool {
+        let confirmed_at = *self.0.revocations_confirmed_at.lock();
+        confirmed_at.is_some_and(|at| clock::since(at) < MAX_REVOCATIONS_AGE)
     }
 
     /// Returns the token of a request; `None` if it has none. Most tokens need no check. While nothing depends on
@@ -251,6 +272,27 @@ impl Admitted {
         Scope::of(Arc::clone(&self.origin) as Arc<dyn Caller>)
     }
 
+    /// Returns what must guard the request, if this replica may have missed the revocation of its credential.
+    pub(crate) fn doubt(&self) -> Option<Doubt> {
+        let Origin {
+            gate,
+            operation,
+            identity,
+            ..
+        } = &*self.origin;
+        if !gate.is_enforced() || operation.permission.is_nothing() || gate.knows_revocations() {
+            return None;
+        }
+        match &identity.as_ref()?.credential {
+            Credential::Provider(_) => None,
+            credential => Some(Doubt {
+                origin: Arc::clone(&self.origin),
+                service: Arc::clone(gate.0.tokens.service()?),
+                credential: credential.clone(),
+            }),
+        }
+    }
+
     /// Returns what ends the request, if it is a stream with a token.
     pub(crate) fn lapse(&self, headers: &HeaderMap) -> Option<Lapse> {
         let is_checked = self.origin.operation.is_stream()
@@ -306,6 +348,12 @@ pub enum Denied {
     /// The token is not accepted, for this reason.
     #[error("the token {0}")]
     InvalidToken(String),
+    /// The certificate was revoked, which this replica did not know during the handshake.
+    #[error("the client certificate was revoked; ask an operator for a new one")]
+    RevokedCertificate,
+    /// The replica cannot learn the latest revocations, for this reason.
+    #[error("{0}")]
+    Unconfirmed(String),
     /// The address has sent many invalid tokens.
     #[error("too many invalid tokens came from this address; retry in a few seconds")]
     TooManyFailures,

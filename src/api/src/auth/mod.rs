@@ -4,6 +4,7 @@
 //! each role. [`Gate`] compares them with the credentials of a request. The service checks its targets.
 
 mod audit;
+mod doubt;
 mod forwarded;
 mod gate;
 mod lapse;
@@ -14,6 +15,7 @@ mod signatures;
 mod tests;
 mod tokens;
 
+pub(crate) use doubt::Doubt;
 pub use forwarded::TrustedProxies;
 pub use gate::{Admitted, AuthMode, CheckedToken, Denied, Gate, RequestToken, UncheckedToken};
 pub(crate) use lapse::{Lapse, UntilLapse};

@@ -142,6 +142,11 @@ impl Operation {
         matches!(self.permission, Read | ReadAll | UseNodes | ExplainChunks)
     }
 
+    /// Returns true if a replica may answer a call from its own state.
+    pub(super) fn works_without_quorum(self) -> bool {
+        self.is_read() || matches!(self.name, "CheckTicket" | "ListTokens" | "BackupDatabase")
+    }
+
     /// Returns all operations.
     pub fn all() -> &'static [Self] {
         OPERATIONS

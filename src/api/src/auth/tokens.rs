@@ -69,6 +69,10 @@ impl Tokens {
         let _is_first = self.service.set(service);
     }
 
+    pub(super) fn service(&self) -> Option<&Arc<Service>> {
+        self.service.get()
+    }
+
     /// Makes a change take effect at once. Clients stay known, so that a guesser at their address does not lock them out.
     pub(super) fn forget(&self) {
         for checked in self.results().values_mut() {

@@ -30,7 +30,7 @@ use super::middleware::{
     correct_decoding_errors, inflate, log_unmeasured,
 };
 use super::status::status;
-use crate::auth::{CheckedToken, Denied, Gate, Lapse, Operation, RESOURCES, RequestToken, UntilLapse};
+use crate::auth::{CheckedToken, Denied, Doubt, Gate, Lapse, Operation, RESOURCES, RequestToken, UntilLapse};
 use crate::leader::add_leader;
 use crate::memory::BodyMemory;
 use crate::request_trace::start_trace;
@@ -117,12 +117,20 @@ impl Parts {
     fn dispatch(
         &self,
         request: Request<CheckedBody>,
+        doubt: Option<Doubt>,
     ) -> impl Future<Output = Result<Response<Body>, Infallible>> + use<> {
-        if is_coordinator_path(request.uri().path()) {
+        let doubt = doubt.map(|doubt| (doubt, request.extensions().get().map(|Deadline(at)| *at)));
+        // A handler does nothing until it is polled.
+        let handler = if is_coordinator_path(request.uri().path()) {
             Either::Left(self.coordinator.clone().call(request))
         } else {
             Either::Right(self.others.clone().call(request))
-        }
+        };
+        let Some((doubt, deadline)) = doubt else {
+            return Either::Left(handler);
+        };
+        let guarded = doubt.guard(deadline, handler).boxed();
+        Either::Right(guarded.map(|result| result.unwrap_or_else(|denied| Ok(denial(&denied).into_http()))))
     }
 }
 
@@ -138,10 +146,14 @@ fn operation(path: &str) -> Operation {
 
 fn denial(denied: &Denied) -> Status {
     match denied {
-        Denied::Unknown | Denied::InvalidToken(_) => Status::unauthenticated(denied.to_string()),
+        Denied::Unknown | Denied::InvalidToken(_) | Denied::RevokedCertificate => {
+            Status::unauthenticated(denied.to_string())
+        }
         Denied::Forbidden { .. } => Status::permission_denied(denied.to_string()),
         Denied::TooManyFailures => Status::resource_exhausted(denied.to_string()),
-        Denied::Unavailable | Denied::NoKeys(_) => Status::unavailable(denied.to_string()),
+        Denied::Unavailable | Denied::NoKeys(_) | Denied::Unconfirmed(_) => {
+            Status::unavailable(denied.to_string())
+        }
     }
 }
 
@@ -225,9 +237,9 @@ impl Parts {
             Err(denied) => return self.reject(&request, denial(&denied)),
         };
         request.extensions_mut().insert(admitted.scope());
-        let lapse = admitted.lapse(request.headers());
+        let (lapse, doubt) = (admitted.lapse(request.headers()), admitted.doubt());
         if self.schemas.is_stream(request.uri().path()) {
-            return self.open_stream(request, slot, lapse);
+            return self.open_stream(request, slot, lapse, doubt);
         }
         let stopwatch = Stopwatch::start(&request);
         let deadlines = match RequestDeadlines::from_headers(request.headers(), self.default_deadline) {
@@ -257,8 +269,10 @@ impl Parts {
         let (service, timeout) = (Arc::clone(&self.service), self.message_timeout);
         let is_unary = is_coordinator_path(uri.path()) && !operation.is_stream();
         let body_memory = is_unary.then_some(body_memory);
-        let future =
-            self.dispatch(request.map(|body| schemas.check(uri, memory.track_body(body), timeout, None)));
+        let future = self.dispatch(
+            request.map(|body| schemas.check(uri, memory.track_body(body), timeout, None)),
+            doubt,
+        );
         async move {
             let future = future.map(|Ok(response)| correct_decoding_errors(response));
             let response = deadlines.enforce(future).await;
@@ -284,6 +298,7 @@ impl Parts {
         mut request: Request<Body>,
         slot: RequestSlot,
         mut lapse: Option<Lapse>,
+        doubt: Option<Doubt>,
     ) -> ResponseFuture {
         match Deadline::of_stream(request.headers()) {
             Ok(Some(deadline)) => {
@@ -314,7 +329,7 @@ impl Parts {
                 Some(messages),
             )
         };
-        let future = self.dispatch(request.map(check));
+        let future = self.dispatch(request.map(check), doubt);
         async move {
             let Ok(response) = tokio::select! {
                 biased;

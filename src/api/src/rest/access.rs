@@ -11,6 +11,7 @@ use axum::response::{IntoResponse, Response};
 use utoipa::openapi::OpenApi;
 
 use super::api_error::ApiError;
+use super::request::Deadline;
 use crate::auth::{Denied, Gate, Operation, UntilLapse, rpc_name};
 
 /// Permissions of all routes.
@@ -72,7 +73,14 @@ pub(super) async fn check_access(
     scope.describe(format_args!("{}", request.uri()));
     request.extensions_mut().insert(scope);
     request.extensions_mut().insert(operation);
-    let response = next.run(request).await;
+    let response = match admitted.doubt() {
+        None => next.run(request).await,
+        Some(doubt) => {
+            let deadline = request.extensions().get().map(|Deadline(deadline)| *deadline);
+            let guarded = Box::pin(doubt.guard(deadline, next.run(request))).await;
+            guarded.unwrap_or_else(|denied| denial(&denied).into_response())
+        }
+    };
     admitted.finish(response.status().as_str());
     match lapse.filter(|_| response.status().is_success()) {
         Some(lapse) => response.map(|body| Body::new(UntilLapse::new(body, lapse, None))),
@@ -82,10 +90,14 @@ pub(super) async fn check_access(
 
 fn denial(denied: &Denied) -> ApiError {
     let (status, error) = match denied {
-        Denied::Unknown | Denied::InvalidToken(_) => (StatusCode::UNAUTHORIZED, "unauthenticated"),
+        Denied::Unknown | Denied::InvalidToken(_) | Denied::RevokedCertificate => {
+            (StatusCode::UNAUTHORIZED, "unauthenticated")
+        }
         Denied::Forbidden { .. } => (StatusCode::FORBIDDEN, "forbidden"),
         Denied::TooManyFailures => (StatusCode::TOO_MANY_REQUESTS, "too many failures"),
-        Denied::Unavailable | Denied::NoKeys(_) => (StatusCode::SERVICE_UNAVAILABLE, "unavailable"),
+        Denied::Unavailable | Denied::NoKeys(_) | Denied::Unconfirmed(_) => {
+            (StatusCode::SERVICE_UNAVAILABLE, "unavailable")
+        }
     };
     ApiError::new(status, error, denied.to_string())
 }

@@ -168,7 +168,7 @@ pub(super) async fn run(config: &Config, mut signals: StopSignals) -> Result<(),
         let follow = || async {
             tokio::join!(
                 checked.clone().refresh_keys(),
-                following.follow_revocations(&state),
+                following.follow_revocations(&state, &checked),
                 following.follow_certificates(&state)
             );
         };

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use tokio_util::sync::CancellationToken;
+use zephyrfs_api::auth::Gate;
 use zephyrfs_api::metrics::CertificateMetrics;
 use zephyrfs_runtime::{Throttle, clock, panics};
 use zephyrfs_service::{Joining, Service};
@@ -19,7 +20,7 @@ use crate::config::{Config, TlsMode};
 /// Interval between checks for new files. Programs that renew certificates leave days for it.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Interval at which revoked certificates are looked up.
+/// Interval at which revocations are looked up.
 const REVOCATION_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Number of failed handshakes after which an address is refused for a moment. A client that cannot connect retries once or
@@ -98,15 +99,17 @@ impl Tls {
         Some(Connector::new(certificates, self.accepts_plain))
     }
 
-    /// Refuses the certificates that the state lists as revoked. While it cannot be read, the last list applies.
-    pub(super) async fn update_revocations(&self, service: &Service) {
+    /// Refuses the certificates that the state lists as revoked. While it cannot be read, the last list applies, and the
+    /// result is false.
+    pub(super) async fn update_revocations(&self, service: &Service) -> bool {
         let Some(certificates) = &self.certificates else {
-            return;
+            return true;
         };
-        match service.access.revoked_certificates().await {
-            Ok(serials) => certificates.revoke(serials),
-            Err(error) => tracing::debug!(%error, "Cannot read the revoked certificates"),
-        }
+        let serials = service.access.revoked_certificates().await;
+        serials
+            .map(|serials| certificates.revoke(serials))
+            .inspect_err(|error| tracing::debug!(%error, "Cannot read the revoked certificates"))
+            .is_ok()
     }
 
     /// Keeps the CA of joined nodes and the warnings about certificates current, for ever.
@@ -138,11 +141,23 @@ impl Tls {
         }
     }
 
-    /// Updates the revocations for ever.
-    pub(super) async fn follow_revocations(&self, service: &Service) {
+    /// Updates the revocations for ever, and tells the gate while they are complete.
+    pub(super) async fn follow_revocations(&self, service: &Service, gate: &Gate) {
         loop {
+            let began = clock::now();
+            let is_current = gate.is_enforced() && {
+                let learned = service
+                    .access
+                    .learn_revocations(began + REVOCATION_INTERVAL)
+                    .await;
+                learned
+                    .inspect_err(|error| tracing::debug!(%error, "Cannot confirm the revocations"))
+                    .is_ok()
+            };
+            if self.update_revocations(service).await && is_current {
+                gate.confirm_revocations(began);
+            }
             tokio::time::sleep(REVOCATION_INTERVAL).await;
-            self.update_revocations(service).await;
         }
     }
 

@@ -258,7 +258,7 @@ reason: "joined nodes need tls.node_ca_file and tls.node_ca_key_file on every re
         };
         capabilities.insert(JOINED_CAPABILITY.to_owned(), "1".to_owned());
         if let Some(TokenKind::JoinedNode { zone: Some(zone) }) = self
-            .view_of_token(token.to_owned())
+            .view_of_token(token.to_owned(), None)
             .await?
             .tokens
             .remove(token)

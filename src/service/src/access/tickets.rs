@@ -427,7 +427,7 @@ impl Access {
         let identity = match &check.certificate {
             None => self.holder_of_ticket(&check.ticket).await?,
             Some(wire::ClientCertificate { name, roles, serial }) => match serial_number(serial) {
-                Some(serial) if !self.is_revoked(&serial).await? => {
+                Some(serial) if !self.is_revoked(&serial, context.deadline).await? => {
                     Some(Identity::of_certificate(name, roles, &serial, None))
                 }
                 Some(_) | None => None,

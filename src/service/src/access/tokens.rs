@@ -5,10 +5,10 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use zephyrfs_core::command::{ChangeToken, TokenChange};
-use zephyrfs_core::engine::At;
+use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::row::{Fingerprint, TokenKind, TokenRow};
 use zephyrfs_core::units::{AppliedIndex, Millis, Timestamp};
@@ -17,8 +17,8 @@ use zephyrfs_tls::{TOKEN_PREFIX, Ticket, secret_digest, serial_number, token_id}
 
 use super::Access;
 use crate::base::{
-    Fingerprinter, Identity, InvalidField, ListPage, PageQuery, RequestContext, ServiceError, decode_token,
-    encode_token, local, unexpected_response, validate,
+    Credential, Fingerprinter, Identity, InvalidField, ListPage, PageQuery, RequestContext, ServiceError,
+    decode_token, encode_token, local, unexpected_response, validate,
 };
 
 /// Number of hex digits of the id and of the secret.
@@ -237,12 +237,42 @@ impl Access {
         Ok(serials)
     }
 
-    pub(super) async fn is_revoked(&self, serial: &str) -> Result<bool, ServiceError> {
-        Ok(!self
-            .view_of_token(revocation_row(serial))
-            .await?
-            .tokens
-            .is_empty())
+    /// Waits until this replica knows all revocations that were acknowledged before the call.
+    ///
+    /// # Errors
+    /// [`ServiceError`] without a quorum.
+    pub async fn learn_revocations(&self, deadline: Instant) -> Result<(), ServiceError> {
+        let view = self.base.view(
+            "the revocations",
+            ReadSet::default(),
+            Freshness::default(),
+            Some(deadline),
+        );
+        view.await.map(drop)
+    }
+
+    /// Returns true if a credential that was accepted is no longer valid, as far as this replica knows.
+    ///
+    /// # Errors
+    /// [`ServiceError`] if the state cannot be read.
+    pub async fn has_lapsed(&self, credential: &Credential, deadline: Instant) -> Result<bool, ServiceError> {
+        match credential {
+            Credential::Certificate(serial) => self.is_revoked(serial, Some(deadline)).await,
+            Credential::Token(id) => {
+                let view = self.view_of_token(id.clone(), Some(deadline)).await?;
+                Ok(valid_token(&view, id, self.base.now()).is_none())
+            }
+            Credential::Provider(_) => Ok(false),
+        }
+    }
+
+    pub(super) async fn is_revoked(
+        &self,
+        serial: &str,
+        deadline: Option<Instant>,
+    ) -> Result<bool, ServiceError> {
+        let view = self.view_of_token(revocation_row(serial), deadline).await?;
+        Ok(!view.tokens.is_empty())
     }
 
     /// Removes the tokens and keys that have expired.
@@ -330,17 +360,21 @@ impl Access {
         id: &str,
         is_proven: impl Fn(&TokenRow) -> bool,
     ) -> Result<Option<Identity>, ServiceError> {
-        let view = self.view_of_token(id.to_owned()).await?;
+        let view = self.view_of_token(id.to_owned(), None).await?;
         let row = valid_token(&view, id, self.base.now()).filter(|row| is_proven(row));
         Ok(row.map(|row| Identity::of_token(id, row)))
     }
 
-    pub(super) async fn view_of_token(&self, id: String) -> Result<View, ServiceError> {
+    pub(super) async fn view_of_token(
+        &self,
+        id: String,
+        deadline: Option<Instant>,
+    ) -> Result<View, ServiceError> {
         let reads = ReadSet {
             tokens: vec![id],
             ..ReadSet::default()
         };
-        Ok(self.base.view("the token", reads, local(), None).await?.value)
+        Ok(self.base.view("the token", reads, local(), deadline).await?.value)
     }
 }
 

@@ -1,0 +1,105 @@
+//! A replica that was absent while credentials were revoked.
+
+use futures::future::join_all;
+use serde_json::{Value, json};
+use tonic::{Code, Request};
+use zephyrfs_proto::coordinator as wire;
+use zephyrfs_proto::coordinator::coordinator_service_client::CoordinatorServiceClient;
+use zephyrfs_tests::{ClusterOptions, Rest, TestAuthority, TestCluster, until, until_ok};
+
+async fn until_done(api: &Rest, method: &str, path: &str, body: Value) -> Value {
+    until_ok(path, async || {
+        match api.send(method, &format!("/api/v1{path}"), Some(&body)).await {
+            Ok(response) if response.status < 300 => Ok(response.body),
+            other => Err(format!("{other:?}")),
+        }
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn requests_that_wait_for_the_quorum_do_not_escape_a_revocation() {
+    let authority = TestAuthority::new();
+    authority.issue("server", "replica");
+    authority.issue("operator", "operator");
+    let mut options = ClusterOptions::new(3)
+        .set("tls.mode", "required")
+        .set("auth.mode", "enforce");
+    for setting in authority.settings("server") {
+        let (key, value) = setting.split_once('=').unwrap();
+        options = options.set(key, value);
+    }
+    let mut cluster = TestCluster::prepare(options).await;
+    let names = cluster.names();
+    names.iter().for_each(|name| cluster.replica_mut(name).start());
+    let ports = |at: usize| cluster.replicas()[at].endpoints();
+    let [absent, other] = [0, 1].map(|at| authority.identity(Some("operator")).rest(ports(at).rest));
+    let thief = authority.identity(None);
+    let (rest, grpc) = (thief.rest(ports(0).rest), thief.grpc(ports(0).grpc));
+
+    until("all replicas vote", async || {
+        let status = until_done(&absent, "GET", "/cluster", json!({})).await;
+        (status["failure_tolerance"] == 1).then_some(())
+    })
+    .await;
+    let created = until_done(
+        &other,
+        "POST",
+        "/tokens",
+        json!({"name": "leaked", "role": "client"}),
+    )
+    .await;
+    let token = created["token"].as_str().unwrap();
+    until_done(&absent, "GET", "/nodes", json!({})).await;
+    cluster.replica_mut(&names[0]).stop().await;
+    let path = format!("/api/v1/tokens/{}", token.split('_').nth(1).unwrap());
+    until("the token is gone", async || {
+        (other.send("DELETE", &path, None).await.unwrap().status == 404).then_some(())
+    })
+    .await;
+    for name in &names[1..] {
+        cluster.replica_mut(name).kill().await;
+    }
+    cluster.replica_mut(&names[0]).start();
+    until_done(&absent, "GET", "/nodes?consistency=local", json!({})).await;
+
+    // Each client has a request waiting when the quorum returns.
+    let over_rest = async |(method, path): (&str, &str)| {
+        until("REST answers", async || {
+            let request = rest
+                .http()
+                .request(method.parse().unwrap(), format!("{}/api/v1{path}", rest.base()));
+            let status = request.bearer_auth(token).send().await.unwrap().status().as_u16();
+            (status != 503).then_some(status)
+        })
+        .await
+    };
+    let over_grpc = until("gRPC answers", async || {
+        let mut request = Request::new(wire::RegisterFileRequest {
+            file_id: "planted".to_owned(),
+            ..Default::default()
+        });
+        request
+            .metadata_mut()
+            .insert("authorization", format!("Bearer {token}").parse().unwrap());
+        let code = CoordinatorServiceClient::new(grpc.clone())
+            .register_file(request)
+            .await
+            .unwrap_err()
+            .code();
+        (code != Code::Unavailable).then_some(code)
+    });
+    names[1..]
+        .iter()
+        .for_each(|name| cluster.replica_mut(name).start());
+    let answers = tokio::join!(
+        join_all([("GET", "/nodes"), ("DELETE", "/files/f")].map(over_rest)),
+        over_grpc
+    );
+    assert_eq!(answers, (vec![401, 401], Code::Unauthenticated));
+    assert_eq!(
+        until_done(&absent, "GET", "/files", json!({})).await["items"],
+        json!([])
+    );
+    cluster.end().await;
+}
