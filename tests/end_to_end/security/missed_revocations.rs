@@ -6,6 +6,7 @@ use tonic::{Code, Request};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::coordinator::coordinator_service_client::CoordinatorServiceClient;
 use zephyrfs_tests::{ClusterOptions, Rest, TestAuthority, TestCluster, until, until_ok};
+use zephyrfs_tls::Subject;
 
 async fn until_done(api: &Rest, method: &str, path: &str, body: Value) -> Value {
     until_ok(path, async || {
@@ -17,8 +18,8 @@ async fn until_done(api: &Rest, method: &str, path: &str, body: Value) -> Value 
     .await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn requests_that_wait_for_the_quorum_do_not_escape_a_revocation() {
+/// Starts three replicas, and waits until all vote.
+async fn start() -> (TestAuthority, TestCluster) {
     let authority = TestAuthority::new();
     authority.issue("server", "replica");
     authority.issue("operator", "operator");
@@ -32,16 +33,64 @@ async fn requests_that_wait_for_the_quorum_do_not_escape_a_revocation() {
     let mut cluster = TestCluster::prepare(options).await;
     let names = cluster.names();
     names.iter().for_each(|name| cluster.replica_mut(name).start());
+    let first = authority
+        .identity(Some("operator"))
+        .rest(cluster.replicas()[0].endpoints().rest);
+    until("all replicas vote", async || {
+        let status = until_done(&first, "GET", "/cluster", json!({})).await;
+        (status["failure_tolerance"] == 1).then_some(())
+    })
+    .await;
+    (authority, cluster)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replica_that_starts_empty_shows_no_files_to_a_revoked_certificate() {
+    let (authority, mut cluster) = start().await;
+    authority.issue("thief", "client");
+    let api = |user, at: usize| {
+        authority
+            .identity(Some(user))
+            .rest(cluster.replicas()[at].endpoints().rest)
+    };
+    let (thief, operator, other) = (api("thief", 0), api("operator", 0), api("operator", 1));
+    until_done(&thief, "GET", "/files", json!({})).await;
+    let serial = Subject::in_file(&authority.path("thief.crt")).unwrap().serial;
+    until_done(
+        &other,
+        "POST",
+        "/certificates/revoke",
+        json!({"serial": serial, "name": "thief"}),
+    )
+    .await;
+    let name = cluster.names().remove(0);
+    let replica = cluster.replica_mut(&name);
+    replica.kill().await;
+    replica.wipe();
+    replica.start();
+    until("the certificate is refused", async || {
+        match thief.send("GET", "/api/v1/files", None).await {
+            Ok(response) => {
+                assert!([401, 503].contains(&response.status), "{response:?}");
+                (response.status == 401).then_some(())
+            }
+            Err(error) => format!("{error:?}").contains("Revoked").then_some(()),
+        }
+    })
+    .await;
+    until_done(&operator, "GET", "/files", json!({})).await;
+    cluster.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn requests_that_wait_for_the_quorum_do_not_escape_a_revocation() {
+    let (authority, mut cluster) = start().await;
+    let names = cluster.names();
     let ports = |at: usize| cluster.replicas()[at].endpoints();
     let [absent, other] = [0, 1].map(|at| authority.identity(Some("operator")).rest(ports(at).rest));
     let thief = authority.identity(None);
     let (rest, grpc) = (thief.rest(ports(0).rest), thief.grpc(ports(0).grpc));
 
-    until("all replicas vote", async || {
-        let status = until_done(&absent, "GET", "/cluster", json!({})).await;
-        (status["failure_tolerance"] == 1).then_some(())
-    })
-    .await;
     let created = until_done(
         &other,
         "POST",
@@ -57,11 +106,29 @@ async fn requests_that_wait_for_the_quorum_do_not_escape_a_revocation() {
         (other.send("DELETE", &path, None).await.unwrap().status == 404).then_some(())
     })
     .await;
+    let newer = until_done(
+        &other,
+        "POST",
+        "/tokens",
+        json!({"name": "newer", "role": "client"}),
+    )
+    .await;
     for name in &names[1..] {
         cluster.replica_mut(name).kill().await;
     }
     cluster.replica_mut(&names[0]).start();
     until_done(&absent, "GET", "/nodes?consistency=local", json!({})).await;
+    let request = rest.http().get(format!("{}/api/v1/nodes", rest.base()));
+    let response = request
+        .bearer_auth(newer["token"].as_str().unwrap())
+        .send()
+        .await
+        .unwrap();
+    assert_eq!(
+        response.status(),
+        503,
+        "a token that it has missed is not invalid"
+    );
 
     // Each client has a request waiting when the quorum returns.
     let over_rest = async |(method, path): (&str, &str)| {

@@ -4,10 +4,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use zephyrfs_runtime::clock;
-use zephyrfs_service::{Caller as _, Credential, DEFAULT_TIMEOUT, Service};
+use zephyrfs_service::{Caller as _, Credential, Service, ServiceError};
 
 use super::audit::Origin;
 use super::gate::Denied;
+
+/// Time that a request waits for this replica to catch up. Then its client should try another.
+pub(super) const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Maximum delay of a response by a database that hangs.
 const RECHECK_TIMEOUT: Duration = Duration::from_secs(1);
@@ -27,36 +30,35 @@ impl Doubt {
         request: impl Future<Output = T>,
     ) -> Result<T, Denied> {
         let access = &self.service.access;
-        let deadline = deadline.unwrap_or_else(|| clock::now() + DEFAULT_TIMEOUT);
+        let within = |timeout| {
+            let end = clock::now() + timeout;
+            deadline.map_or(end, |deadline| deadline.min(end))
+        };
         if self.origin.operation.works_without_quorum() {
             // Afterwards, this replica knows every revocation that is older than the response.
             let response = request.await;
-            let deadline = deadline.min(clock::now() + RECHECK_TIMEOUT);
-            match access.has_lapsed(&self.credential, deadline).await {
-                Ok(true) => return Err(self.refusal()),
-                Ok(false) => {}
-                // Operators need the status of a replica that has no state.
-                Err(error) => tracing::debug!(%error, "Cannot check a credential again"),
-            }
+            self.decide(access.has_lapsed(&self.credential, within(RECHECK_TIMEOUT)).await)?;
             return Ok(response);
         }
+        let deadline = within(CATCH_UP_TIMEOUT);
         let has_lapsed = async {
             access.learn_revocations(deadline).await?;
             access.has_lapsed(&self.credential, deadline).await
         };
-        match has_lapsed.await {
-            Ok(true) => Err(self.refusal()),
-            Ok(false) => Ok(request.await),
-            Err(error) => Err(Denied::Unconfirmed(error.to_string())),
-        }
+        self.decide(has_lapsed.await)?;
+        Ok(request.await)
     }
 
-    fn refusal(&self) -> Denied {
-        let denied = match &self.credential {
-            Credential::Certificate(_) => Denied::RevokedCertificate,
-            Credential::Token(_) | Credential::Provider(_) => Denied::invalid_token(),
+    fn decide(&self, has_lapsed: Result<bool, ServiceError>) -> Result<(), Denied> {
+        let denied = match (has_lapsed, &self.credential) {
+            (Ok(false), _) => return Ok(()),
+            // Operators need the status of a replica that has no state.
+            (Err(_), _) if self.origin.operation.works_without_state() => return Ok(()),
+            (Err(error), _) => return Err(Denied::Unconfirmed(error.to_string())),
+            (Ok(true), Credential::Certificate(_)) => Denied::RevokedCertificate,
+            (Ok(true), Credential::Token(_) | Credential::Provider(_)) => Denied::invalid_token(),
         };
         self.origin.report_refusal(&denied);
-        denied
+        Err(denied)
     }
 }

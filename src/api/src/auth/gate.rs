@@ -8,12 +8,12 @@ use axum::http::HeaderMap;
 use futures::FutureExt as _;
 use parking_lot::Mutex;
 use zephyrfs_runtime::clock;
-use zephyrfs_service::{Caller, Credential, Identity, Reach, Scope, Service};
+use zephyrfs_service::{Caller, Credential, Identity, Reach, Scope, Service, is_own_token};
 use zephyrfs_tls::{ClientInfo, Subject};
 use zephyrfs_trace::{Stage, StageTimer, Trace};
 
 use super::audit::Origin;
-use super::doubt::Doubt;
+use super::doubt::{CATCH_UP_TIMEOUT, Doubt};
 use super::forwarded::TrustedProxies;
 use super::lapse::Lapse;
 use super::operations::Operation;
@@ -116,31 +116,48 @@ impl Gate {
     /// Notes that the state and the ports of this replica reflect all revocations before `at`. Unless that is recent, each request
     /// needs a check of its own.
     pub fn confirm_revocations(&self, at: Instant) {
-        if !self.knows_revocations() {
+        if self.is_in_doubt() {
             self.forget_tokens();
         }
         *self.0.revocations_confirmed_at.lock() = Some(at);
     }
 
-    fn knows_revocations(&self) -> bool {
-        let confirmed_at = *self.0.revocations_confirmed_at.lock();
-        confirmed_at.is_some_and(|at| clock::since(at) < MAX_REVOCATIONS_AGE)
+    fn is_in_doubt(&self) -> bool {
+        let is_old = |at| clock::since(at) >= MAX_REVOCATIONS_AGE;
+        self.is_enforced() && self.0.revocations_confirmed_at.lock().is_none_or(is_old)
     }
 
     /// Returns the token of a request; `None` if it has none. Most tokens need no check. While nothing depends on
     /// permissions, other values of the header do no harm.
     pub fn token(&self, headers: &HeaderMap) -> Option<RequestToken> {
         let token = token_in(headers).filter(|_| self.0.mode != AuthMode::Off)?;
-        Some(match self.0.tokens.known(token) {
-            Some(result) => RequestToken::Checked(CheckedToken(result)),
-            None => RequestToken::Unchecked(UncheckedToken(token.to_owned())),
-        })
+        let known = self.0.tokens.known(token);
+        Some(
+            match known.filter(|result| result.is_ok() || !self.is_in_doubt()) {
+                Some(result) => RequestToken::Checked(CheckedToken(result)),
+                None => RequestToken::Unchecked(UncheckedToken(token.to_owned())),
+            },
+        )
     }
 
     /// Checks a token.
     pub async fn check(&self, token: UncheckedToken, address: Option<IpAddr>) -> CheckedToken {
         let _checking = StageTimer::start(Stage::Authentication);
-        CheckedToken(self.0.tokens.check(&token.0, address).await)
+        let tokens = &self.0.tokens;
+        CheckedToken(match (tokens.check(&token.0, address).await, tokens.service()) {
+            // The token may be newer than this replica's state.
+            (Err(Denied::InvalidToken(_)), Some(service)) if is_own_token(&token.0) && self.is_in_doubt() => {
+                match service
+                    .access
+                    .learn_revocations(clock::now() + CATCH_UP_TIMEOUT)
+                    .await
+                {
+                    Ok(()) => tokens.check(&token.0, None).await,
+                    Err(error) => Err(Denied::Unconfirmed(error.to_string())),
+                }
+            }
+            (result, _) => result,
+        })
     }
 
     /// Returns the checked token of a request. The future does not borrow the request.
@@ -280,7 +297,7 @@ impl Admitted {
             identity,
             ..
         } = &*self.origin;
-        if !gate.is_enforced() || operation.permission.is_nothing() || gate.knows_revocations() {
+        if operation.permission.is_nothing() || !gate.is_in_doubt() {
             return None;
         }
         match &identity.as_ref()?.credential {

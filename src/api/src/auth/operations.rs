@@ -147,6 +147,11 @@ impl Operation {
         self.is_read() || matches!(self.name, "CheckTicket" | "ListTokens" | "BackupDatabase")
     }
 
+    /// Returns true if a call only describes the replicas or the API.
+    pub(super) fn works_without_state(self) -> bool {
+        self == RESOURCES || self.name == "GetClusterStatus"
+    }
+
     /// Returns all operations.
     pub fn all() -> &'static [Self] {
         OPERATIONS
