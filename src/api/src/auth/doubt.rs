@@ -23,7 +23,7 @@ pub(crate) struct Doubt {
 }
 
 impl Doubt {
-    /// Executes a request, unless its credential was revoked.
+    /// Refuses a request whose credential was revoked. One that works without a quorum runs first, and loses only its response.
     pub(crate) async fn guard<T>(
         self,
         deadline: Option<Instant>,

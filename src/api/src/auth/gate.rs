@@ -25,7 +25,7 @@ use crate::request_trace::start_trace;
 /// Interval at which the token of an open stream is checked.
 const STREAM_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 
-/// Time for which a replica relies on the revocations that it has confirmed. An election takes less.
+/// Time for which a replica relies on the revocations that it has confirmed. An election usually takes less.
 const MAX_REVOCATIONS_AGE: Duration = Duration::from_secs(5);
 
 /// Effect of missing permissions.
