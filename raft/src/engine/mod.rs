@@ -95,8 +95,6 @@ pub struct RaftEngine<R: AsyncRuntime> {
     max_pending_bytes: usize,
     /// Lets reads of large files take turns.
     large_reads: Semaphore,
-    /// Held while the scrub reads the log.
-    log_scrub: Arc<futures::lock::Mutex<()>>,
     /// The last snapshot that did not fit on the disk.
     oversized_snapshot: Mutex<Option<installing::OversizedSnapshot>>,
     /// Applied index at which a snapshot could not be written, and the reason.
@@ -161,7 +159,6 @@ impl<R: AsyncRuntime> RaftEngine<R> {
     /// If the rows cannot be written. Acknowledged commands are in the log in any case.
     pub async fn stop(&self) -> Result<(), StoreError> {
         self.admission.close();
-        drop(self.log_scrub.lock().await);
         if let Err(error) = self.raft.shutdown().await {
             tracing::warn!(%error, "The Raft task did not stop cleanly");
         }

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::channel::oneshot;
-use futures::lock::OwnedMutexGuard;
 use openraft::type_config::AsyncRuntime;
 
 use super::RaftEngine;
@@ -41,22 +40,12 @@ impl<R: AsyncRuntime> RaftEngine<R> {
                 if engine.admission.is_closed() || engine.failure().is_some() {
                     return;
                 }
-                let log = match stage {
-                    Stage::Log { .. } => Some((
-                        engine.log.clone(),
-                        Arc::clone(&engine.log_scrub).lock_owned().await,
-                    )),
-                    Stage::Pause { .. } | Stage::State { .. } => None,
-                };
-                if engine.admission.is_closed() {
-                    return;
-                }
                 let (send, next) = oneshot::channel();
                 let workers = engine.store.workers();
                 let scrub = Scrub {
                     store: Arc::clone(&engine.store),
                     disk: engine.disk.clone(),
-                    log,
+                    log: engine.log.clone(),
                 };
                 drop(engine);
                 let step = async move { drop(send.send(scrub.step(stage))) };
@@ -69,12 +58,11 @@ impl<R: AsyncRuntime> RaftEngine<R> {
     }
 }
 
-/// What a step needs. It does not keep the engine, whose log must be closed before the process exits.
+/// What a step needs.
 struct Scrub<R: AsyncRuntime> {
     store: Arc<StateStore>,
     disk: Arc<dyn Disk>,
-    /// Only while the log is read. A stop waits for the guard, which is dropped last.
-    log: Option<(LogStore<R>, OwnedMutexGuard<()>)>,
+    log: LogStore<R>,
 }
 
 impl<R: AsyncRuntime> Scrub<R> {
@@ -148,10 +136,7 @@ impl<R: AsyncRuntime> Scrub<R> {
     }
 
     fn scrub_log(&self, index: u64, end: u64) -> Result<Stage, StoreError> {
-        let Some((log, _)) = &self.log else {
-            return Ok(Stage::Pause { steps: PAUSE });
-        };
-        Ok(match log.scrub(index, end)? {
+        Ok(match self.log.scrub(index, end)? {
             Some(index) if index < end => Stage::Log { index, end },
             _ => Stage::Pause { steps: PAUSE },
         })

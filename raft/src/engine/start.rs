@@ -125,7 +125,6 @@ impl<R: AsyncRuntime> RaftEngine<R> {
             admission: Arc::new(Semaphore::new(max_pending_bytes / proposing::ADMISSION_UNIT)),
             max_pending_bytes,
             large_reads: Semaphore::new(1),
-            log_scrub: Arc::default(),
             oversized_snapshot: Mutex::default(),
             unwritten_snapshot: Mutex::default(),
             compaction: Mutex::default(),

@@ -50,7 +50,7 @@ pub(super) trait Backend<R: AsyncRuntime>: Send {
     fn close(self: Box<Self>, committed: Option<LogId<R>>) -> Result<(), StoreError>;
 
     /// Returns the entries for reading, during writes too.
-    fn entries(&self) -> Arc<dyn StoredEntries<R>>;
+    fn entries(&self) -> Box<dyn StoredEntries<R>>;
 }
 
 /// Entries in the storage. They may include purged and truncated ones.
@@ -62,8 +62,8 @@ pub(super) trait StoredEntries<R: AsyncRuntime>: Send + Sync {
     fn read(&self, start: u64, end: u64, take: &mut dyn FnMut(Entry<R>) -> bool) -> Result<bool, StoreError>;
 }
 
-/// The current storage for reading. Clones share it. The files stay locked until all of them are dropped.
-pub(super) struct CurrentEntries<R: AsyncRuntime>(Arc<RwLock<Arc<dyn StoredEntries<R>>>>);
+/// The current storage for reading, until the log is closed. Clones share it.
+pub(super) struct CurrentEntries<R: AsyncRuntime>(Arc<RwLock<Option<Box<dyn StoredEntries<R>>>>>);
 
 impl<R: AsyncRuntime> Clone for CurrentEntries<R> {
     fn clone(&self) -> Self {
@@ -73,16 +73,31 @@ impl<R: AsyncRuntime> Clone for CurrentEntries<R> {
 
 impl<R: AsyncRuntime> CurrentEntries<R> {
     pub(super) fn new(backend: &dyn Backend<R>) -> Self {
-        Self(Arc::new(RwLock::new(backend.entries())))
+        Self(Arc::new(RwLock::new(Some(backend.entries()))))
     }
 
-    pub(super) fn get(&self) -> Arc<dyn StoredEntries<R>> {
-        Arc::clone(&self.0.read())
+    /// As [`StoredEntries::read`].
+    pub(super) fn read(
+        &self,
+        start: u64,
+        end: u64,
+        take: &mut dyn FnMut(Entry<R>) -> bool,
+    ) -> Result<bool, StoreError> {
+        match &*self.0.read() {
+            Some(stored) => stored.read(start, end, take),
+            None => Err(StoreError::Stopped("the log is closed".to_owned())),
+        }
     }
 
     /// Replaces the storage by one with the same entries.
     pub(super) fn replace(&self, backend: &dyn Backend<R>) {
-        *self.0.write() = backend.entries();
+        // Closing the previous storage syncs it, so that happens after the lock is released.
+        let _previous = self.0.write().replace(backend.entries());
+    }
+
+    /// Waits for reads in progress, and gives up the storage. The process may exit before all clones are dropped.
+    pub(super) fn close(&self) {
+        *self.0.write() = None;
     }
 }
 

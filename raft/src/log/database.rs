@@ -138,8 +138,8 @@ impl<R: AsyncRuntime> Backend<R> for DatabaseBackend {
         transaction.commit().doing("commit the log")
     }
 
-    fn entries(&self) -> Arc<dyn StoredEntries<R>> {
-        Arc::new(DatabaseEntries(Arc::clone(&self.database)))
+    fn entries(&self) -> Box<dyn StoredEntries<R>> {
+        Box::new(DatabaseEntries(Arc::clone(&self.database)))
     }
 }
 

@@ -115,10 +115,10 @@ impl<R: AsyncRuntime> LogReader<R> {
                 }
                 first.min(end)
             };
-            // Taken after the range was determined: a storage that replaces another one also has the entries that left memory
-            // before.
-            let stored = self.stored.get();
-            has_room = stored.read(from, in_memory_from, &mut |entry| batch.add(entry))?;
+            // A storage that replaces another one also has the entries that left memory before.
+            has_room = self
+                .stored
+                .read(from, in_memory_from, &mut |entry| batch.add(entry))?;
             from = in_memory_from;
         }
     }

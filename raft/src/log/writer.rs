@@ -95,8 +95,9 @@ impl<R: AsyncRuntime> Writer<R> {
             shared,
             ..
         } = self;
-        // They keep the files locked.
-        drop((migration, stored));
+        // They keep the files open.
+        drop(migration);
+        stored.close();
         if let Err(error) = backend.close(committed) {
             tracing::warn!(%error, "Cannot save the committed index; the leader will send it again");
         }

@@ -1,18 +1,19 @@
-//! Committed entries that openraft applies after the state was closed.
+//! Tasks that still use the state or the log after it was closed.
 
 use std::sync::Arc;
 
 use futures::StreamExt;
 use openraft::entry::EntryPayload;
-use openraft::storage::RaftStateMachine;
+use openraft::storage::{IOFlushed, RaftLogStorage as _, RaftStateMachine};
 use openraft::type_config::alias::EntryOf;
-use openraft::{LogId, TokioRuntime};
+use openraft::{LogId, RaftLogReader as _, TokioRuntime};
 use zephyrfs_core::Envelope;
 use zephyrfs_core::encoding::Version;
 use zephyrfs_core::units::Timestamp;
 
-use super::support::{file, node};
-use crate::disk::Memory;
+use super::support::{disk, file, node};
+use crate::disk::{DatabaseKind, Disk as _, Memory};
+use crate::log::LogStore;
 use crate::machine::{Machine, NoLog, open_state};
 use crate::meter::Meter;
 use crate::types::{LeaderTerm, LogCommand, LogData, RaftTypes};
@@ -60,4 +61,31 @@ async fn entries_after_close_wait_for_the_next_start() {
     assert!(error.to_string().contains("the state is closed"), "{error}");
     assert_eq!(store.failure(), None, "an orderly stop is not a failure");
     assert_eq!(store.applied_index(), 3);
+}
+
+#[tokio::test]
+async fn log_is_closed_cleanly_while_a_reader_remains() {
+    let directory = tempfile::tempdir().unwrap();
+    let disk = disk(directory.path());
+    let open = || LogStore::<TokioRuntime>::open(&disk, &Threads, Meter::off::<TokioRuntime>()).unwrap();
+    let mut first = open();
+    first
+        .append([entry(0, node("n1"))], IOFlushed::noop())
+        .await
+        .unwrap();
+    first.close().await;
+    // Now the entry is only on the disk.
+    let mut second = open();
+    let mut reader = second.get_log_reader().await;
+    assert_eq!(reader.try_get_log_entries(..).await.unwrap().len(), 1);
+
+    second.close().await;
+
+    redb::Builder::new()
+        .set_repair_callback(redb::RepairSession::abort)
+        .open(disk.name(DatabaseKind::Log))
+        .expect("the database is neither locked nor in need of repair");
+    let error = reader.try_get_log_entries(..).await.unwrap_err();
+    assert!(error.to_string().contains("the log is closed"), "{error}");
+    assert_eq!(second.damaged_index(), None);
 }

@@ -1,7 +1,5 @@
 //! Writing the log to a journal.
 
-use std::sync::Arc;
-
 use openraft::type_config::AsyncRuntime;
 use zephyrfs_journal::{Error, Journal, Reader, Record};
 
@@ -173,8 +171,8 @@ impl<R: AsyncRuntime> Backend<R> for JournalBackend {
         self.finish()
     }
 
-    fn entries(&self) -> Arc<dyn StoredEntries<R>> {
-        Arc::new(JournalEntries(self.journal.reader()))
+    fn entries(&self) -> Box<dyn StoredEntries<R>> {
+        Box::new(JournalEntries(self.journal.reader()))
     }
 }
 

@@ -76,8 +76,8 @@ fn run_logged(loaded: &Loaded, signals: StopSignals) -> Result<(), AppError> {
             Err(error) => Err(error.with_advice(&loaded.config).await),
         }
     });
-    // Remaining tasks, such as a connection that its client keeps open, still have references to the databases, which
-    // are closed only when these tasks are gone.
+    // Remaining tasks, such as a connection that its client keeps open, may still hold the state open. It needs no check
+    // after an exit at any moment.
     runtime.shutdown_timeout(RUNTIME_SHUTDOWN_TIMEOUT);
     result
 }
