@@ -1,6 +1,7 @@
 //! The OpenAPI description. It is generated from the handlers, completed here with the parts that they share, and
 //! served together with a page to browse it.
 
+mod browser;
 mod links;
 mod responses;
 
@@ -8,21 +9,16 @@ use std::sync::{Arc, LazyLock};
 
 use axum::Router;
 use axum::body::Bytes;
-use axum::extract::Request;
-use axum::http::{StatusCode, Uri, header};
-use axum::middleware::{Next, from_fn};
-use axum::response::{IntoResponse, Redirect, Response};
-use axum::routing::get;
+use axum::http::{StatusCode, header};
+use axum::routing::{MethodRouter, get};
 use utoipa::OpenApi as _;
 use utoipa::openapi::path::{HttpMethod, Operation, ParameterBuilder, ParameterIn, PathItem};
 use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityRequirement, SecurityScheme};
 use utoipa::openapi::{Components, OpenApi, Ref, RefOr, Required, ServerBuilder};
-use utoipa_swagger_ui::{Config, SwaggerUi};
 use zephyrfs_service::Limits;
 
 use super::api_error::ApiError;
 use super::dto;
-use super::fallback::unknown_route;
 
 /// Paths of the description, and from there to the root of the API. All links are relative, because a proxy may serve the
 /// API below a path.
@@ -31,10 +27,6 @@ const DESCRIPTIONS: [(&str, &str); 2] = [
     // Below the prefix of the API.
     ("/api/v1/openapi.json", "../.."),
 ];
-
-/// Path of the page to browse the description, and from there to the description.
-const PAGE: &str = "/docs";
-const DESCRIPTION_FROM_PAGE: &str = "../api/openapi.json";
 
 /// Name of the security scheme. With it, the page has a field for a token.
 const TOKEN: &str = "token";
@@ -104,51 +96,45 @@ pub(super) fn complete(description: &mut OpenApi, limits: &Limits) {
     }
 }
 
-/// Returns the routes of the description and of the page to browse it. The page loads nothing from other servers.
+/// Returns the routes of the description and of the page to browse it.
 pub(super) fn routes(description: OpenApi) -> Router {
-    // By default, the page sends the description to a public service for validation.
-    let config = Config::new([DESCRIPTION_FROM_PAGE]).validator_url("none");
-    let page: Router = SwaggerUi::new(PAGE).config(config).into();
-    let mut routes = page
-        .layer(from_fn(complete_page))
-        .route("/api", get(async || Redirect::to("docs/")))
-        .route("/api/", get(async || Redirect::to("../docs/")));
+    let mut routes = browser::routes();
     let description = Arc::new(description);
     for (path, root) in DESCRIPTIONS {
         let description = Arc::clone(&description);
         // Serializing it is a large part of a start, and most replicas are never asked for it.
-        let json = Arc::new(LazyLock::new(move || serialize(&description, root)));
-        let serve = async move || match &**json {
-            Ok(json) => Ok(([(header::CONTENT_TYPE, "application/json")], json.clone())),
-            Err(error) => Err(ApiError::new(
-                StatusCode::INTERNAL_SERVER_ERROR,
-                "internal error",
-                format!("cannot serialize the OpenAPI description: {error}"),
-            )),
-        };
-        routes = routes.route(path, get(serve));
+        routes = routes.route(
+            path,
+            serve_lazily("application/json", move || serialize(&description, root)),
+        );
     }
     routes
 }
 
-fn serialize(description: &OpenApi, root: &str) -> serde_json::Result<Bytes> {
+fn serialize(description: &OpenApi, root: &str) -> Content {
     let mut description = description.clone();
     let server = ServerBuilder::new().url(root);
     let server = server.description(Some("The replica that serves this description"));
     description.servers = Some(vec![server.build()]);
-    serde_json::to_vec(&description).map(Bytes::from)
+    Ok(serde_json::to_vec(&description)?)
 }
 
-/// Middleware that adds an error body to the page's empty response for unknown files, and makes its redirect relative.
-async fn complete_page(uri: Uri, request: Request, next: Next) -> Response {
-    let response = next.run(request).await;
-    if response.status() == StatusCode::NOT_FOUND {
-        return unknown_route(uri).await.into_response();
-    }
-    if response.status().is_redirection() {
-        return Redirect::to("docs/").into_response();
-    }
-    response
+type Content = Result<Vec<u8>, axum::BoxError>;
+
+/// Serves content that the first request creates.
+fn serve_lazily(
+    content_type: &'static str,
+    create: impl FnOnce() -> Content + Send + 'static,
+) -> MethodRouter {
+    let content = Arc::new(LazyLock::new(|| create().map(Bytes::from)));
+    get(async move || match &**content {
+        Ok(content) => Ok(([(header::CONTENT_TYPE, content_type)], content.clone())),
+        Err(error) => Err(ApiError::new(
+            StatusCode::INTERNAL_SERVER_ERROR,
+            "internal error",
+            format!("cannot create the API documentation: {error}"),
+        )),
+    })
 }
 
 fn operations(item: &mut PathItem) -> impl Iterator<Item = (HttpMethod, &mut Operation)> {

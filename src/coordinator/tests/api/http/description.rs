@@ -238,12 +238,15 @@ async fn docs_page_loads_no_external_resources() {
     let start = text("/docs/swagger-initializer.js").await;
     assert!(start.contains("\"../api/openapi.json\""), "{start}");
     assert!(start.contains("\"validatorUrl\": \"none\""), "{start}");
-    for asset in [
-        "swagger-ui-bundle.js",
-        "swagger-ui-standalone-preset.js",
-        "swagger-ui.css",
-        "index.css",
+    for (asset, content) in [
+        ("swagger-ui-bundle.js", "SwaggerUIBundle"),
+        ("swagger-ui-standalone-preset.js", "SwaggerUIStandalonePreset"),
+        ("swagger-ui.css", ".swagger-ui"),
+        ("index.css", "body"),
+        ("favicon-16x16.png", "PNG"),
+        ("favicon-32x32.png", "PNG"),
     ] {
-        assert!(!text(&format!("/docs/{asset}")).await.is_empty());
+        assert!(page.contains(asset), "{page}");
+        assert!(text(&format!("/docs/{asset}")).await.contains(content), "{asset}");
     }
 }
