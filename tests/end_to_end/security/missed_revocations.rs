@@ -1,4 +1,6 @@
-//! A replica that was absent while credentials were revoked.
+//! A replica that may have missed a revocation.
+
+use std::time::Duration;
 
 use futures::future::join_all;
 use serde_json::{Value, json};
@@ -168,5 +170,36 @@ async fn requests_that_wait_for_the_quorum_do_not_escape_a_revocation() {
         until_done(&absent, "GET", "/files", json!({})).await["items"],
         json!([])
     );
+    cluster.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn streams_that_write_end_if_revocations_cannot_be_confirmed() {
+    let (authority, mut cluster) = start().await;
+    let ports = cluster.replicas()[0].endpoints();
+    let operator = authority.identity(Some("operator"));
+    let (rest, mut grpc) = (
+        operator.rest(ports.rest),
+        CoordinatorServiceClient::new(operator.grpc(ports.grpc)),
+    );
+    // An idle stream, because a heartbeat without a leader would end it for another reason.
+    let acks = until_ok("the stream opens", async || {
+        let opened = grpc.heartbeat_stream(futures::stream::pending()).await;
+        opened.map_err(|status| status.to_string())
+    })
+    .await;
+    for name in &cluster.names()[1..] {
+        cluster.replica_mut(name).kill().await;
+    }
+    let mut acks = acks.into_inner();
+    let ending = async { tokio::join!(acks.message(), grpc.report_inventory(futures::stream::pending())) };
+    let (beats, inventory) = tokio::time::timeout(Duration::from_secs(60), ending)
+        .await
+        .unwrap();
+    let reopened = grpc.heartbeat_stream(futures::stream::pending()).await;
+    for status in [beats.unwrap_err(), inventory.unwrap_err(), reopened.unwrap_err()] {
+        assert_eq!(status.code(), Code::Unavailable, "{status}");
+    }
+    until_done(&rest, "GET", "/nodes?consistency=local", json!({})).await;
     cluster.end().await;
 }

@@ -17,12 +17,27 @@ const RECHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// An admitted request whose credential needs another check.
 pub(crate) struct Doubt {
-    pub(super) origin: Arc<Origin>,
-    pub(super) service: Arc<Service>,
-    pub(super) credential: Credential,
+    origin: Arc<Origin>,
+    service: Arc<Service>,
+    credential: Credential,
 }
 
 impl Doubt {
+    /// Returns `None` unless this replica may have missed the revocation of the request's credential.
+    pub(super) fn about(origin: &Arc<Origin>) -> Option<Self> {
+        if origin.operation.permission.is_nothing() || !origin.gate.is_in_doubt() {
+            return None;
+        }
+        match &origin.identity.as_ref()?.credential {
+            Credential::Provider(_) => None,
+            credential => Some(Self {
+                origin: Arc::clone(origin),
+                service: Arc::clone(origin.gate.tokens().service()?),
+                credential: credential.clone(),
+            }),
+        }
+    }
+
     /// Refuses a request whose credential was revoked. One that works without a quorum runs first, and loses only its response.
     pub(crate) async fn guard<T>(
         self,
@@ -40,13 +55,18 @@ impl Doubt {
             self.decide(access.has_lapsed(&self.credential, within(RECHECK_TIMEOUT)).await)?;
             return Ok(response);
         }
-        let deadline = within(CATCH_UP_TIMEOUT);
+        self.resolve(within(CATCH_UP_TIMEOUT)).await?;
+        Ok(request.await)
+    }
+
+    /// Waits until this replica has caught up, and checks the credential.
+    pub(super) async fn resolve(&self, deadline: Instant) -> Result<(), Denied> {
+        let access = &self.service.access;
         let has_lapsed = async {
             access.learn_revocations(deadline).await?;
             access.has_lapsed(&self.credential, deadline).await
         };
-        self.decide(has_lapsed.await)?;
-        Ok(request.await)
+        self.decide(has_lapsed.await)
     }
 
     fn decide(&self, has_lapsed: Result<bool, ServiceError>) -> Result<(), Denied> {

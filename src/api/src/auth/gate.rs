@@ -4,26 +4,23 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use axum::http::HeaderMap;
+use axum::http::{HeaderMap, StatusCode};
 use futures::FutureExt as _;
 use parking_lot::Mutex;
 use zephyrfs_runtime::clock;
-use zephyrfs_service::{Caller, Credential, Identity, Reach, Scope, Service, is_own_token};
+use zephyrfs_service::{Caller, Identity, Reach, Scope, Service, is_own_token};
 use zephyrfs_tls::{ClientInfo, Subject};
 use zephyrfs_trace::{Stage, StageTimer, Trace};
 
 use super::audit::Origin;
 use super::doubt::{CATCH_UP_TIMEOUT, Doubt};
 use super::forwarded::TrustedProxies;
-use super::lapse::Lapse;
+use super::lapse::{Lapse, wait_for_lapse};
 use super::operations::Operation;
 use super::provider::Provider;
 use super::tokens::{TokenResult, Tokens, token_in};
 use crate::metrics::AccessMetrics;
 use crate::request_trace::start_trace;
-
-/// Interval at which the token of an open stream is checked.
-const STREAM_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Time for which a replica relies on the revocations that it has confirmed. An election usually takes less.
 const MAX_REVOCATIONS_AGE: Duration = Duration::from_secs(5);
@@ -122,7 +119,11 @@ impl Gate {
         *self.0.revocations_confirmed_at.lock() = Some(at);
     }
 
-    fn is_in_doubt(&self) -> bool {
+    pub(super) fn tokens(&self) -> &Tokens {
+        &self.0.tokens
+    }
+
+    pub(super) fn is_in_doubt(&self) -> bool {
         let is_old = |at| clock::since(at) >= MAX_REVOCATIONS_AGE;
         self.is_enforced() && self.0.revocations_confirmed_at.lock().is_none_or(is_old)
     }
@@ -291,47 +292,14 @@ impl Admitted {
 
     /// Returns what must guard the request, if this replica may have missed the revocation of its credential.
     pub(crate) fn doubt(&self) -> Option<Doubt> {
-        let Origin {
-            gate,
-            operation,
-            identity,
-            ..
-        } = &*self.origin;
-        if operation.permission.is_nothing() || !gate.is_in_doubt() {
-            return None;
-        }
-        match &identity.as_ref()?.credential {
-            Credential::Provider(_) => None,
-            credential => Some(Doubt {
-                origin: Arc::clone(&self.origin),
-                service: Arc::clone(gate.0.tokens.service()?),
-                credential: credential.clone(),
-            }),
-        }
+        Doubt::about(&self.origin)
     }
 
-    /// Returns what ends the request, if it is a stream with a token.
+    /// Returns what ends the request, if it is a stream with a credential.
     pub(crate) fn lapse(&self, headers: &HeaderMap) -> Option<Lapse> {
-        let is_checked = self.origin.operation.is_stream()
-            && self.origin.identity.is_some()
-            && self.origin.gate.0.mode != AuthMode::Off;
-        let token = token_in(headers).filter(|_| is_checked)?.to_owned();
-        let origin = Arc::clone(&self.origin);
-        let lapse = async move {
-            let tokens = &origin.gate.0.tokens;
-            let denied = loop {
-                tokio::time::sleep(STREAM_CHECK_INTERVAL).await;
-                // A replica that cannot check tokens has no news to send either.
-                if let Err(denied @ Denied::InvalidToken(_)) = tokens.check(&token, None).await {
-                    break denied;
-                }
-            };
-            origin.report_refusal(&denied);
-            if !origin.is_enforced() {
-                std::future::pending::<()>().await;
-            }
-        };
-        Some(lapse.boxed())
+        let origin = &self.origin;
+        let is_checked = origin.operation.is_stream() && origin.identity.is_some() && !origin.gate.is_off();
+        is_checked.then(|| wait_for_lapse(Arc::clone(origin), token_in(headers).map(str::to_owned)).boxed())
     }
 
     /// Records the result of an administrative change.
@@ -393,6 +361,20 @@ pub enum Denied {
 }
 
 impl Denied {
+    /// Returns the HTTP status, and the name of the error in the REST API.
+    pub(crate) const fn http_error(&self) -> (StatusCode, &'static str) {
+        match self {
+            Self::Unknown | Self::InvalidToken(_) | Self::RevokedCertificate => {
+                (StatusCode::UNAUTHORIZED, "unauthenticated")
+            }
+            Self::Forbidden { .. } => (StatusCode::FORBIDDEN, "forbidden"),
+            Self::TooManyFailures => (StatusCode::TOO_MANY_REQUESTS, "too many failures"),
+            Self::Unavailable | Self::NoKeys(_) | Self::Unconfirmed(_) => {
+                (StatusCode::SERVICE_UNAVAILABLE, "unavailable")
+            }
+        }
+    }
+
     /// Returns the denial of a token that tells a guesser nothing.
     pub(crate) fn invalid_token() -> Self {
         Self::InvalidToken("is invalid, expired or revoked".to_owned())

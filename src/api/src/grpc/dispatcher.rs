@@ -157,12 +157,13 @@ fn denial(denied: &Denied) -> Status {
     }
 }
 
-/// Ends the body of a stream when its token lapses.
+/// Ends the body of a stream when its credential lapses.
 fn until(lapse: Option<Lapse>, body: Body) -> Body {
     let Some(lapse) = lapse else { return body };
-    let mut trailers = HeaderMap::new();
-    let status = denial(&Denied::invalid_token()).add_header(&mut trailers);
-    Body::new(UntilLapse::new(body, lapse, status.ok().map(|()| trailers)))
+    Body::new(UntilLapse::new(body, lapse, |denied| {
+        let mut trailers = HeaderMap::new();
+        denial(denied).add_header(&mut trailers).ok().map(|()| trailers)
+    }))
 }
 
 /// Returns the status of a response in words. Errors of unary calls have it in the headers.
@@ -334,7 +335,7 @@ impl Parts {
             let Ok(response) = tokio::select! {
                 biased;
                 response = future => response,
-                Some(()) = OptionFuture::from(lapse.as_mut()) => return Ok(denial(&Denied::invalid_token()).into_http()),
+                Some(denied) = OptionFuture::from(lapse.as_mut()) => return Ok(denial(&denied).into_http()),
             };
             log_unmeasured(&uri, &response);
             let response = add_leader(response, LEADER, &service);

@@ -54,7 +54,7 @@ async fn respond_with(metrics: &Metrics, gate: &Gate, request: Request) -> Respo
     let token = gate.checked_token(client, request.headers()).await;
     match gate.admit(RESOURCES, client, request.headers(), token) {
         Ok(_) => render(metrics),
-        Err(denied) => (StatusCode::UNAUTHORIZED, denied.to_string()).into_response(),
+        Err(denied) => (denied.http_error().0, denied.to_string()).into_response(),
     }
 }
 
@@ -65,5 +65,26 @@ fn render(metrics: &Metrics) -> Response {
             tracing::error!(%error, "Cannot render the metrics");
             StatusCode::INTERNAL_SERVER_ERROR.into_response()
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::body::Body;
+
+    use super::{Gate, Metrics, Request, respond_with};
+    use crate::auth::{AuthMode, TrustedProxies};
+
+    #[tokio::test]
+    async fn token_that_cannot_be_checked_is_not_called_invalid() {
+        let gate = Gate::new(AuthMode::Enforce, TrustedProxies::default(), None, None);
+        let request = Request::builder().header("authorization", "Bearer token");
+        let response = respond_with(
+            &Metrics::new().unwrap(),
+            &gate,
+            request.body(Body::empty()).unwrap(),
+        )
+        .await;
+        assert_eq!(response.status(), 503);
     }
 }

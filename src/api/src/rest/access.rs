@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::{MatchedPath, Request, State};
-use axum::http::{Method, StatusCode};
+use axum::http::Method;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use utoipa::openapi::OpenApi;
@@ -83,21 +83,12 @@ pub(super) async fn check_access(
     };
     admitted.finish(response.status().as_str());
     match lapse.filter(|_| response.status().is_success()) {
-        Some(lapse) => response.map(|body| Body::new(UntilLapse::new(body, lapse, None))),
+        Some(lapse) => response.map(|body| Body::new(UntilLapse::new(body, lapse, |_| None))),
         None => response,
     }
 }
 
 fn denial(denied: &Denied) -> ApiError {
-    let (status, error) = match denied {
-        Denied::Unknown | Denied::InvalidToken(_) | Denied::RevokedCertificate => {
-            (StatusCode::UNAUTHORIZED, "unauthenticated")
-        }
-        Denied::Forbidden { .. } => (StatusCode::FORBIDDEN, "forbidden"),
-        Denied::TooManyFailures => (StatusCode::TOO_MANY_REQUESTS, "too many failures"),
-        Denied::Unavailable | Denied::NoKeys(_) | Denied::Unconfirmed(_) => {
-            (StatusCode::SERVICE_UNAVAILABLE, "unavailable")
-        }
-    };
+    let (status, error) = denied.http_error();
     ApiError::new(status, error, denied.to_string())
 }
