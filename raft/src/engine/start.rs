@@ -69,6 +69,7 @@ impl<R: AsyncRuntime> RaftEngine<R> {
             log: log.clone(),
             addresses: Arc::clone(&addresses),
             replaced: Arc::default(),
+            votes: Arc::default(),
             stalled_ms: Arc::clone(&stalled_ms),
             timeouts,
         };

@@ -25,6 +25,7 @@ use super::address_book::AddressBook;
 use super::api::{PeerError, PeerService};
 use super::backoff::retry_delay;
 use super::batch_limit::BatchLimit;
+use super::connections::Connections;
 use super::heartbeats::HeartbeatStream;
 use super::replaced::ReplacedIds;
 use super::routes::Routes;
@@ -48,6 +49,7 @@ pub(crate) struct PeerNetwork<R: AsyncRuntime> {
     pub(crate) log: LogStore<R>,
     pub(crate) addresses: Arc<AddressBook>,
     pub(crate) replaced: Arc<ReplacedIds<R::Instant>>,
+    pub(crate) votes: Arc<Connections>,
     /// Milliseconds for which this leader has been unable to commit.
     pub(crate) stalled_ms: Arc<AtomicU32>,
     pub(crate) timeouts: ConnectionTimeouts,
@@ -84,6 +86,7 @@ impl<R: AsyncRuntime> PeerNetwork<R> {
             stalled_ms: Arc::clone(&self.stalled_ms),
             late_ms: u32::try_from(self.timeouts.heartbeats.as_millis() / 2).unwrap_or(u32::MAX),
             connection: None,
+            votes: Arc::clone(&self.votes),
             failures: 0,
             limit: Arc::default(),
             heartbeats: HeartbeatStream::default(),
@@ -123,6 +126,7 @@ pub(crate) struct PeerLink<R: AsyncRuntime> {
     late_ms: u32,
     /// The last used address and the connection to it.
     connection: Option<(String, Arc<dyn PeerService>)>,
+    votes: Arc<Connections>,
     /// Number of consecutive attempts to open a stream that failed.
     pub(super) failures: u32,
     pub(super) limit: Arc<Mutex<BatchLimit>>,
@@ -179,6 +183,14 @@ impl<R: AsyncRuntime> PeerLink<R> {
         let service = self.transport.reach(&address, self.lane, self.timeout);
         self.connection = Some((address, Arc::clone(&service)));
         service
+    }
+
+    /// Returns a connection that outlives this link. openraft creates a link for each vote, which may not last for a handshake.
+    fn service_for_votes(&self) -> Arc<dyn PeerService> {
+        let address = self.address();
+        self.votes.get_or_connect(&address, || {
+            self.transport.reach(&address, self.lane, self.timeout)
+        })
     }
 
     /// Sends heartbeats. Each waits for the answer to the previous one.
@@ -269,7 +281,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<RaftTypes<R>> for PeerLink<R> {
         _option: RPCOption,
     ) -> Result<VoteResponse<RaftTypes<R>>, RPCError<RaftTypes<R>>> {
         let message = wire::vote_request::<R>(self.routes.route_to(self.target), &request);
-        let reply = self.service().vote(message).await;
+        let reply = self.service_for_votes().vote(message).await;
         reply
             .and_then(|reply| wire::vote_reply_from::<R>(&reply))
             .map_err(rpc_error::<R>)
@@ -281,7 +293,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<RaftTypes<R>> for PeerLink<R> {
         _option: RPCOption,
     ) -> Result<VoteResponse<RaftTypes<R>>, RPCError<RaftTypes<R>>> {
         let message = wire::vote_request::<R>(self.routes.route_to(self.target), &request);
-        let reply = self.service().pre_vote(message).await;
+        let reply = self.service_for_votes().pre_vote(message).await;
         reply
             .and_then(|reply| wire::vote_reply_from::<R>(&reply))
             .map_err(rpc_error::<R>)
@@ -337,7 +349,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<RaftTypes<R>> for PeerLink<R> {
         _option: RPCOption,
     ) -> Result<TransferLeaderResponse<RaftTypes<R>>, RPCError<RaftTypes<R>>> {
         let message = wire::transfer_request::<R>(self.routes.route_to(self.target), &request);
-        let reply = self.service().transfer_leader(message).await;
+        let reply = self.service_for_votes().transfer_leader(message).await;
         reply
             .and_then(|reply| wire::transfer_reply_from::<R>(reply, &request))
             .map_err(rpc_error::<R>)

@@ -17,7 +17,7 @@ use super::api::{PeerError, PeerService, Replies, Requests};
 /// Purpose of a connection. Each purpose has its own connection, so that none waits behind the data of another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum ConnectionPurpose {
-    /// Log entries, votes, and leadership transfers.
+    /// Log entries. Votes and leadership transfers have a second connection of this kind.
     Log,
     /// Heartbeats.
     Heartbeats,

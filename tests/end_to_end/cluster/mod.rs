@@ -12,6 +12,7 @@ mod older_copies;
 mod partitions;
 mod quorum;
 mod recover;
+mod slow_connections;
 mod slow_writes;
 mod snapshots;
 mod storage;
