@@ -76,6 +76,15 @@ impl CommittedLog {
 
     /// Waits until all running replicas have applied the same entries, and checks that they agree.
     pub(super) async fn of_all_replicas(sim: &Simulation) -> Self {
+        let mut logs = Self::of_each_replica(sim).await;
+        // Even an idle leader appends checkpoints, perhaps between two of these reads.
+        if logs.iter().any(|log| log.index != logs[0].index) {
+            logs = Self::of_each_replica(sim).await;
+        }
+        Self::merged(logs)
+    }
+
+    async fn of_each_replica(sim: &Simulation) -> Vec<Self> {
         let names = sim.running();
         sim.wait_until("all replicas have applied the same", TIMEOUT, |sim| {
             let applied = |name: &String| sim.status(name).applied;
@@ -87,7 +96,7 @@ impl CommittedLog {
             let log = sim.call(&name, |engine| Box::pin(async move { Self::of(&engine).await }));
             logs.push(log.await.unwrap());
         }
-        Self::merged(logs)
+        logs
     }
 
     /// Merges the logs of replicas, which must agree. Logs may start at different indexes: a replica that lost the end
