@@ -61,7 +61,12 @@ impl<R: AsyncRuntime> RaftEngine<R> {
         let Some(electorate) = self.electorate(&leader) else {
             return;
         };
-        match self.find_support(&electorate, &leader).await {
+        // Even a slow disk is sometimes fast, and a needless election among slow replicas takes seconds.
+        let supported_twice = async {
+            self.find_support(&electorate, &leader).await?;
+            self.find_support(&electorate, &leader).await
+        };
+        match supported_twice.await {
             Ok(last) => self.take_over(&electorate, last, &leader).await,
             Err(reason) => tracing::info!(
                 term,
