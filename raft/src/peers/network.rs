@@ -185,7 +185,8 @@ impl<R: AsyncRuntime> PeerLink<R> {
         service
     }
 
-    /// Returns a connection that outlives this link. openraft creates a link for each vote, which may not last for a handshake.
+    /// Returns a connection that outlives this link. openraft creates a link for each vote, and a handshake can
+    /// take longer than its timeout.
     fn service_for_votes(&self) -> Arc<dyn PeerService> {
         let address = self.address();
         self.votes.get_or_connect(&address, || {

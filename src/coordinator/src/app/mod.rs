@@ -76,8 +76,8 @@ fn run_logged(loaded: &Loaded, signals: StopSignals) -> Result<(), AppError> {
             Err(error) => Err(error.with_advice(&loaded.config).await),
         }
     });
-    // Remaining tasks, such as a connection that its client keeps open, may still hold the state open. It needs no check
-    // after an exit at any moment.
+    // Remaining tasks, such as a connection that its client keeps open, may still hold the state open. Its rows are already
+    // on the disk.
     runtime.shutdown_timeout(RUNTIME_SHUTDOWN_TIMEOUT);
     result
 }
