@@ -3,6 +3,7 @@
 use std::fs;
 
 use serde_json::json;
+use zephyrfs_tests::until;
 
 use super::{StorageNetwork, chunk_ids, flip_bit, random, run_client};
 
@@ -22,12 +23,22 @@ async fn files_and_folders_are_stored_and_read_back() {
     }
     let again = network.put("large", &[]).await;
     assert_eq!(again["sent"], 0, "the nodes have all chunks");
-    // As after an interruption.
-    let chunk = &chunk_ids(&large, 4 << 20)[0];
-    fs::remove_file(&network.stores[0].chunks()[chunk]).unwrap();
-    flip_bit(&network.stores[1].chunks()[chunk]);
+    let chunks = chunk_ids(&large, 4 << 20);
+    flip_bit(&network.stores[1].chunks()[&chunks[0]]);
     let again = network.put("large", &["--durability", "3"]).await;
-    assert_eq!(again["sent"], 2 * (4 << 20), "only missing and damaged copies");
+    assert_eq!(again["sent"], 4 << 20, "only the damaged copy");
+    fs::remove_file(&network.stores[0].chunks()[&chunks[1]]).unwrap();
+    let again = network.put("large", &["--durability", "3"]).await;
+    assert_eq!(network.holders(&chunks[1]), [0, 1, 2]);
+    if again["sent"] != 4 << 20 {
+        // The node noticed the loss too. Either a repair came first, or its inventory overtook the new copy, which was sent again.
+        assert!(again["sent"] == 0 || again["sent"] == 8 << 20, "{again}");
+        until("the node has reported the loss", async || {
+            let mut log = network.stores[0].log().into_iter();
+            log.find(|line| line.contains(r#""missing":1"#))
+        })
+        .await;
+    }
 
     let folder = network.path("folder");
     fs::create_dir_all(folder.join("a/b")).unwrap();
