@@ -25,7 +25,7 @@ pub struct Request<'r> {
     pub(crate) body: Option<Vec<u8>>,
     pub(crate) retry_safety: RetrySafety,
     pub(crate) retry_time: Duration,
-    /// The response is only decoded to its type. For long lists, a JSON tree in between costs most of the time.
+    /// The response is only decoded to its type, by `read_list`. For long lists, a JSON tree in between costs most of the time.
     pub(crate) is_list: bool,
 }
 

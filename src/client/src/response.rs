@@ -91,14 +91,22 @@ impl ApiResponse {
     /// # Errors
     /// `InvalidResponse` if that fails.
     pub fn read<T: DeserializeOwned>(&self) -> Result<T, ClientError> {
-        let decoded = self
-            .text
-            .as_deref()
-            .map_or_else(|| T::deserialize(&self.body), serde_json::from_slice);
-        decoded.map_err(|error| ClientError::InvalidResponse {
+        T::deserialize(&self.body).map_err(|error| self.invalid(&error))
+    }
+
+    /// Like [`Self::read`], if the request may have been for a list. It is separate because it compiles a second decoder for `T`.
+    pub(crate) fn read_list<T: DeserializeOwned>(&self) -> Result<T, ClientError> {
+        match &self.text {
+            Some(text) => serde_json::from_slice(text).map_err(|error| self.invalid(&error)),
+            None => self.read(),
+        }
+    }
+
+    fn invalid(&self, error: &serde_json::Error) -> ClientError {
+        ClientError::InvalidResponse {
             url: self.url.clone(),
             problem: error.to_string(),
-        })
+        }
     }
 }
 

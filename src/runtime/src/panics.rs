@@ -4,6 +4,7 @@
 //! need no handling of their own, and never continue with half a change. Requests and background jobs are isolated.
 //! Tasks and threads do not inherit the isolation.
 
+use std::any::Any;
 use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
@@ -11,6 +12,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use pin_project_lite::pin_project;
+use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 /// Limits of the delay before a job restarts.
@@ -58,12 +60,23 @@ pub fn block_in_place() {
 /// # Errors
 /// If it panics, or if the runtime shuts down first.
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Panicked> {
-    if BLOCKS_IN_PLACE.get() {
-        return catch(work);
+    // Without the boxes, each caller would compile its own copy of tokio's task code.
+    let work: BlockingWork = Box::new(|| Box::new(work()));
+    let result = if BLOCKS_IN_PLACE.get() {
+        catch(work)
+    } else {
+        spawn_blocking(work).await.unwrap_or(Err(Panicked))
+    };
+    match result?.downcast() {
+        Ok(value) => Ok(*value),
+        Err(_) => Err(Panicked),
     }
+}
+
+type BlockingWork = Box<dyn FnOnce() -> Box<dyn Any + Send> + Send>;
+
+fn spawn_blocking(work: BlockingWork) -> JoinHandle<Result<Box<dyn Any + Send>, Panicked>> {
     tokio::task::spawn_blocking(|| catch(work))
-        .await
-        .unwrap_or(Err(Panicked))
 }
 
 /// Turns a panic of a future into an error.

@@ -235,8 +235,10 @@ impl Transfer {
             String::new(),
         );
         loop {
-            let mut page: ListFolderResponse =
-                self.ask(&list.clone().query("page_token", token)).await?.read()?;
+            let mut page: ListFolderResponse = self
+                .ask(&list.clone().query("page_token", token))
+                .await?
+                .read_list()?;
             token = page.next_page_token.take().unwrap_or_default();
             if !visit(page) || token.is_empty() {
                 return Ok(());

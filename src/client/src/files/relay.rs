@@ -100,7 +100,7 @@ impl Caller {
     /// Sends a request to the coordinator.
     pub async fn ask<T: DeserializeOwned>(&self, mut request: Request<'_>) -> Result<T, ClientError> {
         request.is_list = request.retry_safety == RetrySafety::ReadOnly;
-        Box::pin(self.0.client.send(&request, TIMEOUT)).await?.read()
+        Box::pin(self.0.client.send(&request, TIMEOUT)).await?.read_list()
     }
 
     /// Begins to write a file, or the entry of a folder.

@@ -228,7 +228,7 @@ impl Transfer {
         };
         let mut request = list.clone();
         loop {
-            let page: List<T> = self.ask(&request).await?.read()?;
+            let page: List<T> = self.ask(&request).await?.read_list()?;
             let wants_more = page.items.into_iter().all(&mut visit);
             match page
                 .next_page_token

@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use zephyrfs_api::connections::incoming;
@@ -327,7 +328,8 @@ impl Default for ServerTasks {
 
 impl ServerTasks {
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.others.spawn(task);
+        // With one type for all tasks, tokio's task code is compiled once.
+        self.others.spawn(task.boxed());
     }
 
     /// Waits until the servers have stopped. They limit the time for requests in progress themselves, so this timeout

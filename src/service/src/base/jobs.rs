@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use futures::FutureExt as _;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
@@ -65,11 +66,13 @@ impl Jobs {
     pub fn start(&self, job: impl Job) {
         let engine = Arc::clone(&self.engine);
         let stop = self.stop.clone();
-        self.tasks.spawn(async move {
+        let task = async move {
             let (name, job) = (job.name(), Mutex::new(job));
             let run = || async { run_while_leading(&*engine, &mut *job.lock().await).await };
             stop.run_until_cancelled(panics::supervise(name, run)).await;
-        });
+        };
+        // With one type for all jobs, tokio's task code is compiled once.
+        self.tasks.spawn(task.boxed());
     }
 
     /// Waits until all jobs have ended after `stop` was cancelled.
