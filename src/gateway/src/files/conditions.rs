@@ -1,12 +1,10 @@
-//! Conditional requests and ranges, as in RFC 9110.
+//! Conditional requests, as in RFC 9110.
 
-use std::ops::Range;
 use std::time::UNIX_EPOCH;
 
 use axum::http::HeaderMap;
 
-use super::text;
-use crate::failure::{Code, Failure, Result};
+use crate::failure::{Code, Result};
 
 #[derive(Default)]
 pub(crate) struct Conditions {
@@ -89,35 +87,5 @@ impl Conditions {
         } else {
             Code::PreconditionFailed.fail("the file exists")
         }
-    }
-}
-
-/// Returns the requested bytes; `None` for the whole file, which also answers malformed and multiple ranges.
-pub(super) fn range(headers: &HeaderMap, size: u64, etag: &str) -> Result<Option<Range<u64>>> {
-    // A date does not tell two versions of one second apart, so it never matches.
-    let wanted = text(headers, "range")
-        .filter(|_| text(headers, "if-range").is_none_or(|tag| tag.trim_matches('"') == etag));
-    let parse = |text: &str| {
-        Some(match text.strip_prefix("bytes=")?.trim().split_once('-')? {
-            ("", length) => size.saturating_sub(length.parse().ok()?)..size,
-            (first, "") => first.parse().ok()?..size,
-            (first, last) => {
-                let first: u64 = first.parse().ok()?;
-                first
-                    ..last
-                        .parse::<u64>()
-                        .ok()
-                        .filter(|last| *last >= first)?
-                        .saturating_add(1)
-                        .min(size)
-            }
-        })
-    };
-    match wanted.and_then(parse) {
-        Some(range) if range.is_empty() => Err(Failure {
-            header: Some(("content-range", format!("bytes */{size}"))),
-            ..Code::InvalidRange.with(format!("the file has only {size} bytes"))
-        }),
-        range => Ok(range),
     }
 }

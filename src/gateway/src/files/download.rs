@@ -17,7 +17,7 @@ use zephyrfs_runtime::panics::isolate;
 
 use super::description::headers_of;
 use super::spool::Spool;
-use super::{Conditions, Content, Files, Object, conditions, matching_id, set};
+use super::{Conditions, Content, Files, Object, matching_id, ranges, set};
 use crate::failure::{Failure, Result};
 
 /// Chunks that are fetched at the same time.
@@ -57,7 +57,7 @@ impl Files {
             return Ok((StatusCode::NOT_MODIFIED, PROTECTION, headers).into_response());
         }
         let (status, range) = match part.map_or_else(
-            || conditions::range(&request.headers, size, etag),
+            || ranges::to_read(&request.headers, size, etag),
             |part| Ok(Some(part)),
         )? {
             Some(range) if !range.is_empty() => {

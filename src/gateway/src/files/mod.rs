@@ -8,6 +8,7 @@ mod download;
 mod hash_ids;
 mod incoming;
 mod object;
+pub(crate) mod ranges;
 mod spool;
 mod upload;
 

@@ -22,7 +22,7 @@ use super::objects::{CALLS, COPY_SOURCE, headers_of};
 use super::xml::Xml;
 use crate::failure::{Code, Failure, Result, found};
 use crate::files::{
-    Algorithm, Expected, Files, Incoming, MAX_FILE_SIZE, Object, Revision, Target, describe, set,
+    Algorithm, Expected, Files, Incoming, MAX_FILE_SIZE, Object, Revision, Target, describe, ranges, set,
 };
 
 /// The coordinator puts the first text before the name of a part, and the gateway the second one before the id of a session.
@@ -332,18 +332,7 @@ impl Call {
     /// The content passes through the gateway, because the part needs its MD5 hash.
     async fn copied_part(&self, algorithm: Option<Algorithm>) -> Result<(u64, Incoming)> {
         let source = self.source().await?;
-        let parse = |text: &str| {
-            let (first, last) = text.strip_prefix("bytes=")?.split_once('-')?;
-            Some(first.parse().ok()?..last.parse::<u64>().ok()?.checked_add(1)?)
-                .filter(|range| !range.is_empty())
-        };
-        let range = self
-            .header("x-amz-copy-source-range")
-            .map_or(Some(0..source.digests.size), parse)
-            .ok_or_else(|| Code::InvalidArgument.with("the range must be bytes=FIRST-LAST"))?;
-        if range.end > source.digests.size {
-            return Code::InvalidRange.fail(format!("the source has only {} bytes", source.digests.size));
-        }
+        let range = ranges::to_copy(&self.request.headers, source.digests.size)?;
         let size = range.end - range.start;
         Ok((
             size,
