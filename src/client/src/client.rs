@@ -20,6 +20,7 @@ use tokio::time::{Instant, sleep};
 use zephyrfs_tls::{ClientFiles, unverified};
 
 use crate::access::Access;
+use crate::api::ApiError;
 use crate::attempt::{AttemptResult, REVOKED, http_client, send_once};
 use crate::endpoint::{Endpoint, Endpoints};
 use crate::error::ClientError;
@@ -139,15 +140,26 @@ impl Client {
         &self,
         request: &Request<'_>,
         timeout: Duration,
-        mut notify: impl FnMut(&str),
+        notify: impl FnMut(&str),
     ) -> Result<ApiResponse, ClientError> {
+        Ok(self.exchange(request, timeout, notify).await?)
+    }
+
+    /// Like [`Self::send_with_notice`], but a refusal keeps its cause.
+    pub(crate) async fn exchange(
+        &self,
+        request: &Request<'_>,
+        timeout: Duration,
+        mut notify: impl FnMut(&str),
+    ) -> Result<ApiResponse, ApiError> {
         // A URL cannot contain these, so the request would reach another route.
         if let Some(id) = request.path.iter().find(|id| matches!(**id, "" | "." | "..")) {
             return Err(ClientError::Rejected {
                 status: StatusCode::BAD_REQUEST,
                 reason: format!("{id:?} cannot be used as an id"),
                 url: "this client".to_owned(),
-            });
+            }
+            .into());
         }
         let relayed = self.caller.clone().map(|headers| {
             let mut request = request.clone();
@@ -179,7 +191,7 @@ impl Client {
             let left = exchange.time_left();
             // With less time, a slow connection could not be distinguished from a slow response.
             if left <= pause + connect_timeout || retry_time <= pause {
-                return Err(exchange.failure());
+                return Err(exchange.failure().into());
             }
             if !is_notified && timeout - left >= NOTICE_AFTER {
                 is_notified = true;
@@ -222,7 +234,7 @@ impl Client {
     }
 
     /// Tries each endpoint once, until one gives a definite response.
-    async fn try_endpoints(&self, exchange: &mut Exchange<'_>) -> Option<Result<ApiResponse, ClientError>> {
+    async fn try_endpoints(&self, exchange: &mut Exchange<'_>) -> Option<Result<ApiResponse, ApiError>> {
         let mut reasons = Vec::new();
         let mut untried = self.endpoints.count();
         for (position, endpoint) in self.ordered_endpoints() {
@@ -249,7 +261,7 @@ impl Client {
             }
             if exchange.may_have_taken_effect && exchange.request.retry_safety == RetrySafety::Unsafe {
                 exchange.reasons = reasons;
-                return Some(Err(exchange.failure()));
+                return Some(Err(exchange.failure().into()));
             }
         }
         if !reasons.is_empty() {
@@ -339,7 +351,7 @@ impl Exchange<'_> {
         endpoint: &Endpoint,
         others: &[&Endpoint],
         limit: Duration,
-    ) -> Result<Result<ApiResponse, ClientError>, String> {
+    ) -> Result<Result<ApiResponse, ApiError>, String> {
         let url = endpoint.resource(&self.request.path, &self.request.query);
         let may_leave = !others.is_empty() && self.request.retry_safety != RetrySafety::Unsafe;
         let result = tokio::select! {
@@ -354,11 +366,11 @@ impl Exchange<'_> {
             {
                 let attempts =
                     format!("{endpoint} (there is no REST API at this address; it has port 8090 by default)");
-                return Ok(Err(ClientError::Unavailable { attempts }));
+                return Ok(Err(ClientError::Unavailable { attempts }.into()));
             }
             AttemptResult::Response { status, body } => match retryable(status) {
                 Some(may_have_taken_effect) => {
-                    if is_busy(&body) {
+                    if is_busy(status, &body) {
                         self.failing_since = Instant::now();
                     }
                     (explain(status, &body), may_have_taken_effect)
@@ -371,12 +383,12 @@ impl Exchange<'_> {
             AttemptResult::NotSent(reason) | AttemptResult::NoResponse(reason)
                 if reason.contains(REVOKED) =>
             {
-                return Ok(Err(ClientError::revoked(endpoint.to_string())));
+                return Ok(Err(ClientError::revoked(endpoint.to_string()).into()));
             }
             AttemptResult::NotSent(reason) => (reason, false),
             AttemptResult::OtherService(reason) => {
                 let attempts = format!("{endpoint} ({reason})");
-                return Ok(Err(ClientError::Unavailable { attempts }));
+                return Ok(Err(ClientError::Unavailable { attempts }.into()));
             }
             AttemptResult::NoResponse(reason) => (reason, true),
         };

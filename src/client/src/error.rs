@@ -2,6 +2,7 @@
 
 use reqwest::StatusCode;
 
+use crate::api::Cause;
 use crate::request::RetrySafety;
 
 /// Error of a request after failover and retries. Texts from the server are unchanged and may contain control
@@ -72,7 +73,7 @@ impl ClientError {
 
     /// Returns true if the coordinator is too old to have the route.
     pub fn is_unknown_route(&self) -> bool {
-        matches!(self, Self::Rejected { status: StatusCode::NOT_FOUND, reason, .. } if reason.contains("there is no resource at"))
+        Cause::of_client_error(self) == Some(Cause::UnknownRoute)
     }
 
     /// Returns the same error for another file of one request. Errors of this host cannot be cloned, and keep only their text.

@@ -17,6 +17,7 @@
 
 mod access;
 pub mod agent;
+pub mod api;
 mod attempt;
 mod batches;
 mod calls;
@@ -34,6 +35,7 @@ mod tests;
 mod transport;
 
 pub use access::Access;
+pub use api::{Api, ApiError, Cause};
 pub use client::{Client, get_once};
 pub use endpoint::{Endpoints, InvalidEndpoint};
 pub use error::ClientError;

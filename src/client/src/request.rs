@@ -117,6 +117,19 @@ impl<'r> Request<'r> {
         self.query.push((name, value.into()));
         self
     }
+
+    /// Adds a query parameter if it has a value.
+    pub(crate) fn optional_query(self, name: &'static str, value: Option<impl Into<String>>) -> Self {
+        match value {
+            Some(value) => self.query(name, value),
+            None => self,
+        }
+    }
+
+    /// Adds a boolean query parameter if it is true. The coordinator's default is false.
+    pub(crate) fn flag(self, name: &'static str, is_set: bool) -> Self {
+        if is_set { self.query(name, "true") } else { self }
+    }
 }
 
 /// Key that makes a retried write take effect only once. Consists of visible ASCII characters.

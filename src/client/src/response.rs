@@ -5,6 +5,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+use crate::api::{ApiError, Cause, Reported};
 use crate::error::ClientError;
 
 /// Maximum length of the quote from a response that is not JSON, in characters.
@@ -34,12 +35,22 @@ struct Failure {
     details: Option<String>,
 }
 
+impl Failure {
+    fn cause(&self, status: StatusCode, reason: &str) -> Option<Cause> {
+        Cause::of(Reported {
+            error: self.error.as_deref().unwrap_or_default(),
+            text: reason,
+            status: Some(status),
+        })
+    }
+}
+
 impl ApiResponse {
     /// Decodes a response of `url`.
     ///
     /// # Errors
     /// `Rejected` or `InvalidResponse`. The caller must handle retryable statuses first.
-    pub(crate) fn new(url: String, status: StatusCode, body: &[u8]) -> Result<Self, ClientError> {
+    pub(crate) fn new(url: String, status: StatusCode, body: &[u8]) -> Result<Self, ApiError> {
         let json = serde_json::from_slice::<Value>(body);
         let failure = json
             .as_ref()
@@ -47,11 +58,12 @@ impl ApiResponse {
             .and_then(|value| Failure::deserialize(value).ok());
         let failed = failure.as_ref().and_then(|failure| failure.success) == Some(false);
         if !status.is_success() || failed {
-            return Err(ClientError::Rejected {
-                status,
-                reason: explanation(failure.as_ref(), status, body),
-                url,
-            });
+            let reason = explanation(failure.as_ref(), status, body);
+            let cause = failure.unwrap_or_default().cause(status, &reason);
+            return Err(ApiError::new(
+                ClientError::Rejected { status, reason, url },
+                cause,
+            ));
         }
         match json {
             Ok(body) => Ok(Self {
@@ -63,7 +75,8 @@ impl ApiResponse {
             Err(error) => Err(ClientError::InvalidResponse {
                 url,
                 problem: format!("not JSON: {error}"),
-            }),
+            }
+            .into()),
         }
     }
 
@@ -121,8 +134,9 @@ pub(crate) fn retryable(status: StatusCode) -> Option<bool> {
 }
 
 /// Returns true if a failure only means that the server has other work.
-pub(crate) fn is_busy(body: &[u8]) -> bool {
-    serde_json::from_slice(body).is_ok_and(|failure: Failure| failure.error.as_deref() == Some("overloaded"))
+pub(crate) fn is_busy(status: StatusCode, body: &[u8]) -> bool {
+    serde_json::from_slice(body)
+        .is_ok_and(|failure: Failure| failure.cause(status, "") == Some(Cause::Overloaded))
 }
 
 /// Returns the reason of a failure: the coordinator's message, or else the status with a quote from the body.
@@ -167,6 +181,7 @@ mod tests {
             StatusCode::from_u16(status).unwrap(),
             body.as_bytes(),
         )
+        .map_err(ClientError::from)
     }
 
     #[test]

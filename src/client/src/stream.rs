@@ -92,8 +92,8 @@ async fn open_at(
             url: response.url().to_owned(),
             problem: format!("HTTP {} instead of an event stream", StatusCode::as_u16(&status)),
         }),
-        Err(error) if status == StatusCode::GONE => OpenError::TooOld(error),
-        Err(error) => OpenError::Final(error),
+        Err(error) if status == StatusCode::GONE => OpenError::TooOld(error.into()),
+        Err(error) => OpenError::Final(error.into()),
     })
 }
 

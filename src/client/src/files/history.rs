@@ -32,7 +32,7 @@ pub enum Moment {
 }
 
 impl Moment {
-    pub(super) fn add_to<'r>(&self, request: Request<'r>) -> Request<'r> {
+    pub(crate) fn add_to<'r>(&self, request: Request<'r>) -> Request<'r> {
         match self {
             Self::Time(time) => request.query(
                 "at",

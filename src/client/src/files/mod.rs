@@ -27,7 +27,7 @@ use std::time::Duration;
 
 use zephyrfs_runtime::Random;
 
-use crate::{Client, NodeClient, Request};
+use crate::{Api, Client, NodeClient, Request};
 pub use copy::CopyOptions;
 pub use error::TransferError;
 pub use get::{GetOptions, ReadFiles, StoredFile};
@@ -115,6 +115,11 @@ impl Files {
             confirm: Arc::new(confirm),
             ..self
         }
+    }
+
+    /// Returns a typed client of the coordinator, without a circuit breaker.
+    fn api(&self) -> Api {
+        Api::new(Arc::clone(&self.client), self.timeout).with_random(self.random.clone())
     }
 
     /// Deletes a file. It can be [restored](Self::restore) for a while.

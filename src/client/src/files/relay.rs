@@ -19,7 +19,7 @@ pub use super::put::{Ending, Writer};
 use super::suspects::Suspects;
 use super::transfer::Nodes;
 use crate::{
-    Access, Client, ClientError, ClientFiles, EncryptionKey, Endpoints, Files, NodeClient, Request,
+    Access, Api, Client, ClientError, ClientFiles, EncryptionKey, Endpoints, Files, NodeClient, Request,
     RetrySafety, Token, TransferError,
 };
 
@@ -97,6 +97,11 @@ impl Relay {
 }
 
 impl Caller {
+    /// Returns a client of the coordinator with the rights of this caller.
+    pub fn api(&self) -> Api {
+        self.0.api()
+    }
+
     /// Sends a request to the coordinator.
     pub async fn ask<T: DeserializeOwned>(&self, mut request: Request<'_>) -> Result<T, ClientError> {
         request.is_list = request.retry_safety == RetrySafety::ReadOnly;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
@@ -16,7 +16,7 @@ use super::dry_run::Growth;
 use super::suspects::Suspects;
 use super::tickets::TicketQueue;
 use super::window::Window;
-use crate::{ApiResponse, ClientError, IdempotencyKey, Request, RetrySafety, StatusCode};
+use crate::{Api, ApiResponse, ClientError, IdempotencyKey, Request, RetrySafety, StatusCode};
 
 /// Capability of nodes that serve chunks over HTTP.
 pub(super) const CHUNKS_HTTP: &str = "chunks-http";
@@ -27,11 +27,11 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 /// State of one call of [`Files`].
 pub(super) struct Transfer {
     pub(super) files: Files,
+    /// Has a circuit breaker, which all requests of this call share.
+    pub(super) api: Api,
     done_bytes: AtomicU64,
     total_bytes: AtomicU64,
     known: Mutex<(Option<Instant>, Arc<Nodes>)>,
-    /// Set once no coordinator could be reached for long. Thousands of files would wait for each of them otherwise.
-    has_given_up: AtomicBool,
     pub(super) window: Window,
     pub(super) suspects: Suspects,
     pub(super) ticket_queue: TicketQueue,
@@ -66,10 +66,10 @@ impl Transfer {
     pub(super) fn new(files: &Files) -> Self {
         Self {
             files: files.clone(),
+            api: files.api().with_circuit_breaker(),
             done_bytes: AtomicU64::new(0),
             total_bytes: AtomicU64::new(0),
             known: Mutex::default(),
-            has_given_up: AtomicBool::new(false),
             window: Window::new(),
             suspects: Suspects::within(
                 files
@@ -84,20 +84,12 @@ impl Transfer {
 
     /// Sends a request to the coordinator.
     pub(super) async fn ask(&self, request: &Request<'_>) -> Result<ApiResponse, ClientError> {
-        if self.has_given_up.load(Ordering::Relaxed) {
-            let attempts = "the coordinators were unavailable before".to_owned();
-            return Err(ClientError::Unavailable { attempts });
-        }
-        let response = self.files.client.send(request, self.files.timeout).await;
-        if let Err(ClientError::Unavailable { .. } | ClientError::UnknownOutcome { .. }) = &response {
-            self.give_up();
-        }
-        response
+        Ok(self.api.send(request, |_| {}).await?)
     }
 
     /// Makes all further requests fail at once.
     pub(super) fn give_up(&self) {
-        self.has_given_up.store(true, Ordering::Relaxed);
+        self.api.give_up();
     }
 
     /// Returns `None` if the coordinator does not know the item.

@@ -1,0 +1,39 @@
+//! Routes for tokens, invitations and certificates.
+
+use zephyrfs_proto::coordinator::{CreateInvitationRequest, CreateInvitationResponse};
+use zephyrfs_proto::rest::{
+    CreateTokenRequest, CreatedToken, List, RevokeCertificateRequest, Success, TokenRecord,
+};
+
+use super::{Api, Call, Pages};
+use crate::{Request, RetrySafety};
+
+impl Api {
+    /// Lists tokens, without their secret parts, and revoked certificates.
+    pub fn tokens(&self) -> Pages<List<TokenRecord>> {
+        Pages::new(self, Request::get(["tokens"]))
+    }
+
+    /// Creates a token. The request is not retried once it may have arrived, because that would create another one.
+    pub fn create_token(&self, token: &CreateTokenRequest) -> Call<'static, CreatedToken> {
+        self.post(&["tokens"], token, RetrySafety::Unsafe)
+    }
+
+    /// Revokes the token with this id.
+    pub fn revoke_token<'r>(&self, id: &'r str) -> Call<'r, Success> {
+        self.call(Request::delete(["tokens", id], self.new_key()))
+    }
+
+    /// Creates an invitation for storage nodes. Like [`Self::create_token`], it is not retried.
+    pub fn create_invitation(
+        &self,
+        invitation: &CreateInvitationRequest,
+    ) -> Call<'static, CreateInvitationResponse> {
+        self.post(&["invitations"], invitation, RetrySafety::Unsafe)
+    }
+
+    /// Revokes a certificate.
+    pub fn revoke_certificate(&self, certificate: &RevokeCertificateRequest) -> Call<'static, Success> {
+        self.post(&["certificates", "revoke"], certificate, RetrySafety::Idempotent)
+    }
+}

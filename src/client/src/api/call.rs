@@ -1,0 +1,140 @@
+//! One request, together with the type of its response.
+
+use std::marker::PhantomData;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use super::{Api, ApiError, Batch};
+use crate::{ApiResponse, ClientError, IdempotencyKey, Request, RetrySafety, StatusCode};
+
+/// A request that has not been sent yet. Awaiting it sends it, and returns a `T` or an [`ApiError`].
+#[must_use = "a call is sent only when it is awaited"]
+pub struct Call<'r, T> {
+    api: Api,
+    /// An error if the request cannot be encoded.
+    request: Result<Request<'r>, ClientError>,
+    decode: fn(&ApiResponse) -> Result<T, ClientError>,
+}
+
+/// The unmodified JSON of a response, for callers that print it or pass it on.
+#[derive(Debug)]
+pub struct Json<T> {
+    response: ApiResponse,
+    decoded: PhantomData<fn() -> T>,
+}
+
+impl<'r, T: DeserializeOwned> Call<'r, T> {
+    pub(super) fn new(api: &Api, request: Result<Request<'r>, ClientError>) -> Self {
+        Self {
+            api: api.clone(),
+            request,
+            decode: ApiResponse::read,
+        }
+    }
+
+    /// Creates a call whose response can be long. It is decoded without a JSON tree, which would take most of the time.
+    pub(super) fn long(api: &Api, mut request: Request<'r>) -> Self {
+        request.is_list = true;
+        Self {
+            api: api.clone(),
+            request: Ok(request),
+            decode: ApiResponse::read_list,
+        }
+    }
+}
+
+impl<'r, T> Call<'r, T> {
+    /// Replaces the idempotency key, in order to repeat an earlier write whose outcome is unknown.
+    pub fn with_key(self, key: IdempotencyKey) -> Self {
+        self.with_retry_safety(RetrySafety::Keyed(key))
+    }
+
+    pub(super) fn with_retry_safety(self, retry_safety: RetrySafety) -> Self {
+        self.map_request(|request| Request {
+            retry_safety,
+            ..request
+        })
+    }
+
+    pub(super) fn retry_for(self, time: Duration) -> Self {
+        self.map_request(|request| request.retry_for(time))
+    }
+
+    pub(super) fn map_request(mut self, change: impl FnOnce(Request<'r>) -> Request<'r>) -> Self {
+        self.request = self.request.map(change);
+        self
+    }
+
+    /// Sends the request. Returns `None` if the coordinator does not know the item or the route (status 404).
+    pub async fn optional(self) -> Result<Option<T>, ApiError> {
+        match self.send().await {
+            Ok(value) => Ok(Some(value)),
+            Err(error) if error.status() == Some(StatusCode::NOT_FOUND) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Sends the request, and returns the response without decoding it. If that takes long, `notify` gets the reason once.
+    pub async fn json(self, notify: impl FnMut(&str)) -> Result<Json<T>, ApiError> {
+        let mut request = self.request?;
+        request.is_list = false;
+        let response = Box::pin(self.api.send(&request, notify)).await?;
+        Ok(Json {
+            response,
+            decoded: PhantomData,
+        })
+    }
+
+    pub(super) async fn batch(self) -> Result<Batch<T>, ApiError> {
+        let request = self.request?;
+        let response = send_quietly(&self.api, &request).await?;
+        Ok(Batch {
+            response: (self.decode)(&response)?,
+            url: response.url,
+            follows_unknown_outcome: response.follows_unknown_outcome,
+        })
+    }
+
+    async fn send(self) -> Result<T, ApiError> {
+        Ok(self.batch().await?.response)
+    }
+}
+
+/// Not generic, so that all calls share the code. The box keeps the futures of the callers small.
+fn send_quietly<'r>(api: &'r Api, request: &'r Request<'r>) -> BoxFuture<'r, Result<ApiResponse, ApiError>> {
+    Box::pin(api.send(request, |_| {}))
+}
+
+impl<'r, T: 'r> IntoFuture for Call<'r, T> {
+    type Output = Result<T, ApiError>;
+    type IntoFuture = BoxFuture<'r, Self::Output>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(self.send())
+    }
+}
+
+impl<T> Json<T> {
+    /// Returns the JSON.
+    pub const fn body(&self) -> &Value {
+        &self.response.body
+    }
+
+    /// Returns the response with the endpoint that sent it.
+    pub fn into_response(self) -> ApiResponse {
+        self.response
+    }
+}
+
+impl<T: DeserializeOwned> Json<T> {
+    /// Decodes the JSON.
+    ///
+    /// # Errors
+    /// `InvalidResponse` if it does not have the expected fields.
+    pub fn read(&self) -> Result<T, ClientError> {
+        self.response.read()
+    }
+}

@@ -1,0 +1,95 @@
+//! Routes for the replicas of the coordinator.
+//!
+//! Changes of the membership take no idempotency key, so they are not retried once they may have taken effect.
+
+use std::time::Duration;
+
+use serde_json::json;
+use zephyrfs_proto::rest::{
+    BackupResponse, ClusterStatus, ResizeRequest, Success, TransferLeaderRequest, WholeNumber,
+};
+
+use super::{Api, ApiError, Call};
+use crate::{Request, RetrySafety, Stream};
+
+/// Time for retries of a request that may run for an hour. It is enough for an election or a restart. Other causes, such as a
+/// full disk or wrong credentials, need a person.
+const RETRY_TIME: Duration = Duration::from_secs(30);
+
+/// The changes that [`Api::watch`] reports. An empty list allows everything.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct WatchQuery<'q> {
+    /// Start after this index instead of now.
+    pub after: Option<u64>,
+    /// Kinds of items, such as `node`.
+    pub kinds: &'q [String],
+    /// Ids of items.
+    pub ids: &'q [String],
+}
+
+impl Api {
+    /// Returns the replicas and their leader.
+    pub fn cluster_status(&self) -> Call<'static, ClusterStatus> {
+        self.get(&["cluster"])
+    }
+
+    /// Transfers leadership to a replica, by default the most up-to-date one.
+    pub fn transfer_leader(&self, to: Option<&str>) -> Call<'static, Success> {
+        let body = TransferLeaderRequest {
+            to: to.map(str::to_owned),
+        };
+        self.post(&["cluster", "transfer-leader"], &body, RetrySafety::Unsafe)
+    }
+
+    /// Removes a replica that will not return.
+    pub fn remove_member<'r>(&self, name: &'r str) -> Call<'r, Success> {
+        self.call(Request::delete(["cluster", "members", name], RetrySafety::Unsafe))
+    }
+
+    /// Changes the number of voting replicas.
+    pub fn resize_cluster(&self, replicas: u16) -> Call<'static, Success> {
+        let body = ResizeRequest {
+            replicas: WholeNumber(replicas.into()),
+        };
+        self.post(&["cluster", "resize"], &body, RetrySafety::Unsafe)
+    }
+
+    /// Applies the responding replica's settings that control how data is kept.
+    pub fn apply_settings(&self) -> Call<'static, Success> {
+        self.post(
+            &["cluster", "apply-settings"],
+            &json!({}),
+            RetrySafety::Idempotent,
+        )
+    }
+
+    /// Compares the rows of all replicas. This needs a long timeout.
+    pub fn verify_cluster(&self) -> Call<'static, Success> {
+        self.post(&["cluster", "verify"], &json!({}), RetrySafety::Idempotent)
+            .retry_for(RETRY_TIME)
+    }
+
+    /// Makes the responding replica write a backup. This needs a long timeout.
+    pub fn create_backup(&self) -> Call<'static, BackupResponse> {
+        // A second backup does no harm.
+        self.post(
+            &["admin", "database", "backup"],
+            &json!({}),
+            RetrySafety::Idempotent,
+        )
+        .retry_for(RETRY_TIME)
+    }
+
+    /// Opens a stream of changes, as [`Client::open`](crate::Client::open) does.
+    pub async fn watch(&self, query: &WatchQuery<'_>) -> Result<Stream, ApiError> {
+        let after = query.after.map(|after| after.to_string());
+        let mut request = Request::get(["watch"]).optional_query("after", after);
+        if !query.kinds.is_empty() {
+            request = request.query("kinds", query.kinds.join(","));
+        }
+        for id in query.ids {
+            request = request.query("id", id);
+        }
+        Ok(self.client.open(&request, self.timeout).await?)
+    }
+}
