@@ -3,7 +3,10 @@
 //! A chunk is the file `chunks/XX/ID`, where `XX` are the first digits of its id. It is written to `incoming` first, synced and
 //! renamed, so a file below `chunks` is complete. `store.json` identifies the node and the disk.
 
+mod bad_copies;
+mod chunk_files;
 mod directory;
+mod disk_state;
 mod error;
 mod file_system;
 mod identity;
