@@ -6,7 +6,6 @@
 
 mod app;
 mod config;
-mod signals;
 mod tools;
 
 use std::process::ExitCode;
@@ -14,17 +13,16 @@ use std::process::ExitCode;
 pub use zephyrfs_api::{self as api, auth, health, metrics};
 pub use zephyrfs_service::{self as service, backups, dump_file, jobs};
 
-use signals::StopSignals;
+use zephyrfs_server::{SignalThread, program};
+
+const PROGRAM: &str = "coordinator";
 
 /// Runs the command given on the command line.
-#[allow(clippy::print_stderr, reason = "logging is not initialized yet")]
 pub fn main() -> ExitCode {
+    // Commands that transfer files need this as much as the server.
     zephyrfs_runtime::memory::avoid_huge_pages();
-    match StopSignals::listen() {
+    match SignalThread::start() {
         Ok(signals) => tools::run(std::env::args_os(), |config| app::run(&config, signals)),
-        Err(error) => {
-            eprintln!("coordinator: cannot handle signals: {error}");
-            ExitCode::FAILURE
-        }
+        Err(error) => program::fail_without_log(PROGRAM, &format!("cannot handle signals: {error}")),
     }
 }

@@ -19,20 +19,17 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory as _, Parser as _};
 use zephyrfs_client::{CredentialArgs, read_key};
+use zephyrfs_server::program;
 
 use args::{Args, Tool};
 use secrets::Secrets;
 use server::StartError;
 
 /// Runs the command.
-#[expect(clippy::print_stderr, reason = "logging may not be initialized")]
 pub fn main() -> ExitCode {
     match run(Args::parse()) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            eprintln!("gateway: {error}");
-            ExitCode::FAILURE
-        }
+        Err(error) => program::fail_without_log("gateway", &error),
     }
 }
 

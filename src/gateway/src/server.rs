@@ -7,15 +7,16 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::middleware::from_fn_with_state;
-use futures::future::join_all;
-use tokio::signal::unix::{SignalKind, signal};
+use futures::FutureExt as _;
+use futures::future::{LocalBoxFuture, join_all};
 use tokio_util::sync::CancellationToken;
 use tower_http::cors::{AllowHeaders, Any, CorsLayer};
 use zephyrfs_client::{CipherError, ClientError, TransferError};
 use zephyrfs_server::http::{ServerOptions, serve};
-use zephyrfs_server::listen;
-use zephyrfs_server::logging::{self, Log};
-use zephyrfs_tls::{Acceptor, Certificates, NewFiles, Port, TlsError, TlsFiles, Usage};
+use zephyrfs_server::logging::Log;
+use zephyrfs_server::program::{self, Threads};
+use zephyrfs_server::{CertificateReloader, StopSignals, Tasks, listen};
+use zephyrfs_tls::{Acceptor, Certificates, Port, TlsError, TlsFiles, Usage};
 
 use crate::args::Args;
 use crate::gateway::Gateway;
@@ -29,8 +30,6 @@ const BLOCKING_THREADS: usize = 8;
 
 /// A paused video or a slow pipe reads nothing for long.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(300);
-
-const CERTIFICATE_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum StartError {
@@ -60,139 +59,156 @@ pub(crate) enum StartError {
 
 /// Serves until a signal arrives.
 pub(crate) fn run(args: &Args) -> Result<(), StartError> {
-    let environment =
-        std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
-    logging::init(
-        &Log {
-            level: args.log_level,
-            format: args.log_format,
-        },
-        &environment.collect(),
-    )
-    .map_err(io::Error::other)?;
-    zephyrfs_runtime::memory::avoid_huge_pages();
-    zephyrfs_runtime::files::raise_descriptor_limit();
-    zephyrfs_runtime::threads::chosen_workers()?;
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .max_blocking_threads(BLOCKING_THREADS)
-        .enable_all()
-        .build()?;
-    let ended = runtime.block_on(serve_all(args));
-    runtime.shutdown_timeout(Duration::from_secs(1));
-    ended
+    let log = Log {
+        level: args.log_level,
+        format: args.log_format,
+    };
+    program::prepare(&log, &program::environment()).map_err(io::Error::other)?;
+    let threads = Threads {
+        max_blocking: Some(BLOCKING_THREADS),
+        ..Threads::default()
+    };
+    program::block_on(threads, serve_all(args))?
 }
 
 async fn serve_all(args: &Args) -> Result<(), StartError> {
-    let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    let mut signals = StopSignals::listen()?;
     let gateway = Arc::new(Gateway::new(args)?);
-    let load = |(certificate, key)| {
-        Certificates::load(TlsFiles {
-            certificate,
-            key,
-            ca: None,
-            peer: None,
-            usage: Usage::Server,
-        })
+    let certificates = load_certificates(args)?;
+
+    let tasks = Tasks::default();
+    let mut servers = Servers {
+        gateway: Arc::clone(&gateway),
+        certificates: certificates.clone(),
+        cors: cors(args),
+        stop: tasks.stop_token(),
+        serving: Vec::new(),
     };
-    let certificates = args
-        .tls_cert
-        .clone()
-        .zip(args.tls_key.clone())
-        .map(load)
-        .transpose()?;
-    let (stop, mut servers) = (CancellationToken::new(), Vec::new());
-    let mut start =
-        |name, address: Option<SocketAddr>, app: Router<Arc<Gateway>>, certificates: Option<Certificates>| {
-            let Some(address) = address else { return Ok(None) };
-            let listener = listen(Some(address.ip()), address.port())
-                .map_err(|error| StartError::Listen(address, error))?;
-            let url = format!(
-                "{}://{}",
-                if certificates.is_some() { "https" } else { "http" },
-                listener.local_addr()?
-            );
-            let tls = certificates.map_or_else(
-                || Acceptor::plain(Port::Http),
-                |certificates| Acceptor::encrypted(Port::Http, certificates, false),
-            );
-            let options = ServerOptions {
-                tls,
-                max_connections: MAX_CONNECTIONS,
-                write_timeout: WRITE_TIMEOUT,
-                ..ServerOptions::named(name)
-            };
-            servers.push(serve(
-                listener,
-                app.with_state(Arc::clone(&gateway)),
-                options,
-                stop.clone(),
-            ));
-            Ok::<_, StartError>(Some(url))
+    let http = servers.add_public("http", args.listen, web::router())?;
+    let s3 = match args.s3_listen {
+        Some(address) => Some(servers.add_public("s3", address, s3::router())?),
+        None => None,
+    };
+    let metrics = match args.metrics_listen {
+        Some(address) => Some(servers.add("metrics", address, probes::router(), None)?),
+        None => None,
+    };
+    match certificates {
+        Some(certificates) => {
+            tasks.supervise("certificates", move || watch_certificates(gateway, certificates))
+        }
+        None => warn_if_exposed(args),
+    }
+    tracing::info!(http, s3, metrics, "Gateway ready");
+    zephyrfs_server::report_started();
+
+    let stopping = async {
+        signals.next().await;
+        tracing::info!("Gateway stopping");
+        tasks.stop();
+    };
+    tokio::join!(join_all(servers.serving), stopping);
+    Ok(())
+}
+
+/// The HTTP servers, and the settings that they share.
+struct Servers {
+    gateway: Arc<Gateway>,
+    certificates: Option<Certificates>,
+    cors: CorsLayer,
+    stop: CancellationToken,
+    serving: Vec<LocalBoxFuture<'static, ()>>,
+}
+
+impl Servers {
+    /// Adds a server for users, with TLS, CORS and metrics. Returns its URL.
+    fn add_public(
+        &mut self,
+        name: &'static str,
+        address: SocketAddr,
+        app: Router<Arc<Gateway>>,
+    ) -> Result<String, StartError> {
+        let observe = from_fn_with_state((Arc::clone(&self.gateway), name), probes::observe);
+        let app = app.layer(self.cors.clone()).layer(observe);
+        self.add(name, address, app, self.certificates.clone())
+    }
+
+    /// Binds the address, and returns the URL of the server.
+    fn add(
+        &mut self,
+        name: &'static str,
+        address: SocketAddr,
+        app: Router<Arc<Gateway>>,
+        certificates: Option<Certificates>,
+    ) -> Result<String, StartError> {
+        let listener =
+            listen(Some(address.ip()), address.port()).map_err(|error| StartError::Listen(address, error))?;
+        let scheme = if certificates.is_some() { "https" } else { "http" };
+        let url = format!("{scheme}://{}", listener.local_addr()?);
+        let tls = match certificates {
+            Some(certificates) => Acceptor::encrypted(Port::Http, certificates, false),
+            None => Acceptor::plain(Port::Http),
         };
-    let cors = CorsLayer::new()
+        let options = ServerOptions {
+            tls,
+            max_connections: MAX_CONNECTIONS,
+            write_timeout: WRITE_TIMEOUT,
+            ..ServerOptions::named(name)
+        };
+        let app = app.with_state(Arc::clone(&self.gateway));
+        self.serving
+            .push(serve(listener, app, options, self.stop.clone()).boxed_local());
+        Ok(url)
+    }
+}
+
+fn cors(args: &Args) -> CorsLayer {
+    CorsLayer::new()
         .allow_origin(args.cors_origin.clone())
         .allow_methods(Any)
         .allow_headers(AllowHeaders::mirror_request())
-        .expose_headers(Any);
-    let public = |name, app: Router<_>| {
-        app.layer(cors.clone())
-            .layer(from_fn_with_state((Arc::clone(&gateway), name), probes::observe))
+        .expose_headers(Any)
+}
+
+fn load_certificates(args: &Args) -> Result<Option<Certificates>, TlsError> {
+    let (Some(certificate), Some(key)) = (&args.tls_cert, &args.tls_key) else {
+        return Ok(None);
     };
-    let http = start(
-        "http",
-        Some(args.listen),
-        public("http", web::router()),
-        certificates.clone(),
-    )?;
-    let s3 = start(
-        "s3",
-        args.s3_listen,
-        public("s3", s3::router()),
-        certificates.clone(),
-    )?;
-    let metrics = start("metrics", args.metrics_listen, probes::router(), None)?;
-    if certificates.is_none()
-        && args
-            .s3_listen
-            .iter()
-            .chain([&args.listen])
-            .any(|address| !address.ip().is_loopback())
-    {
+    let files = TlsFiles {
+        certificate: certificate.clone(),
+        key: key.clone(),
+        ca: None,
+        peer: None,
+        usage: Usage::Server,
+    };
+    Certificates::load(files).map(Some)
+}
+
+/// Warns if other machines can reach a gateway without TLS.
+fn warn_if_exposed(args: &Args) {
+    let mut addresses = args.s3_listen.iter().chain([&args.listen]);
+    if addresses.any(|address| !address.ip().is_loopback()) {
         tracing::warn!(
             "Tokens and content travel without encryption; use --tls-cert and --tls-key, or a proxy with TLS"
         );
     }
-    tracing::info!(http, s3, metrics, "Gateway ready");
-    zephyrfs_server::report_started();
-    let stopping = async {
-        loop {
-            tokio::select! {
-             _ = terminate.recv() => break,
-             _ = interrupt.recv() => break,
-             () = tokio::time::sleep(CERTIFICATE_INTERVAL) => certificates.iter().for_each(|certificates| renew(&gateway, certificates)),
-            }
-        }
-        tracing::info!("Gateway stopping");
-        stop.cancel();
-    };
-    tokio::join!(join_all(servers), stopping);
-    Ok(())
 }
 
-fn renew(gateway: &Gateway, certificates: &Certificates) {
-    match certificates.reload() {
-        NewFiles::Unchanged => {}
-        NewFiles::InUse => tracing::info!("New certificates are in use"),
-        NewFiles::Unusable(error) => {
-            tracing::warn!(%error, "New certificates cannot be used; the previous ones stay in use")
+/// Uses new certificates when their files change, and reports those that expire.
+async fn watch_certificates(gateway: Arc<Gateway>, certificates: Certificates) {
+    let mut reloader = CertificateReloader::new(certificates.clone());
+    // Skip the first check: the files were just loaded.
+    reloader.tick().await;
+    loop {
+        reloader.tick().await;
+        if reloader.reload().await {
+            tracing::info!("New certificates are in use");
         }
+        let warning = certificates.expiry().warning();
+        let expiring = &gateway.metrics.certificate_expiring;
+        if warning.is_some() && expiring.get() == 0 {
+            tracing::warn!(warning, "A certificate expires soon, or has expired");
+        }
+        expiring.set(warning.is_some().into());
     }
-    let (warning, expiring) = (
-        certificates.expiry().warning(),
-        &gateway.metrics.certificate_expiring,
-    );
-    if warning.is_some() && expiring.get() == 0 {
-        tracing::warn!(warning, "A certificate expires soon, or has expired");
-    }
-    expiring.set(warning.is_some().into());
 }

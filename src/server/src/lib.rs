@@ -1,14 +1,22 @@
-//! What the servers of ZephyrFS have in common: an HTTP server that slow clients cannot exhaust, one format of logs, messages to
-//! systemd, and the generation of shell completions and man pages.
+//! What the servers of ZephyrFS have in common: the start of a [program], signals, background tasks, certificate reloading, an
+//! HTTP server that slow clients cannot exhaust, one format of logs, messages to systemd, and the generation of shell completions
+//! and man pages.
 //!
 //! Internal: any release may change this crate.
 
+mod certificates;
 pub mod help_files;
 pub mod http;
 mod listen;
 pub mod logging;
+pub mod program;
 mod service_manager;
+mod signals;
+mod tasks;
 
+pub use certificates::CertificateReloader;
 pub use listen::listen;
 pub use service_manager::report_started;
+pub use signals::{SignalThread, StopSignal, StopSignals};
+pub use tasks::Tasks;
 pub use zephyrfs_runtime::{Throttle, panics};

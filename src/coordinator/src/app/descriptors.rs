@@ -1,7 +1,7 @@
 //! Distribution of file descriptors among the listeners, so that many connections to one port cannot exhaust those of
 //! the databases, the other ports, and in particular the health checks.
 
-use zephyrfs_runtime::files::{descriptor_limit, raise_descriptor_limit};
+use zephyrfs_runtime::files::descriptor_limit;
 
 /// Descriptors reserved for everything except connections: databases, backups, listeners, the runtime.
 const RESERVED_DESCRIPTORS: usize = 128;
@@ -27,10 +27,9 @@ pub(super) struct ConnectionLimits {
     pub(super) peers: usize,
 }
 
-/// Raises the limit of file descriptors and distributes them: `configured` connections for each of `apis` APIs, or
+/// Distributes the file descriptors: `configured` connections for each of `apis` APIs, or
 /// fewer, with a warning, if there are too few descriptors. Some are reserved for other replicas, if there are any.
 pub(super) fn connection_limits(configured: usize, apis: usize, is_single_replica: bool) -> ConnectionLimits {
-    raise_descriptor_limit();
     let descriptors = descriptor_limit();
     let peers = if is_single_replica {
         0

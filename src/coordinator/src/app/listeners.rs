@@ -18,6 +18,15 @@ pub(super) struct Listeners {
     pub(super) peers: Option<TcpListener>,
 }
 
+/// Actual ports of the listeners. The configured ones can be 0.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct BoundPorts {
+    pub(super) grpc: Option<u16>,
+    pub(super) rest: Option<u16>,
+    pub(super) health: Option<u16>,
+    pub(super) peers: Option<u16>,
+}
+
 impl Listeners {
     /// Binds all ports.
     pub(super) fn bind(config: &Config) -> Result<Self, AppError> {
@@ -57,6 +66,15 @@ impl Listeners {
             peers,
         })
     }
+
+    pub(super) fn ports(&self) -> BoundPorts {
+        BoundPorts {
+            grpc: port_of(&self.grpc),
+            rest: self.rest.as_ref().and_then(port_of),
+            health: port_of(&self.health),
+            peers: self.peers.as_ref().and_then(port_of),
+        }
+    }
 }
 
 fn bind(
@@ -74,7 +92,6 @@ fn bind(
     })
 }
 
-/// Returns the port of a listener.
-pub(super) fn port_of(listener: &TcpListener) -> Option<u16> {
+fn port_of(listener: &TcpListener) -> Option<u16> {
     listener.local_addr().ok().map(|address| address.port())
 }

@@ -12,6 +12,7 @@ use zephyrfs_raft::{Clock, DurableEngine};
 use zephyrfs_runtime::panics;
 
 use super::error::AppError;
+use super::listeners::BoundPorts;
 use super::settings;
 use super::tls::Tls;
 use crate::config::{Config, DatabaseEngine};
@@ -71,7 +72,7 @@ impl OpenedEngine {
     /// Opens the configured engine.
     pub(super) async fn open(
         config: &Config,
-        ports: settings::BoundPorts,
+        ports: BoundPorts,
         metrics: &Metrics,
         tls: &Tls,
         upgrade_gate: UpgradeGate,
@@ -129,7 +130,7 @@ impl OpenedEngine {
 /// for other damage. Both are reported as errors here.
 async fn open_raft(
     config: &Config,
-    ports: settings::BoundPorts,
+    ports: BoundPorts,
     metrics: &Metrics,
     tls: &Tls,
     upgrade_gate: UpgradeGate,

@@ -18,7 +18,7 @@ use zephyrfs_service::{Limits, Settings};
 use zephyrfs_tls::{Acceptor, Port};
 
 use super::error::AppError;
-use super::listeners::Listeners;
+use super::listeners::{BoundPorts, Listeners};
 use super::memory;
 use super::opened::Observed;
 use super::tls::Tls;
@@ -33,13 +33,6 @@ pub(super) const DRAIN_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// Time for the health port to finish its requests, after the other servers have stopped.
 const PROBES_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// Actual ports of the listeners. The configured ones can be 0.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct BoundPorts {
-    pub(super) grpc: Option<u16>,
-    pub(super) peers: Option<u16>,
-}
 
 /// Returns the address of the gRPC API for clients. It has the same host as the address for peers.
 fn client_address(peer_address: &str, grpc_port: Option<u16>) -> String {
@@ -204,16 +197,27 @@ fn largest_request(config: &Config) -> usize {
     config.grpc.max_message_size.max(config.limits.max_body_size)
 }
 
+/// Returns the memory for bodies, which both APIs share.
+pub(super) fn body_memory(config: &Config) -> BodyMemory {
+    BodyMemory::new(memory::for_bodies(
+        config.health.memory_limit,
+        largest_request(config),
+    ))
+}
+
 /// Returns the options of the gRPC server.
-pub(super) fn grpc_options(config: &Config, max_connections: usize, tls: &Tls, gate: Gate) -> grpc::Options {
+pub(super) fn grpc_options(
+    config: &Config,
+    max_connections: usize,
+    tls: &Tls,
+    gate: Gate,
+    body_memory: BodyMemory,
+) -> grpc::Options {
     grpc::Options {
         gate,
         tls: tls.acceptor(Port::Grpc),
         max_message_size: config.grpc.max_message_size,
-        body_memory: BodyMemory::new(memory::for_bodies(
-            config.health.memory_limit,
-            largest_request(config),
-        )),
+        body_memory,
         reflection: config.grpc.enable_reflection,
         default_deadline: config.limits.request_timeout,
         max_connection_age: config.grpc.max_connection_age,

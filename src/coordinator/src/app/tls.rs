@@ -3,22 +3,19 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use tokio_util::sync::CancellationToken;
 use zephyrfs_api::auth::Gate;
 use zephyrfs_api::metrics::CertificateMetrics;
-use zephyrfs_runtime::{Throttle, clock, panics};
+use zephyrfs_runtime::{Throttle, clock};
+use zephyrfs_server::CertificateReloader;
 use zephyrfs_service::{Joining, Service};
 use zephyrfs_tls::joined::NodeAuthority;
 use zephyrfs_tls::{
-    Acceptor, Certificates, Connector, Expiry, Failures, NewFiles, Port, TlsError, TlsFiles, Usage, Validity,
+    Acceptor, Certificates, Connector, Expiry, Failures, Port, TlsError, TlsFiles, Usage, Validity,
     read_certificates,
 };
 
 use super::error::AppError;
 use crate::config::{Config, TlsMode};
-
-/// Interval between checks for new files. Programs that renew certificates leave days for it.
-const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Interval at which revocations are looked up.
 const REVOCATION_INTERVAL: Duration = Duration::from_secs(1);
@@ -114,7 +111,8 @@ impl Tls {
 
     /// Keeps the CA of joined nodes and the warnings about certificates current, for ever.
     pub(super) async fn follow_certificates(&self, service: &Service) {
-        let (mut node_ca, log_throttle) = (None::<Validity>, Throttle::new(Duration::from_mins(10)));
+        let mut node_ca: Option<Validity> = None;
+        let log_throttle = Throttle::new(Duration::from_mins(10));
         while let Some(certificates) = &self.certificates {
             match read_joining(&self.config) {
                 Ok(Some(joining)) => {
@@ -137,7 +135,7 @@ impl Tls {
             {
                 tracing::debug!(%error, "Cannot share the expiry of certificates");
             }
-            tokio::time::sleep(CHECK_INTERVAL).await;
+            tokio::time::sleep(CertificateReloader::INTERVAL).await;
         }
     }
 
@@ -161,41 +159,21 @@ impl Tls {
         }
     }
 
-    /// Uses new files when they appear, until `stop`.
-    pub(super) async fn watch(self, metrics: CertificateMetrics, stop: CancellationToken) {
+    /// Uses new files when they appear, for ever.
+    pub(super) async fn watch(self, metrics: CertificateMetrics) {
         let Some(certificates) = self.certificates else {
             return;
         };
-        let mut ticks = tokio::time::interval(CHECK_INTERVAL);
+        let mut reloader = CertificateReloader::new(certificates.clone()).without_repeated_warnings();
         let mut warned_at = None;
-        let mut unusable: Option<String> = None;
         loop {
             let expiry = certificates.expiry();
-            metrics.observe(expiry, unusable.is_some());
+            metrics.observe(expiry, reloader.has_unusable_files());
             warn_before_end(expiry, &mut warned_at);
-            tokio::select! {
-                _ = ticks.tick() => {}
-                () = stop.cancelled() => return,
-            }
-            let reloading = certificates.clone();
-            let Ok(found) = panics::blocking(move || reloading.reload()).await else {
-                continue;
-            };
-            match found {
-                NewFiles::Unchanged => unusable = None,
-                NewFiles::InUse => {
-                    unusable = None;
-                    warned_at = None;
-                    tracing::info!("New certificates are in use for new connections");
-                }
-                NewFiles::Unusable(error) => {
-                    // While files are replaced one after another, they may not match for a moment.
-                    let reason = error.to_string();
-                    if unusable.as_ref() != Some(&reason) {
-                        tracing::warn!(%error, "New certificates cannot be used; the previous ones stay in use");
-                        unusable = Some(reason);
-                    }
-                }
+            reloader.tick().await;
+            if reloader.reload().await {
+                warned_at = None;
+                tracing::info!("New certificates are in use for new connections");
             }
         }
     }

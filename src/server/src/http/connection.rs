@@ -19,9 +19,9 @@ use super::ServerOptions;
 use super::client_stream::ClientStream;
 use super::header_timer::{DataReceived, HeaderTimer};
 
-/// Signals that end the connections of a server.
+/// Tokens that end the connections of a server.
 #[derive(Debug, Clone)]
-pub(super) struct StopSignals {
+pub(super) struct StopTokens {
     /// Finish the current request, then close.
     pub(super) graceful: CancellationToken,
     /// Close immediately.
@@ -35,7 +35,7 @@ pub(super) async fn serve(
     app: Router,
     options: &ServerOptions,
     slot_needed: Arc<Notify>,
-    stop: &StopSignals,
+    stop: &StopTokens,
 ) {
     // Responses are small and clients wait for them, so they must not be delayed to fill a packet.
     if let Err(error) = stream.set_nodelay(true) {

@@ -16,7 +16,7 @@ use tokio_util::task::TaskTracker;
 use tower::util::MapResponseLayer;
 
 use super::ServerOptions;
-use super::connection::{self, StopSignals};
+use super::connection::{self, StopTokens};
 use super::slots::Slots;
 use super::unread_body::read_rest;
 use crate::Throttle;
@@ -38,7 +38,7 @@ pub async fn serve(listener: TcpListener, app: Router, options: ServerOptions, s
     let app = app.layer(MapResponseLayer::new(move |response| shared.take_turns(response)));
     let connections = TaskTracker::new();
     let log_throttle = Throttle::new(LOG_INTERVAL);
-    let stop = StopSignals {
+    let stop = StopTokens {
         graceful: shutdown.clone(),
         immediate: CancellationToken::new(),
     };

@@ -1,7 +1,4 @@
-//! SIGTERM and SIGINT (Ctrl-C), from the first moment of the process.
-//!
-//! As process 1 of a container, a program ignores both unless it handles them. So a thread waits for them from the start.
-//! It ends the process, unless the server has taken over and stops in order.
+//! SIGTERM and SIGINT (Ctrl-C).
 
 use std::io;
 use std::sync::Arc;
@@ -17,7 +14,7 @@ const TIME_FOR_COMMANDS: Duration = Duration::from_millis(100);
 
 /// A signal that asks the process to stop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum StopSignal {
+pub enum StopSignal {
     /// SIGTERM, from a service manager or container runtime.
     Terminate,
     /// SIGINT, from a user at the terminal.
@@ -25,7 +22,8 @@ pub(crate) enum StopSignal {
 }
 
 impl StopSignal {
-    pub(crate) const fn name(self) -> &'static str {
+    /// Returns the name for logs, such as `SIGTERM`.
+    pub const fn name(self) -> &'static str {
         match self {
             Self::Terminate => "SIGTERM",
             Self::Interrupt => "SIGINT",
@@ -41,80 +39,106 @@ impl StopSignal {
     }
 }
 
-/// Stop signals that this process has received.
-#[derive(Debug, Clone)]
-pub(crate) struct StopSignals {
-    /// Number of signals, and the last one.
-    received: watch::Receiver<(u32, Option<StopSignal>)>,
+/// The stop signals that this process receives.
+#[derive(Debug)]
+pub struct StopSignals {
+    terminate: Signal,
+    interrupt: Signal,
+}
+
+impl StopSignals {
+    /// Handles signals on the current async runtime. From now on, they no longer end the process.
+    ///
+    /// # Errors
+    /// If the handlers cannot be set up.
+    pub fn listen() -> io::Result<Self> {
+        Ok(Self {
+            terminate: signal(SignalKind::terminate())?,
+            interrupt: signal(SignalKind::interrupt())?,
+        })
+    }
+
+    /// Waits for the next signal. Cancelling this loses none.
+    pub async fn next(&mut self) -> StopSignal {
+        tokio::select! {
+            _ = self.terminate.recv() => StopSignal::Terminate,
+            _ = self.interrupt.recv() => StopSignal::Interrupt,
+        }
+    }
+}
+
+/// A thread that handles [`StopSignals`] from the first moment of the process.
+///
+/// As process 1 of a container, a program ignores both signals unless it handles them. The thread ends the process, unless a
+/// server has taken over and stops in order.
+#[derive(Debug)]
+pub struct SignalThread {
+    last_signal: watch::Receiver<Option<StopSignal>>,
     /// The server waits for signals. Otherwise they end the process.
     is_awaited: Arc<AtomicBool>,
 }
 
-impl StopSignals {
-    /// Handles signals from now on. Each one ends the process until [`StopSignals::take_over`] is called.
+impl SignalThread {
+    /// Handles signals from now on. Each one ends the process until [`Self::take_over`] is called.
     ///
     /// # Errors
     /// If the handlers or the thread cannot be set up.
-    pub(crate) fn listen() -> io::Result<Self> {
+    pub fn start() -> io::Result<Self> {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()?;
-        let (terminate, interrupt) = {
+        let signals = {
             let _context = runtime.enter();
-            (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?)
+            StopSignals::listen()?
         };
-        let (sender, received) = watch::channel((0, None));
+        let (sender, last_signal) = watch::channel(None);
         let is_awaited = Arc::new(AtomicBool::new(false));
         let is_server_waiting = Arc::clone(&is_awaited);
         thread::Builder::new()
             .name("signals".to_owned())
-            .spawn(move || runtime.block_on(receive(terminate, interrupt, &sender, &is_server_waiting)))?;
-        Ok(Self { received, is_awaited })
+            .spawn(move || runtime.block_on(forward_or_exit(signals, &sender, &is_server_waiting)))?;
+        Ok(Self {
+            last_signal,
+            is_awaited,
+        })
     }
 
-    /// From now on, signals only end [`StopSignals::next`].
-    pub(crate) fn take_over(&self) {
+    /// From now on, signals only end [`Self::next`].
+    pub fn take_over(&self) {
         self.is_awaited.store(true, Ordering::SeqCst);
     }
 
     /// From now on, a signal ends the process at once.
-    pub(crate) fn give_back(&self) {
+    pub fn give_back(&self) {
         self.is_awaited.store(false, Ordering::SeqCst);
     }
 
     /// Waits for the next signal.
-    pub(crate) async fn next(&mut self) -> StopSignal {
+    pub async fn next(&mut self) -> StopSignal {
         loop {
-            if self.received.changed().await.is_err() {
+            if self.last_signal.changed().await.is_err() {
                 // The thread has ended, which happens only together with the process.
                 std::future::pending::<()>().await;
             }
-            if let (_, Some(signal)) = *self.received.borrow_and_update() {
+            if let Some(signal) = *self.last_signal.borrow_and_update() {
                 return signal;
             }
         }
     }
 }
 
-async fn receive(
-    mut terminate: Signal,
-    mut interrupt: Signal,
-    sender: &watch::Sender<(u32, Option<StopSignal>)>,
+async fn forward_or_exit(
+    mut signals: StopSignals,
+    server: &watch::Sender<Option<StopSignal>>,
     is_awaited: &AtomicBool,
 ) {
     loop {
-        let signal = tokio::select! {
-            _ = terminate.recv() => StopSignal::Terminate,
-            _ = interrupt.recv() => StopSignal::Interrupt,
-        };
+        let signal = signals.next().await;
         if !is_awaited.load(Ordering::SeqCst) {
             // Some commands end by themselves with a message. All data is written so that a crash at any time does no harm.
             tokio::time::sleep(TIME_FOR_COMMANDS).await;
             std::process::exit(signal.exit_code());
         }
-        sender.send_modify(|(count, last)| {
-            *count += 1;
-            *last = Some(signal);
-        });
+        server.send_replace(Some(signal));
     }
 }

@@ -1,0 +1,91 @@
+//! The identity of the node, and the callers that it admits.
+
+use zephyrfs_client::NodeClient;
+use zephyrfs_runtime::panics::blocking;
+use zephyrfs_tls::{Certificates, Credentials, Role, Subject, TlsFiles, Usage};
+
+use crate::args::{Access, Args};
+use crate::disk;
+use crate::error::StartError;
+use crate::join::Joined;
+
+/// Reads the credentials or joins, and completes the id and the coordinators.
+pub(super) async fn identify(args: &mut Args) -> Result<(Credentials, Option<Joined>), StartError> {
+    // An empty variable means no id.
+    args.id.take_if(|id| id.is_empty());
+    if let Some(invitation) = &args.join {
+        let joined = Joined::start(invitation, args, id_on_disks(args).await).await?;
+        args.id = Some(joined.id().to_owned());
+        args.coordinator = joined.coordinators.clone();
+        return Ok((joined.credentials(), Some(joined)));
+    }
+    let credentials = args.credentials.read()?;
+    if args.id.is_none()
+        && credentials.token.is_none()
+        && let Some((certificate, _)) = &credentials.files.identity
+        && let Ok(subject) = Subject::in_file(certificate)
+        && subject.has_role(Role::Node.as_str())
+    {
+        args.id = Some(id_on_disks(args).await.unwrap_or(subject.name));
+    }
+    Ok((credentials, None))
+}
+
+async fn id_on_disks(args: &Args) -> Option<String> {
+    for root in args.data.clone() {
+        if let Ok(Ok(Some(id))) =
+            tokio::time::timeout(args.disk_timeout, blocking(move || disk::node_id_on(&root))).await
+        {
+            return Some(id);
+        }
+    }
+    None
+}
+
+/// Returns who may use the chunks. A node with credentials belongs to a protected cluster, so it must not be open by default.
+pub(super) fn access(args: &Args, credentials: &Credentials) -> Result<Access, StartError> {
+    let subject = credentials
+        .files
+        .identity
+        .as_ref()
+        .map(|(certificate, _)| Subject::in_file(certificate));
+    let has_certificate = subject.is_some();
+    let has_role = subject.is_some_and(|subject| {
+        credentials.files.ca.is_some() || subject.is_ok_and(|subject| !subject.roles.is_empty())
+    });
+    let usual = if has_role || credentials.token.is_some() {
+        Access::Clients
+    } else {
+        Access::Everybody
+    };
+    let access = args.access.unwrap_or(usual);
+    // Clients send tickets only over HTTPS, which a proxy may provide.
+    let is_encrypted = args
+        .advertise
+        .as_deref()
+        .filter(|address| address.contains("://"))
+        .map_or(has_certificate, NodeClient::is_encrypted);
+    if access == Access::Clients && !is_encrypted {
+        return Err(StartError::NoCertificate);
+    }
+    Ok(access)
+}
+
+pub(super) fn certificates(credentials: &Credentials) -> Result<Option<Certificates>, StartError> {
+    let Some((certificate, key)) = credentials.files.identity.clone() else {
+        return Ok(None);
+    };
+    let ca = credentials.files.ca.clone();
+    let usage = if credentials.token.is_none() && ca.is_some() {
+        Usage::Node
+    } else {
+        Usage::Server
+    };
+    Ok(Some(Certificates::load(TlsFiles {
+        certificate,
+        key,
+        ca,
+        peer: None,
+        usage,
+    })?))
+}
