@@ -8,6 +8,7 @@ use reqwest::redirect::Policy;
 use reqwest::{Client, StatusCode, Url};
 
 use crate::access::Access;
+use crate::api::Cause;
 use crate::request::{Request, RetrySafety};
 use crate::transport::{Http, Resolver, TransportError};
 
@@ -15,10 +16,6 @@ use crate::transport::{Http, Resolver, TransportError};
 /// write.
 const REQUEST_TIMEOUT: HeaderName = HeaderName::from_static("request-timeout");
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
-/// Error of the HTTP library if the response is HTTP/2, which the gRPC port speaks.
-const NOT_HTTP_1: &str = "invalid HTTP version";
-/// Error of the TLS library if the server refuses a revoked certificate.
-pub(crate) const REVOKED: &str = "alert: CertificateRevoked";
 const GRPC_PORT: &str = "this is the gRPC port; the REST API has port 8090 by default";
 /// Protects against endless responses. The description of a file with a million chunks fits.
 const MAX_BODY_BYTES: usize = 512 << 20;
@@ -117,7 +114,7 @@ pub(crate) async fn send_once(
     let mut response = match http.send(builder).await {
         Ok(response) => response,
         Err(TransportError::NotSent(reason)) => return AttemptResult::NotSent(reason),
-        Err(TransportError::NoResponse(reason)) if reason.contains(NOT_HTTP_1) => {
+        Err(TransportError::NoResponse(reason)) if Cause::of_connection(&reason) == Some(Cause::GrpcPort) => {
             return AttemptResult::OtherService(GRPC_PORT.to_owned());
         }
         Err(error) => return AttemptResult::NoResponse(reason(&error, limit)),

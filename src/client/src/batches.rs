@@ -41,11 +41,11 @@ pub(crate) struct Batches(Mutex<HashMap<Destination, Arc<Lane>>>);
 pub(crate) struct Lane {
     url: Url,
     waiting: Mutex<Vec<(Item, oneshot::Sender<Reply>)>>,
-    state: Mutex<State>,
+    state: Mutex<LaneState>,
 }
 
 #[derive(Default)]
-enum State {
+enum LaneState {
     #[default]
     Untried,
     /// The node may be old or hang, so it gets one batch at a time until it has answered one.
@@ -80,9 +80,9 @@ impl Batches {
 impl Lane {
     fn is_paused(&self) -> bool {
         match *self.state.lock() {
-            State::Untried | State::Works => false,
-            State::Trying => true,
-            State::FailedAt(at) => at.elapsed() < PAUSE,
+            LaneState::Untried | LaneState::Works => false,
+            LaneState::Trying => true,
+            LaneState::FailedAt(at) => at.elapsed() < PAUSE,
         }
     }
 
@@ -120,19 +120,19 @@ impl Lane {
         if items.len() < 2 || self.is_paused() {
             return;
         }
-        if let state @ (State::Untried | State::FailedAt(_)) = &mut *self.state.lock() {
-            *state = State::Trying;
+        if let state @ (LaneState::Untried | LaneState::FailedAt(_)) = &mut *self.state.lock() {
+            *state = LaneState::Trying;
         }
         match timeout(within, self.exchange(&http, &items)).await {
             Ok(Ok(replies)) => {
-                *self.state.lock() = State::Works;
+                *self.state.lock() = LaneState::Works;
                 for (sender, reply) in senders.into_iter().zip(replies) {
                     let _caller_left = sender.send(reply);
                 }
             }
             failure => {
                 tracing::debug!(?failure, url = %self.url, "A batch failed; its chunks are transferred one by one");
-                *self.state.lock() = State::FailedAt(Instant::now());
+                *self.state.lock() = LaneState::FailedAt(Instant::now());
             }
         }
     }
@@ -151,7 +151,8 @@ impl Lane {
         if response.status() == StatusCode::SERVICE_UNAVAILABLE {
             return Ok(Vec::new());
         }
-        let (mut response, mut body) = (response.error_for_status()?, Vec::new());
+        let mut response = response.error_for_status()?;
+        let mut body = Vec::new();
         while let Some(part) = response.chunk().await? {
             body.extend_from_slice(&part);
             if body.len() > items.len() * MAX_MESSAGE {

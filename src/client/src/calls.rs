@@ -1,13 +1,12 @@
-//! Typed calls of the REST API. [`Client::send`] reaches all other routes, and takes other timeouts.
+//! Common calls as methods of [`Client`]. [`Api`] has all routes, and takes other timeouts.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::Serialize;
-use serde::de::DeserializeOwned;
-use serde_json::json;
 use zephyrfs_proto::rest;
 
-use crate::{Client, ClientError, IdempotencyKey, Request, RetrySafety};
+use crate::{Api, Client, ClientError, Request, RetrySafety};
 
 /// Maximum time of a call, including failover and retries.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -16,37 +15,37 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 impl Client {
     /// Returns a file with its chunks.
     pub async fn file(&self, id: &str) -> Result<rest::GetFileInfoResponse, ClientError> {
-        self.call(Request::get(["files", id])).await
+        Ok(self.api().file_info(id).await?)
     }
 
     /// Returns a chunk with its nodes.
     pub async fn chunk(&self, id: &str) -> Result<rest::ChunkDetails, ClientError> {
-        self.call(Request::get(["chunks", id])).await
+        Ok(self.api().chunk(id).await?)
     }
 
     /// Returns a storage node.
     pub async fn node(&self, id: &str) -> Result<rest::NodeRecord, ClientError> {
-        self.call(Request::get(["nodes", id])).await
+        Ok(self.api().node(id).await?)
     }
 
     /// Returns the progress of a drain.
     pub async fn drain_status(&self, id: &str) -> Result<rest::DrainRecord, ClientError> {
-        self.call(Request::get(["nodes", id, "drain"])).await
+        Ok(self.api().drain_status(id, None).await?)
     }
 
     /// Returns the state of repair.
     pub async fn repair_status(&self) -> Result<rest::RepairRecord, ClientError> {
-        self.call(Request::get(["repair"])).await
+        Ok(self.api().repair_status().await?)
     }
 
     /// Returns the deletions that wait for an operator.
     pub async fn deletion_status(&self) -> Result<rest::DeletionRecord, ClientError> {
-        self.call(Request::get(["deletions"])).await
+        Ok(self.api().deletion_status().await?)
     }
 
     /// Returns the replicas and their leader.
     pub async fn cluster_status(&self) -> Result<rest::ClusterStatus, ClientError> {
-        self.call(Request::get(["cluster"])).await
+        Ok(self.api().cluster_status().await?)
     }
 
     /// Returns a page of the files whose ids start with `prefix`. The token of the first page is empty.
@@ -55,12 +54,7 @@ impl Client {
         prefix: &str,
         page_token: &str,
     ) -> Result<rest::List<rest::FileItem>, ClientError> {
-        self.call(
-            Request::get(["files"])
-                .query("prefix", prefix)
-                .query("page_token", page_token),
-        )
-        .await
+        Ok(self.api().files(prefix).single_page(page_token).await?)
     }
 
     /// Like [`Client::files`], with the health of each file.
@@ -69,28 +63,21 @@ impl Client {
         prefix: &str,
         page_token: &str,
     ) -> Result<rest::List<rest::FileHealth>, ClientError> {
-        self.call(
-            Request::get(["fsck"])
-                .query("prefix", prefix)
-                .query("page_token", page_token),
-        )
-        .await
+        Ok(self
+            .api()
+            .check_files(prefix, false)
+            .single_page(page_token)
+            .await?)
     }
 
     /// Checks that all data stays readable if these nodes stop together.
     pub async fn check_stop(&self, ids: &[&str]) -> Result<rest::CheckStopResponse, ClientError> {
-        let request = Request::get(["ok-to-stop"]);
-        self.call(
-            ids.iter()
-                .fold(request, |request, id| request.query("node_ids", *id)),
-        )
-        .await
+        Ok(self.api().check_stop(ids, None).await?)
     }
 
     /// Returns a page of the storage nodes. The token of the first page is empty.
     pub async fn nodes(&self, page_token: &str) -> Result<rest::List<rest::NodeRecord>, ClientError> {
-        self.call(Request::get(["nodes"]).query("page_token", page_token))
-            .await
+        Ok(self.api().nodes().single_page(page_token).await?)
     }
 
     /// Registers a file whose chunks the caller uploads itself.
@@ -98,7 +85,7 @@ impl Client {
         &self,
         file: &rest::RegisterFileRequest,
     ) -> Result<rest::RegisterFileResponse, ClientError> {
-        self.write(&["files", "register"], file).await
+        Ok(self.api().register_file(file).await?)
     }
 
     /// Starts to move all chunks away from a node.
@@ -107,25 +94,16 @@ impl Client {
         id: &str,
         options: &rest::DrainRequest,
     ) -> Result<rest::NodeStateResponse, ClientError> {
-        self.write(&["nodes", id, "drain"], options).await
+        Ok(self.api().drain(id, options.force == Some(true)).await?)
     }
 
     /// Returns a node to service.
     pub async fn activate(&self, id: &str) -> Result<rest::NodeStateResponse, ClientError> {
-        self.write(&["nodes", id, "activate"], &json!({})).await
+        Ok(self.api().activate(id).await?)
     }
 
-    async fn write<T: DeserializeOwned>(
-        &self,
-        path: &[&str],
-        body: &impl Serialize,
-    ) -> Result<T, ClientError> {
-        self.call(post(path, body, RetrySafety::Keyed(IdempotencyKey::random()))?)
-            .await
-    }
-
-    async fn call<T: DeserializeOwned>(&self, request: Request<'_>) -> Result<T, ClientError> {
-        self.send(&request, TIMEOUT).await?.read()
+    fn api(&self) -> Api {
+        Api::new(Arc::new(self.share()), TIMEOUT)
     }
 }
 

@@ -20,8 +20,8 @@ use tokio::time::{Instant, sleep};
 use zephyrfs_tls::{ClientFiles, unverified};
 
 use crate::access::Access;
-use crate::api::ApiError;
-use crate::attempt::{AttemptResult, REVOKED, http_client, send_once};
+use crate::api::{ApiError, Cause};
+use crate::attempt::{AttemptResult, http_client, send_once};
 use crate::endpoint::{Endpoint, Endpoints};
 use crate::error::ClientError;
 use crate::request::{Request, RetrySafety};
@@ -48,7 +48,7 @@ pub struct Client {
     endpoints: Endpoints,
     user_agent: &'static str,
     /// Set before the first request.
-    access: OnceLock<Access>,
+    access: Arc<OnceLock<Access>>,
     /// Position of the endpoint that is tried first: the one that responded last.
     preferred: Arc<AtomicUsize>,
     transport: Option<Arc<dyn Transport>>,
@@ -86,7 +86,7 @@ impl Client {
         Self {
             endpoints,
             user_agent,
-            access: OnceLock::new(),
+            access: Arc::default(),
             preferred: Arc::default(),
             transport: None,
             for_reads: Arc::default(),
@@ -98,7 +98,7 @@ impl Client {
     #[must_use]
     pub fn with_access(endpoints: Endpoints, user_agent: &'static str, access: Access) -> Self {
         Self {
-            access: OnceLock::from(access),
+            access: Arc::new(OnceLock::from(access)),
             ..Self::new(endpoints, user_agent)
         }
     }
@@ -106,13 +106,21 @@ impl Client {
     /// Returns a client that adds headers to each request. It shares connections with its siblings, also for writes that can be repeated.
     pub(crate) fn for_caller(&self, headers: HeaderMap) -> Self {
         Self {
+            caller: Some(headers),
+            ..self.share()
+        }
+    }
+
+    /// Returns a client with the same credentials, connections and preferred endpoint.
+    pub(crate) fn share(&self) -> Self {
+        Self {
             endpoints: self.endpoints.clone(),
             user_agent: self.user_agent,
-            access: self.access.clone(),
+            access: Arc::clone(&self.access),
             preferred: Arc::clone(&self.preferred),
             transport: self.transport.clone(),
             for_reads: Arc::clone(&self.for_reads),
-            caller: Some(headers),
+            caller: self.caller.clone(),
         }
     }
 
@@ -381,9 +389,10 @@ impl Exchange<'_> {
                 None => return Ok(ApiResponse::new(endpoint.to_string(), status, &body)),
             },
             AttemptResult::NotSent(reason) | AttemptResult::NoResponse(reason)
-                if reason.contains(REVOKED) =>
+                if Cause::of_connection(&reason) == Some(Cause::CertificateRevoked) =>
             {
-                return Ok(Err(ClientError::revoked(endpoint.to_string()).into()));
+                let error = ClientError::revoked(endpoint.to_string());
+                return Ok(Err(ApiError::new(error, Some(Cause::CertificateRevoked))));
             }
             AttemptResult::NotSent(reason) => (reason, false),
             AttemptResult::OtherService(reason) => {

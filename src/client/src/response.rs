@@ -5,7 +5,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::api::{ApiError, Cause, Reported};
+use crate::api::{ApiError, Cause};
 use crate::error::ClientError;
 
 /// Maximum length of the quote from a response that is not JSON, in characters.
@@ -28,21 +28,11 @@ pub struct ApiResponse {
 /// `details`.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-struct Failure {
+struct FailureBody {
     success: Option<bool>,
     message: Option<String>,
     error: Option<String>,
     details: Option<String>,
-}
-
-impl Failure {
-    fn cause(&self, status: StatusCode, reason: &str) -> Option<Cause> {
-        Cause::of(Reported {
-            error: self.error.as_deref().unwrap_or_default(),
-            text: reason,
-            status: Some(status),
-        })
-    }
 }
 
 impl ApiResponse {
@@ -55,11 +45,12 @@ impl ApiResponse {
         let failure = json
             .as_ref()
             .ok()
-            .and_then(|value| Failure::deserialize(value).ok());
+            .and_then(|value| FailureBody::deserialize(value).ok());
         let failed = failure.as_ref().and_then(|failure| failure.success) == Some(false);
         if !status.is_success() || failed {
             let reason = explanation(failure.as_ref(), status, body);
-            let cause = failure.unwrap_or_default().cause(status, &reason);
+            let name = failure.and_then(|failure| failure.error);
+            let cause = Cause::of_response(status, name.as_deref(), &reason);
             return Err(ApiError::new(
                 ClientError::Rejected { status, reason, url },
                 cause,
@@ -135,8 +126,10 @@ pub(crate) fn retryable(status: StatusCode) -> Option<bool> {
 
 /// Returns true if a failure only means that the server has other work.
 pub(crate) fn is_busy(status: StatusCode, body: &[u8]) -> bool {
-    serde_json::from_slice(body)
-        .is_ok_and(|failure: Failure| failure.cause(status, "") == Some(Cause::Overloaded))
+    let Ok(failure) = serde_json::from_slice::<FailureBody>(body) else {
+        return false;
+    };
+    Cause::of_response(status, failure.error.as_deref(), "") == Some(Cause::Overloaded)
 }
 
 /// Returns the reason of a failure: the coordinator's message, or else the status with a quote from the body.
@@ -145,7 +138,7 @@ pub(crate) fn explain(status: StatusCode, body: &[u8]) -> String {
     explanation(failure.as_ref(), status, body)
 }
 
-fn explanation(failure: Option<&Failure>, status: StatusCode, body: &[u8]) -> String {
+fn explanation(failure: Option<&FailureBody>, status: StatusCode, body: &[u8]) -> String {
     let text = |text: &Option<String>| text.clone().filter(|text| !text.is_empty());
     let reason = failure.and_then(|failure| {
         text(&failure.message).or_else(|| match (text(&failure.error), text(&failure.details)) {

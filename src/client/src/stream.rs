@@ -5,7 +5,8 @@ use std::time::Duration;
 use reqwest::StatusCode;
 use tokio::time::timeout;
 
-use crate::attempt::{OpenResult, REVOKED, open};
+use crate::api::Cause;
+use crate::attempt::{OpenResult, open};
 use crate::client::Client;
 use crate::endpoint::Endpoint;
 use crate::error::ClientError;
@@ -50,7 +51,9 @@ impl Client {
                     self.prefer(position);
                     return Ok(stream);
                 }
-                Err(OpenError::Retryable(reason)) if reason.contains(REVOKED) => {
+                Err(OpenError::Retryable(reason))
+                    if Cause::of_connection(&reason) == Some(Cause::CertificateRevoked) =>
+                {
                     return Err(ClientError::revoked(endpoint.to_string()));
                 }
                 Err(OpenError::Retryable(reason)) => reasons.push(format!("{endpoint} ({reason})")),

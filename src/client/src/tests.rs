@@ -83,7 +83,8 @@ async fn limit_for_retries_applies_to_failures_but_not_to_a_busy_server() {
 
 #[tokio::test]
 async fn fails_over_from_replica_without_leader() {
-    let (first, second) = (FakeServer::start([no_leader()]), FakeServer::start([done()]));
+    let first = FakeServer::start([no_leader()]);
+    let second = FakeServer::start([done()]);
     for request in [read(), keyed()] {
         send(&[first.url(), second.url()], 5000, &request).await.unwrap();
     }
@@ -101,11 +102,13 @@ async fn retries_all_endpoints_until_the_timeout() {
 
 #[tokio::test]
 async fn fails_over_from_hanging_replica_within_the_timeout() {
-    let (first, second) = (FakeServer::start([Reaction::Hang]), FakeServer::start([done()]));
+    let first = FakeServer::start([Reaction::Hang]);
+    let second = FakeServer::start([done()]);
     for request in [read(), keyed()] {
         send(&[first.url(), second.url()], 1000, &request).await.unwrap();
     }
-    let (hanging, answered) = (&first.received()[1], &second.received()[1]);
+    let hanging = &first.received()[1];
+    let answered = &second.received()[1];
     assert_eq!(
         (&hanging.line, &hanging.key, &hanging.body),
         (&answered.line, &answered.key, &answered.body)
@@ -114,8 +117,10 @@ async fn fails_over_from_hanging_replica_within_the_timeout() {
 
 #[tokio::test]
 async fn hanging_replica_does_not_get_its_share_of_a_long_timeout() {
-    let (first, second) = (FakeServer::start([Reaction::Hang]), FakeServer::start([done()]));
-    let (urls, request) = ([first.url(), second.url()], keyed());
+    let first = FakeServer::start([Reaction::Hang]);
+    let second = FakeServer::start([done()]);
+    let urls = [first.url(), second.url()];
+    let request = keyed();
     let response = tokio::time::timeout(Duration::from_secs(60), send(&urls, 3_600_000, &request)).await;
     assert!(response.unwrap().unwrap().follows_unknown_outcome);
     assert_eq!(second.lines(), ["GET /live", "POST /api/v1/files/register"]);
@@ -123,11 +128,10 @@ async fn hanging_replica_does_not_get_its_share_of_a_long_timeout() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn slow_request_stays_with_a_replica_that_answers_probes() {
-    let (first, second) = (
-        FakeServer::start([Reaction::Hang, done()]),
-        FakeServer::start([done()]),
-    );
-    let (urls, request) = ([first.url(), second.url()], keyed());
+    let first = FakeServer::start([Reaction::Hang, done()]);
+    let second = FakeServer::start([done()]);
+    let urls = [first.url(), second.url()];
+    let request = keyed();
     let sending = tokio::spawn(async move { send(&urls, 240_000, &request).await });
     while first.lines().len() < 4 {
         assert!(!sending.is_finished(), "{:?}", sending.await);
@@ -139,10 +143,8 @@ async fn slow_request_stays_with_a_replica_that_answers_probes() {
 
 #[tokio::test]
 async fn next_request_starts_at_the_endpoint_that_responded() {
-    let (first, second) = (
-        FakeServer::start([Reaction::Close]),
-        FakeServer::start([done(), done(), Reaction::Close]),
-    );
+    let first = FakeServer::start([Reaction::Close]);
+    let second = FakeServer::start([done(), done(), Reaction::Close]);
     let client = client(&[first.url(), second.url()]);
     let timeout = Duration::from_millis(1000);
     for _ in 0..2 {
@@ -158,7 +160,8 @@ async fn next_request_starts_at_the_endpoint_that_responded() {
 
 #[tokio::test]
 async fn request_timeout_header_contains_the_remaining_time() {
-    let (first, second) = (FakeServer::start([no_leader()]), FakeServer::start([done()]));
+    let first = FakeServer::start([no_leader()]);
+    let second = FakeServer::start([done()]);
     send(&[first.url(), second.url()], 1000, &keyed()).await.unwrap();
     for (server, max) in [(first, 500), (second, 1000)] {
         let timeout = server.received()[0].timeout.clone().unwrap();

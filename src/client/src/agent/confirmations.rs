@@ -21,9 +21,9 @@ const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(5);
 /// Confirms chunks, removals and verifications.
 pub struct Confirmations(mpsc::Sender<Waiting>);
 
-type Waiting = (Change, oneshot::Sender<Result<(), Unconfirmed>>);
+type Waiting = (ChunkChange, oneshot::Sender<Result<(), Unconfirmed>>);
 
-enum Change {
+enum ChunkChange {
     Stored(wire::HeldChunk),
     Removed(String),
     Verified(wire::Verification),
@@ -52,7 +52,8 @@ impl Confirmations {
     ) -> (Self, impl Future<Output = ()>) {
         let (sender, mut receiver) = mpsc::channel(MAX_CHANGES);
         let job = async move {
-            let (mut waiting, mut limit) = (Vec::new(), MAX_CHANGES);
+            let mut waiting = Vec::new();
+            let mut limit = MAX_CHANGES;
             while !waiting.is_empty() || receiver.recv_many(&mut waiting, limit).await > 0 {
                 let batch = waiting.drain(..limit.min(waiting.len())).collect();
                 let answered =
@@ -75,7 +76,7 @@ impl Confirmations {
     /// # Errors
     /// If the copy does not count.
     pub async fn confirm(&self, chunk: wire::HeldChunk) -> Result<(), Unconfirmed> {
-        self.report(Change::Stored(chunk)).await
+        self.report(ChunkChange::Stored(chunk)).await
     }
 
     /// Waits until the coordinator has recorded that a chunk is gone.
@@ -83,7 +84,7 @@ impl Confirmations {
     /// # Errors
     /// If no coordinator answered.
     pub async fn removed(&self, chunk_id: String) -> Result<(), Unconfirmed> {
-        self.report(Change::Removed(chunk_id)).await
+        self.report(ChunkChange::Removed(chunk_id)).await
     }
 
     /// Waits until the coordinator has the result of a task to verify copies.
@@ -91,10 +92,10 @@ impl Confirmations {
     /// # Errors
     /// If no coordinator answered.
     pub async fn verified(&self, result: wire::Verification) -> Result<(), Unconfirmed> {
-        self.report(Change::Verified(result)).await
+        self.report(ChunkChange::Verified(result)).await
     }
 
-    async fn report(&self, change: Change) -> Result<(), Unconfirmed> {
+    async fn report(&self, change: ChunkChange) -> Result<(), Unconfirmed> {
         let (result, received) = oneshot::channel();
         let stopping = || Unconfirmed::Unavailable("the node is stopping".to_owned());
         self.0.send((change, result)).await.map_err(|_| stopping())?;
@@ -116,13 +117,13 @@ async fn answer(
     let mut latest = BTreeMap::new();
     for (change, _) in &batch {
         match change {
-            Change::Stored(chunk) => {
+            ChunkChange::Stored(chunk) => {
                 latest.insert(&chunk.chunk_id, Some(chunk));
             }
-            Change::Removed(id) => {
+            ChunkChange::Removed(id) => {
                 latest.insert(id, None);
             }
-            Change::Verified(result) => report.verifications.push(result.clone()),
+            ChunkChange::Verified(result) => report.verifications.push(result.clone()),
         }
     }
     for (id, chunk) in latest {
@@ -138,7 +139,7 @@ async fn answer(
     for (change, result) in batch {
         // The client may be gone.
         let _received = result.send(match (&rejected, change) {
-            (Ok(rejected), Change::Stored(chunk)) if rejected.contains(&chunk.chunk_id) => {
+            (Ok(rejected), ChunkChange::Stored(chunk)) if rejected.contains(&chunk.chunk_id) => {
                 Err(Unconfirmed::Rejected)
             }
             (Ok(_), _) => Ok(()),
@@ -154,7 +155,8 @@ async fn send(
     links: &Links,
     process: Option<&Process>,
 ) -> Result<BTreeSet<String>, Status> {
-    let (node_id, removed) = (report.node_id.clone(), report.removed.clone());
+    let node_id = report.node_id.clone();
+    let removed = report.removed.clone();
     if let Some(process) = process {
         // Without a registration, the coordinator says what is wrong.
         drop(

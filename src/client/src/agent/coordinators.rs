@@ -15,7 +15,7 @@ use zephyrfs_proto::coordinator::coordinator_service_client::CoordinatorServiceC
 use zephyrfs_runtime::Throttle;
 use zephyrfs_tls::{Connector, Credentials, TlsError, Token};
 
-use crate::Transport;
+use crate::{Cause, Transport};
 
 /// Timeout of an attempt. A write waits this long for a new leader.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -60,10 +60,10 @@ impl Coordinators {
                 .connect_timeout(CONNECT_TIMEOUT)
                 .http2_keep_alive_interval(ATTEMPT_TIMEOUT)
                 .keep_alive_while_idle(true);
-            let connector = connector
-                .clone()
-                .filter(|_| is_encrypted(uri))
-                .unwrap_or_else(Connector::plain);
+            let connector = match &connector {
+                Some(connector) if is_encrypted(uri) => connector.clone(),
+                _ => Connector::plain(),
+            };
             let channel = endpoint.connect_with_connector_lazy(connector.with_timeout(CONNECT_TIMEOUT));
             GrpcClient::new(BoxCloneSyncService::new(
                 channel.map_err(|error| Status::from_error(BoxError::from(error))),
@@ -170,9 +170,9 @@ pub async fn until_accepted<T, F: Future<Output = Result<T, Status>>>(attempt: i
     }
 }
 
-/// Returns true if a request exceeded `grpc.max_message_size`. Only the text tells this from other limits.
+/// Returns true if a request exceeded `grpc.max_message_size`.
 pub(super) fn is_too_large(error: &Status) -> bool {
-    error.code() == Code::ResourceExhausted && error.message().contains("message length too large")
+    Cause::of_grpc_status(error) == Some(Cause::MessageTooLarge)
 }
 
 /// Returns true if another attempt may succeed.

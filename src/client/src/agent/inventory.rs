@@ -52,7 +52,8 @@ pub trait Storage: Send + Sync + 'static {
 
 /// Sends an inventory now, then on demand and at an interval, until the future is dropped.
 pub async fn send_inventories(node: &Arc<impl Storage>, demand: &Notify, random: &Random) {
-    let (mut named, mut recheck) = (Vec::new(), RECHECK_DELAY);
+    let mut named = Vec::new();
+    let mut recheck = RECHECK_DELAY;
     let mut page_size = PAGE;
     loop {
         let began = Instant::now();
@@ -104,7 +105,8 @@ async fn send_inventory(
     page_size: usize,
 ) -> Result<wire::ReportInventoryResponse, Status> {
     let links = node.links();
-    let (mut request, mut _no_deletions) = (links.coordinators.request(()), None);
+    let mut request = links.coordinators.request(());
+    let mut _no_deletions = None;
     if let Some(process) = node.process() {
         _no_deletions = Some(process.listing.write().await);
         request = process.sign_inventory(request);

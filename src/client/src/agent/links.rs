@@ -3,14 +3,13 @@
 use std::sync::Arc;
 
 use parking_lot::RwLock;
-use tonic::Code;
 use tonic::transport::Uri;
 use zephyrfs_proto::coordinator::{ChunkOnNode, IssueTicketsRequest};
 use zephyrfs_proto::task::Source;
 use zephyrfs_tls::{ChunkOperation, Credentials, TlsError};
 
 use super::Coordinators;
-use crate::{ClientError, NodeClient, NodeError, Transport};
+use crate::{Cause, ClientError, NodeClient, NodeError, Transport};
 
 /// Connections with one set of certificates.
 #[derive(Debug)]
@@ -96,11 +95,8 @@ impl Links {
                     address: source.address.clone(),
                     reason: error.to_string(),
                 }),
-            // An older coordinator takes an unknown RPC for one of operators.
-            Err(error)
-                if error.code() == Code::Unimplemented
-                    || error.message().contains("must not call Unknown") =>
-            {
+            // An older coordinator has no tickets.
+            Err(error) if Cause::of_grpc_status(&error) == Some(Cause::UnknownRoute) => {
                 Ok(self.nodes.clone())
             }
             Err(error) => Err(NodeError::Unreachable {

@@ -144,7 +144,8 @@ impl<N: Node> Agent<N> {
 
     /// Starts those tasks that are new.
     fn start(&self, tasks: &[String]) {
-        let (mut running, received) = (self.running.lock(), Instant::now());
+        let mut running = self.running.lock();
+        let received = Instant::now();
         while let Some(ended) = running.try_join_next() {
             if let Err(Ok(panic)) = ended.map_err(JoinError::try_into_panic) {
                 std::panic::resume_unwind(panic);

@@ -17,14 +17,14 @@ pub struct SeenState {
 #[derive(Debug)]
 pub struct Process {
     incarnation: u64,
-    state: Mutex<State>,
+    state: Mutex<ProcessState>,
     pub(super) is_registered: watch::Sender<bool>,
     /// An inventory locks it exclusively, because each deletion would outdate it.
     pub(super) listing: RwLock<()>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct ProcessState {
     /// Number of reports that were answered or given up.
     reports: u64,
     last_removal: u64,
@@ -49,7 +49,12 @@ impl Process {
 
     /// Returns what the node should keep on its disks; `None` before it has registered.
     pub fn seen(&self) -> Option<SeenState> {
-        self.is_registered.borrow().then(|| self.state.lock().seen)
+        let is_registered = self.is_registered.borrow();
+        if *is_registered {
+            Some(self.state.lock().seen)
+        } else {
+            None
+        }
     }
 
     /// Sets what an earlier process has seen.
@@ -60,7 +65,7 @@ impl Process {
     /// Adds the metadata to a registration, heartbeat or report.
     pub fn sign<M>(&self, mut request: Request<M>) -> Request<M> {
         let resumes = u64::from(*self.is_registered.borrow());
-        let State {
+        let ProcessState {
             reports,
             last_removal,
             seen,
@@ -86,7 +91,8 @@ impl Process {
 
     /// Records the state that an accepted heartbeat shows.
     pub fn observe<M>(&self, response: &Response<M>) {
-        let (new, seen) = (seen_in(response), &mut self.state.lock().seen);
+        let new = seen_in(response);
+        let seen = &mut self.state.lock().seen;
         *seen = SeenState {
             time: seen.time.max(new.time),
             index: seen.index.max(new.index),

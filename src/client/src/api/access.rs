@@ -5,7 +5,7 @@ use zephyrfs_proto::rest::{
     CreateTokenRequest, CreatedToken, List, RevokeCertificateRequest, Success, TokenRecord,
 };
 
-use super::{Api, Call, Pages};
+use super::{Api, ApiCall, Pages};
 use crate::{Request, RetrySafety};
 
 impl Api {
@@ -15,12 +15,12 @@ impl Api {
     }
 
     /// Creates a token. The request is not retried once it may have arrived, because that would create another one.
-    pub fn create_token(&self, token: &CreateTokenRequest) -> Call<'static, CreatedToken> {
+    pub fn create_token(&self, token: &CreateTokenRequest) -> ApiCall<'static, CreatedToken> {
         self.post(&["tokens"], token, RetrySafety::Unsafe)
     }
 
     /// Revokes the token with this id.
-    pub fn revoke_token<'r>(&self, id: &'r str) -> Call<'r, Success> {
+    pub fn revoke_token<'r>(&self, id: &'r str) -> ApiCall<'r, Success> {
         self.call(Request::delete(["tokens", id], self.new_key()))
     }
 
@@ -28,12 +28,12 @@ impl Api {
     pub fn create_invitation(
         &self,
         invitation: &CreateInvitationRequest,
-    ) -> Call<'static, CreateInvitationResponse> {
+    ) -> ApiCall<'static, CreateInvitationResponse> {
         self.post(&["invitations"], invitation, RetrySafety::Unsafe)
     }
 
     /// Revokes a certificate.
-    pub fn revoke_certificate(&self, certificate: &RevokeCertificateRequest) -> Call<'static, Success> {
+    pub fn revoke_certificate(&self, certificate: &RevokeCertificateRequest) -> ApiCall<'static, Success> {
         self.post(&["certificates", "revoke"], certificate, RetrySafety::Idempotent)
     }
 }

@@ -12,7 +12,7 @@ use crate::{ApiResponse, ClientError, IdempotencyKey, Request, RetrySafety, Stat
 
 /// A request that has not been sent yet. Awaiting it sends it, and returns a `T` or an [`ApiError`].
 #[must_use = "a call is sent only when it is awaited"]
-pub struct Call<'r, T> {
+pub struct ApiCall<'r, T> {
     api: Api,
     /// An error if the request cannot be encoded.
     request: Result<Request<'r>, ClientError>,
@@ -26,7 +26,7 @@ pub struct Json<T> {
     decoded: PhantomData<fn() -> T>,
 }
 
-impl<'r, T: DeserializeOwned> Call<'r, T> {
+impl<'r, T: DeserializeOwned> ApiCall<'r, T> {
     pub(super) fn new(api: &Api, request: Result<Request<'r>, ClientError>) -> Self {
         Self {
             api: api.clone(),
@@ -46,7 +46,7 @@ impl<'r, T: DeserializeOwned> Call<'r, T> {
     }
 }
 
-impl<'r, T> Call<'r, T> {
+impl<'r, T> ApiCall<'r, T> {
     /// Replaces the idempotency key, in order to repeat an earlier write whose outcome is unknown.
     pub fn with_key(self, key: IdempotencyKey) -> Self {
         self.with_retry_safety(RetrySafety::Keyed(key))
@@ -78,14 +78,18 @@ impl<'r, T> Call<'r, T> {
     }
 
     /// Sends the request, and returns the response without decoding it. If that takes long, `notify` gets the reason once.
-    pub async fn json(self, notify: impl FnMut(&str)) -> Result<Json<T>, ApiError> {
+    pub async fn json(self, notify: &mut dyn FnMut(&str)) -> Result<Json<T>, ApiError> {
         let mut request = self.request?;
         request.is_list = false;
         let response = Box::pin(self.api.send(&request, notify)).await?;
-        Ok(Json {
-            response,
-            decoded: PhantomData,
-        })
+        Ok(Json::new(response))
+    }
+
+    /// Like [`Self::json`], without a notice.
+    pub async fn json_quietly(self) -> Result<Json<T>, ApiError> {
+        let mut request = self.request?;
+        request.is_list = false;
+        Ok(Json::new(send_quietly(&self.api, &request).await?))
     }
 
     pub(super) async fn batch(self) -> Result<Batch<T>, ApiError> {
@@ -108,7 +112,7 @@ fn send_quietly<'r>(api: &'r Api, request: &'r Request<'r>) -> BoxFuture<'r, Res
     Box::pin(api.send(request, |_| {}))
 }
 
-impl<'r, T: 'r> IntoFuture for Call<'r, T> {
+impl<'r, T: 'r> IntoFuture for ApiCall<'r, T> {
     type Output = Result<T, ApiError>;
     type IntoFuture = BoxFuture<'r, Self::Output>;
 
@@ -118,6 +122,13 @@ impl<'r, T: 'r> IntoFuture for Call<'r, T> {
 }
 
 impl<T> Json<T> {
+    const fn new(response: ApiResponse) -> Self {
+        Self {
+            response,
+            decoded: PhantomData,
+        }
+    }
+
     /// Returns the JSON.
     pub const fn body(&self) -> &Value {
         &self.response.body

@@ -1,10 +1,12 @@
-//! Machine-readable causes of refusals.
+//! Machine-readable causes of failures.
 
+use tonic::{Code, Status};
 use zephyrfs_proto::coordinator::Refusal;
+use zephyrfs_proto::rest::ErrorBody;
 
 use crate::{ClientError, StatusCode};
 
-/// The reason for a refusal, in the cases where its status does not tell a caller enough.
+/// The reason for a failure, in the cases where its status does not tell a caller enough.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Cause {
@@ -12,7 +14,7 @@ pub enum Cause {
     UnknownOutcome,
     /// The replica has too much work. Nothing was changed.
     Overloaded,
-    /// The coordinator is too old to have the route.
+    /// The coordinator is too old to have the route or the RPC.
     UnknownRoute,
     /// The upload was aborted or has expired, or an equal one was committed.
     UploadNotFound,
@@ -26,41 +28,66 @@ pub enum Cause {
     NodesFull,
     /// Every node that could take a chunk is still deleting an old copy of it.
     ChunkBeingDeleted,
+    /// The replica no longer has the changes that a watch needs next.
+    WatchTooOld,
+    /// A gRPC request exceeds `grpc.max_message_size`.
+    MessageTooLarge,
+    /// The server refused the client's certificate, because it was revoked.
+    CertificateRevoked,
+    /// The server speaks only HTTP/2, as the gRPC port does.
+    GrpcPort,
 }
 
-/// The fields in which a coordinator describes a refusal. Those that it did not send are empty.
-#[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Reported<'r> {
-    /// Fixed name of the type of the error.
-    pub(crate) error: &'r str,
-    /// Description for people.
-    pub(crate) text: &'r str,
-    /// `None` for one file of a batch.
-    pub(crate) status: Option<StatusCode>,
+/// The place in which a failure was described.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Origin {
+    /// A REST response with this status.
+    Rest(StatusCode),
+    /// The result for one file of a batch.
+    Batch,
+    /// A gRPC status with this code.
+    Grpc(Code),
+    /// An error of the TLS or the HTTP library.
+    Connection,
 }
 
 impl Cause {
     /// Returns the cause for which one file of a batch was refused.
     pub fn of_refusal(refusal: &Refusal) -> Option<Self> {
-        Self::of(Reported {
-            error: &refusal.error,
-            text: &refusal.details,
-            status: None,
-        })
+        Self::named(&refusal.error).or_else(|| Self::from_wording(Origin::Batch, &refusal.details))
+    }
+
+    /// Returns the cause for which the coordinator ended a watch.
+    pub fn of_error_event(event: &ErrorBody) -> Option<Self> {
+        Self::named(&event.error)
     }
 
     /// Returns the cause as far as a `ClientError` shows it. That type keeps only the status and the text of a refusal, so
     /// prefer [`ApiError::cause`](super::ApiError::cause).
     pub fn of_client_error(error: &ClientError) -> Option<Self> {
         match error {
-            ClientError::Rejected { status, reason, .. } => Self::from_wording(Some(*status), reason),
+            ClientError::Rejected { status, reason, .. } => Self::from_wording(Origin::Rest(*status), reason),
             ClientError::UnknownOutcome { .. } => Some(Self::UnknownOutcome),
             _ => None,
         }
     }
 
-    pub(crate) fn of(reported: Reported<'_>) -> Option<Self> {
-        Self::named(reported.error).or_else(|| Self::from_wording(reported.status, reported.text))
+    /// Returns the cause of a REST response. `name` is its field `error`, which the responses of operations lack.
+    pub(crate) fn of_response(status: StatusCode, name: Option<&str>, text: &str) -> Option<Self> {
+        name.and_then(Self::named)
+            .or_else(|| Self::from_wording(Origin::Rest(status), text))
+    }
+
+    pub(crate) fn of_grpc_status(status: &Status) -> Option<Self> {
+        match status.code() {
+            Code::Unimplemented => Some(Self::UnknownRoute),
+            code => Self::from_wording(Origin::Grpc(code), status.message()),
+        }
+    }
+
+    /// Returns the cause of a [`TransportError`](crate::TransportError) with this reason.
+    pub(crate) fn of_connection(reason: &str) -> Option<Self> {
+        Self::from_wording(Origin::Connection, reason)
     }
 
     /// Reads one of the fixed names of the API.
@@ -68,30 +95,50 @@ impl Cause {
         match name {
             "unknown outcome" => Some(Self::UnknownOutcome),
             "overloaded" => Some(Self::Overloaded),
+            "not found" => Some(Self::UnknownRoute),
             "upload not found" => Some(Self::UploadNotFound),
             "too few copies" => Some(Self::TooFewCopies),
             "receipt missing" => Some(Self::ReceiptMissing),
+            "no active nodes" => Some(Self::NoActiveNodes),
+            "nodes full" => Some(Self::NodesFull),
             "chunk being deleted" => Some(Self::ChunkBeingDeleted),
+            "too old" => Some(Self::WatchTooOld),
             _ => None,
         }
     }
 
-    /// Recognizes the sentences of coordinators that send no name for a cause. No other function reads their messages.
-    fn from_wording(status: Option<StatusCode>, text: &str) -> Option<Self> {
-        if status == Some(StatusCode::NOT_FOUND) && text.contains("there is no resource at") {
-            return Some(Self::UnknownRoute);
+    /// Recognizes the sentences of older coordinators and of libraries, which have no name for a cause. No other function
+    /// decides by the text of an error.
+    fn from_wording(origin: Origin, text: &str) -> Option<Self> {
+        let lacks_room = matches!(
+            origin,
+            Origin::Batch | Origin::Rest(StatusCode::INSUFFICIENT_STORAGE)
+        );
+        if lacks_room && text.starts_with("no active node") {
+            let are_full = text.contains("too full");
+            return Some(if are_full {
+                Self::NodesFull
+            } else {
+                Self::NoActiveNodes
+            });
         }
-        if status.is_some_and(|status| status != StatusCode::INSUFFICIENT_STORAGE) {
-            return None;
+        if lacks_room && text.ends_with("retry when they are gone") {
+            return Some(Self::ChunkBeingDeleted);
         }
-        if text.ends_with("retry when they are gone") {
-            Some(Self::ChunkBeingDeleted)
-        } else if !text.starts_with("no active node") {
-            None
-        } else if text.contains("too full") {
-            Some(Self::NodesFull)
-        } else {
-            Some(Self::NoActiveNodes)
+        match origin {
+            Origin::Rest(StatusCode::NOT_FOUND) if text.contains("there is no resource at") => {
+                Some(Self::UnknownRoute)
+            }
+            // An older coordinator takes an unknown RPC for one of operators.
+            Origin::Grpc(_) if text.contains("must not call Unknown") => Some(Self::UnknownRoute),
+            Origin::Grpc(Code::ResourceExhausted) if text.contains("message length too large") => {
+                Some(Self::MessageTooLarge)
+            }
+            Origin::Connection if text.contains("alert: CertificateRevoked") => {
+                Some(Self::CertificateRevoked)
+            }
+            Origin::Connection if text.contains("invalid HTTP version") => Some(Self::GrpcPort),
+            _ => None,
         }
     }
 }

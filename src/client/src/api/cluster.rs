@@ -9,7 +9,7 @@ use zephyrfs_proto::rest::{
     BackupResponse, ClusterStatus, ResizeRequest, Success, TransferLeaderRequest, WholeNumber,
 };
 
-use super::{Api, ApiError, Call};
+use super::{Api, ApiCall, ApiError};
 use crate::{Request, RetrySafety, Stream};
 
 /// Time for retries of a request that may run for an hour. It is enough for an election or a restart. Other causes, such as a
@@ -29,12 +29,12 @@ pub struct WatchQuery<'q> {
 
 impl Api {
     /// Returns the replicas and their leader.
-    pub fn cluster_status(&self) -> Call<'static, ClusterStatus> {
+    pub fn cluster_status(&self) -> ApiCall<'static, ClusterStatus> {
         self.get(&["cluster"])
     }
 
     /// Transfers leadership to a replica, by default the most up-to-date one.
-    pub fn transfer_leader(&self, to: Option<&str>) -> Call<'static, Success> {
+    pub fn transfer_leader(&self, to: Option<&str>) -> ApiCall<'static, Success> {
         let body = TransferLeaderRequest {
             to: to.map(str::to_owned),
         };
@@ -42,12 +42,12 @@ impl Api {
     }
 
     /// Removes a replica that will not return.
-    pub fn remove_member<'r>(&self, name: &'r str) -> Call<'r, Success> {
+    pub fn remove_member<'r>(&self, name: &'r str) -> ApiCall<'r, Success> {
         self.call(Request::delete(["cluster", "members", name], RetrySafety::Unsafe))
     }
 
     /// Changes the number of voting replicas.
-    pub fn resize_cluster(&self, replicas: u16) -> Call<'static, Success> {
+    pub fn resize_cluster(&self, replicas: u16) -> ApiCall<'static, Success> {
         let body = ResizeRequest {
             replicas: WholeNumber(replicas.into()),
         };
@@ -55,7 +55,7 @@ impl Api {
     }
 
     /// Applies the responding replica's settings that control how data is kept.
-    pub fn apply_settings(&self) -> Call<'static, Success> {
+    pub fn apply_settings(&self) -> ApiCall<'static, Success> {
         self.post(
             &["cluster", "apply-settings"],
             &json!({}),
@@ -64,13 +64,13 @@ impl Api {
     }
 
     /// Compares the rows of all replicas. This needs a long timeout.
-    pub fn verify_cluster(&self) -> Call<'static, Success> {
+    pub fn verify_cluster(&self) -> ApiCall<'static, Success> {
         self.post(&["cluster", "verify"], &json!({}), RetrySafety::Idempotent)
             .retry_for(RETRY_TIME)
     }
 
     /// Makes the responding replica write a backup. This needs a long timeout.
-    pub fn create_backup(&self) -> Call<'static, BackupResponse> {
+    pub fn create_backup(&self) -> ApiCall<'static, BackupResponse> {
         // A second backup does no harm.
         self.post(
             &["admin", "database", "backup"],

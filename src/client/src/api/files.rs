@@ -8,7 +8,7 @@ use zephyrfs_proto::coordinator::{
 };
 use zephyrfs_proto::rest::{ChunkDetails, GetFileInfoResponse, List, Success};
 
-use super::{Api, ApiError, Call, Pages};
+use super::{Api, ApiCall, ApiError, Pages};
 use crate::{Moment, Request, RetrySafety};
 
 /// A version of a file other than the current one.
@@ -61,18 +61,35 @@ impl Api {
     }
 
     /// Returns a file with its chunks.
-    pub fn file_info<'r>(&self, id: &'r str) -> Call<'r, GetFileInfoResponse> {
-        Call::long(self, Request::get(["files", id]))
+    pub fn file_info<'r>(&self, id: &'r str) -> ApiCall<'r, GetFileInfoResponse> {
+        ApiCall::long(self, Request::get(["files", id]))
+    }
+
+    /// Returns a file without its chunks; `None` if it does not exist. This uses the route of [`Self::folder`].
+    pub async fn file_summary(&self, id: &str) -> Result<Option<FileSummary>, ApiError> {
+        self.first_in_folder(&FolderQuery {
+            prefix: id,
+            exact: true,
+            ..FolderQuery::default()
+        })
+        .await
+    }
+
+    /// Returns the first entry that [`Self::folder`] lists, with a single request.
+    pub async fn first_in_folder(&self, query: &FolderQuery<'_>) -> Result<Option<FileSummary>, ApiError> {
+        let page = self.folder(query).with_page_size(1).next_page().await?;
+        let entry = page.and_then(|mut page| page.items.pop());
+        Ok(entry.and_then(|entry| entry.file))
     }
 
     /// Returns an earlier or an unfinished version of a file, with its chunks.
-    pub fn file_version(&self, id: &str, version: FileVersion<'_>) -> Call<'static, GetFileInfoResponse> {
+    pub fn file_version(&self, id: &str, version: FileVersion<'_>) -> ApiCall<'static, GetFileInfoResponse> {
         let request = Request::get(["file-version"]).query("id", id);
         let request = match version {
             FileVersion::At(moment) => moment.add_to(request),
             FileVersion::Upload(upload_id) => request.query("upload_id", upload_id),
         };
-        Call::long(self, request)
+        ApiCall::long(self, request)
     }
 
     /// Lists the regular files whose ids start with `prefix`.
@@ -110,7 +127,7 @@ impl Api {
         &self,
         list: FileList,
         parameters: Vec<(&'static str, String)>,
-    ) -> Call<'static, Value> {
+    ) -> ApiCall<'static, Value> {
         let route = match list {
             FileList::Folder => "folder",
             FileList::Deleted => "deleted-files",
@@ -120,11 +137,11 @@ impl Api {
             query: parameters,
             ..Request::get([route])
         };
-        Call::long(self, request)
+        ApiCall::long(self, request)
     }
 
     /// Deletes a file. It can be restored for a while.
-    pub fn delete_file<'r>(&self, id: &'r str) -> Call<'r, Success> {
+    pub fn delete_file<'r>(&self, id: &'r str) -> ApiCall<'r, Success> {
         self.call(Request::delete(["files", id], self.new_key()))
     }
 
@@ -136,7 +153,7 @@ impl Api {
         &self,
         id: &'r str,
         hash: &str,
-    ) -> Result<Call<'r, Success>, InvalidHeaderValue> {
+    ) -> Result<ApiCall<'r, Success>, InvalidHeaderValue> {
         let condition = HeaderValue::try_from(format!("\"{hash}\""))?;
         let deletion = self.delete_file(id);
         Ok(deletion.map_request(|request| request.header(IF_MATCH, condition)))
@@ -155,22 +172,22 @@ impl Api {
     }
 
     /// Makes a deleted or replaced version current again.
-    pub fn restore_file(&self, version: &RestoreFileRequest) -> Call<'static, RestoreFileResponse> {
+    pub fn restore_file(&self, version: &RestoreFileRequest) -> ApiCall<'static, RestoreFileResponse> {
         self.post(&["deleted-files", "restore"], version, self.new_key())
     }
 
     /// Returns a chunk with its nodes.
-    pub fn chunk<'r>(&self, id: &'r str) -> Call<'r, ChunkDetails> {
+    pub fn chunk<'r>(&self, id: &'r str) -> ApiCall<'r, ChunkDetails> {
         self.get(&["chunks", id])
     }
 
     /// Returns the nodes of several chunks.
-    pub fn find_chunks(&self, chunks: &FindChunksRequest) -> Call<'static, FindChunksResponse> {
+    pub fn find_chunks(&self, chunks: &FindChunksRequest) -> ApiCall<'static, FindChunksResponse> {
         self.post(&["chunk-locations"], chunks, RetrySafety::ReadOnly)
     }
 
     /// Returns tickets, with which storage nodes permit transfers of chunks.
-    pub fn issue_tickets(&self, chunks: &IssueTicketsRequest) -> Call<'static, IssueTicketsResponse> {
+    pub fn issue_tickets(&self, chunks: &IssueTicketsRequest) -> ApiCall<'static, IssueTicketsResponse> {
         self.post(&["tickets"], chunks, RetrySafety::ReadOnly)
     }
 }

@@ -1,6 +1,6 @@
 //! The typed client of the REST API: one method for each route.
 //!
-//! A method returns a [`Call`], or [`Pages`] for a list. Each method knows how its request may be retried. A failure is an
+//! A method returns a [`ApiCall`], or [`Pages`] for a list. Each method knows how its request may be retried. A failure is an
 //! [`ApiError`], whose [`Cause`] lets callers decide without reading its text.
 
 mod access;
@@ -24,9 +24,8 @@ use serde::de::DeserializeOwned;
 use zephyrfs_runtime::Random;
 
 use crate::{ApiResponse, Client, ClientError, IdempotencyKey, Request, RetrySafety};
-pub use call::{Call, Json};
+pub use call::{ApiCall, Json};
 pub use cause::Cause;
-pub(crate) use cause::Reported;
 pub use cluster::WatchQuery;
 pub use error::ApiError;
 pub use files::{FileList, FileVersion, FolderQuery};
@@ -121,11 +120,11 @@ impl Api {
         RetrySafety::Keyed(IdempotencyKey::draw(&self.random))
     }
 
-    fn call<'r, T: DeserializeOwned>(&self, request: Request<'r>) -> Call<'r, T> {
-        Call::new(self, Ok(request))
+    fn call<'r, T: DeserializeOwned>(&self, request: Request<'r>) -> ApiCall<'r, T> {
+        ApiCall::new(self, Ok(request))
     }
 
-    fn get<'r, T: DeserializeOwned>(&self, path: &[&'r str]) -> Call<'r, T> {
+    fn get<'r, T: DeserializeOwned>(&self, path: &[&'r str]) -> ApiCall<'r, T> {
         self.call(Request::get(path))
     }
 
@@ -134,8 +133,8 @@ impl Api {
         path: &[&'r str],
         body: &impl Serialize,
         retry_safety: RetrySafety,
-    ) -> Call<'r, T> {
-        Call::new(self, Request::post(path, body, retry_safety).map_err(unencodable))
+    ) -> ApiCall<'r, T> {
+        ApiCall::new(self, Request::post(path, body, retry_safety).map_err(unencodable))
     }
 }
 

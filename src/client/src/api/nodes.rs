@@ -9,7 +9,7 @@ use zephyrfs_proto::rest::{
     UnregisterNodeRequest,
 };
 
-use super::{Api, Call, Pages};
+use super::{Api, ApiCall, Pages};
 use crate::Request;
 
 impl Api {
@@ -24,12 +24,12 @@ impl Api {
     }
 
     /// Returns a storage node.
-    pub fn node<'r>(&self, id: &'r str) -> Call<'r, NodeRecord> {
+    pub fn node<'r>(&self, id: &'r str) -> ApiCall<'r, NodeRecord> {
         self.get(&["nodes", id])
     }
 
     /// Returns the totals of all storage nodes.
-    pub fn network_stats(&self) -> Call<'static, NetworkStats> {
+    pub fn network_stats(&self) -> ApiCall<'static, NetworkStats> {
         self.get(&["network", "stats"])
     }
 
@@ -38,7 +38,7 @@ impl Api {
         &self,
         ids: &[impl AsRef<str>],
         zone: Option<&str>,
-    ) -> Call<'static, CheckStopResponse> {
+    ) -> ApiCall<'static, CheckStopResponse> {
         let mut request = Request::get(["ok-to-stop"]);
         for id in ids {
             request = request.query("node_ids", id.as_ref());
@@ -47,12 +47,12 @@ impl Api {
     }
 
     /// Starts to move all chunks away from a node. With `force`, it starts even if the other nodes cannot take them.
-    pub fn drain<'r>(&self, id: &'r str, force: bool) -> Call<'r, NodeStateResponse> {
+    pub fn drain<'r>(&self, id: &'r str, force: bool) -> ApiCall<'r, NodeStateResponse> {
         self.post(&["nodes", id, "drain"], &drain_options(force), self.new_key())
     }
 
     /// Like [`Self::drain`], and unregisters the node afterwards.
-    pub fn decommission<'r>(&self, id: &'r str, force: bool) -> Call<'r, NodeStateResponse> {
+    pub fn decommission<'r>(&self, id: &'r str, force: bool) -> ApiCall<'r, NodeStateResponse> {
         self.post(
             &["nodes", id, "decommission"],
             &drain_options(force),
@@ -61,23 +61,27 @@ impl Api {
     }
 
     /// Returns the progress of a drain, optionally with up to `chunks` remaining chunks and the reasons why they remain.
-    pub fn drain_status<'r>(&self, id: &'r str, chunks: Option<u32>) -> Call<'r, DrainRecord> {
+    pub fn drain_status<'r>(&self, id: &'r str, chunks: Option<u32>) -> ApiCall<'r, DrainRecord> {
         let chunks = chunks.map(|chunks| chunks.to_string());
         self.call(Request::get(["nodes", id, "drain"]).optional_query("chunks", chunks))
     }
 
     /// Cancels a drain. Chunks that have not moved stay.
-    pub fn cancel_drain<'r>(&self, id: &'r str) -> Call<'r, NodeStateResponse> {
+    pub fn cancel_drain<'r>(&self, id: &'r str) -> ApiCall<'r, NodeStateResponse> {
         self.post(&["nodes", id, "cancel-drain"], &json!({}), self.new_key())
     }
 
     /// Returns a node to service.
-    pub fn activate<'r>(&self, id: &'r str) -> Call<'r, NodeStateResponse> {
+    pub fn activate<'r>(&self, id: &'r str) -> ApiCall<'r, NodeStateResponse> {
         self.post(&["nodes", id, "activate"], &json!({}), self.new_key())
     }
 
     /// Keeps repair from replacing a node's chunks for some time, in whole seconds.
-    pub fn announce_maintenance<'r>(&self, id: &'r str, duration: Duration) -> Call<'r, NodeStateResponse> {
+    pub fn announce_maintenance<'r>(
+        &self,
+        id: &'r str,
+        duration: Duration,
+    ) -> ApiCall<'r, NodeStateResponse> {
         let body = MaintenanceRequest {
             span: format!("{}s", duration.as_secs()),
         };
@@ -85,7 +89,7 @@ impl Api {
     }
 
     /// Unregisters a node without a drain.
-    pub fn unregister_node<'r>(&self, id: &'r str, reason: &str) -> Call<'r, Success> {
+    pub fn unregister_node<'r>(&self, id: &'r str, reason: &str) -> ApiCall<'r, Success> {
         let body = UnregisterNodeRequest {
             reason: Some(reason.to_owned()),
         };

@@ -9,7 +9,7 @@ use serde_json::Value;
 use zephyrfs_proto::coordinator::ListFolderResponse;
 use zephyrfs_proto::rest::{CheckedFiles, List};
 
-use super::{Api, ApiError, Call, Json};
+use super::{Api, ApiCall, ApiError, Json};
 use crate::Request;
 
 /// Maximum number of items that the coordinator sends in one page.
@@ -21,18 +21,19 @@ pub trait Page: DeserializeOwned + Send + 'static {
     fn next_page_token(&self) -> Option<&str>;
 }
 
-/// A cursor in a list. Pages are requested only when they are needed. They can be short, or even empty, before the end.
+/// A list. Its pages are requested only when they are needed. They can be short, or even empty, before the end.
 #[must_use = "a list is requested only when it is read"]
 pub struct Pages<P> {
     api: Api,
     /// The request without its page size and token.
     request: Request<'static>,
     page_size: usize,
-    position: Position,
+    cursor: Cursor,
+    is_stuck: bool,
     page: PhantomData<fn() -> P>,
 }
 
-enum Position {
+enum Cursor {
     Start,
     Token(String),
     End,
@@ -44,7 +45,8 @@ impl<P: Page> Pages<P> {
             api: api.clone(),
             request,
             page_size: MAX_PAGE_SIZE,
-            position: Position::Start,
+            cursor: Cursor::Start,
+            is_stuck: false,
             page: PhantomData,
         }
     }
@@ -65,7 +67,7 @@ impl<P: Page> Pages<P> {
 
     /// Continues an earlier list at the page with this token.
     pub fn starting_at(mut self, token: impl Into<String>) -> Self {
-        self.position = Position::Token(token.into());
+        self.cursor = Cursor::Token(token.into());
         self
     }
 
@@ -82,10 +84,15 @@ impl<P: Page> Pages<P> {
 
     /// Returns the token of the next page; `None` at the start and at the end of the list.
     pub fn token(&self) -> Option<&str> {
-        match &self.position {
-            Position::Token(token) => Some(token),
-            Position::Start | Position::End => None,
+        match &self.cursor {
+            Cursor::Token(token) => Some(token),
+            Cursor::Start | Cursor::End => None,
         }
+    }
+
+    /// Returns true if the last page named itself as the next one. Reading on may never end.
+    pub const fn is_stuck(&self) -> bool {
+        self.is_stuck
     }
 
     /// Returns the next page, or `None` after the last one.
@@ -93,19 +100,24 @@ impl<P: Page> Pages<P> {
         let Some(request) = self.next_request() else {
             return Ok(None);
         };
-        let page: P = Call::long(&self.api, request).await?;
+        let page: P = ApiCall::long(&self.api, request).await?;
         self.advance(page.next_page_token());
         Ok(Some(page))
     }
 
-    /// Like [`Self::next_page`], without decoding the page. See [`Call::json`].
-    pub async fn next_json(&mut self, notify: impl FnMut(&str)) -> Result<Option<Json<P>>, ApiError> {
+    /// Like [`Self::next_page`], without decoding the page. See [`ApiCall::json`].
+    pub async fn next_json(&mut self, notify: &mut dyn FnMut(&str)) -> Result<Option<Json<P>>, ApiError> {
         let Some(request) = self.next_request() else {
             return Ok(None);
         };
         let page = self.api.call(request).json(notify).await?;
         self.advance(page.body().get("next_page_token").and_then(Value::as_str));
         Ok(Some(page))
+    }
+
+    /// Returns the call for the page with this token, in the coordinator's default size. `T` may have fewer fields than `P`.
+    pub(crate) fn single_page<T: DeserializeOwned>(self, token: &str) -> ApiCall<'static, T> {
+        self.api.call(self.request.query("page_token", token))
     }
 
     /// Returns the remaining pages. The stream ends after an error.
@@ -120,17 +132,19 @@ impl<P: Page> Pages<P> {
     fn next_request(&self) -> Option<Request<'static>> {
         let mut request = self.request.clone();
         request.query.insert(0, ("limit", self.page_size.to_string()));
-        match &self.position {
-            Position::Start => Some(request),
-            Position::Token(token) => Some(request.query("page_token", token)),
-            Position::End => None,
+        match &self.cursor {
+            Cursor::Start => Some(request),
+            Cursor::Token(token) => Some(request.query("page_token", token)),
+            Cursor::End => None,
         }
     }
 
     fn advance(&mut self, next_page_token: Option<&str>) {
-        self.position = match next_page_token {
-            None | Some("") => Position::End,
-            Some(token) => Position::Token(token.to_owned()),
+        let next_page_token = next_page_token.filter(|token| !token.is_empty());
+        self.is_stuck = next_page_token.is_some() && next_page_token == self.token();
+        self.cursor = match next_page_token {
+            None => Cursor::End,
+            Some(token) => Cursor::Token(token.to_owned()),
         };
     }
 }
@@ -147,6 +161,11 @@ impl<T: DeserializeOwned + Send + 'static> Pages<List<T>> {
     /// Returns the first item, and requests no more than that.
     pub async fn first(self) -> Result<Option<T>, ApiError> {
         self.with_page_size(1).items().try_next().await
+    }
+
+    /// Returns true if the list is not empty.
+    pub async fn has_items(self) -> Result<bool, ApiError> {
+        Ok(self.first().await?.is_some())
     }
 }
 

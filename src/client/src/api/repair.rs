@@ -7,7 +7,7 @@ use zephyrfs_proto::rest::{
     CheckedFiles, ChunkExplanation, DeletionRecord, ReleaseRepairResponse, RepairRecord, Success, WhyAnswer,
 };
 
-use super::{Api, Call, Pages};
+use super::{Api, ApiCall, Pages};
 use crate::{Request, RetrySafety};
 
 /// The kind of item that [`Api::why`] explains.
@@ -32,7 +32,7 @@ impl Api {
     }
 
     /// Explains the state of an item.
-    pub fn why<'r>(&self, kind: WhyKind, id: &'r str) -> Call<'r, WhyAnswer> {
+    pub fn why<'r>(&self, kind: WhyKind, id: &'r str) -> ApiCall<'r, WhyAnswer> {
         let kind = match kind {
             WhyKind::File => "file",
             WhyKind::Chunk => "chunk",
@@ -43,50 +43,50 @@ impl Api {
     }
 
     /// Returns the nodes that hold a chunk, and why other nodes can or cannot take it.
-    pub fn explain_chunk<'r>(&self, id: &'r str) -> Call<'r, ChunkExplanation> {
+    pub fn explain_chunk<'r>(&self, id: &'r str) -> ApiCall<'r, ChunkExplanation> {
         self.get(&["chunks", id, "explain"])
     }
 
     /// Returns the state of repair.
-    pub fn repair_status(&self) -> Call<'static, RepairRecord> {
+    pub fn repair_status(&self) -> ApiCall<'static, RepairRecord> {
         self.get(&["repair"])
     }
 
     /// Stops assigning tasks to nodes.
-    pub fn pause_repair(&self) -> Call<'static, Success> {
+    pub fn pause_repair(&self) -> ApiCall<'static, Success> {
         self.post(&["repair", "pause"], &json!({}), RetrySafety::Idempotent)
     }
 
     /// Ends a pause.
-    pub fn resume_repair(&self) -> Call<'static, Success> {
+    pub fn resume_repair(&self) -> ApiCall<'static, Success> {
         self.post(&["repair", "resume"], &json!({}), RetrySafety::Idempotent)
     }
 
     /// Limits the total bandwidth for copying chunks. Zero restores the configured limit.
-    pub fn throttle_repair(&self, bytes_per_second: u64) -> Call<'static, Success> {
+    pub fn throttle_repair(&self, bytes_per_second: u64) -> ApiCall<'static, Success> {
         let body = json!({"bytes_per_second": bytes_per_second});
         self.post(&["repair", "throttle"], &body, RetrySafety::Idempotent)
     }
 
     /// Resumes stopped repair without waiting for the failed nodes.
-    pub fn release_repair(&self) -> Call<'static, ReleaseRepairResponse> {
+    pub fn release_repair(&self) -> ApiCall<'static, ReleaseRepairResponse> {
         self.post(&["repair", "release"], &json!({}), RetrySafety::Idempotent)
     }
 
     /// Returns the deletions that wait for an operator.
-    pub fn deletion_status(&self) -> Call<'static, DeletionRecord> {
+    pub fn deletion_status(&self) -> ApiCall<'static, DeletionRecord> {
         self.get(&["deletions"])
     }
 
     /// Approves the deletions that wait: all of them, or those of the status that had this `as_of`.
-    pub fn approve_deletions(&self, as_of: Option<u64>) -> Call<'static, Success> {
+    pub fn approve_deletions(&self, as_of: Option<u64>) -> ApiCall<'static, Success> {
         let as_of = as_of.map(|as_of| as_of.to_string());
         self.post(&["deletions", "approve"], &json!({}), RetrySafety::Idempotent)
             .map_request(|request| request.optional_query("as_of", as_of))
     }
 
     /// Keeps the unknown chunks whose deletion waits.
-    pub fn keep_unknown_chunks(&self) -> Call<'static, Success> {
+    pub fn keep_unknown_chunks(&self) -> ApiCall<'static, Success> {
         self.post(&["deletions", "keep"], &json!({}), RetrySafety::Idempotent)
     }
 }

@@ -6,7 +6,7 @@ use zephyrfs_proto::coordinator::{
 };
 use zephyrfs_proto::rest::{List, RegisterFileRequest, RegisterFileResponse, Success};
 
-use super::{Api, ApiError, Call, Pages};
+use super::{Api, ApiCall, ApiError, Pages};
 use crate::{Request, RetrySafety};
 
 /// The response to a request for several files, each of which has its own result.
@@ -25,7 +25,7 @@ impl Api {
     /// Returns the limits of uploads. With an id, they include the quota and the policy of that file.
     ///
     /// A cluster that has no uploads yet refuses this with status 404 or 409.
-    pub fn upload_limits(&self, id: Option<&str>) -> Call<'static, UploadLimits> {
+    pub fn upload_limits(&self, id: Option<&str>) -> ApiCall<'static, UploadLimits> {
         self.call(Request::get(["uploads", "limits"]).optional_query("id", id))
     }
 
@@ -50,12 +50,12 @@ impl Api {
     }
 
     /// Ends an upload. A retry can find it ended already, and then fails with status 404.
-    pub fn abort_upload(&self, upload: &AbortUploadRequest) -> Call<'static, Success> {
+    pub fn abort_upload(&self, upload: &AbortUploadRequest) -> ApiCall<'static, Success> {
         self.post(&["uploads", "abort"], upload, RetrySafety::Idempotent)
     }
 
     /// Like [`Self::abort_upload`], with an idempotency key: a retry reports the result of the first attempt.
-    pub fn abort_upload_once(&self, upload: &AbortUploadRequest) -> Call<'static, Success> {
+    pub fn abort_upload_once(&self, upload: &AbortUploadRequest) -> ApiCall<'static, Success> {
         self.abort_upload(upload).with_retry_safety(self.new_key())
     }
 
@@ -65,12 +65,12 @@ impl Api {
     }
 
     /// Copies, moves or joins files.
-    pub fn compose(&self, composition: &ComposeFileRequest) -> Call<'static, ComposeFileResponse> {
+    pub fn compose(&self, composition: &ComposeFileRequest) -> ApiCall<'static, ComposeFileResponse> {
         self.post(&["compositions"], composition, self.new_key())
     }
 
     /// Registers a file whose chunks the caller sends to the nodes afterwards.
-    pub fn register_file(&self, file: &RegisterFileRequest) -> Call<'static, RegisterFileResponse> {
+    pub fn register_file(&self, file: &RegisterFileRequest) -> ApiCall<'static, RegisterFileResponse> {
         self.post(&["files", "register"], file, self.new_key())
     }
 }

@@ -44,12 +44,9 @@ impl Kind {
 
 /// Returns the mode to restore. Another user may have stored the file, so it must not run with the rights of this one.
 pub(super) fn safe_mode(attributes: &FileAttributes) -> u32 {
-    attributes.mode
-        & if Kind::of(Some(attributes)) == Kind::Folder {
-            0o3777
-        } else {
-            0o777
-        }
+    let is_folder = Kind::of(Some(attributes)) == Kind::Folder;
+    let permitted = if is_folder { 0o3777 } else { 0o777 };
+    attributes.mode & permitted
 }
 
 /// Sets the mode of a file or folder. File systems with one mode for all files refuse any attempt, so none is made needlessly.

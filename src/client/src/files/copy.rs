@@ -1,15 +1,14 @@
 //! Copies and moves files without transferring their content.
 
 use futures::{StreamExt as _, stream};
-use zephyrfs_proto::coordinator::{ComposeFileRequest, ComposeFileResponse, FileSource};
+use zephyrfs_proto::coordinator::ComposeFileRequest;
 
 use super::attributes::Kind;
-use super::clashes::{self, Taken};
 use super::folders::{REQUESTS, prefix_of};
-use super::listing::{Version, Versions};
+use super::listing::{Version, Versions, When};
+use super::rules::{MoveRules, Placement, Taken};
 use super::{Files, Outcome, Report, Transfer, TransferError, put};
-use crate::calls::post;
-use crate::{ClientError, StatusCode};
+use crate::ClientError;
 
 /// Options for copying and moving files.
 #[derive(Debug, Clone, Default)]
@@ -73,13 +72,13 @@ impl Files {
     ) -> Result<Report, TransferError> {
         let transfer = Transfer::new(self);
         put::require_compositions(put::limits(&transfer, None).await?.as_ref(), "moving and copying")?;
-        let mut files = transfer.versions((source, false), None, false).await?.0;
+        let mut files = transfer.file_versions(source, When::Now).await?;
         let is_folder = files.is_empty();
         if is_folder {
             files = transfer
-                .versions((&prefix_of(source), true), None, false)
+                .folder_versions(&prefix_of(source), When::Now)
                 .await?
-                .0;
+                .versions;
         }
         if files.is_empty() {
             return Err(TransferError::NotFound(format!(
@@ -90,10 +89,14 @@ impl Files {
             return Err(TransferError::Invalid(format!("{source} is a folder; add -r")));
         }
         let (source, target) = ids(source, target, is_folder)?;
-        let existing = transfer.versions((&target, is_folder), None, false).await?.0;
-        let mut taken = Taken::around(&transfer, vec![target.clone()]).await?;
-        taken.0.extend(existing.keys().cloned());
-        Ok(Copying {
+        let existing = if is_folder {
+            transfer.folder_versions(&target, When::Now).await?.versions
+        } else {
+            transfer.file_versions(&target, When::Now).await?
+        };
+        let mut taken = Taken::around(&transfer.api, std::slice::from_ref(&target)).await?;
+        taken.ids.extend(existing.keys().cloned());
+        let copying = Copying {
             transfer,
             options,
             moves,
@@ -102,9 +105,8 @@ impl Files {
             target,
             existing,
             taken,
-        }
-        .run(files)
-        .await)
+        };
+        Ok(copying.run(files).await)
     }
 }
 
@@ -121,7 +123,8 @@ fn ids(source: &str, target: &str, is_folder: bool) -> Result<(String, String), 
     if !is_folder {
         return Ok((source.to_owned(), target));
     }
-    let (source, target) = (prefix_of(source), prefix_of(&target));
+    let source = prefix_of(source);
+    let target = prefix_of(&target);
     if source != target && target.starts_with(&source) {
         return Err(TransferError::Invalid(format!(
             "{target} is inside {source}; choose a target outside of it"
@@ -143,18 +146,15 @@ impl Copying<'_> {
             }
             let place = |(id, version): (String, Version)| async move {
                 let target = id.replacen(&self.source, &self.target, 1);
-                (
-                    self.place(&id, &target, &version).await,
-                    id,
-                    version.entry(target),
-                )
+                let result = self.place(&id, &target, &version).await;
+                (id, version.entry(target), result)
             };
-            for (result, id, entry) in stream::iter(entries)
+            let results: Vec<_> = stream::iter(entries)
                 .map(place)
                 .buffer_unordered(REQUESTS)
-                .collect::<Vec<_>>()
-                .await
-            {
+                .collect()
+                .await;
+            for (id, entry, result) in results {
                 match result {
                     Ok(outcome) => report.record(vec![(entry, Ok(outcome))]),
                     Err(error) => report.failures.push((id, error)),
@@ -166,56 +166,81 @@ impl Copying<'_> {
 
     async fn place(&self, id: &str, target: &str, version: &Version) -> Result<Outcome, TransferError> {
         let exists = || TransferError::Rejected(format!("{target} exists; add --overwrite to replace it"));
-        let may_replace = self.options.overwrite || version.kind == Kind::Folder;
-        let expected = match self.existing.get(target) {
-            _ if id == target => return Ok(Outcome::Unchanged),
-            _ if self.is_folder && target.starts_with(&self.source) => {
-                return Err(TransferError::Invalid(format!(
-                    "its new id {target} would be inside the source; use another folder in between"
-                )));
-            }
-            None => self
-                .taken
-                .in_way_of(target)
-                .map_or(Ok(Outcome::New), |other| Err(clashes::refusal(&other)))?,
-            Some(old)
-                if old.has_content_of(version)
-                    && self.is_folder
-                    && !self.moves
-                    && !self.options.overwrite =>
-            {
-                return Ok(Outcome::Unchanged);
-            }
+        if id == target {
+            return Ok(Outcome::Unchanged);
+        }
+        if self.is_folder && target.starts_with(&self.source) {
+            return Err(TransferError::Invalid(format!(
+                "its new id {target} would be inside the source; use another folder in between"
+            )));
+        }
+        let existing = self.existing.get(target);
+        let replaced_size = existing.map_or(0, |old| old.size);
+        let rules = MoveRules::command_line(self.options.overwrite);
+        let may_replace = rules.may_replace(version.kind == Kind::Folder, replaced_size);
+        // A repeated copy of a folder skips the files that have arrived.
+        let skips_equal = self.is_folder && !self.moves && !self.options.overwrite;
+        let expected = match existing {
+            None => match self.taken.in_way_of(target) {
+                Some(clash) => return Err(clash.into()),
+                None => Outcome::New,
+            },
+            Some(old) if skips_equal && old.has_content_of(version) => return Ok(Outcome::Unchanged),
             Some(_) if !may_replace => return Err(exists()),
             Some(old) if old.has_content_of(version) => Outcome::Unchanged,
             Some(_) => Outcome::Replaced,
         };
 
-        let request = ComposeFileRequest {
-            file_id: target.to_owned(),
-            sources: vec![FileSource {
-                file_id: id.to_owned(),
-                ..FileSource::default()
-            }],
-            remove_sources: self.moves,
-            replaces: (!may_replace).then(String::new),
-            ..ComposeFileRequest::default()
+        let placement = Placement {
+            source: id,
+            target,
+            moves: self.moves,
+            may_replace,
         };
         if self.options.dry_run {
-            return Ok(self.transfer.rehearse(request, version.size, expected).await?);
+            return Ok(self
+                .transfer
+                .rehearse(placement.request(), version.size, expected)
+                .await?);
         }
-        match self.transfer.compose(&request).await {
-            Err(error) if error.status() == Some(StatusCode::PRECONDITION_FAILED) => Err(exists()),
-            outcome => Ok(outcome?),
-        }
+        placement.carry_out(&self.transfer.api).await?.ok_or_else(exists)
     }
 }
 
 impl Transfer {
     pub(super) async fn compose(&self, request: &ComposeFileRequest) -> Result<Outcome, ClientError> {
-        let response = self
-            .ask(&post(&["compositions"], request, self.new_key())?)
-            .await?;
-        Ok(Outcome::named(&response.read::<ComposeFileResponse>()?.outcome))
+        let response = self.api.compose(request).await?;
+        Ok(Outcome::named(&response.outcome))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::ids;
+
+    #[test]
+    fn slashes_decide_whether_the_source_keeps_its_name() {
+        for (source, target, is_folder, expected) in [
+            ("a/f", "b", false, ["a/f", "b"]),
+            ("a/f", "b/", false, ["a/f", "b/f"]),
+            ("a/f", "", false, ["a/f", "f"]),
+            ("a/d", "b", true, ["a/d/", "b/"]),
+            ("a/d", "b/", true, ["a/d/", "b/d/"]),
+            ("a/d/", "b/", true, ["a/d/", "b/"]),
+            ("a/d/", "", true, ["a/d/", "d/"]),
+            ("d", "d", true, ["d/", "d/"]),
+            ("d", "d2", true, ["d/", "d2/"]),
+        ] {
+            let (old, new) = ids(source, target, is_folder).unwrap();
+            assert_eq!([old, new], expected, "{source} to {target}");
+        }
+    }
+
+    #[test]
+    fn folder_cannot_move_into_itself() {
+        for target in ["d/", "d/e"] {
+            let error = ids("d", target, true).unwrap_err();
+            assert!(error.to_string().contains("is inside d/"), "{error}");
+        }
     }
 }

@@ -16,7 +16,8 @@ impl Growth {
     /// Gives a file a new size, unless its quota forbids that.
     fn resize(&self, id: &str, size: u64, quota: Option<FileQuota>) -> Result<(), ClientError> {
         let Some(quota) = quota else { return Ok(()) };
-        let (prefix, mut all) = (prefix_of(id, quota), self.0.lock());
+        let prefix = quota_prefix(id, quota);
+        let mut all = self.0.lock();
         let planned = all.entry(prefix.to_owned()).or_default();
         let growth = size.cast_signed().saturating_sub(quota.file_size);
         let left = quota.free.saturating_sub(*planned).max(0);
@@ -33,7 +34,8 @@ impl Growth {
     }
 }
 
-fn prefix_of(id: &str, quota: FileQuota) -> &str {
+/// Returns the prefix of the policy that sets a file's quota.
+fn quota_prefix(id: &str, quota: FileQuota) -> &str {
     let prefix = id
         .strip_prefix('/')
         .unwrap_or(id)
@@ -89,12 +91,15 @@ impl Transfer {
             Err(error) => return Err(error),
             Ok(_) => {}
         }
-        if let (true, Some(quota), [source]) = (request.remove_sources, limits.quota, &request.sources[..]) {
+        if request.remove_sources
+            && let Some(quota) = limits.quota
+            && let [source] = &request.sources[..]
+        {
             let before = put::limits(self, Some(&source.file_id))
                 .await?
                 .and_then(|limits| limits.quota);
             // A move within one quota needs no room.
-            if before.is_some_and(|before| prefix_of(&source.file_id, before) == prefix_of(id, quota)) {
+            if before.is_some_and(|before| quota_prefix(&source.file_id, before) == quota_prefix(id, quota)) {
                 size = 0;
             }
         }

@@ -1,12 +1,10 @@
 //! The files of a folder: those whose ids start with its id and a slash.
 
-use futures::{StreamExt as _, stream};
-use serde::de::IgnoredAny;
-use zephyrfs_proto::coordinator::{AbortUploadRequest, FileSummary, UploadSummary};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use zephyrfs_proto::coordinator::{AbortUploadRequest, FileSummary};
 
 use super::attributes::Kind;
 use super::{Files, Outcome, Report, Transfer, TransferError};
-use crate::calls::post;
 use crate::{ClientError, Request};
 
 /// Requests that run at the same time.
@@ -47,24 +45,19 @@ impl Files {
     /// # Errors
     /// `Client`.
     pub async fn abort_uploads(&self, id: &str) -> Result<usize, TransferError> {
-        let (transfer, mut found) = (Transfer::new(self), Vec::new());
-        let note = |UploadSummary { file, upload_id, .. }| {
-            found.extend(
-                file.filter(|file| file.file_id == id)
-                    .map(|file| AbortUploadRequest {
-                        file_id: file.file_id,
-                        upload_id,
-                    }),
-            );
-            true
-        };
-        transfer
-            .visit(Request::get(["uploads"]).query("prefix", id), note)
-            .await?;
-        for body in &found {
-            transfer
-                .ask(&post(&["uploads", "abort"], body, transfer.new_key())?)
-                .await?;
+        let api = Transfer::new(self).api;
+        let mut found = Vec::new();
+        let mut uploads = api.uploads(id).items();
+        while let Some(upload) = uploads.try_next().await? {
+            if upload.file.is_some_and(|file| file.file_id == id) {
+                found.push(AbortUploadRequest {
+                    file_id: id.to_owned(),
+                    upload_id: upload.upload_id,
+                });
+            }
+        }
+        for upload in &found {
+            api.abort_upload_once(upload).await?;
         }
         Ok(found.len())
     }
@@ -74,18 +67,17 @@ impl Files {
     /// # Errors
     /// `NotFound` or `Client`. The report has the failures of single files.
     pub async fn delete_folder(&self, id: &str, dry_run: bool) -> Result<Report, TransferError> {
-        let (transfer, prefix) = (Transfer::new(self), prefix_of(id));
-        let mut entries = transfer
-            .list(all_below(&prefix), |file| Some(Entry::of(file)))
-            .await?;
+        let transfer = Transfer::new(self);
+        let prefix = prefix_of(id);
+        let listed = transfer.api.entries(&prefix).items();
+        let mut entries: Vec<Entry> = listed.map_ok(Entry::of).try_collect().await?;
         if id != prefix
-            && let Some(file) = transfer.file(id).await?
+            && let Some(file) = transfer.api.file(id).await?
         {
-            let (size, kind) = (file.file_size.unsigned_abs(), Kind::of(file.attributes.as_ref()));
             entries.push(Entry {
+                size: file.file_size.unsigned_abs(),
+                kind: Kind::of(file.attributes.as_ref()),
                 id: file.file_id,
-                size,
-                kind,
             });
         }
         if entries.is_empty() {
@@ -123,12 +115,10 @@ impl Transfer {
     /// Deletes entries. Those that are gone already count as deleted.
     pub(super) async fn delete_all(&self, entries: Vec<Entry>, dry_run: bool, report: &mut Report) {
         let deleting = stream::iter(entries).map(|entry| async move {
-            let mut deleted = Ok(Outcome::Deleted);
-            if !dry_run {
-                let request = Request::delete(["files", &entry.id], self.new_key());
-                deleted = self.look_up::<IgnoredAny>(&request).await.and(deleted);
+            if !dry_run && let Err(error) = self.api.delete_file(&entry.id).optional().await {
+                return (entry, Err(error.into()));
             }
-            (entry, deleted)
+            (entry, Ok(Outcome::Deleted))
         });
         report.record(deleting.buffer_unordered(REQUESTS).collect().await);
     }

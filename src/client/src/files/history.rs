@@ -3,13 +3,14 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use futures::{StreamExt as _, stream};
-use zephyrfs_proto::coordinator::{ComposeFileRequest, FileRecord, FileSource, GetFileInfoResponse};
+use zephyrfs_proto::coordinator::{ComposeFileRequest, FileRecord, FileSource};
 
 use super::attributes::Kind;
-use super::clashes::{self, Taken};
 use super::folders::{Entry, REQUESTS, prefix_of};
-use super::listing::{Version, Versions};
+use super::listing::{Snapshot, Version, Versions, When};
+use super::rules::Taken;
 use super::{Outcome, Report, RestoreOptions, Transfer, TransferError};
+use crate::api::FileVersion;
 use crate::{ClientError, Request, StatusCode};
 
 /// The last time that RFC 3339 can express.
@@ -34,11 +35,10 @@ pub enum Moment {
 impl Moment {
     pub(crate) fn add_to<'r>(&self, request: Request<'r>) -> Request<'r> {
         match self {
-            Self::Time(time) => request.query(
-                "at",
-                humantime::format_rfc3339_millis((*time).clamp(UNIX_EPOCH, UNIX_EPOCH + LAST_TIME))
-                    .to_string(),
-            ),
+            Self::Time(time) => {
+                let time = (*time).clamp(UNIX_EPOCH, UNIX_EPOCH + LAST_TIME);
+                request.query("at", humantime::format_rfc3339_millis(time).to_string())
+            }
             Self::Ago(age) => request.query("at", format!("{}ms", MAX_AGE.min(*age).as_millis())),
             Self::Version(version) => request.query("version", version),
         }
@@ -77,16 +77,33 @@ struct Rollback {
     report: Report,
 }
 
+/// The changes to current files that a rollback may make.
+#[derive(Clone, Copy)]
+struct Permissions {
+    /// Replace files that exist.
+    overwrite: bool,
+    /// Delete files that did not exist at the moment.
+    delete: bool,
+}
+
 impl Rollback {
+    fn fail(&mut self, id: String, reason: &str) {
+        self.report
+            .failures
+            .push((id, TransferError::Rejected(reason.to_owned())));
+    }
+
     /// `taken` has the ids above the restored ones.
-    fn plan(then: Versions, now: &Versions, mut taken: Taken, (overwrite, delete): (bool, bool)) -> Self {
-        let (mut plan, mut leaving) = (Self::default(), Taken::default());
+    fn plan(then: Versions, now: &Versions, mut taken: Taken, permissions: Permissions) -> Self {
+        let Permissions { overwrite, delete } = permissions;
+        let mut plan = Self::default();
+        let mut leaving = Taken::default();
         for (id, current) in now {
             if delete && !then.contains_key(id) {
-                leaving.0.insert(id.clone());
+                leaving.ids.insert(id.clone());
                 plan.deletions.push(current.entry(id.clone()));
             } else {
-                taken.0.insert(id.clone());
+                taken.ids.insert(id.clone());
             }
         }
         // Of two names that clash, the older one is meant.
@@ -95,23 +112,19 @@ impl Rollback {
         for (id, version) in then {
             match (now.get(&id), taken.in_way_of(&id)) {
                 (Some(_), _) if version.kind == Kind::Folder => {}
-                (Some(_), _) if version.follows_gap && overwrite => plan
-                    .report
-                    .failures
-                    .push((id, TransferError::Rejected(EXPIRED.to_owned()))),
+                (Some(_), _) if version.follows_gap && overwrite => plan.fail(id, EXPIRED),
                 (Some(current), _) if current.has_content_of(&version) => {
                     plan.report.add(id, version.size, Outcome::Unchanged)
                 }
                 (Some(_), _) | (None, Some(_)) if !overwrite => plan
                     .report
                     .record(vec![(version.entry(id), Ok(Outcome::Skipped))]),
-                (None, Some(other)) => plan.report.failures.push((id, clashes::refusal(&other))),
-                _ if version.token.is_empty() => plan.report.failures.push((
-                    id,
-                    TransferError::Rejected("it has changed in the meantime; repeat the command".to_owned()),
-                )),
+                (None, Some(clash)) => plan.report.failures.push((id, clash.into())),
+                _ if version.token.is_empty() => {
+                    plan.fail(id, "it has changed in the meantime; repeat the command")
+                }
                 _ => {
-                    taken.0.insert(id.clone());
+                    taken.ids.insert(id.clone());
                     if leaving.in_way_of(&id).is_some() {
                         plan.waiting.push((id, version));
                     } else {
@@ -132,41 +145,28 @@ impl Transfer {
         moment: Option<&Moment>,
     ) -> Result<Option<FileRecord>, ClientError> {
         let Some(moment) = moment else {
-            return self.file(id).await;
+            return Ok(self.api.file(id).await?);
         };
-        match self
-            .ask(&moment.add_to(Request::get(["file-version"]).query("id", id)))
-            .await
-        {
+        match self.api.file_version(id, FileVersion::At(moment)).await {
             Err(error) if error.status() == Some(StatusCode::NOT_FOUND) && !error.is_unknown_route() => {
                 Ok(None)
             }
-            response => Ok(response?.read::<GetFileInfoResponse>()?.file_info),
+            response => Ok(response?.file_info),
         }
     }
 
-    /// Returns the file and the folder with an id at a moment, and the start of their history if that is later.
-    async fn past(
-        &self,
-        id: &str,
-        moment: &Moment,
-        with_later: bool,
-    ) -> Result<(Versions, String), TransferError> {
-        let (mut found, folder) = self.versions((id, true), Some(moment), with_later).await?;
-        match self
-            .versions(
-                (id, false),
-                Some(Moment::pinned(&folder.at).as_ref().unwrap_or(moment)),
-                with_later,
-            )
-            .await
-        {
+    /// Returns the file and the folder with an id at a moment. With `with_later`, an id without a version gets its next one.
+    async fn past(&self, id: &str, moment: &Moment, with_later: bool) -> Result<Snapshot, TransferError> {
+        let when = if with_later { When::AtOrAfter } else { When::At };
+        let mut past = self.folder_versions(id, when(moment)).await?;
+        let pinned = past.at.clone().unwrap_or_else(|| moment.clone());
+        match self.file_versions(id, when(&pinned)).await {
             // A folder's policy does not cover a file with its name.
-            Err(error) if is_gone(&error) && !found.is_empty() => {}
-            file => found.extend(file?.0),
+            Err(error) if is_gone(&error) && !past.versions.is_empty() => {}
+            file => past.versions.extend(file?),
         }
-        found.retain(|_, version| !version.passed_through);
-        Ok((found, folder.history_start))
+        past.versions.retain(|_, version| !version.passed_through);
+        Ok(past)
     }
 
     /// Restores a file or a folder. Without `options.at`, a file that has no version of the moment gets its next one.
@@ -177,14 +177,18 @@ impl Transfer {
         options: &RestoreOptions,
     ) -> Result<Report, TransferError> {
         let is_exact = options.at.is_some();
-        let (then, history_start) = self.past(id, moment, !is_exact).await?;
-        let mut now = self.versions((id, true), None, false).await?.0;
-        now.extend(self.versions((id, false), None, false).await?.0);
-        let notice = (!history_start.is_empty()).then(|| format!("versions from before {history_start} are not kept, so files may be missing or have later content"));
-        let (delete, is_single) = (
-            is_exact && options.delete,
-            then.get(id).is_some_and(|version| version.kind != Kind::Folder),
-        );
+        let past = self.past(id, moment, !is_exact).await?;
+        let then = past.versions;
+        let mut now = self.folder_versions(id, When::Now).await?.versions;
+        now.extend(self.file_versions(id, When::Now).await?);
+        let notice = match past.history_start.as_str() {
+            "" => None,
+            start => Some(format!(
+                "versions from before {start} are not kept, so files may be missing or have later content"
+            )),
+        };
+        let delete = is_exact && options.delete;
+        let is_single = then.get(id).is_some_and(|version| version.kind != Kind::Folder);
         if is_exact && then.is_empty() && (!delete || now.is_empty()) {
             return Err(TransferError::NotFound(format!(
                 "there was no file or folder {id} at that moment"
@@ -204,22 +208,19 @@ impl Transfer {
             .iter()
             .filter(|(id, version)| version.kind != Kind::Folder && !then.contains_key(*id))
             .count();
-        let mut above = Taken::around(self, vec![prefix_of(id)]).await?;
-        above.0.retain(|other| !now.contains_key(other));
-        let mut plan = Rollback::plan(
-            then,
-            &now,
-            above,
-            (is_exact || is_single || options.overwrite, delete),
-        );
+        let mut above = Taken::around(&self.api, &[prefix_of(id)]).await?;
+        above.ids.retain(|other| !now.contains_key(other));
+        let permissions = Permissions {
+            overwrite: is_exact || is_single || options.overwrite,
+            delete,
+        };
+        let mut plan = Rollback::plan(then, &now, above, permissions);
         if !options.dry_run {
-            self.confirm_deletion(
-                id,
-                &plan.deletions,
-                now.values()
-                    .filter(|version| version.kind != Kind::Folder)
-                    .count(),
-            )?;
+            let stored = now
+                .values()
+                .filter(|version| version.kind != Kind::Folder)
+                .count();
+            self.confirm_deletion(id, &plan.deletions, stored)?;
         }
         plan.report.notices.extend(notice);
         if is_exact && !delete && later > 0 {
@@ -230,33 +231,32 @@ impl Transfer {
         Ok(self.carry_out(plan, &now, options.dry_run).await.sorted())
     }
 
-    async fn carry_out(
-        &self,
-        Rollback {
+    async fn carry_out(&self, plan: Rollback, now: &Versions, dry_run: bool) -> Report {
+        let Rollback {
             restores,
             deletions,
             mut waiting,
             mut report,
-        }: Rollback,
-        now: &Versions,
-        dry_run: bool,
-    ) -> Report {
+        } = plan;
         let restore = |(id, version): (String, Version)| async move {
             let current = now.get(&id);
-            let request = ComposeFileRequest {
+            let replaces = match current {
+                None => Some(String::new()),
                 // A file without a hash cannot be named in a condition.
-                replaces: current.map_or(Some(String::new()), |current| {
-                    Some(current.hash.clone()).filter(|hash| !hash.is_empty())
-                }),
+                Some(current) if current.hash.is_empty() => None,
+                Some(current) => Some(current.hash.clone()),
+            };
+            let request = ComposeFileRequest {
+                replaces,
                 ..restoration(&id, &version.token)
             };
             let result = if dry_run {
-                self.rehearse(
-                    request,
-                    version.size,
-                    current.map_or(Outcome::New, |_| Outcome::Replaced),
-                )
-                .await
+                let expected = if current.is_some() {
+                    Outcome::Replaced
+                } else {
+                    Outcome::New
+                };
+                self.rehearse(request, version.size, expected).await
             } else {
                 self.compose(&request).await
             };
@@ -281,12 +281,10 @@ impl Transfer {
             report
                 .notices
                 .push("nothing was deleted, because some files failed".to_owned());
-            report.failures.extend(waiting.into_iter().map(|(id, _)| {
-                (
-                    id,
-                    TransferError::Rejected("a later file takes its name or its quota".to_owned()),
-                )
-            }));
+            for (id, _) in waiting {
+                let reason = "a later file takes its name or its quota".to_owned();
+                report.failures.push((id, TransferError::Rejected(reason)));
+            }
             return report;
         }
         if dry_run && !waiting.is_empty() {
@@ -297,13 +295,9 @@ impl Transfer {
             }
         }
         self.delete_all(deletions, dry_run, &mut report).await;
-        report.record(
-            restore_all(waiting)
-                .await
-                .into_iter()
-                .map(|(id, version, result)| (version.entry(id), result))
-                .collect(),
-        );
+        for (id, version, result) in restore_all(waiting).await {
+            report.record(vec![(version.entry(id), result)]);
+        }
         report
     }
 }

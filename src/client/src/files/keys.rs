@@ -5,12 +5,12 @@ use std::io::{self, Read as _};
 use std::path::Path;
 
 use zephyrfs_cipher::{EncryptionKey, key_id_of};
-use zephyrfs_proto::coordinator::FileSummary;
 
 use super::chunking::Chunk;
-use super::folders::all_below;
-use super::{Files, Transfer, TransferError};
-use crate::StatusCode;
+use super::{Files, TransferError};
+
+const NOT_ENCRYPTED: &str =
+    "the file is not encrypted, so any writer may have stored it; add --allow-unencrypted to read it";
 
 #[derive(Clone, Default)]
 pub(super) struct Keys {
@@ -43,36 +43,18 @@ impl Keys {
 
     /// Returns the key of a file with this hash; `None` if it needs none.
     pub(super) fn for_reading(&self, file_hash: &str) -> Result<Option<&EncryptionKey>, TransferError> {
-        match key_id_of(file_hash) {
-None if self.all.is_empty() || self.allows_plain => Ok(None),
-None => Err("the file is not encrypted, so any writer may have stored it; add --allow-unencrypted to read it".to_owned()),
-Some(id) => self.all.iter().find(|key| key.id() == id).map(Some).ok_or_else(|| format!("the file is encrypted; --encryption-key must name the file whose key starts with zfk1_{id}")),
-}.map_err(TransferError::Unsupported)
-    }
-}
-
-/// Refuses to replace an encrypted file without a key.
-pub(super) fn require_plain(file: &FileSummary) -> Result<(), TransferError> {
-    key_id_of(&file.file_hash).map_or(Ok(()), |_| Err(TransferError::Rejected(format!(
-"{} is encrypted, so nothing was stored; add --encryption-key, or --allow-unencrypted to store plain content", file.file_id))))
-}
-
-impl Transfer {
-    /// Applies [`require_plain`] to the file with an id, if there is one.
-    pub(super) async fn require_plain(&self, id: &str) -> Result<(), TransferError> {
-        let mut result = Ok(());
-        let check = |file: FileSummary| {
-            if file.file_id == id {
-                result = require_plain(&file);
+        let Some(id) = key_id_of(file_hash) else {
+            if self.all.is_empty() || self.allows_plain {
+                return Ok(None);
             }
-            false
+            return Err(TransferError::Unsupported(NOT_ENCRYPTED.to_owned()));
         };
-        match self.visit_by(all_below(id), 1, check).await {
-            // The upload explains what is wrong with the id.
-            Err(error) if error.is_forbidden() || error.status() == Some(StatusCode::BAD_REQUEST) => {}
-            listed => listed?,
+        match self.all.iter().find(|key| key.id() == id) {
+            Some(key) => Ok(Some(key)),
+            None => Err(TransferError::Unsupported(format!(
+                "the file is encrypted; --encryption-key must name the file whose key starts with zfk1_{id}"
+            ))),
         }
-        result
     }
 }
 
@@ -91,10 +73,10 @@ pub(super) fn file_hash<'c>(
     plain: blake3::Hash,
     chunks: impl IntoIterator<Item = &'c Chunk>,
 ) -> String {
-    key.map_or_else(
-        || plain.to_string(),
-        |key| key.seal(chunks.into_iter().map(|chunk| (chunk.hash.into(), chunk.size))),
-    )
+    match key {
+        Some(key) => key.seal(chunks.into_iter().map(|chunk| (chunk.hash.into(), chunk.size))),
+        None => plain.to_string(),
+    }
 }
 
 /// Reads a file from `coordinator key create`.

@@ -2,16 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use futures::{FutureExt as _, TryStreamExt as _};
 use serde::Serialize;
-use serde::de::IgnoredAny;
 use zephyrfs_proto::coordinator::{FileSummary, FolderEntry, ListFolderResponse, Subfolder};
 
 use super::attributes::Kind;
-use super::folders::{Entry, all_below, prefix_of};
+use super::folders::{Entry, prefix_of};
 use super::{Files, Moment, Transfer, TransferError};
-use crate::{ClientError, Request};
-
-const PAGE: usize = 1_000;
+use crate::api::FolderQuery;
+use crate::{Api, ApiError};
 
 /// The content of a folder.
 #[derive(Debug, Default, Serialize)]
@@ -53,28 +52,32 @@ pub struct ListOptions {
 }
 
 impl Listing {
-    /// Returns false once the limit is exceeded.
-    fn add(
-        &mut self,
-        (prefix, limit): (&str, usize),
-        files: impl IntoIterator<Item = FileSummary>,
-        folders: Vec<Subfolder>,
-    ) -> bool {
-        self.files.extend(
-            files
-                .into_iter()
-                .filter(|file| file.file_id != prefix || Kind::of(file.attributes.as_ref()) != Kind::Folder),
-        );
-        for Subfolder { prefix, files, size } in folders {
-            let (files, size) = (files.unsigned_abs(), size.unsigned_abs());
-            match self.folders.last_mut().filter(|last| last.prefix == prefix) {
-                Some(last) => {
-                    (last.files, last.size) =
-                        (last.files.saturating_add(files), last.size.saturating_add(size))
-                }
-                None => self.folders.push(FolderSummary { prefix, files, size }),
-            }
+    /// Adds a file, unless it is the entry of the listed folder itself.
+    fn add_file(&mut self, file: FileSummary, prefix: &str) {
+        if file.file_id != prefix || Kind::of(file.attributes.as_ref()) != Kind::Folder {
+            self.files.push(file);
         }
+    }
+
+    /// Adds a folder, or another part of the last one.
+    fn add_folder(&mut self, folder: Subfolder) {
+        let files = folder.files.unsigned_abs();
+        let size = folder.size.unsigned_abs();
+        match self.folders.last_mut() {
+            Some(last) if last.prefix == folder.prefix => {
+                last.files = last.files.saturating_add(files);
+                last.size = last.size.saturating_add(size);
+            }
+            _ => self.folders.push(FolderSummary {
+                prefix: folder.prefix,
+                files,
+                size,
+            }),
+        }
+    }
+
+    /// Drops the last files and folders that exceed the limit.
+    fn truncate(&mut self, limit: usize) {
         while self.files.len() + self.folders.len() > limit {
             self.is_truncated = true;
             if self.files.last().map(|file| file.file_id.as_str()) == self.last() {
@@ -83,7 +86,44 @@ impl Listing {
                 self.folders.pop();
             }
         }
-        !self.is_truncated
+    }
+
+    /// Reads a folder whose subfolders the coordinator sums up.
+    async fn of_folder(api: &Api, query: &FolderQuery<'_>, limit: usize) -> Result<Self, ApiError> {
+        let mut listing = Self::default();
+        let mut pages = api.folder(query).with_page_size(limit.saturating_add(1));
+        while !listing.is_truncated
+            && let Some(page) = pages.next_page().await?
+        {
+            for file in page.items.into_iter().filter_map(|entry| entry.file) {
+                listing.add_file(file, query.prefix);
+            }
+            for folder in page.folders {
+                listing.add_folder(folder);
+            }
+            listing.truncate(limit);
+        }
+        Ok(listing)
+    }
+
+    /// Reads all entries below a prefix and sums up the subfolders here, because an older coordinator cannot.
+    async fn of_entries(api: &Api, prefix: &str, limit: usize) -> Result<Self, ApiError> {
+        let mut listing = Self::default();
+        let mut entries = api.entries(prefix).items();
+        while !listing.is_truncated
+            && let Some(file) = entries.try_next().await?
+        {
+            match file.file_id.strip_prefix(prefix).and_then(|name| name.find('/')) {
+                Some(slash) => listing.add_folder(Subfolder {
+                    prefix: file.file_id[..=prefix.len() + slash].to_owned(),
+                    files: (Kind::of(file.attributes.as_ref()) != Kind::Folder).into(),
+                    size: file.file_size,
+                }),
+                None => listing.add_file(file, prefix),
+            }
+            listing.truncate(limit);
+        }
+        Ok(listing)
     }
 
     /// Returns the id after which a truncated listing continues.
@@ -95,16 +135,18 @@ impl Listing {
     }
 }
 
-/// Returns the request for the entries below a prefix.
-pub(super) fn entries(prefix: &str, at: Option<&Moment>) -> Result<Request<'static>, TransferError> {
-    let request = Request::get(["folder"]).query("prefix", prefix);
-    match at {
-        Some(Moment::Version(_)) => Err(TransferError::Invalid(
+/// Returns the query for all entries below a prefix.
+pub(super) fn entries<'q>(prefix: &'q str, at: Option<&'q Moment>) -> Result<FolderQuery<'q>, TransferError> {
+    if matches!(at, Some(Moment::Version(_))) {
+        return Err(TransferError::Invalid(
             "only a single file has versions; for a folder, name a time".to_owned(),
-        )),
-        Some(moment) => Ok(moment.add_to(request)),
-        None => Ok(request),
+        ));
     }
+    Ok(FolderQuery {
+        prefix,
+        at,
+        ..FolderQuery::default()
+    })
 }
 
 impl Files {
@@ -126,43 +168,20 @@ impl Files {
         limit: usize,
         options: &ListOptions,
     ) -> Result<Listing, TransferError> {
-        let (transfer, mut listing) = (Transfer::new(self), Listing::default());
-        let request = entries(prefix, options.at.as_ref())?
-            .query("delimiter", if options.recursive { "" } else { "/" })
-            .query("start_after", &options.start_after)
-            .query("with_sizes", (limit > 0 && !options.without_sizes).to_string());
-        let add = |page: ListFolderResponse| {
-            listing.add(
-                (prefix, limit),
-                page.items.into_iter().filter_map(|entry| entry.file),
-                page.folders,
-            )
+        let api = self.api();
+        let query = FolderQuery {
+            delimiter: if options.recursive { "" } else { "/" },
+            start_after: &options.start_after,
+            with_sizes: limit > 0 && !options.without_sizes,
+            ..entries(prefix, options.at.as_ref())?
         };
-        match transfer
-            .browse_by(request, limit.saturating_add(1).min(PAGE), add)
-            .await
-        {
-            Err(error)
-                if error.is_unknown_route()
-                    && options.at.is_none()
-                    && options.start_after.is_empty()
-                    && !options.recursive => {}
-            listed => return Ok(listed.map(|()| listing)?),
+        let has_fallback = options.at.is_none() && options.start_after.is_empty() && !options.recursive;
+        match Listing::of_folder(&api, &query, limit).await {
+            Err(error) if error.is_unknown_route() && has_fallback => {
+                Ok(Listing::of_entries(&api, prefix, limit).await?)
+            }
+            listing => Ok(listing?),
         }
-        let mut listing = Listing::default();
-        let add = |file: FileSummary| {
-            let Some(slash) = file.file_id.strip_prefix(prefix).and_then(|name| name.find('/')) else {
-                return listing.add((prefix, limit), [file], Vec::new());
-            };
-            let folder = Subfolder {
-                prefix: file.file_id[..=prefix.len() + slash].to_owned(),
-                files: (Kind::of(file.attributes.as_ref()) != Kind::Folder).into(),
-                size: file.file_size,
-            };
-            listing.add((prefix, limit), [], vec![folder])
-        };
-        transfer.visit(all_below(prefix), add).await?;
-        Ok(listing)
     }
 
     /// Returns the id that a user means by a path. A leading slash is dropped, unless something is stored under that spelling, or the caller
@@ -177,22 +196,19 @@ impl Files {
         else {
             return Ok(path.to_owned());
         };
-        let (transfer, mut is_used) = (Transfer::new(self), false);
-        for list in ["files", "deleted-files", "uploads"] {
-            let request = Request::get([list])
-                .query("prefix", path)
-                .query("all_kinds", "true");
-            match transfer
-                .visit_by(request, 1, |_: IgnoredAny| {
-                    is_used = true;
-                    false
-                })
-                .await
-            {
+        let api = self.api();
+        let mut is_used = false;
+        let lookups = [
+            api.entries(path).has_items().boxed(),
+            api.deleted_files(path).has_items().boxed(),
+            api.uploads(path).has_items().boxed(),
+        ];
+        for lookup in lookups {
+            match lookup.await {
                 Err(error) if error.is_forbidden() || error.is_unknown_route() => {
                     return Ok(if is_used { path } else { bare }.to_owned());
                 }
-                listed => listed?,
+                has_items => is_used |= has_items?,
             }
         }
         let is_meant = is_used
@@ -205,14 +221,9 @@ impl Files {
     /// # Errors
     /// `Client`.
     pub async fn exists(&self, id: &str) -> Result<bool, TransferError> {
-        let (transfer, mut is_folder) = (Transfer::new(self), false);
-        transfer
-            .visit_by(all_below(&prefix_of(id)), 1, |_: IgnoredAny| {
-                is_folder = true;
-                false
-            })
-            .await?;
-        match transfer.file(id).await {
+        let api = self.api();
+        let is_folder = api.entries(&prefix_of(id)).has_items().await?;
+        match api.file(id).await {
             Err(error) if error.is_forbidden() => Ok(is_folder),
             file => Ok(is_folder || file?.is_some()),
         }
@@ -220,76 +231,88 @@ impl Files {
 }
 
 impl Transfer {
-    /// Passes the pages of a folder to `visit`, until it returns false.
-    async fn browse_by(
-        &self,
-        list: Request<'_>,
-        page_size: usize,
-        mut visit: impl FnMut(ListFolderResponse) -> bool,
-    ) -> Result<(), ClientError> {
-        let (list, mut token) = (
-            Request {
-                is_list: true,
-                ..list.query("limit", page_size.to_string())
-            },
-            String::new(),
-        );
-        loop {
-            let mut page: ListFolderResponse = self
-                .ask(&list.clone().query("page_token", token))
-                .await?
-                .read_list()?;
-            token = page.next_page_token.take().unwrap_or_default();
-            if !visit(page) || token.is_empty() {
-                return Ok(());
-            }
-        }
-    }
-
     /// Passes all [`entries`] to `visit`, each with its file taken out. Returns the rest of the last page.
     pub(super) async fn browse(
         &self,
-        list: Request<'_>,
+        query: FolderQuery<'_>,
         mut visit: impl FnMut(FileSummary, FolderEntry),
-    ) -> Result<ListFolderResponse, ClientError> {
+    ) -> Result<ListFolderResponse, ApiError> {
         let mut last = ListFolderResponse::default();
-        let take = |mut page: ListFolderResponse| {
+        let mut pages = self.api.folder(&query);
+        while let Some(mut page) = pages.next_page().await? {
             for mut entry in page.items.drain(..) {
                 visit(entry.file.take().unwrap_or_default(), entry);
             }
             last = page;
-            true
-        };
-        self.browse_by(list, PAGE, take).await?;
+        }
         Ok(last)
     }
 
-    /// Returns the entries of a folder, or else the file with this id. An empty id is the top folder.
-    pub(super) async fn versions(
-        &self,
-        (id, is_folder): (&str, bool),
-        at: Option<&Moment>,
-        with_later: bool,
-    ) -> Result<(Versions, ListFolderResponse), TransferError> {
-        let prefix = if is_folder && !id.is_empty() {
-            prefix_of(id)
+    /// Returns the entries of a folder. An empty id is the top folder.
+    pub(super) async fn folder_versions(&self, id: &str, when: When<'_>) -> Result<Snapshot, TransferError> {
+        let prefix = if id.is_empty() {
+            String::new()
         } else {
-            id.to_owned()
+            prefix_of(id)
         };
-        let mut found = Versions::new();
-        if !is_folder && (id.is_empty() || id.ends_with('/')) {
-            return Ok((found, ListFolderResponse::default()));
-        }
-        let request = entries(&prefix, at)?
-            .query("exact", (!is_folder).to_string())
-            .query("with_later", with_later.to_string());
-        let rest = self
-            .browse(request, |file, entry| {
-                drop(found.insert(file.file_id.clone(), Version::of(file, entry)))
-            })
-            .await?;
-        Ok((found, rest))
+        self.snapshot(when.query(&prefix)?).await
     }
+
+    /// Returns the file or the link with this id, if there is one.
+    pub(super) async fn file_versions(&self, id: &str, when: When<'_>) -> Result<Versions, TransferError> {
+        if id.is_empty() || id.ends_with('/') {
+            return Ok(Versions::new());
+        }
+        let query = FolderQuery {
+            exact: true,
+            ..when.query(id)?
+        };
+        Ok(self.snapshot(query).await?.versions)
+    }
+
+    async fn snapshot(&self, query: FolderQuery<'_>) -> Result<Snapshot, TransferError> {
+        let mut versions = Versions::new();
+        let add = |file: FileSummary, entry| {
+            versions.insert(file.file_id.clone(), Version::of(file, entry));
+        };
+        let last_page = self.browse(query, add).await?;
+        Ok(Snapshot {
+            versions,
+            at: Moment::pinned(&last_page.at),
+            history_start: last_page.history_start,
+        })
+    }
+}
+
+/// The moment whose versions are read.
+#[derive(Clone, Copy)]
+pub(super) enum When<'m> {
+    Now,
+    At(&'m Moment),
+    /// An id that had no version at the moment gets its next one.
+    AtOrAfter(&'m Moment),
+}
+
+impl<'m> When<'m> {
+    fn query(self, prefix: &'m str) -> Result<FolderQuery<'m>, TransferError> {
+        match self {
+            Self::Now => entries(prefix, None),
+            Self::At(moment) => entries(prefix, Some(moment)),
+            Self::AtOrAfter(moment) => Ok(FolderQuery {
+                with_later: true,
+                ..entries(prefix, Some(moment))?
+            }),
+        }
+    }
+}
+
+/// The entries of a folder at one moment.
+pub(super) struct Snapshot {
+    pub(super) versions: Versions,
+    /// The time that the coordinator has made of the moment.
+    pub(super) at: Option<Moment>,
+    /// The start of the folder's history if that is after the moment; otherwise empty.
+    pub(super) history_start: String,
 }
 
 /// One version of each id.
@@ -324,7 +347,7 @@ impl Version {
     }
 
     pub(super) fn has_content_of(&self, other: &Self) -> bool {
-        (&self.content_id, &self.hash, self.kind) == (&other.content_id, &other.hash, other.kind)
+        self.content_id == other.content_id && self.hash == other.hash && self.kind == other.kind
     }
 
     pub(super) const fn entry(&self, id: String) -> Entry {

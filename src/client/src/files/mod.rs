@@ -2,7 +2,6 @@
 
 mod attributes;
 pub mod chunking;
-mod clashes;
 mod copy;
 mod dry_run;
 mod error;
@@ -17,6 +16,7 @@ mod put;
 pub mod relay;
 mod report;
 mod restore;
+mod rules;
 mod suspects;
 mod tickets;
 mod transfer;
@@ -27,7 +27,7 @@ use std::time::Duration;
 
 use zephyrfs_runtime::Random;
 
-use crate::{Api, Client, NodeClient, Request};
+use crate::{Api, Client, NodeClient};
 pub use copy::CopyOptions;
 pub use error::TransferError;
 pub use get::{GetOptions, ReadFiles, StoredFile};
@@ -127,10 +127,10 @@ impl Files {
     /// # Errors
     /// `NotFound` or `Client`.
     pub async fn delete(&self, id: &str) -> Result<(), TransferError> {
-        let transfer = Transfer::new(self);
-        let request = Request::delete(["files", id], transfer.new_key());
-        let deleted = transfer.look_up::<serde::de::IgnoredAny>(&request).await?;
-        deleted.map(drop).ok_or_else(|| no_file(id))
+        match self.api().delete_file(id).optional().await? {
+            Some(_) => Ok(()),
+            None => Err(no_file(id)),
+        }
     }
 }
 

@@ -27,7 +27,8 @@ pub fn escape(name: &OsStr) -> String {
 
 /// Reverses [`escape`]. Text that it would not have produced stays as it is, so no slash or dot can be smuggled in.
 pub fn unescape(text: &str) -> OsString {
-    let (mut bytes, mut rest) = (Vec::new(), text);
+    let mut bytes = Vec::new();
+    let mut rest = text;
     while let Some(letter) = rest.chars().next() {
         let length = letter.len_utf8();
         rest = if let Some(byte) = quoted_byte(rest) {
@@ -48,7 +49,10 @@ fn quoted_byte(text: &str) -> Option<u8> {
     let is_hex = digits
         .bytes()
         .all(|digit| matches!(digit, b'0'..=b'9' | b'A'..=b'F'));
-    u8::from_str_radix(digits, 16).ok().filter(|_| is_hex)
+    if !is_hex {
+        return None;
+    }
+    u8::from_str_radix(digits, 16).ok()
 }
 
 #[cfg(test)]
@@ -77,7 +81,8 @@ mod tests {
             .multi_cartesian_product()
             .map(|parts| parts.concat())
         {
-            let (name, text) = (OsStr::from_bytes(&name), escape(OsStr::from_bytes(&name)));
+            let name = OsStr::from_bytes(&name);
+            let text = escape(name);
             assert!(!text.contains(char::is_control), "{text:?}");
             assert_eq!(unescape(&text), name, "{text}");
         }

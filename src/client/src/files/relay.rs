@@ -16,6 +16,7 @@ use zephyrfs_proto::coordinator::FileRecord;
 pub use super::get::{IdCheck, Layout, Reader};
 pub use super::names::unescape;
 pub use super::put::{Ending, Writer};
+pub use super::rules::{Clash, MoveRules, NameRules, Placement, is_encrypted};
 use super::suspects::Suspects;
 use super::transfer::Nodes;
 use crate::{

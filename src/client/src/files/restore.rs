@@ -3,16 +3,15 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
-use futures::{StreamExt as _, stream};
-use zephyrfs_proto::coordinator::{DeletedFile, FileSummary, RestoreFileRequest, RestoreFileResponse};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use zephyrfs_proto::coordinator::{FileSummary, RestoreFileRequest};
 
 use super::attributes::Kind;
-use super::clashes::{self, Taken};
-use super::folders::{Entry, REQUESTS, all_below, prefix_of};
+use super::folders::{Entry, REQUESTS, prefix_of};
 use super::history::restoration;
+use super::rules::Taken;
 use super::{Files, Moment, Outcome, Report, Transfer, TransferError};
-use crate::calls::post;
-use crate::{ClientError, Request, StatusCode};
+use crate::{ClientError, StatusCode};
 
 /// Options for restoring deleted and replaced files.
 #[derive(Debug, Clone, Default)]
@@ -43,33 +42,25 @@ impl Files {
     pub async fn restore(&self, id: &str, options: &RestoreOptions) -> Result<Report, TransferError> {
         let transfer = &Transfer::new(self);
         let mut options = options.clone();
-        match (
-            options.at.clone(),
-            options
-                .within
-                .map(Moment::Ago)
-                .or(options.since.map(Moment::Time)),
-        ) {
-            (Some(Moment::Version(version)), _) => options.version = Some(version),
-            (Some(moment), _) => return transfer.roll_back(id, &moment, &options).await,
-            (None, Some(moment)) if options.version.is_none() => {
-                match transfer.roll_back(id, &moment, &options).await {
-                    Err(TransferError::Client(error))
-                        if error.is_unknown_route() || error.status() == Some(StatusCode::CONFLICT) =>
-                    {
-                        options.since = options
-                            .within
-                            .map(|span| {
-                                SystemTime::now()
-                                    .checked_sub(span)
-                                    .unwrap_or(SystemTime::UNIX_EPOCH)
-                            })
-                            .or(options.since);
-                    }
-                    report => return report,
-                }
+        let undo_since = options
+            .within
+            .map(Moment::Ago)
+            .or(options.since.map(Moment::Time));
+        if let Some(Moment::Version(version)) = &options.at {
+            options.version = Some(version.clone());
+        } else if let Some(moment) = &options.at {
+            return transfer.roll_back(id, moment, &options).await;
+        } else if let Some(moment) = undo_since
+            && options.version.is_none()
+        {
+            match transfer.roll_back(id, &moment, &options).await {
+                Err(error) if lacks_history(&error) => {}
+                report => return report,
             }
-            (None, _) => {}
+            if let Some(span) = options.within {
+                let start = SystemTime::now().checked_sub(span);
+                options.since = Some(start.unwrap_or(SystemTime::UNIX_EPOCH));
+            }
         }
         Self::undelete(transfer, id, &options).await
     }
@@ -92,19 +83,26 @@ impl Files {
             )));
         }
         let root = if is_single { id.to_owned() } else { prefix_of(id) };
-        let mut created = BTreeMap::new();
-        let note = |file: FileSummary| {
-            let current = (created_at(&file), file.is_restored);
-            created.insert(file.file_id, current);
-            !is_single
-        };
-        transfer.visit(all_below(&root), note).await?;
-        let mut taken = Taken::around(transfer, vec![root]).await?;
-        taken.0.extend(created.keys().cloned());
+        let mut existing = BTreeMap::new();
+        let mut entries = transfer.api.entries(&root).items();
+        while let Some(file) = entries.try_next().await? {
+            let current = CurrentFile {
+                created_at: created_at(&file),
+                is_restored: file.is_restored,
+            };
+            existing.insert(file.file_id, current);
+            if is_single {
+                break;
+            }
+        }
+        let mut taken = Taken::around(&transfer.api, &[root]).await?;
+        taken.ids.extend(existing.keys().cloned());
 
-        let (mut report, mut results, mut due) = (Report::default(), Vec::new(), Vec::new());
+        let mut report = Report::default();
+        let mut results = Vec::new();
+        let mut due = Vec::new();
         for version in versions {
-            match created.get(&version.entry.id) {
+            match existing.get(&version.entry.id) {
                 Some(current)
                     if version.is_undone_by(*current, options) && (!is_single || options.since.is_some()) =>
                 {
@@ -116,16 +114,16 @@ impl Files {
                 Some(_) => due.push((version, Outcome::Replaced)),
                 None => match taken.in_way_of(&version.entry.id) {
                     None => {
-                        taken.0.insert(version.entry.id.clone());
+                        taken.ids.insert(version.entry.id.clone());
                         due.push((version, Outcome::New));
                     }
-                    Some(other) if is_single => return Err(clashes::refusal(&other)),
+                    Some(clash) if is_single => return Err(clash.into()),
                     Some(_) if !options.overwrite => results.push((version.entry, Ok(Outcome::Skipped))),
-                    Some(other) => report.failures.push((version.entry.id, clashes::refusal(&other))),
+                    Some(clash) => report.failures.push((version.entry.id, clash.into())),
                 },
             }
         }
-        let restore = |(Version { token, entry, .. }, expected): (Version, Outcome)| async move {
+        let restore = |(DeletedVersion { token, entry, .. }, expected): (DeletedVersion, Outcome)| async move {
             let outcome = if options.dry_run {
                 transfer
                     .rehearse(restoration(&entry.id, &token), entry.size, expected)
@@ -138,19 +136,30 @@ impl Files {
             (entry, outcome)
         };
         report.record(results);
-        report.record(
-            stream::iter(due)
-                .map(restore)
-                .buffer_unordered(REQUESTS)
-                .collect()
-                .await,
-        );
+        let restoring = stream::iter(due).map(restore).buffer_unordered(REQUESTS);
+        report.record(restoring.collect().await);
         Ok(report.sorted())
     }
 }
 
+/// Returns true if the coordinator or its data version is too old to keep a history.
+fn lacks_history(error: &TransferError) -> bool {
+    let TransferError::Client(error) = error else {
+        return false;
+    };
+    error.is_unknown_route() || error.status() == Some(StatusCode::CONFLICT)
+}
+
+/// The file that a restore would replace.
+#[derive(Clone, Copy)]
+struct CurrentFile {
+    /// In Unix milliseconds.
+    created_at: i64,
+    is_restored: bool,
+}
+
 /// A deleted version of an entry.
-struct Version {
+struct DeletedVersion {
     token: String,
     /// In Unix milliseconds.
     created_at: i64,
@@ -160,7 +169,7 @@ struct Version {
     entry: Entry,
 }
 
-impl Version {
+impl DeletedVersion {
     /// Compares it with a version that has ended earlier. With `since`, the one that existed then is best, or else the oldest.
     /// That need not be the first to end: it may have been restored, and replaced again.
     fn is_better_than(&self, earlier: Option<&Self>, since: Option<i64>) -> bool {
@@ -174,8 +183,8 @@ impl Version {
 
     /// Returns true if the current file is the result of an earlier restore, and this version is no better. Only a restore makes a
     /// file older than its versions. A time may reach further back than that restore did.
-    const fn is_undone_by(&self, (created_at, is_restored): (i64, bool), options: &RestoreOptions) -> bool {
-        created_at < self.created_at || is_restored && options.since.is_none()
+    const fn is_undone_by(&self, current: CurrentFile, options: &RestoreOptions) -> bool {
+        current.created_at < self.created_at || current.is_restored && options.since.is_none()
     }
 }
 
@@ -186,7 +195,11 @@ fn created_at(file: &FileSummary) -> i64 {
 
 impl Transfer {
     /// Returns one version of each entry with this id or below it. Where they clash, the first one is meant.
-    async fn choose_versions(&self, id: &str, options: &RestoreOptions) -> Result<Vec<Version>, ClientError> {
+    async fn choose_versions(
+        &self,
+        id: &str,
+        options: &RestoreOptions,
+    ) -> Result<Vec<DeletedVersion>, ClientError> {
         let since = options.since.map(|since| {
             since
                 .duration_since(SystemTime::UNIX_EPOCH)
@@ -194,10 +207,12 @@ impl Transfer {
                 .as_secs()
         });
         let since = since.map(u64::cast_signed);
-        let (mut chosen, prefix) = (BTreeMap::<String, Version>::new(), prefix_of(id));
-        let choose = |deleted: DeletedFile| {
+        let mut chosen = BTreeMap::<String, DeletedVersion>::new();
+        let prefix = prefix_of(id);
+        let mut all_deleted = self.api.deleted_files(id).items();
+        while let Some(deleted) = all_deleted.try_next().await? {
             let file = deleted.file.unwrap_or_default();
-            let version = Version {
+            let version = DeletedVersion {
                 token: deleted.version,
                 is_moved: deleted.is_moved,
                 created_at: created_at(&file),
@@ -211,11 +226,8 @@ impl Transfer {
             if is_meant && version.is_better_than(chosen.get(&version.entry.id), since) {
                 chosen.insert(version.entry.id.clone(), version);
             }
-            true
-        };
-        self.visit(Request::get(["deleted-files"]).query("prefix", id), choose)
-            .await?;
-        let mut versions: Vec<Version> = chosen.into_values().collect();
+        }
+        let mut versions: Vec<DeletedVersion> = chosen.into_values().collect();
         versions.sort_by(|one, other| one.token.cmp(&other.token));
         if since.is_none() {
             versions.reverse();
@@ -227,17 +239,11 @@ impl Transfer {
         let request = RestoreFileRequest {
             file_id: id.to_owned(),
             version,
-            replaces: (!may_replace).then(String::new),
+            replaces: if may_replace { None } else { Some(String::new()) },
         };
-        match self
-            .ask(&post(&["deleted-files", "restore"], &request, self.new_key())?)
-            .await
-        {
-            Err(ClientError::Rejected {
-                status: StatusCode::PRECONDITION_FAILED,
-                ..
-            }) => Ok(Outcome::Skipped),
-            response => Ok(Outcome::named(&response?.read::<RestoreFileResponse>()?.outcome)),
+        match self.api.restore_file(&request).await {
+            Err(error) if error.status() == Some(StatusCode::PRECONDITION_FAILED) => Ok(Outcome::Skipped),
+            response => Ok(Outcome::named(&response?.outcome)),
         }
     }
 }

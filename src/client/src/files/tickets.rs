@@ -4,12 +4,11 @@ use std::collections::HashMap;
 
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
-use zephyrfs_proto::coordinator::{ChunkOnNode, IssueTicketsRequest, IssueTicketsResponse};
+use zephyrfs_proto::coordinator::{ChunkOnNode, IssueTicketsRequest};
 use zephyrfs_tls::ChunkOperation;
 
 use super::transfer::Transfer;
-use crate::calls::post;
-use crate::{ClientError, NodeClient, RetrySafety};
+use crate::{ClientError, NodeClient};
 
 /// Tickets in one request at most.
 const MAX_TICKETS: usize = 1_000;
@@ -17,11 +16,11 @@ const MAX_TICKETS: usize = 1_000;
 /// Chunks that need tickets while a request is under way. They share the next one.
 #[derive(Default)]
 pub(super) struct TicketQueue {
-    waiting: Mutex<Vec<Wanted>>,
+    waiting: Mutex<Vec<TicketRequest>>,
     turn: tokio::sync::Mutex<()>,
 }
 
-struct Wanted {
+struct TicketRequest {
     operation: ChunkOperation,
     places: Vec<ChunkOnNode>,
     reply: oneshot::Sender<Result<Vec<NodeClient>, ClientError>>,
@@ -29,13 +28,15 @@ struct Wanted {
 
 impl TicketQueue {
     /// Takes the chunks that fit in one request.
-    fn take(&self, operation: ChunkOperation) -> Vec<Wanted> {
+    fn take(&self, operation: ChunkOperation) -> Vec<TicketRequest> {
         let mut count = 0;
-        let fits = |wanted: &mut Wanted| {
+        let fits = |request: &mut TicketRequest| {
             let is_first = count == 0;
             let fits =
-                wanted.operation == operation && (is_first || count + wanted.places.len() <= MAX_TICKETS);
-            count += if fits { wanted.places.len() } else { 0 };
+                request.operation == operation && (is_first || count + request.places.len() <= MAX_TICKETS);
+            if fits {
+                count += request.places.len();
+            }
             fits
         };
         self.waiting.lock().extract_if(.., fits).collect()
@@ -101,8 +102,9 @@ impl Transfer {
         operation: ChunkOperation,
         places: &[ChunkOnNode],
     ) -> Result<Vec<NodeClient>, ClientError> {
-        let (queue, (reply, mut answer)) = (&self.ticket_queue, oneshot::channel());
-        queue.waiting.lock().push(Wanted {
+        let queue = &self.ticket_queue;
+        let (reply, mut answer) = oneshot::channel();
+        queue.waiting.lock().push(TicketRequest {
             operation,
             places: places.to_vec(),
             reply,
@@ -120,13 +122,13 @@ impl Transfer {
         }
     }
 
-    async fn issue_for_all(&self, operation: ChunkOperation, all: Vec<Wanted>) {
-        let places = all.iter().flat_map(|wanted| wanted.places.clone()).collect();
+    async fn issue_for_all(&self, operation: ChunkOperation, all: Vec<TicketRequest>) {
+        let places = all.iter().flat_map(|request| request.places.clone()).collect();
         let mut issued = self.issue(operation, places).await.map(Vec::into_iter);
         if all.len() > 1 && matches!(issued, Err(ClientError::Rejected { .. })) {
             return;
         }
-        for Wanted { places, reply, .. } in all {
+        for TicketRequest { places, reply, .. } in all {
             let own = issued
                 .as_mut()
                 .map(|tickets| tickets.take(places.len()).collect());
@@ -146,9 +148,7 @@ impl Transfer {
             ..IssueTicketsRequest::default()
         };
         // An older coordinator has no such route.
-        let issued: Option<IssueTicketsResponse> = self
-            .look_up(&post(&["tickets"], &body, RetrySafety::ReadOnly)?)
-            .await?;
+        let issued = self.api.issue_tickets(&body).optional().await?;
         let issued = issued.unwrap_or_default();
         (0..issued.tickets.len())
             .map(|at| self.files.nodes.with_issued(&issued, at))

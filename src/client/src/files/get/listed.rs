@@ -4,12 +4,11 @@
 
 use blake3::Hash;
 use zephyrfs_proto::coordinator::{
-    ChunkRecord, FileAttributes, FileRecord, FileSummary, FindChunksRequest, FindChunksResponse, FoundChunk,
+    ChunkRecord, FileAttributes, FileRecord, FileSummary, FindChunksRequest, FoundChunk,
 };
 
 use super::Downloads;
-use crate::calls::post;
-use crate::{ClientError, RetrySafety};
+use crate::ApiError;
 
 /// Files in one request.
 pub(super) const LOOKUPS: usize = 250;
@@ -24,10 +23,13 @@ pub(super) struct ListedFile {
 
 impl ListedFile {
     pub(super) fn of(summary: FileSummary, attributes: Option<FileAttributes>) -> Self {
+        let only_chunk = if summary.hash_is_chunk_id {
+            Hash::from_hex(&summary.file_hash).ok()
+        } else {
+            None
+        };
         Self {
-            only_chunk: Hash::from_hex(&summary.file_hash)
-                .ok()
-                .filter(|_| summary.hash_is_chunk_id),
+            only_chunk,
             id: summary.file_id,
             size: summary.file_size,
             attributes,
@@ -75,7 +77,7 @@ impl Downloads {
         files.into_iter().map(with_record).collect()
     }
 
-    async fn find_chunks(&self, chunk_ids: Vec<String>) -> Result<Vec<FoundChunk>, ClientError> {
+    async fn find_chunks(&self, chunk_ids: Vec<String>) -> Result<Vec<FoundChunk>, ApiError> {
         if chunk_ids.is_empty() {
             return Ok(Vec::new());
         }
@@ -83,12 +85,6 @@ impl Downloads {
             chunk_ids,
             skip_forbidden: true,
         };
-        let request = post(&["chunk-locations"], &body, RetrySafety::ReadOnly)?;
-        Ok(self
-            .transfer
-            .ask(&request)
-            .await?
-            .read::<FindChunksResponse>()?
-            .results)
+        Ok(self.transfer.api.find_chunks(&body).await?.results)
     }
 }

@@ -97,23 +97,23 @@ impl Exclusions {
 
     /// Returns true if a path is excluded. It is relative to the stored folder, and ends with a slash if it is a folder.
     pub fn contains(&self, path: &str) -> bool {
-        let folders = path.match_indices('/').map(|(slash, _)| (&path[..slash], true));
-        let file = (!path.ends_with('/') && !path.is_empty()).then_some((path, false));
-        folders.chain(file).any(|(path, is_folder)| {
-            let matches = |rule: &&Rule| {
-                (is_folder || !rule.only_folders)
-                    && (rule.pattern.matches_with(path, OPTIONS)
-                        || self.root.as_ref().is_some_and(|root| {
-                            rule.pattern.matches_with(&format!("{root}/{path}"), OPTIONS)
-                        }))
-            };
-            self.rules
-                .iter()
-                .filter(matches)
-                .inspect(|rule| rule.has_matched.store(true, Ordering::Relaxed))
-                .count()
-                > 0
-        })
+        let mut folders = path.match_indices('/').map(|(slash, _)| &path[..slash]);
+        let is_file = !path.is_empty() && !path.ends_with('/');
+        folders.any(|folder| self.matches(folder, true)) || is_file && self.matches(path, false)
+    }
+
+    /// Returns true if any rule matches a path without a slash at its end, and marks all that do as used.
+    fn matches(&self, path: &str, is_folder: bool) -> bool {
+        let path_with_root = self.root.as_ref().map(|root| format!("{root}/{path}"));
+        let mut has_match = false;
+        for rule in self.rules.iter().filter(|rule| is_folder || !rule.only_folders) {
+            let matches = |path: &str| rule.pattern.matches_with(path, OPTIONS);
+            if matches(path) || path_with_root.as_deref().is_some_and(matches) {
+                rule.has_matched.store(true, Ordering::Relaxed);
+                has_match = true;
+            }
+        }
+        has_match
     }
 }
 
@@ -122,7 +122,8 @@ fn to_glob(pattern: &str) -> Result<String, &'static str> {
     if !pattern.trim_start_matches("**/").contains(['*', '?', '[']) {
         return Ok(pattern.to_owned());
     }
-    let (mut glob, mut letters) = (String::new(), pattern.chars().peekable());
+    let mut glob = String::new();
+    let mut letters = pattern.chars().peekable();
     while let Some(letter) = letters.next() {
         match letter {
             '\\' => glob += &Pattern::escape(&letters.next().ok_or("it ends with a backslash")?.to_string()),

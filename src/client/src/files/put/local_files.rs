@@ -249,7 +249,8 @@ impl LocalFiles {
     pub fn combine(
         all: impl IntoIterator<Item = (PathBuf, Result<Self, TransferError>)>,
     ) -> Result<Self, TransferError> {
-        let (mut combined, mut ids) = (Self::default(), BTreeSet::new());
+        let mut combined = Self::default();
+        let mut ids = BTreeSet::new();
         for (path, found) in all {
             let found = found.unwrap_or_else(|error| Self {
                 failures: vec![(path.display().to_string(), error)],
@@ -358,7 +359,8 @@ mod tests {
     #[test]
     fn working_directory_has_the_name_that_the_shell_shows() {
         let folder = tempfile::tempdir().unwrap();
-        let (here, link) = (std::env::current_dir().unwrap(), folder.path().join("photos"));
+        let here = std::env::current_dir().unwrap();
+        let link = folder.path().join("photos");
         std::os::unix::fs::symlink(&here, &link).unwrap();
         assert_eq!(name_of(".".as_ref(), &link).unwrap(), "photos");
         for outdated in [folder.path(), "".as_ref()] {

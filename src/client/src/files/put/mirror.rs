@@ -10,11 +10,10 @@ use super::StoreOptions;
 use super::content::HashedFile;
 use super::local_files::LocalFiles;
 use crate::TransferError;
+use crate::api::FolderQuery;
 use crate::files::attributes::Kind;
-use crate::files::clashes::{self, Taken};
-use crate::files::folders::{Entry, REQUESTS, all_below};
-use crate::files::keys::require_plain;
-use crate::files::listing::entries;
+use crate::files::folders::{Entry, REQUESTS};
+use crate::files::rules::{Taken, require_plain};
 use crate::files::transfer::Transfer;
 
 /// The stored side of the local folders.
@@ -62,20 +61,23 @@ async fn visit_stored(
         last.clone_from(&file.file_id);
         visit(file, entry);
     };
-    match transfer
-        .browse(entries(prefix, None)?.query("with_copies", "true"), note)
-        .await
-    {
+    let query = FolderQuery {
+        prefix,
+        with_copies: true,
+        ..FolderQuery::default()
+    };
+    match transfer.browse(query, note).await {
+        Ok(_) => return Ok(()),
         Err(error) if error.is_unknown_route() => {}
-        listed => return Ok(listed.map(drop)?),
+        Err(error) => return Err(error.into()),
     }
-    let rest = |file: FileSummary| {
+    let mut entries = transfer.api.entries(prefix).items();
+    while let Some(file) = entries.try_next().await? {
         if file.file_id > last {
             visit(file, FolderEntry::default());
         }
-        true
-    };
-    Ok(transfer.visit(all_below(prefix), rest).await?)
+    }
+    Ok(())
 }
 
 /// Reads the stored folders.
@@ -100,19 +102,26 @@ pub(super) async fn compare(
     if local.has_literal_id {
         return Ok(Comparison::default());
     }
-    let (mut extra, mut staying) = (Vec::new(), Taken::around(transfer, named_ids(local)).await?);
+    let mut extra = Vec::new();
+    let mut staying = Taken::around(&transfer.api, &named_ids(local)).await?;
     let ids: BTreeSet<&str> = local.files.iter().filter_map(|file| file.id.as_deref()).collect();
     let mut healthy = HashMap::new();
     for folder in &local.folders {
-        let (id, before) = (folder.prefix.trim_end_matches('/'), extra.len());
-        let (mut stored, mut plain) = (0, Ok(()));
+        let id = folder.prefix.trim_end_matches('/');
+        let before = extra.len();
+        let mut stored = 0;
+        let mut plain = Ok(());
         let sort = |file: FileSummary, entry: FolderEntry| {
             stored += usize::from(Kind::of(file.attributes.as_ref()) != Kind::Folder);
             if ids.contains(file.file_id.as_str()) {
                 if options.keep_encrypted && plain.is_ok() {
                     plain = require_plain(&file);
                 }
-                let needed = options.durability.filter(|_| file.chunk_count > 0).unwrap_or(1);
+                let needed = if file.chunk_count > 0 {
+                    options.durability.unwrap_or(1)
+                } else {
+                    1
+                };
                 if !options.verify && entry.safe_copies as usize >= needed {
                     let content = digest(&entry.content_id, &file.file_hash);
                     healthy.insert(
@@ -127,7 +136,7 @@ pub(super) async fn compare(
             } else if options.mirror && !folder.spares(&file.file_id) {
                 extra.push(Entry::of(file));
             } else {
-                staying.0.insert(file.file_id);
+                staying.ids.insert(file.file_id);
             }
         };
         visit_stored(transfer, &folder.prefix, sort).await?;
@@ -149,25 +158,23 @@ pub(super) async fn compare(
     // A folder with a spared file keeps its mode.
     extra.retain(|entry| {
         let mut later = staying
-            .0
+            .ids
             .range::<str, _>((Bound::Excluded(entry.id.as_str()), Bound::Unbounded));
         !entry.id.ends_with('/') || later.next().is_none_or(|next| !next.starts_with(&entry.id))
     });
     let mut conflicts = BTreeMap::new();
     local.files.retain(|file| {
-        let Some(other) = file.id.as_deref().and_then(|id| staying.in_way_of(id)) else {
+        let Some(clash) = file.id.as_deref().and_then(|id| staying.in_way_of(id)) else {
             return true;
         };
         conflicts
-            .entry(other)
+            .entry(clash)
             .or_insert_with(|| file.path.display().to_string());
         false
     });
-    local.failures.extend(
-        conflicts
-            .into_iter()
-            .map(|(other, path)| (path, clashes::refusal(&other))),
-    );
+    local
+        .failures
+        .extend(conflicts.into_iter().map(|(clash, path)| (path, clash.into())));
     Ok(Comparison { extra, healthy })
 }
 

@@ -1,0 +1,20 @@
+//! The rules that clients apply before they write. The coordinator knows only ids, and accepts all of these writes.
+//!
+//! | rule | command line and [`Files`](super::Files) | browser | S3 |
+//! | --- | --- | --- | --- |
+//! | a path with an empty name, `.` or `..` | allowed | refused | allowed |
+//! | a file below a file | refused | allowed | allowed |
+//! | a file with the name of a folder | refused | refused if it is new | allowed |
+//! | a move replaces a file | with `--overwrite` | never | has no moves |
+//! | a move replaces the entry of a folder | always | if the entry has no content | has no moves |
+//! | plain content replaces an encrypted file | with `--allow-unencrypted` | the same | the same |
+
+mod encryption;
+mod moves;
+mod names;
+
+pub use encryption::is_encrypted;
+pub(super) use encryption::require_plain;
+pub use moves::{MoveRules, Placement};
+pub(super) use names::Taken;
+pub use names::{Clash, NameRules};
