@@ -3,9 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use zephyrfs_client::{
-    Access, Client, CredentialArgs, Credentials, Endpoints, IdempotencyKey, RetrySafety, TlsError,
-};
+use zephyrfs_client::{Access, Client, CredentialArgs, Credentials, Endpoints, IdempotencyKey, TlsError};
 
 use crate::exit::CliError;
 use crate::output::Format;
@@ -71,9 +69,9 @@ pub struct WriteArgs {
 }
 
 impl WriteArgs {
-    /// Makes a write retryable with the given key, or with a new one.
-    pub fn retry_safety(self) -> RetrySafety {
-        RetrySafety::Keyed(self.idempotency_key.unwrap_or_else(IdempotencyKey::random))
+    /// Returns the given key, or a new one.
+    pub fn key(self) -> IdempotencyKey {
+        self.idempotency_key.unwrap_or_else(IdempotencyKey::random)
     }
 }
 

@@ -1,13 +1,12 @@
 //! `coordinator cert`: creates the certificates of a cluster, so that it needs no other authority, and revokes them.
 
-use std::fs::{self};
-use std::io::{self};
+use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
-use zephyrfs_client::RetrySafety;
 use zephyrfs_proto::rest::{RevokeCertificateRequest, Success};
 use zephyrfs_tls::{Authority, Grant, Issued, REPLICA, Request, Role, TlsError, write_whole};
 
@@ -32,11 +31,11 @@ pub(crate) struct CertCommand {
     #[arg(long, value_name = "DIRECTORY", default_value = "certs", global = true)]
     dir: PathBuf,
     #[command(subcommand)]
-    action: Action,
+    action: CertAction,
 }
 
 #[derive(Subcommand)]
-enum Subject {
+enum NewCertificate {
     /// Create the CA that issues all other certificates
     Ca {
         /// Name of the CA
@@ -96,9 +95,9 @@ enum Subject {
 }
 
 #[derive(Subcommand)]
-enum Action {
+enum CertAction {
     #[command(flatten)]
-    Create(Subject),
+    Create(NewCertificate),
     /// Revoke a certificate in a running cluster, including on open connections. This cannot be undone
     Revoke(Revocation),
 }
@@ -140,8 +139,8 @@ pub(crate) async fn run(
     streams: Streams<'_>,
 ) -> Result<(), CliError> {
     match action {
-        Action::Create(subject) => create(&dir, subject, &mut Output::new(streams, Some(Format::Table))),
-        Action::Revoke(revocation) => revoke(revocation, streams).await,
+        CertAction::Create(subject) => create(&dir, subject, &mut Output::new(streams, Some(Format::Table))),
+        CertAction::Revoke(revocation) => revoke(revocation, streams).await,
     }
 }
 
@@ -174,30 +173,31 @@ async fn revoke(
     let render = |revoked: Success| display::outcome(revoked.message, || "revoked".to_owned());
     let mut session = Session::new(&client, streams)?;
     session
-        .post(
-            &["certificates", "revoke"],
-            &request,
-            RetrySafety::Idempotent,
-            render,
-        )
+        .show(session.api().revoke_certificate(&request), render)
         .await
 }
 
 /// Creates a certificate and its key.
-fn create(dir: &Path, subject: Subject, output: &mut Output<'_>) -> Result<(), CliError> {
+fn create(dir: &Path, subject: NewCertificate, output: &mut Output<'_>) -> Result<(), CliError> {
     let (name, issued, replace) = match subject {
-        Subject::Ca { name, valid_for } => (AUTHORITY.to_owned(), Authority::create(&name, valid_for), false),
-        Subject::NodeCa { valid_for } => (
+        NewCertificate::Ca { name, valid_for } => {
+            (AUTHORITY.to_owned(), Authority::create(&name, valid_for), false)
+        }
+        NewCertificate::NodeCa { valid_for } => (
             NODE_AUTHORITY.to_owned(),
             Authority::create(NODE_AUTHORITY_NAME, valid_for),
             false,
         ),
-        Subject::Replica { name, options } => issue(dir, name, options, |old| same_role(old, REPLICA))?,
-        Subject::Gateway { name, options } => issue(dir, name, options, |old| same_role(old, "gateway"))?,
-        Subject::Node { name, options } => {
+        NewCertificate::Replica { name, options } => {
+            issue(dir, name, options, |old| same_role(old, REPLICA))?
+        }
+        NewCertificate::Gateway { name, options } => {
+            issue(dir, name, options, |old| same_role(old, "gateway"))?
+        }
+        NewCertificate::Node { name, options } => {
             issue(dir, name, options, |old| same_role(old, Role::Node.as_str()))?
         }
-        Subject::Client {
+        NewCertificate::Client {
             name,
             role,
             prefixes,
@@ -230,7 +230,7 @@ fn create(dir: &Path, subject: Subject, output: &mut Output<'_>) -> Result<(), C
     output.text(&format!("Created {certificate} and {key}\n"))
 }
 
-type Named = (String, Result<Issued, TlsError>, bool);
+type NamedCertificate = (String, Result<Issued, TlsError>, bool);
 
 /// Refuses a renewal with the command for another kind of certificate.
 fn same_role(old: Option<&str>, role: &str) -> Result<String, CliError> {
@@ -277,7 +277,7 @@ fn issue(
     name: String,
     options: IssueArgs,
     role: impl FnOnce(Option<&str>) -> Result<String, CliError>,
-) -> Result<Named, CliError> {
+) -> Result<NamedCertificate, CliError> {
     if name == AUTHORITY || name == NODE_AUTHORITY || name.contains('/') {
         return Err(CliError::Rejected(format!(
             "`{name}` cannot be used as a file name here"
@@ -299,15 +299,20 @@ fn issue(
         replace,
     } = options;
     let [certificate, key] = ["crt", "key"].map(|kind| dir.join(format!("{name}.{kind}")));
-    let old = (replace && (certificate.exists() || key.exists()))
-        .then(|| Request::renewing(&certificate, valid_for));
-    let old = old.transpose().map_err(|error| {
+    let cannot_renew = |error| {
         CliError::Rejected(format!(
             "cannot renew {name}: {error}; move its files away, and create it again"
         ))
-    })?;
+    };
+    let old = if replace && (certificate.exists() || key.exists()) {
+        Some(Request::renewing(&certificate, valid_for).map_err(cannot_renew)?)
+    } else {
+        None
+    };
     let role = role(old.as_ref().map(|old| old.role.as_str()))?;
-    if let Some(old) = old.filter(|_| hosts.is_empty()) {
+    if hosts.is_empty()
+        && let Some(old) = old
+    {
         hosts = old.hosts;
     }
     if role == REPLICA {

@@ -43,13 +43,10 @@ impl ChunkAction {
     /// # Errors
     /// Any [`CliError`].
     pub(crate) async fn run(self, session: &mut Session<'_>) -> Result<(), CliError> {
+        let api = session.api();
         match self {
-            Self::Show { id } => session.show(&["chunks", &id], |chunk| render_chunk(&chunk)).await,
-            Self::Explain { id } => {
-                session
-                    .show(&["chunks", &id, "explain"], render_explanation)
-                    .await
-            }
+            Self::Show { id } => session.show(api.chunk(&id), |chunk| render_chunk(&chunk)).await,
+            Self::Explain { id } => session.show(api.explain_chunk(&id), render_explanation).await,
         }
     }
 }

@@ -1,8 +1,6 @@
 //! `coordinator deletions`: shows deletions that wait for an operator, and decides about them.
 
 use clap::{Args, Subcommand};
-use serde_json::json;
-use zephyrfs_client::{Request, RetrySafety};
 use zephyrfs_proto::rest::{DeletionRecord, Success, UnknownChunksRecord};
 
 use crate::arguments::ClientArgs;
@@ -40,21 +38,18 @@ impl DeletionsAction {
     /// # Errors
     /// Any [`CliError`].
     pub(crate) async fn run(self, session: &mut Session<'_>) -> Result<(), CliError> {
+        let api = session.api();
         let (decision, default) = match self {
-            Self::Status => return session.show(&["deletions"], |status| render(&status)).await,
-            Self::Approve { .. } => ("approve", "the unknown chunks will be deleted"),
-            Self::Keep => ("keep", "the unknown chunks are kept"),
+            Self::Status => {
+                return session
+                    .show(api.deletion_status(), |status| render(&status))
+                    .await;
+            }
+            Self::Approve { as_of } => (api.approve_deletions(as_of), "the unknown chunks will be deleted"),
+            Self::Keep => (api.keep_unknown_chunks(), "the unknown chunks are kept"),
         };
         let render = |response: Success| display::outcome(response.message, || default.to_owned());
-        // The second of two equal decisions has no effect.
-        let retry_safety = RetrySafety::Idempotent;
-        let mut request = Request::post(["deletions", decision], &json!({}), retry_safety)
-            .map_err(|error| CliError::Local(format!("cannot encode the request: {error}")))?;
-        if let Self::Approve { as_of: Some(as_of) } = self {
-            request = request.query("as_of", as_of.to_string());
-        }
-        let response = session.send(&request).await?;
-        session.output.response(&response, render)
+        session.show(decision, render).await
     }
 }
 

@@ -6,7 +6,6 @@ use std::time::Duration;
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 use tokio::time::sleep;
-use zephyrfs_client::Request;
 use zephyrfs_proto::rest::DrainRecord;
 
 use crate::display::{self, EMPTY};
@@ -70,9 +69,8 @@ fn progress_line(drain: &DrainRecord) -> String {
 /// # Errors
 /// Any [`CliError`].
 pub(crate) async fn show(session: &mut Session<'_>, id: &str, chunks: u32) -> Result<(), CliError> {
-    let request = Request::get(["nodes", id, "drain"]).query("chunks", chunks.to_string());
-    let response = session.send(&request).await?;
-    session.output.response(&response, |status| render(&status))
+    let call = session.api().drain_status(id, Some(chunks));
+    session.show(call, |status| render(&status)).await
 }
 
 /// Waits until a node can be switched off. Shows a progress bar on a terminal, otherwise prints a message after each
@@ -131,19 +129,17 @@ async fn poll(
     interval: Duration,
     bar: &ProgressBar,
 ) -> Result<(), CliError> {
-    let (mut previous, mut unchanged) = (None, 0);
+    let mut previous = None;
+    let mut unchanged = 0;
     let mut reported = Vec::new();
     let mut obstacle = None;
     loop {
         // Without progress, request the reasons from time to time.
         let wants_reasons = unchanged > 0 && unchanged % POLLS_PER_REASON == 0;
-        let mut request = Request::get(["nodes", id, "drain"]);
-        if wants_reasons {
-            request = request.query("chunks", MAX_REASONS.to_string());
-        }
-        match session.send_quietly(&request).await {
-            Ok(response) => {
-                let status: DrainRecord = response.read()?;
+        let chunks = if wants_reasons { Some(MAX_REASONS) } else { None };
+        let polled = session.api().drain_status(id, chunks).await;
+        match polled.map_err(CliError::from) {
+            Ok(status) => {
                 if is_complete(&status) {
                     return Ok(());
                 }
@@ -157,7 +153,9 @@ async fn poll(
                 previous = Some(status.copies_left);
                 bar.set_position((status.progress_percent * 10.0) as u64);
                 bar.set_message(line);
-                if let Some(new) = status.obstacle.as_ref().filter(|_| status.obstacle != obstacle) {
+                if status.obstacle != obstacle
+                    && let Some(new) = &status.obstacle
+                {
                     let text = format!("the drain cannot finish yet: {}", display::escaped(new));
                     bar.suspend(|| session.output.note(&text));
                 }

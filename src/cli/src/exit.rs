@@ -2,7 +2,7 @@
 
 use std::io;
 
-use zephyrfs_client::{ClientError, RetrySafety, StatusCode};
+use zephyrfs_client::{ApiError, ClientError, RetrySafety, StatusCode};
 
 use crate::display::escaped;
 
@@ -50,15 +50,18 @@ pub enum CliError {
 
 impl From<ClientError> for CliError {
     fn from(error: ClientError) -> Self {
+        ApiError::from(error).into()
+    }
+}
+
+impl From<ApiError> for CliError {
+    fn from(error: ApiError) -> Self {
         let text = escaped(&error.to_string());
-        match error {
+        if error.is_unknown_route() {
+            return Self::NotFound(format!("{text}; the coordinator may be older than this command"));
+        }
+        match ClientError::from(error) {
             ClientError::HttpClient(_) | ClientError::Tls(_) => Self::Local(text),
-            ClientError::Rejected {
-                status: StatusCode::NOT_FOUND,
-                ..
-            } if text.contains("there is no resource at") => {
-                Self::NotFound(format!("{text}; the coordinator may be older than this command"))
-            }
             ClientError::Rejected {
                 status: StatusCode::NOT_FOUND,
                 ..

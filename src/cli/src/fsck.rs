@@ -4,13 +4,11 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 use serde::Serialize;
-use zephyrfs_client::Request;
-use zephyrfs_proto::rest::{CheckedFiles, FileHealth};
+use zephyrfs_proto::rest::FileHealth;
 
 use crate::arguments::ClientArgs;
 use crate::display;
 use crate::exit::CliError;
-use crate::list::MAX_PAGE_SIZE;
 use crate::session::Session;
 use crate::table::{self, Align};
 
@@ -27,7 +25,7 @@ pub(crate) struct FsckCommand {
 }
 
 #[derive(Default, Serialize)]
-struct Report {
+struct FsckReport {
     items: Vec<FileHealth>,
     /// Number of files by health.
     counts: BTreeMap<String, u64>,
@@ -42,18 +40,11 @@ impl FsckCommand {
         if let Some(prefix) = &mut self.prefix {
             session.resolve(prefix).await?;
         }
-        let (mut report, mut token) = (Report::default(), String::new());
-        loop {
-            let request = Request::get(["fsck"])
-                .query("prefix", self.prefix.as_deref().unwrap_or_default())
-                .query("limit", MAX_PAGE_SIZE.to_string())
-                .query("page_token", token.as_str());
-            let request = if self.unhealthy {
-                request.query("unhealthy", "true")
-            } else {
-                request
-            };
-            let page: CheckedFiles = session.send(&request).await?.read()?;
+        let mut report = FsckReport::default();
+        let prefix = self.prefix.as_deref().unwrap_or_default();
+        let mut pages = session.api().check_files(prefix, self.unhealthy);
+        while let Some(page) = session.next_page(&mut pages).await? {
+            let page = page.read()?;
             if let Some(files @ 1..) = page.omitted {
                 *report.counts.entry("healthy".to_owned()).or_default() += files;
             }
@@ -63,14 +54,10 @@ impl FsckCommand {
                     report.items.push(file);
                 }
             }
-            match page.next_page_token.filter(|next| !next.is_empty()) {
-                Some(next) if next == token => {
-                    return Err(CliError::Local(
-                        "the check is incomplete: a page refers to itself".to_owned(),
-                    ));
-                }
-                Some(next) => token = next,
-                None => break,
+            if pages.is_stuck() {
+                return Err(CliError::Local(
+                    "the check is incomplete: a page refers to itself".to_owned(),
+                ));
             }
         }
         // A typo must not look like a passed check.
@@ -96,7 +83,7 @@ impl FsckCommand {
     }
 }
 
-fn render(Report { items, counts }: &Report) -> String {
+fn render(FsckReport { items, counts }: &FsckReport) -> String {
     let header = [
         ("FILE", Align::Left),
         ("HEALTH", Align::Left),

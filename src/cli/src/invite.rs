@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use clap::Args;
-use zephyrfs_client::{RetrySafety, Url};
-use zephyrfs_proto::coordinator::{CreateInvitationRequest, CreateInvitationResponse};
+use zephyrfs_client::Url;
+use zephyrfs_proto::coordinator::CreateInvitationRequest;
 use zephyrfs_tls::{Invitation, read_certificates};
 
 use crate::exit::CliError;
-use crate::session::{Session, post_request};
+use crate::session::Session;
 use crate::{display, values};
 
 /// The line contains them, and must fit in an argument.
@@ -54,8 +54,12 @@ pub(crate) async fn run(args: InviteArgs, session: &mut Session<'_>) -> Result<(
         .map(read_certificates)
         .transpose()
         .map_err(|error| CliError::Local(error.to_string()))?;
-    let authorities = authorities.filter(|found| found.len() <= MAX_AUTHORITIES).ok_or_else(|| CliError::Local(
-"an invitation needs a protected cluster, and a --ca-file with only its CAs; see `coordinator cluster init`".to_owned()))?;
+    let Some(authorities) = authorities.filter(|found| found.len() <= MAX_AUTHORITIES) else {
+        let problem = "an invitation needs a protected cluster, and a --ca-file with only its CAs";
+        return Err(CliError::Local(format!(
+            "{problem}; see `coordinator cluster init`"
+        )));
+    };
     // A new cluster takes a moment to get its data version. If that is not the reason, the request explains it.
     for _ in 0..3 {
         match session.require_version(15, "an invitation").await {
@@ -73,8 +77,8 @@ pub(crate) async fn run(args: InviteArgs, session: &mut Session<'_>) -> Result<(
         zone: args.zone.unwrap_or_default(),
         node_id: node.clone(),
     };
-    let created: CreateInvitationResponse = session
-        .send(&post_request(&["invitations"], &body, RetrySafety::Unsafe)?)
+    let created = session
+        .send(session.api().create_invitation(&body))
         .await?
         .read()?;
     let guessed = session
@@ -97,7 +101,12 @@ pub(crate) async fn run(args: InviteArgs, session: &mut Session<'_>) -> Result<(
         authorities,
     };
     session.output.text(&(invitation.reveal() + "\n"))?;
-    session.output.note(&display::escaped(&format!("run `store --join THIS_LINE --data DIR` on a machine that reaches {}; `coordinator token revoke {}` withdraws the invitation", addresses.join(", "), created.id)));
+    session.output.note(&display::escaped(&format!(
+        "run `store --join THIS_LINE --data DIR` on a machine that reaches {}; \
+         `coordinator token revoke {}` withdraws the invitation",
+        addresses.join(", "),
+        created.id
+    )));
     session.output.note(
         "only clients and storage nodes of version 0.18 or later can use a joined node; upgrade them first",
     );

@@ -15,11 +15,11 @@ use crate::output::Output;
 #[derive(Args)]
 pub(crate) struct KeyCommand {
     #[command(subcommand)]
-    action: Action,
+    action: KeyAction,
 }
 
 #[derive(Subcommand)]
-enum Action {
+enum KeyAction {
     /// Write a new key for --encryption-key, or for gateways. Without it, its files cannot be read
     Create {
         /// The new file
@@ -75,7 +75,7 @@ fn create(path: &Path) -> io::Result<()> {
 
 pub(crate) fn run(
     KeyCommand {
-        action: Action::Create { file },
+        action: KeyAction::Create { file },
     }: KeyCommand,
     output: &mut Output<'_>,
 ) -> Result<(), CliError> {

@@ -82,14 +82,19 @@ impl Command {
     pub fn run(self, streams: Streams<'_>) -> u8 {
         // Other commands have too little to do for several threads.
         let is_transfer = matches!(&self, Self::File(command) if command.action.is_transfer());
-        let workers = is_transfer.then(zephyrfs_runtime::threads::chosen_workers);
-        let runtime = match workers {
-            Some(Ok(_)) => Builder::new_multi_thread(),
-            Some(Err(_)) | None => Builder::new_current_thread(),
+        let invalid_setting = if is_transfer {
+            zephyrfs_runtime::threads::chosen_workers().err()
+        } else {
+            None
         };
-        run(runtime, streams, async |streams| match workers {
-            Some(Err(error)) => Err(CliError::Local(error.to_string())),
-            Some(Ok(_)) | None => execute(self, streams).await,
+        let runtime = if is_transfer && invalid_setting.is_none() {
+            Builder::new_multi_thread()
+        } else {
+            Builder::new_current_thread()
+        };
+        run(runtime, streams, async |streams| match invalid_setting {
+            Some(error) => Err(CliError::Local(error.to_string())),
+            None => execute(self, streams).await,
         })
     }
 }

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueEnum};
-use serde_json::json;
-use zephyrfs_client::{ApiResponse, Request};
+use zephyrfs_client::api::{ApiCall, Json};
 use zephyrfs_proto::coordinator::NodeStats;
 use zephyrfs_proto::rest::{CheckStopResponse, NodeRecord, NodeStateResponse, Success};
 
@@ -152,26 +151,32 @@ impl NodeAction {
     /// # Errors
     /// Any [`CliError`].
     pub(crate) async fn run(self, session: &mut Session<'_>) -> Result<(), CliError> {
-        let empty_body = json!({});
+        let api = session.api();
         match self {
             Self::List { status, list } => {
-                let filter = status.map(|status| ("status", status.as_str().to_owned()));
-                list::print(session, &["nodes"], filter, list, render_list).await
+                let nodes = match status {
+                    Some(status) => api.nodes_with_status(status.as_str()),
+                    None => api.nodes(),
+                };
+                list::print(session, nodes, list, render_list).await
             }
             Self::Invite(args) => crate::invite::run(args, session).await,
-            Self::Show { id } => session.show(&["nodes", &id], |node| render_node(&node)).await,
-            Self::Drain { id, drain, write } => begin_drain(session, &id, "drain", drain, write).await,
+            Self::Show { id } => session.show(api.node(&id), |node| render_node(&node)).await,
+            Self::Drain { id, drain, write } => {
+                let changed = change(session, &id, api.drain(&id, drain.force), write).await;
+                follow_drain(session, &id, &drain, changed).await
+            }
             Self::Decommission { id, drain, write } => {
-                begin_drain(session, &id, "decommission", drain, write).await
+                let changed = change(session, &id, api.decommission(&id, drain.force), write).await;
+                follow_drain(session, &id, &drain, changed).await
             }
             Self::Unregister { id, force, write } => unregister(session, &id, force, write).await,
-            Self::CancelDrain { id, write } => change(session, &id, "cancel-drain", &empty_body, write).await,
+            Self::CancelDrain { id, write } => change(session, &id, api.cancel_drain(&id), write).await,
             Self::DrainStatus { id, chunks } => drain::show(session, &id, chunks).await,
-            Self::Activate { id, write } => change(session, &id, "activate", &empty_body, write).await,
-            Self::OkToStop { ids, zone } => check_stop(session, ids, zone).await,
+            Self::Activate { id, write } => change(session, &id, api.activate(&id), write).await,
+            Self::OkToStop { ids, zone } => check_stop(session, &ids, zone.as_deref()).await,
             Self::Maintenance { id, duration, write } => {
-                let body = json!({ "for": format!("{}s", duration.as_secs()) });
-                change(session, &id, "maintenance", &body, write).await
+                change(session, &id, api.announce_maintenance(&id, duration), write).await
             }
         }
     }
@@ -185,7 +190,7 @@ async fn unregister(
 ) -> Result<(), CliError> {
     if !force {
         let CheckStopResponse { ok, reasons, .. } =
-            ask_to_stop(session, vec![id.to_owned()], None).await?.read()?;
+            ask_to_stop(session, &[id.to_owned()], None).await?.read()?;
         if !ok {
             return Err(CliError::Rejected(display::text(&format!(
                 "{id} is not unregistered, because data may become unreadable ({}); `coordinator node ok-to-stop {id}` lists \
@@ -195,45 +200,27 @@ async fn unregister(
         }
     }
     let render = |_: Success| format!("{} is unregistered\n", display::text(id));
-    let path = ["nodes", id, "unregister"];
-    session
-        .post(
-            &path,
-            &json!({"reason": "unregistered by an operator"}),
-            write.retry_safety(),
-            render,
-        )
-        .await
+    let call = session.api().unregister_node(id, "unregistered by an operator");
+    session.show(call.with_key(write.key()), render).await
 }
 
 async fn ask_to_stop(
     session: &mut Session<'_>,
-    ids: Vec<String>,
-    zone: Option<String>,
-) -> Result<ApiResponse, CliError> {
-    let query = ids
-        .into_iter()
-        .map(|id| ("node_ids", id))
-        .chain(zone.map(|zone| ("zone", zone)));
-    let request = query.fold(Request::get(["ok-to-stop"]), |request, (name, value)| {
-        request.query(name, value)
-    });
+    ids: &[String],
+    zone: Option<&str>,
+) -> Result<Json<CheckStopResponse>, CliError> {
     // The check reads all chunks of the nodes. Servers allow this time by default.
     session.set_default_timeout(Duration::from_secs(30));
-    session.send(&request).await
+    session.send(session.api().check_stop(ids, zone)).await
 }
 
-async fn check_stop(
-    session: &mut Session<'_>,
-    ids: Vec<String>,
-    zone: Option<String>,
-) -> Result<(), CliError> {
+async fn check_stop(session: &mut Session<'_>, ids: &[String], zone: Option<&str>) -> Result<(), CliError> {
     let response = ask_to_stop(session, ids, zone).await?;
     let CheckStopResponse { ok, message, .. } = response.read()?;
     // A closed pipe must not hide the verdict.
     let printed = session
         .output
-        .response(&response, |check| render_stop_check(&check));
+        .response(&response.into_response(), |check| render_stop_check(&check));
     if ok {
         printed
     } else {
@@ -264,36 +251,25 @@ fn render_stop_check(check: &CheckStopResponse) -> String {
     text
 }
 
-/// Starts a drain, and waits until it is complete if requested.
-async fn begin_drain(
+/// Waits until a drain is complete, if that was requested. `started` is the result of the request that starts it.
+async fn follow_drain(
     session: &mut Session<'_>,
     id: &str,
-    verb: &str,
-    args: DrainArgs,
-    write: WriteArgs,
+    args: &DrainArgs,
+    started: Result<(), CliError>,
 ) -> Result<(), CliError> {
-    let DrainArgs {
-        force,
-        wait,
-        interval,
-    } = args;
-    let body = if force {
-        json!({ "force": true })
-    } else {
-        json!({})
-    };
-    match change(session, id, verb, &body, write).await {
+    match started {
         // A repeated command finds the node unregistered. Its drain tells whether that was the expected end.
-        Ok(()) | Err(CliError::NotFound(_)) if wait => drain::wait(session, id, interval).await,
-        changed => changed,
+        Ok(()) | Err(CliError::NotFound(_)) if args.wait => drain::wait(session, id, args.interval).await,
+        started => started,
     }
 }
 
+/// Changes the state of a node, and prints the result.
 async fn change(
     session: &mut Session<'_>,
     id: &str,
-    verb: &str,
-    body: &serde_json::Value,
+    call: ApiCall<'_, NodeStateResponse>,
     write: WriteArgs,
 ) -> Result<(), CliError> {
     let render = |change: NodeStateResponse| {
@@ -306,9 +282,7 @@ async fn change(
             format!("{id} is {status}")
         })
     };
-    session
-        .post(&["nodes", id, verb], body, write.retry_safety(), render)
-        .await
+    session.show(call.with_key(write.key()), render).await
 }
 
 /// Status in words. The API calls unregistered nodes inactive.
@@ -322,7 +296,7 @@ fn state(node: &NodeRecord) -> String {
 
 /// The last heartbeat of an unregistered node may be from before the end of its drain.
 fn current_stats(node: &NodeRecord) -> Option<&NodeStats> {
-    node.stats.as_ref().filter(|_| !node.removed)
+    if node.removed { None } else { node.stats.as_ref() }
 }
 
 fn render_list(nodes: Vec<NodeRecord>) -> String {

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand};
-use zephyrfs_client::Request;
+use zephyrfs_client::Api;
 use zephyrfs_proto::coordinator::{ChangePolicyResponse, FilePolicy, ListPoliciesResponse, SetPolicyRequest};
 use zephyrfs_runtime::duration;
 
 use crate::arguments::{ClientArgs, WriteArgs};
 use crate::exit::CliError;
-use crate::session::{Session, post_request};
+use crate::session::Session;
 use crate::table::{self, Align};
 use crate::{display, values};
 
@@ -111,13 +111,10 @@ impl PolicyAction {
     /// # Errors
     /// Any [`CliError`].
     pub(crate) async fn run(self, session: &mut Session<'_>) -> Result<(), CliError> {
-        let (dry_run, request) = match self {
+        match self {
             Self::List => {
-                return session
-                    .show(&["policies"], |list: ListPoliciesResponse| {
-                        render_list(list.items)
-                    })
-                    .await;
+                let render = |list: ListPoliciesResponse| render_list(list.items);
+                session.show(session.api().policies(), render).await
             }
             Self::Set {
                 change:
@@ -154,28 +151,26 @@ impl PolicyAction {
                     quota,
                     dry_run,
                 };
-                (dry_run, post_request(&["policies"], &body, write.retry_safety())?)
+                let change = api_for_change(session, dry_run).set_policy(&body);
+                session.show(change.with_key(write.key()), render_change).await
             }
             Self::Remove(ChangeArgs {
                 prefix,
                 dry_run,
                 write,
             }) => {
-                let request = Request::delete(["policies"], write.retry_safety());
-                (
-                    dry_run,
-                    request
-                        .query("prefix", prefix)
-                        .query("dry_run", dry_run.to_string()),
-                )
+                let change = api_for_change(session, dry_run).remove_policy(&prefix, dry_run);
+                session.show(change.with_key(write.key()), render_change).await
             }
-        };
-        if dry_run {
-            session.set_default_timeout(DRY_RUN_TIMEOUT);
         }
-        let response = session.send(&request).await?;
-        session.output.response(&response, render_change)
     }
+}
+
+fn api_for_change(session: &mut Session<'_>, dry_run: bool) -> Api {
+    if dry_run {
+        session.set_default_timeout(DRY_RUN_TIMEOUT);
+    }
+    session.api()
 }
 
 fn render_change(
@@ -239,15 +234,23 @@ fn render_list(policies: Vec<FilePolicy>) -> String {
         _ => "applied",
     };
     let row = |policy: FilePolicy| {
+        let copies = match policy.copies {
+            1.. => policy.copies.to_string(),
+            _ => display::EMPTY.to_owned(),
+        };
+        let quota = match policy.quota {
+            1.. => display::size(policy.quota),
+            _ => display::EMPTY.to_owned(),
+        };
         vec![
             display::text(if policy.prefix.is_empty() {
                 "/"
             } else {
                 &policy.prefix
             }),
-            display::optional((policy.copies > 0).then(|| policy.copies.to_string()).as_deref()),
+            copies,
             display::text(&policy.keep_deleted),
-            display::optional((policy.quota > 0).then(|| display::size(policy.quota)).as_deref()),
+            quota,
             display::size(policy.used_bytes),
             policy.files.to_string(),
             state(&policy).to_owned(),

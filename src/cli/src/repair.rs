@@ -1,8 +1,7 @@
 //! `coordinator repair`: shows the state of repair, and controls it.
 
 use clap::{Args, Subcommand};
-use serde_json::json;
-use zephyrfs_client::RetrySafety;
+use zephyrfs_client::api::ApiCall;
 use zephyrfs_proto::rest::{DataSummary, ReleaseRepairResponse, RepairRecord, RunningPassRecord, Success};
 
 use crate::arguments::ClientArgs;
@@ -46,22 +45,18 @@ impl RepairAction {
     /// # Errors
     /// Any [`CliError`].
     pub(crate) async fn run(self, session: &mut Session<'_>) -> Result<(), CliError> {
+        let api = session.api();
         match self {
-            Self::Status => session.show(&["repair"], |status| render(&status)).await,
-            Self::Pause => control(session, "pause", json!({})).await,
-            Self::Resume => control(session, "resume", json!({})).await,
-            Self::Throttle { rate } => {
-                control(session, "throttle", json!({ "bytes_per_second": rate })).await
-            }
+            Self::Status => session.show(api.repair_status(), |status| render(&status)).await,
+            Self::Pause => control(session, api.pause_repair()).await,
+            Self::Resume => control(session, api.resume_repair()).await,
+            Self::Throttle { rate } => control(session, api.throttle_repair(rate)).await,
             Self::Release => {
                 let render = |ReleaseRepairResponse { message, nodes, .. }| {
                     display::outcome(message, || format!("repair no longer waits for {nodes} nodes"))
                 };
-                let empty_body = json!({});
-                // Writing off a node twice has the same effect as once.
-                let retry_safety = RetrySafety::Idempotent;
                 session
-                    .post(&["repair", "release"], &empty_body, retry_safety, render)
+                    .show(api.release_repair(), render)
                     .await
                     .map_err(add_status_command)
             }
@@ -76,12 +71,9 @@ fn rate(text: &str) -> Result<u64, String> {
     }
 }
 
-async fn control(session: &mut Session<'_>, verb: &str, body: serde_json::Value) -> Result<(), CliError> {
+async fn control(session: &mut Session<'_>, call: ApiCall<'_, Success>) -> Result<(), CliError> {
     let render = |response: Success| display::outcome(response.message, || "repair is changed".to_owned());
-    session
-        .post(&["repair", verb], &body, RetrySafety::Idempotent, render)
-        .await
-        .map_err(add_status_command)
+    session.show(call, render).await.map_err(add_status_command)
 }
 
 fn add_status_command(error: CliError) -> CliError {
@@ -103,6 +95,11 @@ fn summary_fields(summary: &DataSummary) -> Vec<(&'static str, String)> {
             Some(format!("{count} {state}"))
         });
     let files: Vec<String> = files.collect();
+    let affected = if files.is_empty() {
+        None
+    } else {
+        Some(format!("at least {}", files.join(", ")))
+    };
     let later = |seconds: u64| {
         format!(
             "in {}",
@@ -110,10 +107,7 @@ fn summary_fields(summary: &DataSummary) -> Vec<(&'static str, String)> {
         )
     };
     let fields = [
-        (
-            "Affected files",
-            (!files.is_empty()).then(|| format!("at least {}", files.join(", "))),
-        ),
+        ("Affected files", affected),
         ("Repair starts", summary.repair_starts_in_seconds.map(later)),
         ("Repair ends", summary.repair_ends_in_seconds.map(later)),
     ];
@@ -183,6 +177,12 @@ fn render_progress(status: &RepairRecord) -> String {
         .iter()
         .map(|(copies, chunks)| format!("{copies}: {chunks}"))
         .collect();
+    // Earlier versions, which list no problems, do not count while repair is stopped.
+    let caveat = if status.brake.is_some() && status.problems.is_none() {
+        "; the values below are from that time"
+    } else {
+        ""
+    };
     fields.extend([
         (
             "Last pass",
@@ -191,12 +191,7 @@ fn render_progress(status: &RepairRecord) -> String {
                 pass.chunks,
                 pass.took_seconds,
                 display::text(&pass.ended),
-                // Earlier versions, which list no problems, do not count while repair is stopped.
-                status
-                    .brake
-                    .as_ref()
-                    .filter(|_| status.problems.is_none())
-                    .map_or("", |_| "; the values below are from that time")
+                caveat
             ),
         ),
         ("Chunks by copies", display::text(&by_copies.join(", "))),

@@ -3,18 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde::Serialize;
 use serde::de::DeserializeOwned;
-use zephyrfs_client::{
-    ApiResponse, Client, Credentials, Files, NodeClient, Request, RetrySafety, Stream, TransferError,
-};
-use zephyrfs_proto::rest::ClusterStatus;
+use zephyrfs_client::api::{ApiCall, Json, Page, Pages};
+use zephyrfs_client::{Api, Client, Credentials, Files, NodeClient, TransferError};
 
 use crate::arguments::{ClientArgs, USER_AGENT};
-use crate::display;
+use crate::display::escaped;
 use crate::exit::CliError;
 use crate::output::{Output, Streams};
-use display::escaped;
 
 /// Maximum time to wait for a response.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -46,6 +42,11 @@ impl<'w> Session<'w> {
         })
     }
 
+    /// Returns the client for single requests, with the current timeout.
+    pub fn api(&self) -> Api {
+        Api::new(Arc::clone(&self.client), self.timeout)
+    }
+
     /// Returns the client for whole files and folders.
     ///
     /// # Errors
@@ -56,10 +57,8 @@ impl<'w> Session<'w> {
             .credentials
             .read()
             .map_err(|error| CliError::Local(error.to_string()))?;
-        let (client, nodes) = (
-            Arc::clone(&self.client),
-            NodeClient::new(USER_AGENT, &files, token)?,
-        );
+        let client = Arc::clone(&self.client);
+        let nodes = NodeClient::new(USER_AGENT, &files, token)?;
         Ok(match self.chosen_timeout {
             Some(timeout) => Files::new(client, nodes.with_timeout(timeout)).with_timeout(timeout),
             None => Files::new(client, nodes),
@@ -76,7 +75,7 @@ impl<'w> Session<'w> {
 
     /// Refuses an option that the cluster cannot store yet.
     pub(crate) async fn require_version(&mut self, version: u32, option: &str) -> Result<(), CliError> {
-        let cluster: ClusterStatus = self.send(&Request::get(["cluster"])).await?.read()?;
+        let cluster = self.send(self.api().cluster_status()).await?.read()?;
         if cluster.data_version >= version {
             return Ok(());
         }
@@ -118,7 +117,10 @@ impl<'w> Session<'w> {
             exists => exists?,
         };
         if exists {
-            self.output.note(&display::escaped(&format!("{id} and {bare} are different ids, and both are in use; this command uses only {meant}. `coordinator file move` can join them")));
+            self.output.note(&escaped(&format!(
+                "{id} and {bare} are different ids, and both are in use; this command uses only {meant}. \
+                 `coordinator file move` can join them"
+            )));
         }
         Ok(exists)
     }
@@ -139,91 +141,41 @@ impl<'w> Session<'w> {
         self.timeout = self.chosen_timeout.unwrap_or(timeout);
     }
 
-    /// Sends `request` and returns the response. Prints a message if that takes long.
+    /// Sends a request and returns the response. Prints a message if that takes long.
     ///
     /// # Errors
     /// As [`Client::send`].
-    pub async fn send(&mut self, request: &Request<'_>) -> Result<ApiResponse, CliError> {
-        let Self {
-            client,
-            timeout,
-            output,
-            ..
-        } = self;
-        let notify = |text: &str| output.note(&escaped(text));
-        Ok(client.send_with_notice(request, *timeout, notify).await?)
+    pub async fn send<T>(&mut self, call: ApiCall<'_, T>) -> Result<Json<T>, CliError> {
+        Ok(call
+            .json(&mut |reason| self.output.note(&escaped(reason)))
+            .await?)
     }
 
-    /// Sends `request` and returns the response, without a message if that takes long.
+    /// Like [`Self::send`], for the next page of a list. Returns `None` after the last one.
     ///
     /// # Errors
     /// As [`Client::send`].
-    pub async fn send_quietly(&mut self, request: &Request<'_>) -> Result<ApiResponse, CliError> {
-        Ok(self.client.send(request, self.timeout).await?)
+    pub async fn next_page<P: Page>(&mut self, pages: &mut Pages<P>) -> Result<Option<Json<P>>, CliError> {
+        Ok(pages
+            .next_json(&mut |reason| self.output.note(&escaped(reason)))
+            .await?)
     }
 
-    /// Opens an event stream.
+    /// Sends a request and prints the response.
     ///
     /// # Errors
-    /// As [`Client::open`].
-    pub async fn open(&mut self, request: &Request<'_>) -> Result<Stream, CliError> {
-        Ok(self.client.open(request, self.timeout).await?)
+    /// As [`Client::send`] and [`Output::response`].
+    pub async fn show<T: DeserializeOwned>(
+        &mut self,
+        call: ApiCall<'_, T>,
+        render: impl FnOnce(T) -> String,
+    ) -> Result<(), CliError> {
+        let response = self.send(call).await?.into_response();
+        self.output.response(&response, render)
     }
 
     /// Makes the next request start at the next endpoint.
     pub fn prefer_next_endpoint(&mut self) {
         self.client.prefer_next_endpoint();
     }
-
-    /// Gets a resource and prints it.
-    ///
-    /// # Errors
-    /// As [`Client::send`] and [`Output::response`].
-    pub async fn show<T: DeserializeOwned>(
-        &mut self,
-        path: &[&str],
-        render: impl FnOnce(T) -> String,
-    ) -> Result<(), CliError> {
-        let response = self.send(&Request::get(path)).await?;
-        self.output.response(&response, render)
-    }
-
-    /// Posts `body` and prints the response.
-    ///
-    /// # Errors
-    /// As [`Client::send`] and [`Output::response`].
-    pub async fn post<T: DeserializeOwned>(
-        &mut self,
-        path: &[&str],
-        body: &impl Serialize,
-        retry_safety: RetrySafety,
-        render: impl FnOnce(T) -> String,
-    ) -> Result<(), CliError> {
-        let response = self.send(&post_request(path, body, retry_safety)?).await?;
-        self.output.response(&response, render)
-    }
-
-    /// Deletes a resource and prints the response.
-    ///
-    /// # Errors
-    /// As [`Client::send`] and [`Output::response`].
-    pub async fn delete<T: DeserializeOwned>(
-        &mut self,
-        path: &[&str],
-        retry_safety: RetrySafety,
-        render: impl FnOnce(T) -> String,
-    ) -> Result<(), CliError> {
-        let response = self.send(&Request::delete(path, retry_safety)).await?;
-        self.output.response(&response, render)
-    }
-}
-
-/// Creates a POST request with `body` as JSON.
-pub(crate) fn post_request<'r>(
-    path: &[&'r str],
-    body: &impl Serialize,
-    retry_safety: RetrySafety,
-) -> Result<Request<'r>, CliError> {
-    Request::post(path, body, retry_safety)
-        .map_err(|error| CliError::Local(format!("cannot encode the request: {error}")))
 }

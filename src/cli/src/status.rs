@@ -3,7 +3,7 @@
 use clap::Args;
 use serde::Serialize;
 use serde_json::Value;
-use zephyrfs_client::Request;
+use zephyrfs_client::api::Json;
 use zephyrfs_proto::coordinator::NetworkStats;
 use zephyrfs_proto::rest::{DataSummary, HealthAnswer, Problem, RepairRecord};
 
@@ -38,14 +38,10 @@ struct StatusReport {
 /// # Errors
 /// Any [`CliError`] of a read.
 pub(crate) async fn run(session: &mut Session<'_>) -> Result<(), CliError> {
-    let cluster = session.send(&Request::get(["cluster"])).await?;
-    let network = session.send(&Request::get(["network", "stats"])).await;
+    let cluster = session.send(session.api().cluster_status()).await?;
+    let network = session.send(session.api().network_stats()).await;
     let cluster_status = cluster.read()?;
-    let network_stats = network
-        .as_ref()
-        .ok()
-        .map(|response| response.read::<NetworkStats>())
-        .transpose()?;
+    let network_stats = network.as_ref().ok().map(Json::read).transpose()?;
     let repair = if network.is_ok() {
         repair_status(session).await
     } else {
@@ -57,8 +53,8 @@ pub(crate) async fn run(session: &mut Session<'_>) -> Result<(), CliError> {
     let status = StatusReport {
         problems,
         summary,
-        cluster: cluster.body,
-        network: network.as_ref().ok().map(|response| response.body.clone()),
+        cluster: cluster.into_response().body,
+        network: network.as_ref().ok().map(|response| response.body().clone()),
     };
     session.output.result(&status, |_| {
         let mut text = cluster::render(&cluster_status);
@@ -85,8 +81,8 @@ pub(crate) async fn run(session: &mut Session<'_>) -> Result<(), CliError> {
 
 /// Reads the problems. Neither they nor a failure to read them changes the exit code, on which scripts rely.
 async fn repair_status(session: &mut Session<'_>) -> Option<RepairRecord> {
-    let response = session.send(&Request::get(["repair"])).await;
-    match response.and_then(|response| Ok(response.read::<RepairRecord>()?)) {
+    let response = session.send(session.api().repair_status()).await;
+    match response.and_then(|response| Ok(response.read()?)) {
         Ok(repair) => Some(repair),
         Err(error) => {
             session.output.note(&format!("cannot read the problems: {error}"));

@@ -4,9 +4,7 @@ use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
-use serde_json::json;
-use zephyrfs_client::RetrySafety;
-use zephyrfs_proto::rest::{CreatedToken, Success, TokenRecord};
+use zephyrfs_proto::rest::{CreateTokenRequest, CreatedToken, Success, TokenRecord};
 use zephyrfs_tls::{Role, token_id};
 
 use crate::arguments::{ClientArgs, ListArgs, WriteArgs};
@@ -66,6 +64,7 @@ impl TokenAction {
     /// # Errors
     /// Any [`CliError`].
     pub(crate) async fn run(self, session: &mut Session<'_>) -> Result<(), CliError> {
+        let api = session.api();
         match self {
             Self::Create {
                 name,
@@ -74,23 +73,25 @@ impl TokenAction {
                 prefixes,
                 valid_for,
             } => {
-                let valid_for = valid_for.map(|span| format!("{}s", span.as_secs()));
-                let body = json!({"name": name, "role": role.as_str(), "node_id": node, "valid_for": valid_for, "prefixes": prefixes});
                 if !prefixes.is_empty() {
                     // An older coordinator would ignore them, and create a token for all files.
                     session.require_version(FIRST_WITH_PREFIXES, "--prefix").await?;
                 }
-                // A second attempt would create another token.
-                let safety = RetrySafety::Unsafe;
+                let request = CreateTokenRequest {
+                    name,
+                    role: role.as_str().to_owned(),
+                    node_id: node,
+                    valid_for: valid_for.map(|span| format!("{}s", span.as_secs())),
+                    prefixes,
+                };
                 let render = |created: CreatedToken| display::text(&created.token) + "\n";
-                session.post(&["tokens"], &body, safety, render).await
+                session.show(api.create_token(&request), render).await
             }
-            Self::List(args) => list::print(session, &["tokens"], None, args, |tokens| render(&tokens)).await,
+            Self::List(args) => list::print(session, api.tokens(), args, |tokens| render(&tokens)).await,
             Self::Revoke { id, write } => {
                 let render = |revoked: Success| display::outcome(revoked.message, || "revoked".to_owned());
-                session
-                    .delete(&["tokens", token_id(&id)], write.retry_safety(), render)
-                    .await
+                let revocation = api.revoke_token(token_id(&id)).with_key(write.key());
+                session.show(revocation, render).await
             }
         }
     }
@@ -112,11 +113,7 @@ fn render(tokens: &[TokenRecord]) -> String {
             display::text(&token.role),
             display::optional(token.node_id.as_deref()),
             display::optional(token.expires_at.as_deref()),
-            display::optional(
-                Some(token.prefixes.join(" "))
-                    .filter(|text| !text.is_empty())
-                    .as_deref(),
-            ),
+            display::text(&token.prefixes.join(" ")),
         ]
     };
     table::rows(&header, tokens.iter().map(row))

@@ -3,6 +3,7 @@
 use clap::{Args, Subcommand};
 use serde::Deserialize;
 use serde_json::Value;
+use zephyrfs_client::api::WhyKind;
 use zephyrfs_proto::rest::{TaskRecord, WhyAnswer, WhyChunk, WhyNode, WhyReplicaRecord};
 
 use crate::arguments::ClientArgs;
@@ -69,12 +70,13 @@ impl Subject {
             session.resolve(id).await?;
         }
         let (kind, id) = match &self {
-            Self::File { id } => ("file", id),
-            Self::Chunk { id } => ("chunk", id),
-            Self::Node { id } => ("node", id),
-            Self::Task { id } => ("task", id),
+            Self::File { id } => (WhyKind::File, id),
+            Self::Chunk { id } => (WhyKind::Chunk, id),
+            Self::Node { id } => (WhyKind::Node, id),
+            Self::Task { id } => (WhyKind::Task, id),
         };
-        session.show(&["why", kind, id], render).await
+        let answer = session.send(session.api().why(kind, id)).await?;
+        session.output.response(&answer.into_response(), render)
     }
 }
 

@@ -132,10 +132,8 @@ export COORDINATOR_KEY_FILE=\"$zephyrfs_operator/operator.key\"
 
     /// Returns the content of each file, by its path below `dir`.
     fn files(&self, dir: &Path) -> Result<Vec<(String, String)>, TlsError> {
-        let (ca, node_ca) = (
-            Authority::create("ZephyrFS", YEAR * 10)?,
-            Authority::create(NODE_AUTHORITY_NAME, YEAR * 10)?,
-        );
+        let ca = Authority::create("ZephyrFS", YEAR * 10)?;
+        let node_ca = Authority::create(NODE_AUTHORITY_NAME, YEAR * 10)?;
         let pair = |path: &str, issued: &Issued| {
             [
                 (format!("{path}.crt"), issued.certificate.clone()),
@@ -187,10 +185,8 @@ pub(crate) fn run(args: &InitArgs, output: &mut Output<'_>) -> Result<(), CliErr
             "two replicas would use {twice}; on one host, give them ports such as :8080, :8180 and :8280"
         )));
     }
-    let (dir, shown) = (
-        std::path::absolute(&args.dir).map_err(|error| cannot_write(&args.dir, &error))?,
-        args.dir.display(),
-    );
+    let dir = std::path::absolute(&args.dir).map_err(|error| cannot_write(&args.dir, &error))?;
+    let shown = args.dir.display();
     if dir.read_dir().is_ok_and(|mut entries| entries.next().is_some()) {
         return Err(CliError::Rejected(format!(
             "{shown} is not empty, and may have the keys of a cluster; choose another --dir"
@@ -220,5 +216,8 @@ pub(crate) fn run(args: &InitArgs, output: &mut Output<'_>) -> Result<(), CliErr
             format!("Copy {shown}/{name} to {host}, and run `coordinator` in it.\n")
         })
         .collect();
-    output.text(&format!("{steps}Then: . {shown}/operator/env && coordinator status\nKeep {shown}/ca away from the servers. You need it to renew their certificates within a year.\n"))
+    output.text(&format!(
+        "{steps}Then: . {shown}/operator/env && coordinator status\n\
+         Keep {shown}/ca away from the servers. You need it to renew their certificates within a year.\n"
+    ))
 }

@@ -7,15 +7,13 @@ mod watch;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use serde_json::json;
 use zephyrfs_client::CredentialArgs;
-use zephyrfs_client::RetrySafety;
 use zephyrfs_proto::rest::Success;
 
 use crate::arguments::ClientArgs;
 use crate::display;
 use crate::exit::CliError;
-use crate::session::{Session, post_request};
+use crate::session::Session;
 use crate::values;
 
 pub(crate) use status::render;
@@ -87,65 +85,48 @@ impl ClusterCommand {
 }
 
 impl ClusterAction {
-    /// Runs the subcommand. The coordinator supports no idempotency keys for membership changes, so these are not
-    /// retried after they may have taken effect.
+    /// Runs the subcommand.
     ///
     /// # Errors
     /// Any [`CliError`].
     pub(crate) async fn run(self, session: &mut Session<'_>) -> Result<(), CliError> {
-        let retry_safety = RetrySafety::Unsafe;
+        let api = session.api();
         match self {
             Self::Init(args) => init::run(&args, &mut session.output),
-            Self::Status { watch: false, .. } => session.show(&["cluster"], |status| render(&status)).await,
+            Self::Status { watch: false, .. } => {
+                session.show(api.cluster_status(), |status| render(&status)).await
+            }
             Self::Status {
                 watch: true,
                 interval,
             } => watch::run(session, interval).await,
             Self::TransferLeader { name } => {
-                let body = json!({ "to": name });
                 let default = || match &name {
                     Some(name) => format!("leadership transfer to {name} requested"),
                     None => "leadership transfer requested".to_owned(),
                 };
                 let render = |response: Success| display::outcome(response.message, default);
-                session
-                    .post(&["cluster", "transfer-leader"], &body, retry_safety, render)
-                    .await
+                session.show(api.transfer_leader(name.as_deref()), render).await
             }
             Self::Remove { name } => {
                 let default = || format!("{name} was removed");
                 let render = |response: Success| display::outcome(response.message, default);
-                session
-                    .delete(&["cluster", "members", &name], retry_safety, render)
-                    .await
+                session.show(api.remove_member(&name), render).await
             }
             Self::ApplySettings => {
                 let default = || "the settings were applied".to_owned();
                 let render = |response: Success| display::outcome(response.message, default);
-                session
-                    .post(
-                        &["cluster", "apply-settings"],
-                        &json!({}),
-                        RetrySafety::Idempotent,
-                        render,
-                    )
-                    .await
+                session.show(api.apply_settings(), render).await
             }
             Self::Verify => {
                 session.set_default_timeout(Duration::from_hours(1));
-                let request = post_request(&["cluster", "verify"], &json!({}), RetrySafety::Idempotent)?;
-                let response = session.send(&request.retry_for(Duration::from_secs(30))).await?;
-                session
-                    .output
-                    .response(&response, |done: Success| display::text(&done.message) + "\n")
+                let render = |done: Success| display::text(&done.message) + "\n";
+                session.show(session.api().verify_cluster(), render).await
             }
             Self::Resize { replicas } => {
-                let body = json!({ "replicas": replicas });
                 let default = || format!("the cluster will have {replicas} voting replicas");
                 let render = |response: Success| display::outcome(response.message, default);
-                session
-                    .post(&["cluster", "resize"], &body, retry_safety, render)
-                    .await
+                session.show(api.resize_cluster(replicas), render).await
             }
         }
     }

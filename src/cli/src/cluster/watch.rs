@@ -5,7 +5,7 @@
 use std::time::{Duration, SystemTime};
 
 use tokio::time::{Instant, sleep_until};
-use zephyrfs_client::{ApiResponse, Request};
+use zephyrfs_client::ApiResponse;
 use zephyrfs_proto::rest::ClusterStatus;
 
 use super::status::render;
@@ -32,8 +32,9 @@ pub(super) async fn run(session: &mut Session<'_>, interval: Duration) -> Result
     let mut last: Option<LastStatus> = None;
     loop {
         let next = Instant::now() + interval;
-        match session.send_quietly(&Request::get(["cluster"])).await {
-            Ok(response) => last = Some(show(session, &response)?),
+        let polled = session.api().cluster_status().json_quietly().await;
+        match polled.map_err(CliError::from) {
+            Ok(status) => last = Some(show(session, &status.into_response())?),
             Err(CliError::Unavailable { attempts }) => show_unavailable(session, &attempts, last.as_ref())?,
             Err(error) => return Err(error),
         }

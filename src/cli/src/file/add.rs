@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 use bytesize::ByteSize;
 use clap::Args;
 use serde::Serialize;
-use zephyrfs_client::Request;
 use zephyrfs_client::chunking::{self, Chunk, ChunkedFile};
 use zephyrfs_proto::rest::{ChunkMetadata, RegisterFileRequest, RegisterFileResponse, WholeNumber};
 
@@ -77,17 +76,13 @@ pub(super) async fn run(args: AddArgs, session: &mut Session<'_>) -> Result<(), 
     let content = read_with_progress(&args.path, args.chunk_size)?;
     let mut file = describe_file(content, args.id, name);
     if !args.dry_run {
-        let request = Request::post(
-            ["files", "register"],
-            &registration(&file, args.owner.as_deref().unwrap_or_default()),
-            args.write.retry_safety(),
-        )
-        .map_err(|error| CliError::Local(format!("cannot encode the request: {error}")))?;
+        let request = registration(&file, args.owner.as_deref().unwrap_or_default());
+        let call = session.api().register_file(&request).with_key(args.write.key());
         let response = session
-            .send(&request)
+            .send(call)
             .await
-            .map_err(|error| add_chunk_size_hint(error, file.chunks.len()))?;
-        let response: RegisterFileResponse = response.read()?;
+            .map_err(|error| add_chunk_size_hint(error, file.chunks.len()))?
+            .read()?;
         if let Some(shortage) = record_placements(&mut file, response) {
             session.output.note(&shortage);
         }

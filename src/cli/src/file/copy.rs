@@ -30,8 +30,11 @@ pub(crate) struct CopyArgs {
 }
 
 pub(super) async fn run(args: CopyArgs, moves: bool, session: &mut Session<'_>) -> Result<(), CliError> {
-    let (files, mut options) = (session.files()?, CopyOptions::default());
-    (options.recursive, options.overwrite, options.dry_run) = (args.recursive, args.overwrite, args.dry_run);
+    let files = session.files()?;
+    let mut options = CopyOptions::default();
+    options.recursive = args.recursive;
+    options.overwrite = args.overwrite;
+    options.dry_run = args.dry_run;
     let mut target = args.target.clone();
     // An id that is stored with a leading slash can keep one.
     if !args.source.starts_with('/') {

@@ -51,35 +51,23 @@ pub(super) async fn run(args: FileListArgs, session: &mut Session<'_>) -> Result
     } = args;
     let is_folder = prefix.is_some() && !recursive || at.is_some() || start_after.is_some();
     let mut options = ListOptions::default();
-    (
-        options.at,
-        options.start_after,
-        options.recursive,
-        options.without_sizes,
-    ) = (
-        at,
-        start_after.unwrap_or_default(),
-        recursive || prefix.is_none(),
-        no_sizes,
-    );
+    options.at = at;
+    options.start_after = start_after.unwrap_or_default();
+    options.recursive = recursive || prefix.is_none();
+    options.without_sizes = no_sizes;
     session.resolve(&mut options.start_after).await?;
-    let prefix = prefix.map(|prefix| if prefix == "/" { String::new() } else { prefix });
-    let filter = prefix.clone().map(|prefix| ("prefix", prefix));
-    match prefix {
-        _ if deleted => list::print(session, &["deleted-files"], filter, paging, render_deleted).await,
-        _ if uploads => list::print(session, &["uploads"], filter, paging, render_uploads).await,
-        prefix if is_folder => list_folder(prefix.unwrap_or_default(), &options, paging, session).await,
-        _ => {
-            let all_kinds = recursive.then(|| ("all_kinds", "true".to_owned()));
-            list::print(
-                session,
-                &["files"],
-                filter.into_iter().chain(all_kinds),
-                paging,
-                render_list,
-            )
-            .await
-        }
+    let prefix = prefix.filter(|prefix| prefix != "/").unwrap_or_default();
+    let api = session.api();
+    if deleted {
+        list::print(session, api.deleted_files(&prefix), paging, render_deleted).await
+    } else if uploads {
+        list::print(session, api.uploads(&prefix), paging, render_uploads).await
+    } else if is_folder {
+        list_folder(prefix, &options, paging, session).await
+    } else if recursive {
+        list::print(session, api.entries(&prefix), paging, render_list).await
+    } else {
+        list::print(session, api.files(&prefix), paging, render_list).await
     }
 }
 
@@ -94,7 +82,8 @@ async fn list_folder(
             "a folder has no pages; use --start-after, --recursive or a higher --limit".to_owned(),
         ));
     }
-    let (files, limit) = (session.catalogue()?, paging.limit as usize);
+    let files = session.catalogue()?;
+    let limit = paging.limit as usize;
     let mut listing = Listing::default();
     if !prefix.is_empty() && !prefix.ends_with('/') {
         listing = files.list_with(&format!("{prefix}/"), limit, options).await?;
@@ -107,7 +96,9 @@ async fn list_folder(
     session
         .output
         .result(&listing, |listing| render_folder(listing, !options.without_sizes))?;
-    if let Some(last) = listing.last().filter(|_| listing.is_truncated) {
+    if listing.is_truncated
+        && let Some(last) = listing.last()
+    {
         session.output.note(&format!(
             "more items available: increase --limit, or continue with --start-after {}",
             display::escaped(&super::transfer::quoted(last))
@@ -152,45 +143,53 @@ fn render_folder(listing: &Listing, with_sizes: bool) -> String {
     table::rows(&header, folders.chain(files))
 }
 
+/// A deleted version or an unfinished upload. Times are in Unix seconds.
+struct StagedRow {
+    file: FileSummary,
+    since: i64,
+    expires_at: i64,
+    /// The version, or the id of the upload.
+    token: String,
+}
+
 fn render_deleted(versions: Vec<DeletedFile>) -> String {
-    let rows = versions.into_iter().map(|deleted| {
-        (
-            deleted.file.unwrap_or_default(),
-            deleted.deleted_at,
-            deleted.expires_at,
-            deleted.version,
-        )
+    let rows = versions.into_iter().map(|deleted| StagedRow {
+        file: deleted.file.unwrap_or_default(),
+        since: deleted.deleted_at,
+        expires_at: deleted.expires_at,
+        token: deleted.version,
     });
-    render_staged(["DELETED", "VERSION"], rows)
+    render_staged("DELETED", "VERSION", rows)
 }
 
 fn render_uploads(uploads: Vec<UploadSummary>) -> String {
     let rows = uploads.into_iter().map(|upload| {
         let file = upload.file.unwrap_or_default();
-        let begun = file.created_at;
-        (file, begun, upload.expires_at, upload.upload_id)
+        StagedRow {
+            since: file.created_at,
+            file,
+            expires_at: upload.expires_at,
+            token: upload.upload_id,
+        }
     });
-    render_staged(["BEGUN", "UPLOAD"], rows)
+    render_staged("BEGUN", "UPLOAD", rows)
 }
 
-fn render_staged(
-    [since, token]: [&str; 2],
-    rows: impl Iterator<Item = (FileSummary, i64, i64, String)>,
-) -> String {
+fn render_staged(since_heading: &str, token_heading: &str, rows: impl Iterator<Item = StagedRow>) -> String {
     let header = [
         ("FILE", Align::Left),
         ("SIZE", Align::Right),
-        (since, Align::Left),
+        (since_heading, Align::Left),
         ("EXPIRES", Align::Left),
-        (token, Align::Left),
+        (token_heading, Align::Left),
     ];
-    let rows = rows.map(|(file, since, expires, token)| {
+    let rows = rows.map(|row| {
         vec![
-            display::text(&file.file_id),
-            display::size(file.file_size),
-            display::time(since),
-            display::time(expires),
-            display::text(&token),
+            display::text(&row.file.file_id),
+            display::size(row.file.file_size),
+            display::time(row.since),
+            display::time(row.expires_at),
+            display::text(&row.token),
         ]
     });
     table::rows(&header, rows)

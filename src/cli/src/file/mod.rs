@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use zephyrfs_client::{IdempotencyKey, Moment, Outcome, RestoreOptions, RetrySafety};
+use zephyrfs_client::{Moment, Outcome, RestoreOptions};
 use zephyrfs_proto::coordinator::AbortUploadRequest;
 use zephyrfs_proto::rest::{GetFileInfoResponse, Success};
 
@@ -139,7 +139,7 @@ impl FileAction {
             Self::Put(args) => transfer::put(args, session).await,
             Self::Get(args) => transfer::get(args, session).await,
             Self::Add(args) => add::run(args, session).await,
-            Self::Show { id } => session.show(&["files", &id], render_file).await,
+            Self::Show { id } => session.show(session.api().file_info(&id), render_file).await,
             Self::List(args) => list::run(args, session).await,
             Self::Restore(args) => restore(args, session).await,
             Self::Abort { id, upload: None } => {
@@ -162,12 +162,7 @@ impl FileAction {
                     display::outcome(aborted.message, || "the upload has ended".to_owned())
                 };
                 session
-                    .post(
-                        &["uploads", "abort"],
-                        &request,
-                        RetrySafety::Keyed(IdempotencyKey::random()),
-                        render,
-                    )
+                    .show(session.api().abort_upload_once(&request), render)
                     .await
             }
             Self::Delete {
@@ -185,9 +180,8 @@ impl FileAction {
                 if id.ends_with('/') && is_folder(&id, session).await? {
                     return Err(CliError::Local(needs_recursive(&id)));
                 }
-                let deleted = session
-                    .delete(&["files", &id], write.retry_safety(), render)
-                    .await;
+                let deletion = session.api().delete_file(&id).with_key(write.key());
+                let deleted = session.show(deletion, render).await;
                 if matches!(deleted, Err(CliError::NotFound(_)))
                     && matches!(is_folder(&format!("{id}/"), session).await, Ok(true))
                 {
@@ -209,13 +203,17 @@ fn needs_recursive(id: &str) -> String {
 
 async fn restore(args: RestoreArgs, session: &mut Session<'_>) -> Result<(), CliError> {
     let mut options = RestoreOptions::default();
-    (options.within, options.at, options.delete) = (args.within, args.at, args.delete);
+    options.within = args.within;
+    options.at = args.at;
+    options.delete = args.delete;
     let id = if args.id == "/" && options.at.is_some() {
         ""
     } else {
         &args.id
     };
-    (options.version, options.overwrite, options.dry_run) = (args.version, args.overwrite, args.dry_run);
+    options.version = args.version;
+    options.overwrite = args.overwrite;
+    options.dry_run = args.dry_run;
     let mut report = session
         .catalogue()?
         .with_confirmation(transfer::confirm_deletion)
@@ -223,7 +221,8 @@ async fn restore(args: RestoreArgs, session: &mut Session<'_>) -> Result<(), Cli
         .await?;
     if report.with(Outcome::Skipped).next().is_some() {
         report.notices.push(
-            "files whose names are in use were skipped; add --overwrite to restore their earlier content. Where a file has become a folder or vice versa, delete the current one first"
+            "files whose names are in use were skipped; add --overwrite to restore their earlier content. \
+             Where a file has become a folder or vice versa, delete the current one first"
                 .to_owned(),
         );
     }

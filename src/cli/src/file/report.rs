@@ -169,7 +169,8 @@ pub(super) fn print(
 }
 
 fn render(summary: &Summary<'_>, wording: Wording, report: &Report) -> String {
-    let (mut text, mut counts) = (String::new(), Vec::new());
+    let mut text = String::new();
+    let mut counts = Vec::new();
     for (outcome, name) in OUTCOMES {
         let count = report.with(outcome).count();
         if count > 0 || wording.usual.contains(&outcome) {
@@ -224,7 +225,8 @@ pub(crate) fn fail(
         |error: &TransferError| matches!(error, TransferError::Client(ClientError::UnknownOutcome { .. }));
     failures.sort_by_key(|(_, error)| !is_unknown(error));
     let unknown = failures.partition_point(|(_, error)| is_unknown(error));
-    let (failed, mut first) = (failures.len(), None);
+    let failed = failures.len();
+    let mut first = None;
     for (name, error) in failures.into_iter().take(MAX_SHOWN) {
         let error = CliError::from(error);
         // The caller prints the first one.

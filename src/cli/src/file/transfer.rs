@@ -164,10 +164,13 @@ pub(super) async fn put(mut args: PutArgs, session: &mut Session<'_>) -> Result<
     let mut options = StoreOptions::default();
     options.durability = args.durability.map(usize::from);
     options.chunk_size = args.chunk_size.map(|size| size.as_u64());
-    (options.mirror, options.dry_run) = (args.delete, args.dry_run);
+    options.mirror = args.delete;
+    options.dry_run = args.dry_run;
     options.keep_encrypted = !args.allow_unencrypted;
-    (options.max_delete, options.verify) = (args.max_delete, args.verify);
-    (options.content_type, options.metadata) = (args.content_type, args.metadata.into_iter().collect());
+    options.max_delete = args.max_delete;
+    options.verify = args.verify;
+    options.content_type = args.content_type;
+    options.metadata = args.metadata.into_iter().collect();
     let store = async |files: Files| {
         let Some(id) = streamed else {
             return files
@@ -322,24 +325,21 @@ pub(super) async fn get(args: GetArgs, session: &mut Session<'_>) -> Result<(), 
         &args.to
     };
     args.keys.protect(&args.to)?;
-    let read = async |files: Files| match args.at.or(args.version.map(Moment::Version)) {
-        Some(moment) => files.get_at(&args.id, &moment, to, &options).await,
-        None => files.get(&args.id, to, &options).await,
-    };
-    let read = match with_bar(session, &args.keys, async |mut files: Files| {
+    let moment = args.at.or(args.version.map(Moment::Version));
+    let read = async |files: Files| {
+        let mut files = files
+            .with_unencrypted(args.allow_unencrypted)
+            .with_zone(args.zone);
         // The bar would overwrite the content on a terminal, or the output of the next program.
         if args.to == Path::new(STANDARD) {
             files = files.with_progress(|_, _| {});
         }
-        read(
-            files
-                .with_unencrypted(args.allow_unencrypted)
-                .with_zone(args.zone.clone()),
-        )
-        .await
-    })
-    .await?
-    {
+        match &moment {
+            Some(moment) => files.get_at(&args.id, moment, to, &options).await,
+            None => files.get(&args.id, to, &options).await,
+        }
+    };
+    let read = match with_bar(session, &args.keys, read).await? {
         Err(TransferError::Incomplete { total, failures }) => {
             report::print_failures(session, &failures)?;
             return report::fail(session, failures, total, "written");
@@ -375,7 +375,8 @@ async fn with_bar<T>(
     keys: &KeyArgs,
     transfer: impl AsyncFnOnce(Files) -> T,
 ) -> Result<T, CliError> {
-    let (files, bar) = (session.files()?.with_encryption(keys.read()?), transfer_bar());
+    let files = session.files()?.with_encryption(keys.read()?);
+    let bar = transfer_bar();
     let result = transfer(files.with_progress(show_on(bar.clone()))).await;
     bar.finish_and_clear();
     Ok(result)
@@ -455,7 +456,8 @@ mod tests {
 
     #[test]
     fn too_many_chunks_name_the_option() {
-        let (path, min_chunk_size) = ("file".into(), 5);
+        let path = "file".into();
+        let min_chunk_size = 5;
         let text = CliError::from(TransferError::TooManyChunks { path, min_chunk_size }).to_string();
         assert!(text.contains("--chunk-size of at least 5 B"), "{text}");
     }

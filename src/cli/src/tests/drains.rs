@@ -327,7 +327,8 @@ fn explanation_starts_with_the_summary() {
 #[tokio::test]
 async fn interrupted_wait_reports_that_the_drain_continues() {
     let server = FakeServer::start([progress(2, false, &json!([]))]);
-    let (mut results, mut messages) = (Vec::new(), Vec::new());
+    let mut results = Vec::new();
+    let mut messages = Vec::new();
     let mut session = session_with(&server, &mut results, &mut messages);
     let interrupted = async { Ok(()) };
     let interval = Duration::from_secs(3_600);

@@ -165,7 +165,8 @@ fn status_without_leader_shows_the_cluster_and_fails() {
 #[tokio::test]
 async fn file_with_unknown_outcome_decides_the_exit_code_and_is_not_called_missing() {
     let server = FakeServer::start([]);
-    let (mut results, mut messages) = (Vec::new(), Vec::new());
+    let mut results = Vec::new();
+    let mut messages = Vec::new();
     let mut session = session_with(&server, &mut results, &mut messages);
     let unknown = ClientError::UnknownOutcome {
         attempts: "no answer in time; no leader, nothing was changed".to_owned(),

@@ -64,7 +64,8 @@ fn commit_with_an_unknown_outcome_is_not_denied_by_later_failures() {
         let start = [limits, json!({"results": [{"upload_id": "u", "copies": 1}]})].map(reply);
         let outage = Reaction::reply(503, r#"{"error":"unavailable"}"#);
         let server = FakeServer::start(start.into_iter().chain(commits).chain([outage]));
-        let (file, url) = (tempfile::NamedTempFile::new().unwrap(), server.url());
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let url = server.url();
         let path = file.path().to_str().unwrap();
         let output = run(["file", "put", path, "--endpoint", &url, "--timeout", "4s"]);
         assert_eq!(server.lines()[2], "POST /api/v1/uploads/commit");
@@ -81,7 +82,8 @@ fn put_gives_up_after_the_first_batch_that_is_refused_until_the_timeout() {
         "results": [{"refusal": {"error": "unavailable", "is_temporary": true}}],
     });
     let server = FakeServer::start([Reaction::reply(200, response.to_string())]);
-    let (folder, url) = (tempfile::tempdir().unwrap(), server.url());
+    let folder = tempfile::tempdir().unwrap();
+    let url = server.url();
     for name in ["a", "b", "c"] {
         std::fs::write(folder.path().join(name), name).unwrap();
     }

@@ -27,7 +27,7 @@ fn fsck_reads_all_pages_and_fails_for_unreadable_files() {
         assert_eq!(shown, [false, true, true]);
         assert_eq!(
             server.lines()[1],
-            "GET /api/v1/fsck?prefix=p&limit=1000&page_token=61&unhealthy=true"
+            "GET /api/v1/fsck?limit=1000&prefix=p&unhealthy=true&page_token=61"
         );
     }
 }

@@ -49,7 +49,8 @@ impl CommandOutput {
 fn run(arguments: impl IntoIterator<Item = impl Into<OsString>>) -> CommandOutput {
     let arguments = std::iter::once("coordinator".into()).chain(arguments.into_iter().map(Into::into));
     let Cli { command } = Cli::try_parse_from(arguments).unwrap();
-    let (mut results, mut messages) = (Vec::new(), Vec::new());
+    let mut results = Vec::new();
+    let mut messages = Vec::new();
     let streams = Streams {
         results: &mut results,
         messages: &mut messages,

@@ -10,7 +10,8 @@ use clap::Args;
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::time::sleep;
-use zephyrfs_client::Request;
+use zephyrfs_client::Cause;
+use zephyrfs_client::api::WatchQuery;
 use zephyrfs_proto::rest::ErrorBody;
 
 use crate::arguments::ClientArgs;
@@ -98,9 +99,14 @@ impl WatchCommand {
     }
 
     async fn watch_once(&self, session: &mut Session<'_>, position: &mut Position) -> StreamEnd {
-        let mut stream = match session.open(&self.request(position.after)).await {
+        let query = WatchQuery {
+            after: position.after,
+            kinds: &self.kinds,
+            ids: &self.ids,
+        };
+        let mut stream = match session.api().watch(&query).await {
             Ok(stream) => stream,
-            Err(error) => return StreamEnd::Failed(error),
+            Err(error) => return StreamEnd::Failed(error.into()),
         };
         let mut parser = EventParser::default();
         loop {
@@ -123,20 +129,6 @@ impl WatchCommand {
                 }
             }
         }
-    }
-
-    fn request(&self, after: Option<u64>) -> Request<'static> {
-        let mut request = Request::get(["watch"]);
-        if let Some(after) = after {
-            request = request.query("after", after.to_string());
-        }
-        if !self.kinds.is_empty() {
-            request = request.query("kinds", self.kinds.join(","));
-        }
-        for id in &self.ids {
-            request = request.query("id", id.as_str());
-        }
-        request
     }
 }
 
@@ -184,9 +176,9 @@ fn show(
 
 /// Interprets the event that ends a stream. The watch can resume at any replica unless the position is too old.
 fn parse_error_event(value: Value) -> Result<StreamEnd, String> {
-    let ErrorBody { error, details } = ErrorBody::deserialize(value).map_err(|error| error.to_string())?;
-    let text = escaped(&format!("{error}: {details}"));
-    Ok(if error == "too old" {
+    let event = ErrorBody::deserialize(value).map_err(|error| error.to_string())?;
+    let text = escaped(&format!("{}: {}", event.error, event.details));
+    Ok(if Cause::of_error_event(&event) == Some(Cause::WatchTooOld) {
         StreamEnd::TooOld(text)
     } else {
         StreamEnd::Interrupted(text)
