@@ -179,15 +179,21 @@ async fn revoke(
 
 /// Creates a certificate and its key.
 fn create(dir: &Path, subject: NewCertificate, output: &mut Output<'_>) -> Result<(), CliError> {
-    let (name, issued, replace) = match subject {
-        NewCertificate::Ca { name, valid_for } => {
-            (AUTHORITY.to_owned(), Authority::create(&name, valid_for), false)
-        }
-        NewCertificate::NodeCa { valid_for } => (
-            NODE_AUTHORITY.to_owned(),
-            Authority::create(NODE_AUTHORITY_NAME, valid_for),
-            false,
-        ),
+    let CertificateFiles {
+        name,
+        issued,
+        replace,
+    } = match subject {
+        NewCertificate::Ca { name, valid_for } => CertificateFiles {
+            name: AUTHORITY.to_owned(),
+            issued: Authority::create(&name, valid_for),
+            replace: false,
+        },
+        NewCertificate::NodeCa { valid_for } => CertificateFiles {
+            name: NODE_AUTHORITY.to_owned(),
+            issued: Authority::create(NODE_AUTHORITY_NAME, valid_for),
+            replace: false,
+        },
         NewCertificate::Replica { name, options } => {
             issue(dir, name, options, |old| same_role(old, REPLICA))?
         }
@@ -204,7 +210,11 @@ fn create(dir: &Path, subject: NewCertificate, output: &mut Output<'_>) -> Resul
             all_files,
             options,
         } => {
-            let prefixes = Some(prefixes).filter(|prefixes| all_files || !prefixes.is_empty());
+            let prefixes = if all_files || !prefixes.is_empty() {
+                Some(prefixes)
+            } else {
+                None
+            };
             issue(dir, name, options, |old| client_role(old, role, prefixes))?
         }
     };
@@ -230,7 +240,14 @@ fn create(dir: &Path, subject: NewCertificate, output: &mut Output<'_>) -> Resul
     output.text(&format!("Created {certificate} and {key}\n"))
 }
 
-type NamedCertificate = (String, Result<Issued, TlsError>, bool);
+/// A certificate and its key, before they are written.
+struct CertificateFiles {
+    /// Name of the files, without their extensions.
+    name: String,
+    issued: Result<Issued, TlsError>,
+    /// Existing files may be replaced.
+    replace: bool,
+}
 
 /// Refuses a renewal with the command for another kind of certificate.
 fn same_role(old: Option<&str>, role: &str) -> Result<String, CliError> {
@@ -277,7 +294,7 @@ fn issue(
     name: String,
     options: IssueArgs,
     role: impl FnOnce(Option<&str>) -> Result<String, CliError>,
-) -> Result<NamedCertificate, CliError> {
+) -> Result<CertificateFiles, CliError> {
     if name == AUTHORITY || name == NODE_AUTHORITY || name.contains('/') {
         return Err(CliError::Rejected(format!(
             "`{name}` cannot be used as a file name here"
@@ -327,7 +344,11 @@ fn issue(
         valid_for,
     };
     let issued = authority.and_then(|authority| authority.issue(&request));
-    Ok((name, issued, replace))
+    Ok(CertificateFiles {
+        name,
+        issued,
+        replace,
+    })
 }
 
 pub(crate) fn cannot_write(path: &Path, error: &io::Error) -> CliError {
