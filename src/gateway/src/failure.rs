@@ -5,7 +5,7 @@ use std::fmt::Display;
 use axum::http::StatusCode;
 use axum::response::{AppendHeaders, IntoResponse, Response};
 use axum::{Extension, Json};
-use zephyrfs_client::{ClientError, TransferError};
+use zephyrfs_client::{ApiError, Cause, ClientError, TransferError};
 
 pub(crate) type Result<T, E = Failure> = std::result::Result<T, E>;
 
@@ -120,9 +120,17 @@ pub(crate) fn found<T>(result: Result<T>) -> Result<Option<T>> {
 
 impl From<ClientError> for Failure {
     fn from(error: ClientError) -> Self {
-        if error.is_unknown_route() {
+        ApiError::from(error).into()
+    }
+}
+
+impl From<ApiError> for Failure {
+    fn from(error: ApiError) -> Self {
+        let cause = error.cause();
+        if cause == Some(Cause::UnknownRoute) {
             return Code::ServiceUnavailable.with("the coordinator is older than the gateway; upgrade it");
         }
+        let error = ClientError::from(error);
         let ClientError::Rejected { status, reason, .. } = error else {
             return Code::ServiceUnavailable.with(error);
         };
@@ -134,9 +142,7 @@ impl From<ClientError> for Failure {
             412 => Code::PreconditionFailed,
             429 => Code::SlowDown,
             // The coordinator has one status for full and for absent nodes. Clients must retry after an outage.
-            507 if reason.starts_with("no active node") && !reason.contains("too full") => {
-                Code::ServiceUnavailable
-            }
+            507 if cause == Some(Cause::NoActiveNodes) => Code::ServiceUnavailable,
             507 => Code::InsufficientStorage,
             400..500 => Code::InvalidArgument,
             _ => Code::InternalError,
@@ -179,5 +185,58 @@ impl IntoResponse for Failure {
             self.code.status()
         };
         self.respond(status, body)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use zephyrfs_client::{ApiError, ClientError, StatusCode};
+    use zephyrfs_proto::coordinator::Refusal;
+
+    use super::{Code, Failure};
+
+    const RESOURCE_EXHAUSTED: i32 = 8;
+
+    #[test]
+    fn rejections_get_the_codes_of_s3() {
+        for (status, reason, code) in [
+            (400, "id: must not be empty", Code::InvalidArgument),
+            (401, "no token", Code::Unauthenticated),
+            (403, "outside of the prefix", Code::AccessDenied),
+            (404, "file a not found", Code::NoSuchKey),
+            (
+                404,
+                "not found: there is no resource at /api/v1/folder",
+                Code::ServiceUnavailable,
+            ),
+            (409, "too few copies", Code::OperationAborted),
+            (412, "file changed", Code::PreconditionFailed),
+            (429, "too many requests", Code::SlowDown),
+            (500, "the request failed", Code::InternalError),
+            (507, "the quota is exceeded", Code::InsufficientStorage),
+        ] {
+            let error = ClientError::Rejected {
+                status: StatusCode::from_u16(status).unwrap(),
+                reason: reason.to_owned(),
+                url: "http://coordinator".to_owned(),
+            };
+            assert_eq!(Failure::from(error).code, code, "{status} {reason}");
+        }
+    }
+
+    #[test]
+    fn absent_nodes_are_an_outage_and_full_nodes_are_not() {
+        for (nodes, code) in [
+            ("all 3 nodes are inactive", Code::ServiceUnavailable),
+            ("all 3 nodes are active but too full", Code::InsufficientStorage),
+        ] {
+            let refusal = Refusal {
+                code: RESOURCE_EXHAUSTED,
+                error: "no node has room".to_owned(),
+                details: format!("no active node has room for chunk c of 1 B: {nodes}"),
+                ..Refusal::default()
+            };
+            assert_eq!(Failure::from(ApiError::of_refusal(refusal)).code, code, "{nodes}");
+        }
     }
 }

@@ -9,8 +9,7 @@ use axum::http::uri::Authority;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 use zephyrfs_client::relay::Relay;
-use zephyrfs_client::rest::ClusterStatus;
-use zephyrfs_client::{EncryptionKey, Request, StatusCode, Token, read_key};
+use zephyrfs_client::{EncryptionKey, StatusCode, Token, read_key};
 use zephyrfs_tls::ClientInfo;
 
 use crate::args::Args;
@@ -130,12 +129,7 @@ impl Gateway {
         {
             return answer.clone();
         }
-        let answer = match self
-            .relay
-            .caller(None, None)
-            .ask::<ClusterStatus>(Request::get(["cluster"]))
-            .await
-        {
+        let answer = match self.relay.caller(None, None).api().cluster_status().await {
             Ok(status) => Ok(status.auth_is_off),
             Err(error)
                 if matches!(

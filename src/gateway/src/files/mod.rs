@@ -15,16 +15,15 @@ mod upload;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use axum::http::header::IF_MATCH;
 use axum::http::{HeaderMap, Uri};
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC};
-use serde::Serialize;
-use serde::de::{DeserializeOwned, IgnoredAny};
-use zephyrfs_client::relay::Caller;
-use zephyrfs_client::{IdempotencyKey, Request, RetrySafety};
-use zephyrfs_proto::coordinator::{ComposeFileRequest, FileSummary, ListFolderResponse};
+use serde::de::DeserializeOwned;
+use zephyrfs_client::api::FolderQuery;
+use zephyrfs_client::relay::{Caller, NameRules, is_encrypted};
+use zephyrfs_client::{Api, ApiError, Request};
+use zephyrfs_proto::coordinator::{ComposeFileRequest, FileSummary};
 
 use crate::failure::{Code, Failure, Result};
 use crate::gateway::Gateway;
@@ -74,50 +73,56 @@ impl Files {
         Ok(self.caller.ask(request).await?)
     }
 
-    /// Sends a write that takes effect at most once.
-    pub(crate) async fn post(&self, path: &[&str], body: &impl Serialize) -> Result<()> {
-        let request = Request::post(path, body, RetrySafety::Keyed(IdempotencyKey::random()))
-            .map_err(Failure::internal)?;
-        Ok(self.caller.ask::<IgnoredAny>(request).await.map(drop)?)
+    /// Returns the client of the coordinator. Reads should go through [`Self::look_up`].
+    pub(crate) fn api(&self) -> Api {
+        self.caller.api()
+    }
+
+    /// Reads from the coordinator once the budget for lookups permits it.
+    pub(crate) async fn look_up<T>(&self, read: impl IntoFuture<Output = Result<T, ApiError>>) -> Result<T> {
+        let _turn = self.gateway.budgets.lookup().await?;
+        Ok(read.await?)
     }
 
     pub(crate) async fn compose(&self, request: &ComposeFileRequest) -> Result<()> {
-        self.post(&["compositions"], request).await
+        self.api().compose(request).await?;
+        Ok(())
     }
 
     pub(crate) async fn summary(&self, id: &str) -> Result<Option<FileSummary>> {
-        let mut page: ListFolderResponse = self
-            .ask(
-                Request::get(["folder"])
-                    .query("prefix", id)
-                    .query("exact", "true"),
-            )
-            .await?;
-        Ok(page.items.pop().and_then(|entry| entry.file))
+        self.look_up(self.api().file_summary(id)).await
     }
 
     /// Returns the first file below a prefix that sorts after an id.
     pub(crate) async fn first_file(&self, prefix: &str, after: &str) -> Result<Option<FileSummary>> {
-        let mut page: ListFolderResponse = self
-            .ask(
-                Request::get(["folder"])
-                    .query("prefix", prefix)
-                    .query("start_after", after)
-                    .query("limit", "1"),
-            )
-            .await?;
-        Ok(page.items.pop().and_then(|entry| entry.file))
+        let query = FolderQuery {
+            prefix,
+            start_after: after,
+            ..FolderQuery::default()
+        };
+        self.look_up(self.api().first_in_folder(&query)).await
     }
 
-    /// Refuses to replace an encrypted file because a key was forgotten, as `file put` does.
-    pub(crate) async fn keep_encrypted(&self, id: &str) -> Result<()> {
-        if self.gateway.keeps_encrypted
-            && self
-                .summary(id)
-                .await?
-                .is_some_and(|file| zephyrfs_cipher::key_id_of(&file.file_hash).is_some())
-        {
-            return Code::InvalidObjectState.fail(format!("{id} is encrypted; use a gateway with --encryption-key or --allow-unencrypted, or delete it first"));
+    /// Refuses an id that the rules of an interface do not permit for a new entry.
+    pub(crate) async fn check_name(&self, id: &str, rules: NameRules) -> Result<()> {
+        if !rules.permits_spelling(id) {
+            return Code::InvalidArgument.fail("the names in a path must not be empty, `.` or `..`");
+        }
+        // The gateway's interfaces permit a file below a file, so only a folder can be in the way.
+        if self.look_up(rules.find_clash(&self.api(), id)).await?.is_some() {
+            return Code::OperationAborted
+                .fail(format!("{id} is a folder; add a slash and the name of the file"));
+        }
+        Ok(())
+    }
+
+    /// Checks that new content may be stored under an id: its name is permitted, and no key was forgotten.
+    pub(crate) async fn check_target(&self, id: &str, rules: NameRules) -> Result<()> {
+        self.check_name(id, rules).await?;
+        if self.gateway.keeps_encrypted && self.look_up(is_encrypted(&self.api(), id)).await? {
+            return Code::InvalidObjectState.fail(format!(
+                "{id} is encrypted; use a gateway with --encryption-key or --allow-unencrypted, or delete it first"
+            ));
         }
         Ok(())
     }
@@ -137,17 +142,13 @@ impl Files {
     }
 
     pub(crate) async fn delete(&self, id: &str, conditions: &Conditions) -> Result<()> {
-        let mut request = Request::delete(["files", id], RetrySafety::Keyed(IdempotencyKey::random()));
-        match self.replaces(id, conditions).await?.as_deref() {
-            None => {}
+        let api = self.api();
+        let deletion = match self.replaces(id, conditions).await?.as_deref() {
+            None => api.delete_file(id),
             Some("") => return Code::NoSuchKey.fail(format!("there is no file {id} with a hash to compare")),
-            Some(hash) => {
-                request = request.header(
-                    IF_MATCH,
-                    format!("\"{hash}\"").try_into().map_err(Failure::internal)?,
-                )
-            }
-        }
-        Ok(self.caller.ask::<IgnoredAny>(request).await.map(drop)?)
+            Some(hash) => api.delete_file_with_hash(id, hash).map_err(Failure::internal)?,
+        };
+        deletion.await?;
+        Ok(())
     }
 }

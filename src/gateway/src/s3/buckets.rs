@@ -7,12 +7,11 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use futures::{StreamExt as _, stream};
 use serde::Deserialize;
-use serde::de::IgnoredAny;
-use zephyrfs_client::Request;
+use zephyrfs_client::api::FolderQuery;
 use zephyrfs_client::relay::Ending;
 
 use super::call::{Call, id_of};
-use super::listing::MAX_PAGE;
+use super::listing::{ListEntry, MAX_PAGE};
 use super::xml::Xml;
 use crate::failure::{Code, Failure, Result, found};
 use crate::files::{Conditions, Expected, Incoming, Target};
@@ -55,11 +54,8 @@ impl Call {
             return Ok(true);
         }
         // A caller whose prefix is inside the bucket can neither see nor create its entry.
-        match self
-            .files
-            .ask::<IgnoredAny>(Request::get(["uploads", "limits"]).query("id", folder))
-            .await
-        {
+        let limits = self.files.api().upload_limits(Some(&folder));
+        match self.files.look_up(limits).await {
             Err(Failure {
                 code: Code::AccessDenied,
                 ..
@@ -122,26 +118,31 @@ impl Call {
     pub(super) async fn delete_bucket(&self) -> Result<Response> {
         self.require_bucket(&self.bucket).await?;
         if let Some(file) = self.files.first_file(&self.id(), &self.id()).await? {
-            return Code::BucketNotEmpty.fail(format!("the bucket still has {}; `coordinator file delete` also removes symbolic links, which S3 does not list", file.file_id));
+            return Code::BucketNotEmpty.fail(format!(
+                "the bucket still has {}; `coordinator file delete` also removes symbolic links, which S3 does not list",
+                file.file_id
+            ));
         }
         found(self.files.delete(&self.id(), &Conditions::default()).await)?;
         Ok(StatusCode::NO_CONTENT.into_response())
     }
 
     pub(super) async fn list_buckets(&self) -> Result<Response> {
-        let (prefix, after) = (
-            self.parameter("prefix").unwrap_or_default(),
-            self.parameter("continuation-token").unwrap_or_default(),
-        );
+        let prefix = self.parameter("prefix").unwrap_or_default();
+        let after = self.parameter("continuation-token").unwrap_or_default();
         let limit = self
             .number("max-buckets")?
             .unwrap_or(usize::MAX)
             .clamp(1, 10 * MAX_PAGE);
-        let (folders, last) = self
-            .entries((prefix, "/", after), limit, |entry| {
-                entry.file.is_none() && entry.id.len() > 1 && !prefix.contains('/')
-            })
-            .await?;
+        let query = FolderQuery {
+            prefix,
+            delimiter: "/",
+            start_after: after,
+            ..FolderQuery::default()
+        };
+        let is_bucket =
+            |entry: &ListEntry| entry.file.is_none() && entry.id.len() > 1 && !prefix.contains('/');
+        let (folders, last) = self.entries(&query, limit, is_bucket).await?;
         let mut buckets = Xml::default();
         for folder in folders {
             let created_at = self
@@ -156,13 +157,10 @@ impl Call {
                     .time("CreationDate", created_at),
             );
         }
-        self.answer(
-            "ListAllMyBucketsResult",
-            Xml::default()
-                .owner("Owner")
-                .group("Buckets", buckets)
-                .optional("ContinuationToken", last),
-        )
-        .await
+        let xml = Xml::default()
+            .owner("Owner")
+            .group("Buckets", buckets)
+            .optional("ContinuationToken", last);
+        self.answer("ListAllMyBucketsResult", xml).await
     }
 }

@@ -17,7 +17,7 @@ use super::call::Call;
 use super::multipart::{CHECKSUM, CHECKSUM_TYPE, MAX_PARTS, Upload, algorithm_of};
 use super::objects::CALLS;
 use crate::failure::{Code, Failure, Result, found};
-use crate::files::{DIGESTS, Digests, MAX_FILE_SIZE, Object, Revision};
+use crate::files::{Algorithm, DIGESTS, Digests, MAX_FILE_SIZE, Object, Revision};
 
 /// Names in the metadata of the file: runs of equal parts, such as `3x5242880,1x7`, and the session that it came from.
 pub(super) const PART_SIZES: &str = "s3.parts";
@@ -34,11 +34,11 @@ const MAX_SOURCES: usize = 32;
 #[derive(Deserialize)]
 struct Completion {
     #[serde(rename = "Part")]
-    parts: Vec<Named>,
+    parts: Vec<NamedPart>,
 }
 
 #[derive(Deserialize)]
-struct Named {
+struct NamedPart {
     #[serde(rename = "PartNumber")]
     number: usize,
     #[serde(rename = "ETag")]
@@ -55,7 +55,7 @@ struct Named {
     sha256: Option<String>,
 }
 
-impl Named {
+impl NamedPart {
     fn etag(&self) -> &str {
         self.etag.trim().trim_matches('"')
     }
@@ -71,10 +71,22 @@ impl Named {
     }
 }
 
-struct Part {
+struct StoredPart {
     name: String,
     hash: String,
     digests: Digests,
+}
+
+impl StoredPart {
+    /// Returns its decoded checksum and its size, if it has a checksum of this algorithm.
+    fn checksum(&self, algorithm: Algorithm) -> Option<(Vec<u8>, u64)> {
+        let checksum = self.digests.checksum.as_ref()?;
+        if checksum.algorithm != algorithm {
+            return None;
+        }
+        let bytes = BASE64.decode(checksum.value.as_bytes()).ok()?;
+        Some((bytes, self.digests.size))
+    }
 }
 
 /// Returns the bytes of a part of a file, and the number of parts if it was uploaded in parts.
@@ -160,16 +172,18 @@ impl Call {
         .await
     }
 
-    async fn complete(&self, upload: &Upload, named: &[Named], etag: String) -> Result<Digests> {
-        let (session, key) = (upload.resume().await?, self.files.gateway.encryption.first());
+    async fn complete(&self, upload: &Upload, named: &[NamedPart], etag: String) -> Result<Digests> {
+        let session = upload.resume().await?;
+        let key = self.files.gateway.encryption.first();
         let parts = upload.select(named, key).await?;
         let digests = self.digests_of(&session, &parts, etag)?;
         let runs = parts
             .chunk_by(|one, next| one.digests.size == next.digests.size)
             .map(|run| format!("{}x{}", run.len(), run[0].digests.size));
-        let sizes = Some(Vec::from_iter(runs).join(","))
-            .filter(|sizes| sizes.len() <= MAX_SIZES)
-            .unwrap_or_default();
+        let mut sizes = Vec::from_iter(runs).join(",");
+        if sizes.len() > MAX_SIZES {
+            sizes.clear();
+        }
         let mut metadata: HashMap<_, _> = session.record.metadata.clone();
         metadata.retain(|name, _| name != CHECKSUM && name != CHECKSUM_TYPE);
         metadata.extend(
@@ -199,13 +213,11 @@ impl Call {
     }
 
     /// Returns the digests of the whole file, if they match the request.
-    fn digests_of(&self, session: &Object, parts: &[Part], etag: String) -> Result<Digests> {
-        let (size, given) = (
-            parts
-                .iter()
-                .fold(0, |sum: u64, part| sum.saturating_add(part.digests.size)),
-            self.checksum()?,
-        );
+    fn digests_of(&self, session: &Object, parts: &[StoredPart], etag: String) -> Result<Digests> {
+        let size = parts
+            .iter()
+            .fold(0, |sum: u64, part| sum.saturating_add(part.digests.size));
+        let given = self.checksum()?;
         if size > MAX_FILE_SIZE {
             return Code::EntityTooLarge.fail(format!("a file can have {MAX_FILE_SIZE} bytes"));
         }
@@ -215,29 +227,11 @@ impl Call {
             .get(CHECKSUM_TYPE)
             .map(String::as_str)
             .or(self.header("x-amz-checksum-type"));
-        let checksum = algorithm_of(session)?
-            .or(given.as_ref().map(|given| given.algorithm))
-            .and_then(|algorithm| {
-                let of = |Part { digests, .. }: &Part| {
-                    Some((
-                        BASE64
-                            .decode(
-                                digests
-                                    .checksum
-                                    .as_ref()
-                                    .filter(|own| own.algorithm == algorithm)?
-                                    .value
-                                    .as_bytes(),
-                            )
-                            .ok()?,
-                        digests.size,
-                    ))
-                };
-                Some(algorithm.join(
-                    &parts.iter().map(of).collect::<Option<Vec<_>>>()?,
-                    kind == Some("FULL_OBJECT"),
-                ))
-            });
+        let algorithm = algorithm_of(session)?.or(given.as_ref().map(|given| given.algorithm));
+        let checksum = algorithm.and_then(|algorithm| {
+            let checksums: Option<Vec<_>> = parts.iter().map(|part| part.checksum(algorithm)).collect();
+            Some(algorithm.join(&checksums?, kind == Some("FULL_OBJECT")))
+        });
         // The number of parts after the value is optional.
         let differs = given.is_some_and(|given| {
             checksum
@@ -256,11 +250,12 @@ impl Call {
 }
 
 impl Upload {
-    async fn select(&self, named: &[Named], key: Option<&EncryptionKey>) -> Result<Vec<Part>> {
-        let (mut stored, mut parts) = (self.parts().await?, Vec::<Part>::new());
+    async fn select(&self, named: &[NamedPart], key: Option<&EncryptionKey>) -> Result<Vec<StoredPart>> {
+        let mut stored = self.parts().await?;
+        let mut parts = Vec::<StoredPart>::new();
         for named in named {
             let name = self.name_of(named.number);
-            let part = stored.remove(&name).map(|file| Part {
+            let part = stored.remove(&name).map(|file| StoredPart {
                 name,
                 digests: self.files.digests_of(&file),
                 hash: file.file_hash,
@@ -287,7 +282,7 @@ impl Upload {
     }
 
     /// Returns the hash of an encrypted file. Opening a part checks its own seal.
-    async fn seal(&self, parts: &[Part], key: &EncryptionKey) -> Result<String> {
+    async fn seal(&self, parts: &[StoredPart], key: &EncryptionKey) -> Result<String> {
         let chunks_of = |at: usize| async move {
             let part = self.open(&parts[at].name).await?;
             if part.record.file_hash != parts[at].hash {
@@ -295,18 +290,15 @@ impl Upload {
             }
             Ok::<_, Failure>(Vec::from_iter(part.layout.stored_chunks()))
         };
-        Ok(key.seal(
-            stream::iter(0..parts.len())
-                .map(chunks_of)
-                .buffered(CALLS)
-                .boxed()
-                .try_concat()
-                .await?,
-        ))
+        let all_chunks = stream::iter(0..parts.len())
+            .map(chunks_of)
+            .buffered(CALLS)
+            .boxed();
+        Ok(key.seal(all_chunks.try_concat().await?))
     }
 
     /// Returns the sources of the file. Many parts are joined in groups first; they stay, so that a failed completion can be repeated.
-    async fn sources(&self, parts: Vec<Part>) -> Result<Vec<FileSource>> {
+    async fn sources(&self, parts: Vec<StoredPart>) -> Result<Vec<FileSource>> {
         let mut sources: Vec<_> = parts
             .into_iter()
             .map(|part| FileSource {

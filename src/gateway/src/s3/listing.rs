@@ -5,8 +5,9 @@ use std::ffi::OsStr;
 use axum::response::Response;
 use data_encoding::BASE64URL_NOPAD;
 use percent_encoding::utf8_percent_encode;
-use zephyrfs_client::{Request, escape};
-use zephyrfs_proto::coordinator::{FileSummary, ListFolderResponse};
+use zephyrfs_client::api::FolderQuery;
+use zephyrfs_client::escape;
+use zephyrfs_proto::coordinator::FileSummary;
 
 use super::call::{Call, id_of, key_of};
 use super::xml::Xml;
@@ -16,7 +17,7 @@ use crate::files::PATH;
 pub(super) const MAX_PAGE: usize = 1_000;
 
 /// A file, or else a common prefix.
-pub(super) struct Entry {
+pub(super) struct ListEntry {
     pub(super) id: String,
     pub(super) file: Option<FileSummary>,
 }
@@ -31,55 +32,50 @@ impl Call {
     }
 
     pub(super) fn encoded(&self, key: &str) -> String {
-        self.encoding()
-            .map_or_else(|| key.to_owned(), |_| utf8_percent_encode(key, PATH).to_string())
+        if self.encoding().is_some() {
+            utf8_percent_encode(key, PATH).to_string()
+        } else {
+            key.to_owned()
+        }
     }
 
     /// Returns a full page, and its last id if more follow. The pages of the coordinator can be short.
     pub(super) async fn entries(
         &self,
-        (prefix, delimiter, after): (&str, &str, &str),
+        query: &FolderQuery<'_>,
         limit: usize,
-        keep: impl Fn(&Entry) -> bool,
-    ) -> Result<(Vec<Entry>, Option<String>)> {
-        let (mut entries, mut token, mut spare) = (Vec::new(), Some(String::new()), 1);
-        while entries.len() <= limit
-            && let Some(page_token) = token
-        {
+        keep: impl Fn(&ListEntry) -> bool,
+    ) -> Result<(Vec<ListEntry>, Option<String>)> {
+        let mut entries = Vec::new();
+        let mut pages = self.files.api().folder(query);
+        // Some entries are not kept, so each request asks for a larger reserve.
+        let mut spare = 1;
+        while entries.len() <= limit {
             spare = MAX_PAGE.min(spare * 4);
-            let list = Request::get(["folder"])
-                .query("prefix", prefix)
-                .query("delimiter", delimiter)
-                .query("start_after", after);
-            let page: ListFolderResponse = self
-                .files
-                .ask(
-                    list.query("page_token", page_token)
-                        .query("limit", MAX_PAGE.min(limit - entries.len() + spare).to_string()),
-                )
-                .await?;
+            pages.set_page_size(limit - entries.len() + spare);
+            let Some(page) = self.files.look_up(pages.next_page()).await? else {
+                break;
+            };
             let files = page
                 .items
                 .into_iter()
                 .filter_map(|item| item.file)
-                .map(|file| Entry {
+                .map(|file| ListEntry {
                     id: file.file_id.clone(),
                     file: Some(file),
                 });
-            entries.extend(
-                files
-                    .chain(page.folders.into_iter().map(|folder| Entry {
-                        id: folder.prefix,
-                        file: None,
-                    }))
-                    .filter(&keep),
-            );
-            token = page.next_page_token.filter(|token| !token.is_empty());
+            let folders = page.folders.into_iter().map(|folder| ListEntry {
+                id: folder.prefix,
+                file: None,
+            });
+            entries.extend(files.chain(folders).filter(&keep));
         }
         entries.sort_by(|one, other| one.id.cmp(&other.id));
-        let has_more = entries.len() > limit;
+        if entries.len() <= limit {
+            return Ok((entries, None));
+        }
         entries.truncate(limit);
-        let last = entries.last().filter(|_| has_more).map(|last| last.id.clone());
+        let last = entries.last().map(|last| last.id.clone());
         Ok((entries, last))
     }
 
@@ -104,7 +100,8 @@ impl Call {
 
     pub(super) async fn list_objects(&self) -> Result<Response> {
         let given = |name| self.parameter(name).unwrap_or_default();
-        let (has_versions, has_tokens) = (self.parameter("versions").is_some(), given("list-type") == "2");
+        let has_versions = self.parameter("versions").is_some();
+        let has_tokens = given("list-type") == "2";
         let marker = given(if has_versions {
             "key-marker"
         } else if has_tokens {
@@ -112,33 +109,35 @@ impl Call {
         } else {
             "marker"
         });
-        let (prefix, delimiter, limit) = (given("prefix"), given("delimiter"), self.page_size("max-keys")?);
+        let prefix = given("prefix");
+        let delimiter = given("delimiter");
+        let limit = self.page_size("max-keys")?;
         // A client would copy a symbolic link as an empty file.
-        let is_object = |entry: &Entry| {
+        let is_object = |entry: &ListEntry| {
             entry
                 .file
                 .as_ref()
                 .and_then(|file| file.attributes.as_ref())
                 .is_none_or(|attributes| attributes.kind != "link")
         };
-        let (entries, last) = self
-            .entries(
-                (
-                    &id_of(&self.bucket, prefix),
-                    &escape(OsStr::new(delimiter)),
-                    &self.position(marker).await?,
-                ),
-                limit,
-                is_object,
-            )
-            .await?;
+        let query = FolderQuery {
+            prefix: &id_of(&self.bucket, prefix),
+            delimiter: &escape(OsStr::new(delimiter)),
+            start_after: &self.position(marker).await?,
+            ..FolderQuery::default()
+        };
+        let (entries, last) = self.entries(&query, limit, is_object).await?;
         if entries.is_empty() {
             self.require_bucket(&self.bucket).await?;
         }
-        let (key, unless_empty) = (
-            |id: &str| self.encoded(&key_of(id)),
-            |text: &str| (!text.is_empty()).then(|| self.encoded(text)),
-        );
+        let key = |id: &str| self.encoded(&key_of(id));
+        let unless_empty = |text: &str| {
+            if text.is_empty() {
+                None
+            } else {
+                Some(self.encoded(text))
+            }
+        };
         // Clients do not decode this field of the first format.
         let prefix = if has_tokens || has_versions {
             self.encoded(prefix)

@@ -31,7 +31,8 @@ pub(crate) fn router() -> Router<Arc<Gateway>> {
 
 async fn serve(State(gateway): State<Arc<Gateway>>, request: Parts, body: Body) -> Response {
     let id = format!("{:016X}", rand::random::<u64>());
-    let (waits, is_empty) = (request.headers.contains_key("expect"), body.is_end_stream());
+    let waits = request.headers.contains_key("expect");
+    let is_empty = body.is_end_stream();
     let response = answer(&gateway, request, body).await.unwrap_or_else(|failure| {
         let code = if failure.code == Code::Unauthenticated {
             Code::InvalidAccessKeyId
@@ -48,13 +49,18 @@ async fn serve(State(gateway): State<Arc<Gateway>>, request: Parts, body: Body) 
         )
     });
     // After a response without `100 Continue`, the AWS CLI takes its status for that of all later ones on the connection.
-    let close = (waits && (is_empty || !response.status().is_success())).then_some([("connection", "close")]);
+    let close = if waits && (is_empty || !response.status().is_success()) {
+        Some([("connection", "close")])
+    } else {
+        None
+    };
     ([("x-amz-request-id", id)], close, response).into_response()
 }
 
 async fn answer(gateway: &Arc<Gateway>, request: Parts, body: Body) -> Result<Response> {
     let call = Call::new(gateway, request).await?;
-    let (method, resource) = (call.request.method.as_str(), features::resource_of(&call)?);
+    let method = call.request.method.as_str();
+    let resource = features::resource_of(&call)?;
     let unsupported = || Code::NotImplemented.fail(format!("{method} is not supported for this resource"));
     let operation = match (call.bucket.as_str(), call.key.as_str()) {
         ("", "") if (method, resource) == ("GET", "") => call.list_buckets().boxed(),

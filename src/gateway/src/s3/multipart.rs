@@ -9,12 +9,8 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use zephyrfs_cipher::{EncryptionKey, key_id_of};
-use zephyrfs_client::Request;
-use zephyrfs_client::relay::Ending;
-use zephyrfs_client::rest::List;
-use zephyrfs_proto::coordinator::{
-    AbortUploadRequest, ComposeFileRequest, FileSource, FileSummary, UploadLimits, UploadSummary,
-};
+use zephyrfs_client::relay::{Ending, NameRules};
+use zephyrfs_proto::coordinator::{AbortUploadRequest, ComposeFileRequest, FileSource, FileSummary};
 
 use super::buckets::no_content;
 use super::call::{Call, id_of, key_of};
@@ -59,27 +55,23 @@ async fn visit_uploads(
     prefix: &str,
     mut visit: impl FnMut(&str, FileSummary) -> bool,
 ) -> Result<()> {
-    let mut token = Some(String::new());
-    while let Some(page_token) = token {
-        let page: List<UploadSummary> = files
-            .ask(
-                Request::get(["uploads"])
-                    .query("prefix", prefix)
-                    .query("limit", "1000")
-                    .query("page_token", page_token),
-            )
-            .await?;
-        let wants_more = page.items.into_iter().all(|upload| {
-            visit(
-                upload.upload_id.strip_prefix(PART).unwrap_or_default(),
-                upload.file.unwrap_or_default(),
-            )
-        });
-        token = page
-            .next_page_token
-            .filter(|token| wants_more && !token.is_empty());
+    let mut pages = files.api().uploads(prefix);
+    while let Some(page) = files.look_up(pages.next_page()).await? {
+        for upload in page.items {
+            let name = upload.upload_id.strip_prefix(PART).unwrap_or_default();
+            if !visit(name, upload.file.unwrap_or_default()) {
+                return Ok(());
+            }
+        }
     }
     Ok(())
+}
+
+/// A key with the id of its session, or a common prefix without one.
+#[derive(PartialEq)]
+struct ListedUpload {
+    key: String,
+    id: Option<String>,
 }
 
 /// The parts of one multipart upload, by their names.
@@ -103,12 +95,9 @@ impl Upload {
     }
 
     pub(super) async fn open(&self, name: &str) -> Result<Arc<Object>> {
-        found(
-            self.files
-                .open(&self.file_id, Revision::Upload(&format!("{PART}{name}")))
-                .await,
-        )?
-        .ok_or_else(no_upload)
+        let upload_id = format!("{PART}{name}");
+        let opened = self.files.open(&self.file_id, Revision::Upload(&upload_id)).await;
+        found(opened)?.ok_or_else(no_upload)
     }
 
     /// Opens the session for writing. A file whose parts have different keys could not be read.
@@ -157,17 +146,12 @@ impl Upload {
     }
 
     async fn discard(&self, name: &str) -> Result<Option<()>> {
-        found(
-            self.files
-                .post(
-                    &["uploads", "abort"],
-                    &AbortUploadRequest {
-                        file_id: self.file_id.clone(),
-                        upload_id: format!("{PART}{name}"),
-                    },
-                )
-                .await,
-        )
+        let part = AbortUploadRequest {
+            file_id: self.file_id.clone(),
+            upload_id: format!("{PART}{name}"),
+        };
+        let aborted = self.files.api().abort_upload_once(&part).await;
+        found(aborted.map(drop).map_err(Failure::from))
     }
 
     /// Releases the parts that a session has left. Only references end, so a finished file keeps its chunks.
@@ -182,7 +166,7 @@ impl Upload {
 
     /// Keeps an upload in use from expiring. The session comes last, so that an interrupted renewal is repeated.
     async fn renew(&self, session: &Object) -> Result<()> {
-        let limits: UploadLimits = self.files.ask(Request::get(["uploads", "limits"])).await?;
+        let limits = self.files.look_up(self.files.api().upload_limits(None)).await?;
         if chrono::Utc::now().timestamp() - session.record.created_at <= limits.timeout_seconds / 4 {
             return Ok(());
         }
@@ -221,13 +205,11 @@ impl Call {
             chrono::Utc::now().timestamp_millis(),
             rand::random::<u128>() >> 48
         );
-        let (mut ending, mut headers) = (
-            Ending {
-                part: format!("{SESSION}{id}"),
-                ..describe(&self.request.headers)?
-            },
-            HeaderMap::new(),
-        );
+        let mut ending = Ending {
+            part: format!("{SESSION}{id}"),
+            ..describe(&self.request.headers)?
+        };
+        let mut headers = HeaderMap::new();
         if let Some(algorithm) = self
             .header("x-amz-checksum-algorithm")
             .map(Algorithm::named)
@@ -253,7 +235,7 @@ impl Call {
             }
         }
         self.require_bucket(&self.bucket).await?;
-        self.files.keep_encrypted(&self.id()).await?;
+        self.files.check_target(&self.id(), NameRules::S3).await?;
         self.files
             .store(
                 Target {
@@ -264,12 +246,9 @@ impl Call {
                 no_content(),
             )
             .await?;
-        Ok((
-            headers,
-            self.answer("InitiateMultipartUploadResult", self.names().text("UploadId", id))
-                .await?,
-        )
-            .into_response())
+        let xml = self.names().text("UploadId", id);
+        let response = self.answer("InitiateMultipartUploadResult", xml).await?;
+        Ok((headers, response).into_response())
     }
 
     pub(super) async fn put_part(&self, body: Body) -> Result<Response> {
@@ -277,7 +256,8 @@ impl Call {
             .number("partNumber")?
             .filter(|number| (1..=MAX_PARTS).contains(number))
             .ok_or_else(|| Code::InvalidArgument.with("partNumber must be 1 to 10,000"))?;
-        let (upload, is_copy) = (self.upload()?, self.header(COPY_SOURCE).is_some());
+        let upload = self.upload()?;
+        let is_copy = self.header(COPY_SOURCE).is_some();
         let session = upload.resume().await?;
         let algorithm = algorithm_of(&session)?;
         let (size, content) = if is_copy {
@@ -357,11 +337,9 @@ impl Call {
     }
 
     pub(super) async fn list_parts(&self) -> Result<Response> {
-        let (upload, after, limit) = (
-            self.upload()?,
-            self.number("part-number-marker")?.unwrap_or(0),
-            self.page_size("max-parts")?,
-        );
+        let upload = self.upload()?;
+        let after = self.number("part-number-marker")?.unwrap_or(0);
+        let limit = self.page_size("max-parts")?;
         upload.open(&upload.session).await?;
         let numbered = upload
             .parts()
@@ -394,12 +372,13 @@ impl Call {
 
     pub(super) async fn list_uploads(&self) -> Result<Response> {
         self.require_bucket(&self.bucket).await?;
-        let [prefix, delimiter, key_marker, id_marker] =
-            ["prefix", "delimiter", "key-marker", "upload-id-marker"]
-                .map(|name| self.parameter(name).unwrap_or_default());
-        let (limit, after) = (self.page_size("max-uploads")?, id_of(&self.bucket, key_marker));
-        // Keys with the ids of their sessions, and common prefixes without.
-        let mut entries = Vec::<(String, Option<String>)>::new();
+        let prefix = self.parameter("prefix").unwrap_or_default();
+        let delimiter = self.parameter("delimiter").unwrap_or_default();
+        let key_marker = self.parameter("key-marker").unwrap_or_default();
+        let id_marker = self.parameter("upload-id-marker").unwrap_or_default();
+        let limit = self.page_size("max-uploads")?;
+        let after = id_of(&self.bucket, key_marker);
+        let mut entries = Vec::new();
         let keep = |name: &str, file: FileSummary| {
             let Some(id) = name.strip_prefix(SESSION).filter(|id| is_session_id(id)) else {
                 return true;
@@ -408,13 +387,18 @@ impl Call {
             let entry = match key
                 .strip_prefix(prefix)
                 .and_then(|rest| rest.split_once(delimiter))
-                .filter(|_| !delimiter.is_empty())
             {
-                Some((folder, _)) => (format!("{prefix}{folder}{delimiter}"), None),
-                None => (key, Some(id.to_owned())),
+                Some((folder, _)) if !delimiter.is_empty() => ListedUpload {
+                    key: format!("{prefix}{folder}{delimiter}"),
+                    id: None,
+                },
+                _ => ListedUpload {
+                    key,
+                    id: Some(id.to_owned()),
+                },
             };
-            let is_later = id_of(&self.bucket, &entry.0) > after
-                || entry.0 == key_marker && !id_marker.is_empty() && entry.1.as_deref() > Some(id_marker);
+            let is_later = id_of(&self.bucket, &entry.key) > after
+                || entry.key == key_marker && !id_marker.is_empty() && entry.id.as_deref() > Some(id_marker);
             if is_later && entries.last() != Some(&entry) {
                 entries.push(entry);
             }
@@ -430,12 +414,12 @@ impl Call {
             .text("MaxUploads", limit)
             .text("IsTruncated", entries.len() > limit);
         entries.truncate(limit);
-        if let Some((key, id)) = entries.last() {
+        if let Some(ListedUpload { key, id }) = entries.last() {
             xml = xml
                 .text("NextKeyMarker", self.encoded(key))
                 .optional("NextUploadIdMarker", id.as_ref());
         }
-        for (key, id) in entries {
+        for ListedUpload { key, id } in entries {
             xml = match id {
                 None => xml.group(
                     "CommonPrefixes",

@@ -7,6 +7,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use futures::{StreamExt as _, stream};
 use serde::Deserialize;
+use zephyrfs_client::relay::NameRules;
 use zephyrfs_proto::coordinator::{ComposeFileRequest, FileSource};
 
 use super::call::{Call, id_of, split};
@@ -42,15 +43,12 @@ pub(super) fn headers_of(digests: &Digests) -> Result<HeaderMap> {
     set(&mut headers, "etag", &digests.quoted())?;
     if let Some(checksum) = &digests.checksum {
         set(&mut headers, &checksum.algorithm.header(), &checksum.value)?;
-        set(
-            &mut headers,
-            "x-amz-checksum-type",
-            if checksum.value.contains('-') {
-                "COMPOSITE"
-            } else {
-                "FULL_OBJECT"
-            },
-        )?;
+        let kind = if checksum.value.contains('-') {
+            "COMPOSITE"
+        } else {
+            "FULL_OBJECT"
+        };
+        set(&mut headers, "x-amz-checksum-type", kind)?;
     }
     Ok(headers)
 }
@@ -69,7 +67,7 @@ impl Call {
 
     /// Checks the conditions of a write; see [`crate::files::Files::replaces`].
     pub(super) async fn replaces(&self) -> Result<Option<String>> {
-        self.files.keep_encrypted(&self.id()).await?;
+        self.files.check_target(&self.id(), NameRules::S3).await?;
         self.files
             .replaces(&self.id(), &Conditions::of(&self.request.headers, ""))
             .await
@@ -108,10 +106,8 @@ impl Call {
     }
 
     pub(super) async fn put_object(&self, body: Body) -> Result<Response> {
-        let (mut ending, content) = (
-            describe(&self.request.headers)?,
-            self.content(body, self.checksum()?, None)?,
-        );
+        let mut ending = describe(&self.request.headers)?;
+        let content = self.content(body, self.checksum()?, None)?;
         self.require_bucket(&self.bucket).await?;
         ending.replaces = self.replaces().await?;
         Ok(headers_of(
@@ -155,14 +151,12 @@ impl Call {
     pub(super) async fn copy_object(&self) -> Result<Response> {
         self.require_bucket(&self.bucket).await?;
         let source = self.source().await?;
-        let (record, kept) = (
-            &source.record,
-            source
-                .digests
-                .checksum
-                .as_ref()
-                .map(|checksum| checksum.algorithm.name()),
-        );
+        let record = &source.record;
+        let kept = source
+            .digests
+            .checksum
+            .as_ref()
+            .map(|checksum| checksum.algorithm.name());
         if self
             .header("x-amz-checksum-algorithm")
             .is_some_and(|name| Some(name) != kept)
@@ -186,7 +180,9 @@ impl Call {
             .is_some_and(|directive| directive.eq_ignore_ascii_case("replace"))
         {
             let new = describe(&self.request.headers)?;
-            (copy.content_type, copy.metadata, copy.clear_metadata) = (new.content_type, new.metadata, true);
+            copy.content_type = new.content_type;
+            copy.metadata = new.metadata;
+            copy.clear_metadata = true;
             copy.metadata.extend(
                 record
                     .metadata
@@ -208,13 +204,9 @@ impl Call {
     }
 
     pub(super) async fn delete_object(&self) -> Result<Response> {
-        if found(
-            self.files
-                .delete(&self.id(), &Conditions::of(&self.request.headers, ""))
-                .await,
-        )?
-        .is_none()
-        {
+        let conditions = Conditions::of(&self.request.headers, "");
+        let deleted = found(self.files.delete(&self.id(), &conditions).await)?;
+        if deleted.is_none() {
             self.require_bucket(&self.bucket).await?;
         } else {
             self.keep_bucket().await?;
@@ -230,29 +222,25 @@ impl Call {
             .filter(|listed| listed.object.len() <= MAX_PAGE);
         let Deletions { object, quiet } =
             listed.ok_or_else(|| Code::MalformedXML.with("name 1 to 1,000 objects"))?;
-        let delete = |Deletion {
-                          key,
-                          version_id,
-                          e_tag,
-                      }| async move {
+        let delete = |deletion: Deletion| async move {
+            let Deletion {
+                key,
+                version_id,
+                e_tag,
+            } = deletion;
             let result = match version_id.as_deref() {
                 _ if key.is_empty() => Code::InvalidArgument.fail("the key is empty"),
-                None | Some("" | "null") => found(
-                    self.files
-                        .delete(&id_of(&self.bucket, &key), &Conditions::matching(e_tag))
-                        .await,
-                ),
+                None | Some("" | "null") => {
+                    let id = id_of(&self.bucket, &key);
+                    found(self.files.delete(&id, &Conditions::matching(e_tag)).await)
+                }
                 Some(_) => Code::NotImplemented.fail("buckets have no versions"),
             };
-            (
-                Xml::default().text("Key", key).optional("VersionId", version_id),
-                result,
-            )
+            let object = Xml::default().text("Key", key).optional("VersionId", version_id);
+            (object, result)
         };
-        let (mut results, mut xml) = (
-            stream::iter(object).map(delete).buffered(CALLS).boxed(),
-            Xml::default(),
-        );
+        let mut results = stream::iter(object).map(delete).buffered(CALLS).boxed();
+        let mut xml = Xml::default();
         while let Some((object, result)) = results.next().await {
             xml = match result {
                 Ok(_) if quiet => xml,

@@ -13,11 +13,12 @@ use percent_encoding::utf8_percent_encode;
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::{Value, json};
-use zephyrfs_client::Request;
-use zephyrfs_proto::coordinator::{ComposeFileRequest, FileSource};
+use zephyrfs_client::api::{FileList, WhyKind};
+use zephyrfs_client::relay::{MoveRules, NameRules, Placement};
+use zephyrfs_proto::coordinator::RestoreFileRequest;
 use zephyrfs_runtime::duration;
 
-use super::{check_new_id, token_of};
+use super::token_of;
 use crate::failure::{Code, Failure, Result};
 use crate::files::{COMPONENT, Expected, Files, Incoming, PATH, Revision, query_of, stream_of, text};
 use crate::gateway::Gateway;
@@ -51,21 +52,29 @@ async fn read(
     Path(list): Path<String>,
     request: Parts,
 ) -> Result<Response> {
-    let (files, query) = (
-        gateway.files(token_of(&request)?, &request)?,
-        query_of(&request.uri),
-    );
-    let call = match (list.as_str(), query.get("id")) {
-        ("why", Some(id)) => Request::get(["why", "file", id]),
-        (list @ ("folder" | "deleted-files" | "fsck"), _) => PARAMETERS
-            .into_iter()
-            .filter_map(|name| Some((name, query.get(name)?)))
-            .fold(Request::get([list]), |call, (name, value)| {
-                call.query(name, value)
-            }),
+    let files = gateway.files(token_of(&request)?, &request)?;
+    let query = query_of(&request.uri);
+    let list = match (list.as_str(), query.get("id")) {
+        ("why", Some(id)) => {
+            let answer = files
+                .look_up(files.api().why(WhyKind::File, id).json_quietly())
+                .await?;
+            let text = answer.into_response().body.to_string();
+            return files.document("application/json", text).await;
+        }
+        ("folder", _) => FileList::Folder,
+        ("deleted-files", _) => FileList::Deleted,
+        ("fsck", _) => FileList::Health,
         _ => return Code::NoSuchKey.fail("the lists are folder, deleted-files, fsck and why?id=ID"),
     };
-    let text = files.ask::<Value>(call).await?.to_string();
+    let parameters = PARAMETERS
+        .into_iter()
+        .filter_map(|name| Some((name, query.get(name)?.clone())))
+        .collect();
+    let text = files
+        .look_up(files.api().forward_page(list, parameters))
+        .await?
+        .to_string();
     files.document("application/json", text).await
 }
 
@@ -80,16 +89,11 @@ async fn receive<T: DeserializeOwned>(
     }
     let files = gateway.files(token_of(request)?, request)?;
     // Strangers must not hold a connection with a slow body.
-    files
-        .ask::<IgnoredAny>(Request::get(["uploads", "limits"]))
-        .await?;
+    files.look_up(files.api().upload_limits(None)).await?;
     let parse = |text: &str| serde_json::from_str(text).or_else(|error| Code::InvalidArgument.fail(error));
-    Ok((
-        files,
-        Incoming::new(stream_of(body), Expected::default())
-            .parse(MAX_BODY, &gateway.budgets, parse)
-            .await?,
-    ))
+    let incoming = Incoming::new(stream_of(body), Expected::default());
+    let document = incoming.parse(MAX_BODY, &gateway.budgets, parse).await?;
+    Ok((files, document))
 }
 
 #[derive(Deserialize)]
@@ -103,20 +107,18 @@ struct Link {
 }
 
 async fn link(State(gateway): State<Arc<Gateway>>, request: Parts, body: Body) -> Result<Json<Value>> {
-    let (
-        files,
-        Link {
-            id,
-            method,
-            expires_in,
-            version,
-        },
-    ) = receive(&gateway, &request, body).await?;
+    let (files, link) = receive(&gateway, &request, body).await?;
+    let Link {
+        id,
+        method,
+        expires_in,
+        version,
+    } = link;
     let seconds = duration::parse(expires_in.as_deref().unwrap_or("1h"))
         .map(|span| span.as_secs().cast_signed())
-        .filter(|seconds| (1..=MAX_LINK_SECONDS).contains(seconds));
-    let expires_at = chrono::Utc::now().timestamp()
-        + seconds.ok_or_else(|| Code::InvalidArgument.with("expires_in must be a duration from 1s to 7d"))?;
+        .filter(|seconds| (1..=MAX_LINK_SECONDS).contains(seconds))
+        .ok_or_else(|| Code::InvalidArgument.with("expires_in must be a duration from 1s to 7d"))?;
+    let expires_at = chrono::Utc::now().timestamp() + seconds;
     let grant = Grant {
         method: method.as_deref().unwrap_or("GET"),
         id: &id,
@@ -134,22 +136,18 @@ async fn link(State(gateway): State<Arc<Gateway>>, request: Parts, body: Body) -
         .link(&grant, token_of(&request)?.as_ref(), expires_at)
         .map_err(Failure::internal)?;
     // Browsers resolve dots between slashes.
-    let encoded = utf8_percent_encode(
-        &id,
-        if id.split('/').any(|name| matches!(name, "." | "..")) {
-            COMPONENT
-        } else {
-            PATH
-        },
-    );
+    let has_dots = id.split('/').any(|name| matches!(name, "." | ".."));
+    let encoded = utf8_percent_encode(&id, if has_dots { COMPONENT } else { PATH });
     let version = if version.is_empty() {
         version
     } else {
         format!("&version={}", utf8_percent_encode(&version, COMPONENT))
     };
-    Ok(Json(
-        json!({"path": format!("/files/{encoded}?link={link}{version}"), "expires_at": expires_at, "ends_with_process": !gateway.has_key_file}),
-    ))
+    Ok(Json(json!({
+        "path": format!("/files/{encoded}?link={link}{version}"),
+        "expires_at": expires_at,
+        "ends_with_process": !gateway.has_key_file,
+    })))
 }
 
 #[derive(Deserialize)]
@@ -164,29 +162,24 @@ async fn rename(State(gateway): State<Arc<Gateway>>, request: Parts, body: Body)
     if id.ends_with('/') != to.ends_with('/') {
         return Code::InvalidArgument.fail("only the id of a folder ends with a slash");
     }
-    check_new_id(&files, &to).await?;
-    // The entries of two folders merge, so that an interrupted move can be repeated.
-    let replaces = (!to.ends_with('/') || files.summary(&to).await?.is_some_and(|known| known.file_size > 0))
-        .then(String::new);
-    let sources = vec![FileSource {
-        file_id: id,
-        ..FileSource::default()
-    }];
-    match files
-        .compose(&ComposeFileRequest {
-            file_id: to.clone(),
-            sources,
-            remove_sources: true,
-            replaces,
-            ..ComposeFileRequest::default()
-        })
-        .await
-    {
-        Err(Failure {
-            code: code @ Code::PreconditionFailed,
-            ..
-        }) => code.fail(format!("{to} exists; choose another name")),
-        moved => moved.map(|()| StatusCode::NO_CONTENT),
+    files.check_name(&to, NameRules::BROWSER).await?;
+    let is_folder = to.ends_with('/');
+    // A file is never replaced, so its size does not matter.
+    let replaced = if is_folder {
+        files.summary(&to).await?
+    } else {
+        None
+    };
+    let replaced_size = replaced.map_or(0, |entry| entry.file_size.unsigned_abs());
+    let placement = Placement {
+        source: &id,
+        target: &to,
+        moves: true,
+        may_replace: MoveRules::BROWSER.may_replace(is_folder, replaced_size),
+    };
+    match placement.carry_out(&files.api()).await? {
+        Some(_) => Ok(StatusCode::NO_CONTENT),
+        None => Code::PreconditionFailed.fail(format!("{to} exists; choose another name")),
     }
 }
 
@@ -199,13 +192,13 @@ struct Restore {
 
 async fn restore(State(gateway): State<Arc<Gateway>>, request: Parts, body: Body) -> Result<StatusCode> {
     let (files, Restore { id, version }) = receive(&gateway, &request, body).await?;
-    files
-        .post(
-            &["deleted-files", "restore"],
-            &json!({"file_id": id, "version": version}),
-        )
-        .await
-        .map(|()| StatusCode::NO_CONTENT)
+    let restoration = RestoreFileRequest {
+        file_id: id,
+        version,
+        replaces: None,
+    };
+    files.api().restore_file(&restoration).await?;
+    Ok(StatusCode::NO_CONTENT)
 }
 
 async fn access_key(State(gateway): State<Arc<Gateway>>, request: Parts, body: Body) -> Result<Json<Value>> {

@@ -13,6 +13,7 @@ use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use percent_encoding::utf8_percent_encode;
+use zephyrfs_client::relay::NameRules;
 use zephyrfs_client::{Outcome, Token};
 
 use crate::failure::{Code, Result, found};
@@ -52,22 +53,24 @@ async fn file(
     body: Body,
 ) -> Result<Response> {
     let query = query_of(&request.uri);
-    let (version, link) = (query.get("version").map_or("", String::as_str), query.get("link"));
+    let version = query.get("version").map_or("", String::as_str);
+    let link = query.get("link");
     let method = if request.method == Method::HEAD {
         "GET"
     } else {
         request.method.as_str()
     };
     let token = match link {
-        Some(link) => gateway.secrets.open_link(
-            link,
-            &Grant {
+        Some(link) => {
+            let grant = Grant {
                 method,
                 id: &id,
                 version,
-            },
-            chrono::Utc::now().timestamp(),
-        )?,
+            };
+            gateway
+                .secrets
+                .open_link(link, &grant, chrono::Utc::now().timestamp())?
+        }
         None => token_of(&request)?,
     };
     let files = gateway.files(token, &request)?;
@@ -78,22 +81,16 @@ async fn file(
         }
         "PUT" => return put(&files, id, &request, body).await,
         _ => {
-            return files
-                .delete(&id, &Conditions::of(&request.headers, ""))
-                .await
-                .map(|()| StatusCode::NO_CONTENT.into_response());
+            files.delete(&id, &Conditions::of(&request.headers, "")).await?;
+            return Ok(StatusCode::NO_CONTENT.into_response());
         }
     }
-    let object = files
-        .open(
-            &id,
-            if version.is_empty() {
-                Revision::Current
-            } else {
-                Revision::Version(version)
-            },
-        )
-        .await?;
+    let revision = if version.is_empty() {
+        Revision::Current
+    } else {
+        Revision::Version(version)
+    };
+    let object = files.open(&id, revision).await?;
     if id.ends_with('/') && object.digests.size == 0 {
         return Code::InvalidArgument
             .fail("this is a folder; list it with /api/folder?delimiter=/&prefix=ID");
@@ -119,19 +116,16 @@ async fn file(
 }
 
 async fn put(files: &Files, id: String, request: &Parts, body: Body) -> Result<Response> {
-    let (mut ending, expected) = (
-        describe(&request.headers)?,
-        Expected {
-            size: body.size_hint().exact(),
-            ..Expected::of(&request.headers)?
-        },
-    );
+    let mut ending = describe(&request.headers)?;
+    let expected = Expected {
+        size: body.size_hint().exact(),
+        ..Expected::of(&request.headers)?
+    };
     if id.ends_with('/') && expected.size != Some(0) {
         return Code::InvalidArgument
             .fail("an id that ends with a slash is a folder; add the name of the file");
     }
-    check_new_id(files, &id).await?;
-    files.keep_encrypted(&id).await?;
+    files.check_target(&id, NameRules::BROWSER).await?;
     ending.replaces = found(files.replaces(&id, &Conditions::of(&request.headers, "")).await)?
         .ok_or_else(|| Code::PreconditionFailed.with("the file does not exist"))?;
     let content = matching_id(&id, stream_of(body));
@@ -145,33 +139,10 @@ async fn put(files: &Files, id: String, request: &Parts, body: Body) -> Result<R
             Incoming::new(content, expected),
         )
         .await?;
-    Ok((
-        if outcome == Outcome::New {
-            StatusCode::CREATED
-        } else {
-            StatusCode::NO_CONTENT
-        },
-        [("etag", digests.quoted())],
-    )
-        .into_response())
-}
-
-/// Refuses an id that `file get` could not write as part of its folder.
-async fn check_new_id(files: &Files, id: &str) -> Result<()> {
-    if id
-        .strip_suffix('/')
-        .unwrap_or(id)
-        .split('/')
-        .any(|name| matches!(name, "" | "." | ".."))
-    {
-        return Code::InvalidArgument.fail("the names in a path must not be empty, `.` or `..`");
-    }
-    if !id.ends_with('/')
-        && files.first_file(&format!("{id}/"), "").await?.is_some()
-        && files.summary(id).await?.is_none()
-    {
-        return Code::OperationAborted
-            .fail(format!("{id} is a folder; add a slash and the name of the file"));
-    }
-    Ok(())
+    let status = if outcome == Outcome::New {
+        StatusCode::CREATED
+    } else {
+        StatusCode::NO_CONTENT
+    };
+    Ok((status, [("etag", digests.quoted())]).into_response())
 }
