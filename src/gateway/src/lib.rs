@@ -12,6 +12,8 @@ mod probes;
 mod s3;
 mod secrets;
 mod server;
+#[cfg(test)]
+mod testing;
 mod web;
 
 use std::io::{self, Write as _};

@@ -1,5 +1,8 @@
 //! Links and S3 keys. Both contain their owner's token, encrypted with the key of the gateways, so nothing is stored.
 
+#[cfg(test)]
+mod tests;
+
 use data_encoding::{BASE32_NOPAD, BASE64URL_NOPAD};
 use zephyrfs_client::{CipherError, EncryptionKey, Token};
 
@@ -104,48 +107,5 @@ impl Secrets {
             None => Code::AccessDenied
                 .fail("the link is incomplete, or was made for another file, method or gateway key"),
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn link_serves_only_its_purpose_until_it_expires() {
-        let [own, other] =
-            [(); 2].map(|()| Secrets::new(EncryptionKey::generate().unwrap().parse().unwrap()));
-        let (grant, token) = (
-            Grant {
-                method: "GET",
-                id: "ab",
-                version: "",
-            },
-            "zfs_a_b".parse().unwrap(),
-        );
-        let link = own.link(&grant, Some(&token), 10).unwrap();
-        assert_eq!(own.open_link(&link, &grant, 9).unwrap(), Some(token));
-        assert!(
-            own.open_link(&link, &grant, 10).is_err()
-                && other.open_link(&link, &grant, 9).is_err()
-                && own.open_link("", &grant, 9).is_err()
-        );
-        for wrong in [
-            Grant {
-                method: "PUT",
-                ..grant
-            },
-            Grant {
-                id: "a",
-                version: "b",
-                ..grant
-            },
-        ] {
-            assert!(own.open_link(&link, &wrong, 9).is_err());
-        }
-        assert!(
-            own.open_access_key(&BASE32_NOPAD.encode(&BASE64URL_NOPAD.decode(link.as_bytes()).unwrap()))
-                .is_none()
-        );
     }
 }

@@ -195,24 +195,3 @@ impl Files {
             })
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn checksums_of_parts_join_to_the_published_check_values() {
-        for (algorithm, expected) in [
-            (Algorithm::Crc32, "y/Q5Jg=="),
-            (Algorithm::Crc32c, "4waSgw=="),
-            (Algorithm::Crc64nvme, "rosUhgp5mIg="),
-        ] {
-            let parts = ["1234", "56789", ""].map(|text| {
-                let mut hasher = algorithm.hasher();
-                hasher.update(text.as_bytes());
-                (hasher.finish(), text.len() as u64)
-            });
-            assert_eq!(algorithm.join(&parts, true).value, expected);
-        }
-    }
-}

@@ -10,6 +10,8 @@ mod incoming;
 mod object;
 pub(crate) mod ranges;
 mod spool;
+#[cfg(test)]
+mod tests;
 mod upload;
 
 use std::collections::HashMap;

@@ -148,35 +148,3 @@ impl Decoder {
         }
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn body_ends_well_only_with_its_last_frame_and_its_trailer() {
-        let body = b"3\r\nabc\r\n2\r\n\r\n\r\n0\r\nSum:x\r\n";
-        for (length, step) in (0..=body.len()).flat_map(|length| [(length, 1), (length, 100)]) {
-            let (pieces, place) = (
-                stream::iter(
-                    body[..length]
-                        .chunks(step)
-                        .map(Bytes::from)
-                        .map(Ok)
-                        .collect::<Vec<_>>(),
-                ),
-                Arc::default(),
-            );
-            let decoded: Result<Vec<_>> =
-                decode(pieces.boxed(), None, Some(("sum".to_owned(), Arc::clone(&place))))
-                    .try_collect()
-                    .await;
-            assert_eq!(
-                decoded
-                    .ok()
-                    .map(|pieces| (pieces.concat(), place.get().unwrap().as_str())),
-                (length == body.len()).then(|| (b"abc\r\n".to_vec(), "x"))
-            );
-        }
-    }
-}

@@ -9,6 +9,8 @@ mod listing;
 mod multipart;
 mod objects;
 mod signature;
+#[cfg(test)]
+mod tests;
 mod xml;
 
 use std::sync::Arc;

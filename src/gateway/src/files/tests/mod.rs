@@ -1,0 +1,4 @@
+mod conditions;
+mod description;
+mod digests;
+mod ranges;

@@ -1,0 +1,6 @@
+mod call;
+mod chunked;
+mod client;
+mod features;
+mod signature;
+mod xml;
