@@ -3,6 +3,7 @@
 //! `scripts/generate-proto` writes that code, so builds need not compile the generator. CI checks that it is current.
 
 pub mod batch;
+pub mod capability;
 pub mod rest;
 pub mod task;
 
