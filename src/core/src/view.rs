@@ -122,12 +122,12 @@ impl View {
         let mut nodes: Vec<_> = chunk.nodes_in(CopyState::Stored).filter_map(serving).collect();
         let stored = nodes.len();
         for id in chunk.nodes_stored_first() {
-            let successor = || serving(successors.get(id)?).filter(|(_, node)| node.may_change_id());
+            let successor = || serving(successors.get(id)?).filter(|(_, node)| !node.kind().keeps_its_id());
             let node = serving(id).or_else(successor);
             nodes.extend(node.filter(|(id, _)| nodes.iter().all(|(named, _)| named != id)));
         }
         // The others confirm each chunk that they receive, so they hardly have this one.
-        nodes[stored..].sort_by_key(|(_, node)| node.exchanges_over_http());
+        nodes[stored..].sort_by_key(|(_, node)| node.kind().confirms_uploads());
         nodes
     }
 }

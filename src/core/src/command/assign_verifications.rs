@@ -61,7 +61,7 @@ impl AssignVerifications {
             let is_able = view
                 .nodes
                 .get(verifier)
-                .is_some_and(|node| node.verifies() && node.serves_reads());
+                .is_some_and(|node| node.kind().verifies() && node.serves_reads());
             if let Some(row) = view.referenced_chunk(chunk)
                 && is_able
                 && !view.tasks.contains_key(&key)

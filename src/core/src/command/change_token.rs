@@ -7,6 +7,7 @@ use crate::effects::{Effects, Mutation};
 use crate::id::NodeId;
 use crate::rejection::Rejection;
 use crate::response::Response;
+use crate::row::capability::REGION;
 use crate::row::{Fingerprint, TokenKind, TokenRow};
 use crate::units::Millis;
 use crate::view::{ReadSet, View};
@@ -123,7 +124,7 @@ impl ChangeToken {
         let earlier_zone = || {
             view.nodes
                 .get(node)
-                .filter(|row| !row.capabilities.contains_key("region"))?
+                .filter(|row| !row.capabilities.contains_key(REGION))?
                 .capabilities
                 .get("zone")
                 .cloned()

@@ -55,7 +55,7 @@ pub(super) fn may_exist_unconfirmed(row: &ChunkRow, view: &View, context: &Conte
         .filter(may_exist)
         .filter_map(|replica| view.nodes.get(&replica.node));
     context.protects_unconfirmed_copies()
-        && nodes.any(|node| node.may_change_id() || node.disk.evidence == DiskEvidence::Restored)
+        && nodes.any(|node| !node.kind().keeps_its_id() || node.disk.evidence == DiskEvidence::Restored)
 }
 
 /// Makes room for one more copy. Returns false if `limit` copies are on registered nodes. Copies on unregistered nodes
@@ -99,7 +99,7 @@ pub(super) fn count_towards_target(
         let node = view
             .nodes
             .get(&replica.node)
-            .filter(|node| !only_http || node.exchanges_over_http());
+            .filter(|node| !only_http || node.kind().can_be_verified());
         let is_counted = node.is_some_and(|node| match replica.state {
             CopyState::Stored => node.keeps_copies(),
             CopyState::Assigned | CopyState::Fetching => node.accepts_copies() && !node.is_unreachable(),
@@ -251,7 +251,7 @@ pub(super) fn can_be_verified(row: &ChunkRow, view: &View, context: &Context) ->
         .iter()
         .filter(|replica| matches!(replica.state, CopyState::Stored | CopyState::Deleting))
         .filter_map(|replica| view.nodes.get(&replica.node));
-    context.tracks_copies() && nodes.any(|node| node.verifies() && node.serves_reads())
+    context.tracks_copies() && nodes.any(|node| node.kind().verifies() && node.serves_reads())
 }
 
 /// Sets [`ChunkRow::is_lost`] in all written chunks, so that no command can forget it.

@@ -95,7 +95,7 @@ fn earlier_content<'v>(chunk: &ChunkId, node: &NodeId, view: &'v View) -> Option
     let is_unlisted = view
         .nodes
         .get(node)
-        .is_some_and(|row| !row.is_removed() && !row.exchanges_over_http());
+        .is_some_and(|row| !row.is_removed() && !row.kind().sends_inventories());
     let is_expected = view.chunks.get(chunk)?.state_on(node)?.is_expected();
     let previous = view
         .chunks

@@ -69,7 +69,7 @@ mod tests {
     use super::PromoteFile;
     use crate::command::{Author, Command, DeleteFile, LocationChange};
     use crate::encoding::Version;
-    use crate::row::CHUNKS_HTTP;
+    use crate::row::capability::CHUNKS_HTTP;
     use crate::testing::{NewFile, World, locations, register, unregister};
     use crate::units::Millis;
 

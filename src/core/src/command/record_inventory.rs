@@ -238,8 +238,9 @@ impl RecordInventory {
     ) {
         if context.has_content(row, &held.hash, held.size) {
             let mut changed = self.with_copy(id, row, node, (view, context), mutations, counts);
-            let is_measured =
-                context.checks_uploads() && node.exchanges_over_http() && id.as_str() == held.hash.as_str();
+            let is_measured = context.checks_uploads()
+                && node.kind().confirms_uploads()
+                && id.as_str() == held.hash.as_str();
             if is_measured && (held.size != row.size || !row.other_sizes.is_empty()) {
                 changed.get_or_insert_with(|| row.clone()).record_size(
                     &self.node,
@@ -292,7 +293,7 @@ impl RecordInventory {
         // Otherwise the state is older than the disk.
         let is_replaceable = || !context.requires_proof() || count_proven(row, view, context) > 0;
         // Only a verification shows that the other copies are good, so the drain continues.
-        let is_verifiable = context.tracks_copies() && node.verifies();
+        let is_verifiable = context.tracks_copies() && node.kind().verifies();
         if was_drained && !is_verifiable && (row.copy_on(&self.node).is_some() || is_replaceable()) {
             return None;
         }

@@ -172,10 +172,11 @@ impl RecordVerifications {
         for (row, result) in
             fetches.filter_map(|((_, id), task)| view.chunks.get(id).zip(results.get(&task.id)))
         {
-            for id in row
-                .nodes_in(CopyState::Stored)
-                .filter(|id| view.nodes.get(*id).is_some_and(|node| node.exchanges_over_http()))
-            {
+            for id in row.nodes_in(CopyState::Stored).filter(|id| {
+                view.nodes
+                    .get(*id)
+                    .is_some_and(|node| node.kind().can_be_verified())
+            }) {
                 let found = findings.entry(id.clone()).or_default();
                 found.failure = found.failure.max(result.failure_of(id));
             }
@@ -203,10 +204,10 @@ impl RecordVerifications {
             .filter_map(|other| view.nodes.get_key_value(other));
         let good = others.filter(|(other, node)| {
             counts(node, row.created_at)
-                && if node.exchanges_over_http() {
+                && if node.kind().can_be_verified() {
                     result.good.contains(other) && addresses.insert(node.endpoint())
                 } else {
-                    !leaving.exchanges_over_http()
+                    !leaving.kind().can_be_verified()
                 }
         });
         good.count() >= row.wanted(self.wanted as usize).max(1)
@@ -296,12 +297,16 @@ fn without_bad_copies(
             .nodes_in(CopyState::Stored)
             .any(|id| result.good.contains(id) && !result.bad.contains(id));
     for id in known.nodes_in(CopyState::Stored) {
-        let Some(node) = view.nodes.get(id).filter(|node| node.exchanges_over_http()) else {
+        let Some(node) = view.nodes.get(id).filter(|node| node.kind().can_be_verified()) else {
             continue;
         };
         let (found, is_bad) = (findings.entry(id.clone()).or_default(), result.bad.contains(id));
         // Asking for an inventory would abort the running one, and repairing single copies would hide that the disk is empty.
-        if is_bad && context.weighs_witnesses() && node.verifies() && node.disk.is_being_listed(context.now) {
+        if is_bad
+            && context.weighs_witnesses()
+            && node.kind().verifies()
+            && node.disk.is_being_listed(context.now)
+        {
             continue;
         }
         found.has_passed |= result.good.contains(id);

@@ -8,17 +8,14 @@ use crate::context::Context;
 use crate::effects::{Effects, Mutation};
 use crate::id::NodeId;
 use crate::response::Response;
+use crate::row::capability::INCARNATION;
+use crate::row::capability::{DISK, REGISTRATION};
 use crate::row::{
-    AfterDrain, Contact, DesiredState, DiskState, Drain, HeartbeatRow, INCARNATION, NodeRow, NodeStats,
-    ObservedState, Reach,
+    AfterDrain, Contact, DesiredState, DiskState, Drain, HeartbeatRow, NodeRow, NodeStats, ObservedState,
+    Reach,
 };
 use crate::units::{ByteSize, Millis};
 use crate::view::{ReadSet, View};
-
-/// Capability with the id of the disk, or of the file system. It shows after a restart whether the node has the same disk.
-const DISK: &str = "disk";
-/// Capability that numbers the registrations of a process.
-const REGISTRATION: &str = "registration";
 
 /// Registers a node. A known id keeps its history and its desired state: a node that restarts during a drain must not
 /// cancel the drain.
@@ -88,12 +85,12 @@ impl RegisterNode {
             ),
         };
         // Its copies are recorded as missing already, so the next inventory would not reveal the loss again.
-        if let Some(known) = registered.filter(|_| context.remembers_lost_disks() && node.verifies()) {
+        if let Some(known) = registered.filter(|_| context.remembers_lost_disks() && node.kind().verifies()) {
             node.disk = node.disk.with_loss_of(&known.disk);
         }
         let has_new_address =
-            known.is_none_or(|known| !known.exchanges_over_http() || known.addresses != node.addresses);
-        if has_new_address && node.exchanges_over_http() && context.tests_all_addresses() {
+            known.is_none_or(|known| !known.kind().can_be_verified() || known.addresses != node.addresses);
+        if has_new_address && node.kind().can_be_verified() && context.tests_all_addresses() {
             node.disk.reach = node.disk.reach.untested();
         }
         node.disk.was_decommissioned = context.completes_decommissions()
@@ -177,7 +174,7 @@ impl RegisterNode {
         }
         // A new process may not listen at the address that it advertises.
         let is_untested = is_moved || !self.is_process_of(node) || node.incarnation().is_empty();
-        if is_untested && context.tracks_copies() && node.exchanges_over_http() {
+        if is_untested && context.tracks_copies() && node.kind().can_be_verified() {
             restarted.reach = restarted.reach.untested();
         }
         match (node.capabilities.get(DISK), self.capabilities.get(DISK)) {
@@ -221,7 +218,8 @@ mod tests {
     use crate::encoding::Version;
     use crate::repair::has_lost_disk;
     use crate::response::Response;
-    use crate::row::{AfterDrain, CHUNKS_HTTP, DiskEvidence, NodeStats, NodeStatus, VERIFIES};
+    use crate::row::capability::{CHUNKS_HTTP, VERIFIES};
+    use crate::row::{AfterDrain, DiskEvidence, NodeStats, NodeStatus};
     use crate::testing::{NewFile, World, beats, locations, mark_inactive, register, set_state, unregister};
     use crate::units::{ByteSize, Millis};
 

@@ -9,7 +9,7 @@ use crate::effects::{Effects, Mutation};
 use crate::id::NodeId;
 use crate::repair::is_listed_loss;
 use crate::response::Response;
-use crate::row::{DiskEvidence, DiskState, NodeRow, READ_ONLY};
+use crate::row::{DiskEvidence, DiskFault, DiskState, NodeRow};
 use crate::units::Timestamp;
 use crate::view::{ReadSet, View};
 
@@ -111,7 +111,7 @@ impl ReviewDisks {
                 put(id, node, change(node));
             }
         };
-        let lists = |node: &NodeRow| context.tracks_copies() && node.exchanges_over_http();
+        let lists = |node: &NodeRow| context.tracks_copies() && node.kind().sends_inventories();
         for id in &self.restored {
             change(id, &|node| DiskState {
                 needs_inventory: lists(node),
@@ -174,7 +174,7 @@ impl ReviewDisks {
                 continue;
             };
             // The chunks of a read-only disk are not counted, but they are there.
-            let is_read_only = context.tracks_copies() && node.disk_fault() == Some(READ_ONLY);
+            let is_read_only = context.tracks_copies() && node.disk_fault() == Some(DiskFault::ReadOnly);
             if !Self::is_due(node, Some(beat.at)) || is_read_only || stays_in_doubt(node, context) {
                 continue;
             }

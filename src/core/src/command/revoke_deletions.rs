@@ -51,7 +51,7 @@ impl RevokeDeletions {
             .filter(|(id, _)| self.needs_inventory && nodes.contains(id))
         {
             let mut row = NodeRow::clone(node);
-            row.disk.needs_inventory = node.exchanges_over_http();
+            row.disk.needs_inventory = node.kind().sends_inventories();
             mutations.push(Mutation::PutNode(id.clone(), Box::new(row)));
         }
         Effects {

@@ -67,7 +67,7 @@ impl StartDeletions {
             match view
                 .nodes
                 .get(&name.node)
-                .filter(|node| context.tracks_copies() && node.verifies())
+                .filter(|node| context.tracks_copies() && node.kind().verifies())
             {
                 Some(_) => row.set_state(&name.node, CopyState::Missing),
                 None if context.tracks_copies() && task.reason == TaskReason::Unconfirmed => {
@@ -87,7 +87,7 @@ impl StartDeletions {
                 .filter_map(|id| Some((id, view.nodes.get(id)?)));
             mutations.extend(nodes.filter_map(|(id, node)| {
                 let mut row = node.with_open_drain().unwrap_or_else(|| NodeRow::clone(node));
-                row.disk.needs_inventory |= context.tracks_copies() && node.verifies();
+                row.disk.needs_inventory |= context.tracks_copies() && node.kind().verifies();
                 (row != **node).then(|| Mutation::PutNode(id.clone(), Box::new(row)))
             }));
         }

@@ -8,7 +8,8 @@ use super::{
 use crate::id::NodeId;
 use crate::repair::{Condition, Hold, hold};
 use crate::row::CopyState::{self, Deleting, Missing, Stored};
-use crate::row::{CHUNKS_HTTP, DISK_FAULT, INCARNATION, READ_ONLY, TaskReason, VERIFIES};
+use crate::row::capability::{CHUNKS_HTTP, DISK_FAULT, INCARNATION, VERIFIES};
+use crate::row::{DiskFault, TaskReason};
 use crate::testing::{
     DRAIN, INACTIVE_AFTER, NewFile, TASK_TIME, World, locations, mark_inactive, register, set_state,
 };
@@ -265,7 +266,7 @@ fn copy_on_a_faulty_disk_holds_a_drain_while_the_node_is_to_fetch_it_again() {
     let mut world = world_with(|node| {
         drop(
             node.capabilities
-                .insert(DISK_FAULT.to_owned(), READ_ONLY.to_owned()),
+                .insert(DISK_FAULT.to_owned(), DiskFault::ReadOnly.as_str().to_owned()),
         )
     });
     let nodes = view(&world);

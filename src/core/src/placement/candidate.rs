@@ -5,7 +5,8 @@ use std::fmt;
 use super::domain::DomainPath;
 use super::headroom::{Fit, Headroom, Purpose};
 use crate::id::NodeId;
-use crate::row::{CHUNKS_HTTP, DesiredState, HeartbeatRow, NodeRow, NodeStats, ObservedState};
+use crate::row::capability::CHUNKS_HTTP;
+use crate::row::{DesiredState, HeartbeatRow, NodeKind, NodeRow, NodeStats, ObservedState};
 use crate::units::{ByteSize, Timestamp};
 
 /// A node that the planner considers.
@@ -31,8 +32,8 @@ pub struct Candidate {
     pub is_contested: bool,
     /// The node comes from another cluster and may return there: last resort for all copies, and not rebalanced.
     pub is_foreign: bool,
-    /// The node exchanges chunks with others over HTTP.
-    pub exchanges_over_http: bool,
+    /// The part of the node protocol that the node implements.
+    pub kind: NodeKind,
     /// The node reports a faulty disk.
     pub has_disk_fault: bool,
 }
@@ -145,7 +146,7 @@ impl Candidate {
             is_held: node.contact.is_held(now),
             is_contested: node.disk.reach.is_in_dispute(),
             is_foreign: node.disk.foreign_since.is_some(),
-            exchanges_over_http: node.exchanges_over_http(),
+            kind: node.kind(),
             has_disk_fault: node.disk_fault().is_some(),
         }
     }
@@ -217,9 +218,8 @@ fn load(stats: &NodeStats) -> u16 {
 #[cfg(test)]
 mod tests {
     use super::{Candidate, Exclusion, Purpose};
-    use crate::row::{
-        Contact, DISK_FAULT, DesiredState, HeartbeatRow, NodeRow, NodeStats, ObservedState, READ_ONLY,
-    };
+    use crate::row::capability::DISK_FAULT;
+    use crate::row::{Contact, DesiredState, DiskFault, HeartbeatRow, NodeRow, NodeStats, ObservedState};
     use crate::testing::draining;
     use crate::units::{ByteSize, Timestamp};
 
@@ -362,7 +362,7 @@ mod tests {
     #[test]
     fn node_without_space_is_not_called_full_if_a_disk_is_faulty() {
         let mut faulty = node(10_000);
-        faulty.capabilities = [(DISK_FAULT.to_owned(), READ_ONLY.to_owned())].into();
+        faulty.capabilities = [(DISK_FAULT.to_owned(), DiskFault::ReadOnly.as_str().to_owned())].into();
         let exclusion = |reserved| {
             Candidate::new(
                 "n".into(),

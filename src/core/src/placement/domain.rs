@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::row::capability::{HOST, RACK, REGION, ZONE};
+
 /// Number of failure domain levels.
 pub(super) const LEVELS: usize = 4;
 
 /// Capabilities that name the failure domains of a node, widest first. Sharing a wider domain is worse.
-pub(super) const LEVEL_NAMES: [&str; LEVELS] = ["region", "zone", "rack", "host"];
+pub(super) const LEVEL_NAMES: [&str; LEVELS] = [REGION, ZONE, RACK, HOST];
 
 /// Failure domains of a node, from region to host.
 ///

@@ -24,7 +24,7 @@ pub fn explain(
     let over_http = candidates
         .iter()
         .filter(|candidate| kept.contains(&candidate.id))
-        .map(|candidate| candidate.exchanges_over_http)
+        .map(|candidate| candidate.kind.serves_only_http())
         .reduce(|one, other| one && other)
         .unwrap_or_default();
     let mut spread = Vec::new();
@@ -47,7 +47,7 @@ pub fn explain(
         {
             return Some(Exclusion::AlreadyHolds);
         }
-        if over_http && !candidate.exchanges_over_http {
+        if over_http && !candidate.kind.fetches_over_http() {
             return Some(Exclusion::OtherProtocol);
         }
         candidate.exclusion(chunk.size, purpose)

@@ -75,7 +75,8 @@ pub fn assess(
     let delay = policy.delay_with(sources);
     let is_enough = health.proven.len() >= policy.wanted.max(1);
     let only_http = drains_verifiable_copy(chunk, nodes);
-    let can_replace = |id: &NodeId| !only_http || nodes.node(id).is_none_or(NodeRow::exchanges_over_http);
+    let can_replace =
+        |id: &NodeId| !only_http || nodes.node(id).is_none_or(|node| node.kind().can_be_verified());
     for list in [&mut health.available, &mut health.proven, &mut health.draining] {
         list.retain(can_replace);
     }
@@ -136,7 +137,7 @@ pub(crate) fn drains_verifiable_copy(chunk: &ChunkRow, nodes: &impl NodeLookup) 
         .chain(chunk.nodes_in(CopyState::Missing));
     holders
         .filter_map(|id| nodes.node(id))
-        .any(|node| node.drain().is_some() && node.exchanges_over_http())
+        .any(|node| node.drain().is_some() && node.kind().can_be_verified())
 }
 
 /// Returns the time since when a node cannot be read.
@@ -197,7 +198,7 @@ fn is_forgettable(chunk: &ChunkRow, state: CopyState, node: &NodeRow, is_old: bo
     // Until the drain ends, the copy explains a chunk that the node reports.
     let is_presumed = node.drain().is_some() && !node.is_drained() && node.may_serve(chunk, state);
     // Without inventories, this has to happen while the content that the upload was to overwrite is still known.
-    let is_overdue = is_old || !node.serves_reads() && !node.exchanges_over_http();
+    let is_overdue = is_old || !node.serves_reads() && !node.kind().sends_inventories();
     state.is_expected() && is_overdue && !is_presumed
 }
 

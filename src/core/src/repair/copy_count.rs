@@ -27,7 +27,7 @@ impl CopyCount {
         let heartbeat = *heartbeat.filter(|heartbeat| heartbeat.at > node.disk.since)?;
         let is_in_doubt = node.disk.evidence == DiskEvidence::Missing
             && node.disk.shared_at.is_none()
-            && !node.verifies()
+            && !node.kind().verifies()
             && node.serves_reads();
         is_in_doubt.then(|| Self {
             node: id.clone(),

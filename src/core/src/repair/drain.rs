@@ -150,7 +150,7 @@ pub fn hold(
             && proven.count() < chunk.wanted(wanted))
         .then_some(Hold::Unconfirmed),
         CopyState::Deleting => {
-            (node.exchanges_over_http() && node.serves_reads() && !nodes.verifiers().is_empty())
+            (node.kind().executes_tasks() && node.serves_reads() && !nodes.verifiers().is_empty())
                 .then_some(Hold::Deleting)
         }
         CopyState::Missing | CopyState::Fetching => None,
@@ -279,7 +279,7 @@ mod tests {
             is_foreign: false,
             is_contested: false,
             has_disk_fault: false,
-            exchanges_over_http: false,
+            kind: crate::row::NodeKind::Basic,
         }
     }
 

@@ -1,6 +1,6 @@
 //! Decides whether an inventory shows the loss of a whole disk, rather than of single chunks.
 
-use crate::row::{DiskEvidence, NodeRow, READ_ONLY};
+use crate::row::{DiskEvidence, DiskFault, NodeRow};
 
 /// With fewer chunks, an inventory does not show that the whole disk is missing.
 const MIN_LOST_CHUNKS: u64 = 10;
@@ -27,7 +27,7 @@ impl Listed {
 /// Returns the number of missing chunks if the node has lost nearly all: its disk is probably not mounted.
 /// `absent` covers the copies that were already recorded as missing.
 pub fn missing_disk(node: &NodeRow, stored: Listed, absent: Listed) -> Option<u64> {
-    if node.disk_fault() == Some(READ_ONLY) {
+    if node.disk_fault() == Some(DiskFault::ReadOnly) {
         return None;
     }
     let disk = &node.disk;
@@ -52,7 +52,7 @@ pub fn missing_disk(node: &NodeRow, stored: Listed, absent: Listed) -> Option<u6
 /// Returns true if an inventory showed a loss that is not written off. A number in a heartbeat must not end it without
 /// bringing back the copies that are recorded as missing.
 pub fn is_listed_loss(node: &NodeRow) -> bool {
-    node.verifies()
+    node.kind().verifies()
         && node
             .disk
             .awaited_since()

@@ -74,7 +74,7 @@ impl<'a, N: NodeLookup> Outage<'a, N> {
         let Some(node) = node.filter(|node| node.accepts_copies()) else {
             return doubt;
         };
-        let is_verifiable = node.exchanges_over_http();
+        let is_verifiable = node.kind().can_be_verified();
         let doubts = [
             (self.nodes.is_late(id), "on a node with overdue heartbeats"),
             (self.endpoints.contains(&node.endpoint()), "at the same address"),
@@ -87,7 +87,7 @@ impl<'a, N: NodeLookup> Outage<'a, N> {
                 "at an address that only another running `store` of 0.9 or newer could test",
             ),
             (
-                !is_verifiable && stopped.exchanges_over_http(),
+                !is_verifiable && stopped.kind().can_be_verified(),
                 "on a node that cannot be verified",
             ),
         ];
@@ -111,7 +111,7 @@ impl<'a, N: NodeLookup> Outage<'a, N> {
 /// Returns true if a chunk's row accounts for one of the chunks that a node reports. Old nodes ignore tasks, so a copy that they
 /// were only told to fetch would hide an unknown one.
 pub fn explains_report(chunk: &ChunkRow, id: &NodeId, node: &NodeRow) -> bool {
-    node.exchanges_over_http()
+    node.kind().executes_tasks()
         || !matches!(chunk.state_on(id), Some(CopyState::Fetching | CopyState::Missing))
 }
 
@@ -119,7 +119,8 @@ pub fn explains_report(chunk: &ChunkRow, id: &NodeId, node: &NodeRow) -> bool {
 pub fn blind_spot(node: &NodeRow, reported: u64, known: u64) -> Option<&'static str> {
     let disk = &node.disk;
     // Such a node reports each chunk, so a higher number only means that its heartbeat predates a deletion.
-    let is_listed = node.verifies() && disk.listed_at > Timestamp::EPOCH && disk.listed_at >= disk.since;
+    let is_listed =
+        node.kind().verifies() && disk.listed_at > Timestamp::EPOCH && disk.listed_at >= disk.since;
     if disk.evidence == DiskEvidence::Restored {
         Some(UNLISTED_SINCE_RESTORE)
     } else if disk.shared_at.is_some() {
@@ -136,7 +137,8 @@ pub fn blind_spot(node: &NodeRow, reported: u64, known: u64) -> Option<&'static 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::row::{CHUNKS_HTTP, Contact, DISK_FAULT, DesiredState, DiskState, ObservedState};
+    use crate::row::capability::{CHUNKS_HTTP, DISK_FAULT};
+    use crate::row::{Contact, DesiredState, DiskState, ObservedState};
     use crate::units::ByteSize;
 
     /// Equal nodes, and those of them that verify.

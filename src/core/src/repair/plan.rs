@@ -198,7 +198,7 @@ impl<N: NodeLookup> Planner<'_, N> {
             let is_guessed = state == Some(CopyState::Missing)
                 && holder.is_some_and(|node| {
                     node.serves_reads()
-                        && !node.exchanges_over_http()
+                        && !node.kind().sends_inventories()
                         && node.disk.listed_at == Timestamp::EPOCH
                 });
             if is_drain && self.needs_verification(row) {
@@ -246,7 +246,7 @@ impl<N: NodeLookup> Planner<'_, N> {
             .iter()
             .filter_map(|replica| self.round.nodes.node(&replica.node))
             .peekable();
-        nodes.peek().is_some() && nodes.all(NodeRow::exchanges_over_http)
+        nodes.peek().is_some() && nodes.all(|node| node.kind().serves_only_http())
     }
 
     /// Returns a chunk with enough copies if one of them should move to a better node.

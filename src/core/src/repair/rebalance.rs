@@ -170,7 +170,7 @@ mod tests {
             is_foreign: false,
             is_contested: false,
             has_disk_fault: false,
-            exchanges_over_http: false,
+            kind: crate::row::NodeKind::Basic,
         }
     }
 

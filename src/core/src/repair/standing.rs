@@ -139,7 +139,7 @@ impl Standing {
             CopyState::Stored => return Self::stored(node, created_at),
             // Such a node may put its copy back if the others have vanished.
             CopyState::Deleting => {
-                return Self::new(away_if(is_up && node.verifies(), node), Reason::Deleting);
+                return Self::new(away_if(is_up && node.kind().verifies(), node), Reason::Deleting);
             }
             CopyState::Assigned if is_kept => Reason::Assigned,
             CopyState::Fetching if is_kept => Reason::Fetching,
@@ -152,7 +152,7 @@ impl Standing {
         } else {
             // A fault is registered only after reads begin to fail, and ends before the disk is listed.
             away_if(
-                node.disk_fault().is_some() || node.verifies() && node.disk.owes_inventory(),
+                node.disk_fault().is_some() || node.kind().verifies() && node.disk.owes_inventory(),
                 node,
             )
         };

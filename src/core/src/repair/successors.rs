@@ -36,7 +36,7 @@ impl Successors {
     /// no copy. Equal times count, because an import registers all ids at once.
     pub fn hint_for(&self, silent: &NodeLiveness<'_>) -> Option<&NodeId> {
         let (at, id) = self.0.get(silent.row.first_address())?;
-        (silent.row.may_change_id() && *at >= last_sign(silent) && id != silent.id).then_some(id)
+        (!silent.row.kind().keeps_its_id() && *at >= last_sign(silent) && id != silent.id).then_some(id)
     }
 }
 
@@ -47,13 +47,13 @@ pub fn earlier_ids<'a>(
     all: impl Iterator<Item = NodeLiveness<'a>>,
 ) -> Vec<NodeLiveness<'a>> {
     let address = node.row.first_address();
-    if !node.row.may_change_id() || address.is_empty() {
+    if node.row.kind().keeps_its_id() || address.is_empty() {
         return Vec::new();
     }
     let is_earlier = |other: &NodeLiveness<'_>| {
         other.id != node.id
             && other.row.first_address() == address
-            && other.row.may_change_id()
+            && !other.row.kind().keeps_its_id()
             && last_sign(other) <= node.row.registered_at
     };
     all.filter(is_earlier).collect()

@@ -14,7 +14,7 @@ pub fn holders_to_verify<'a>(
     chunk.nodes_in(CopyState::Stored).filter(|id| {
         nodes
             .node(id)
-            .is_some_and(|node| node.exchanges_over_http() && node.serves_reads())
+            .is_some_and(|node| node.kind().can_be_verified() && node.serves_reads())
     })
 }
 
@@ -43,7 +43,7 @@ pub fn choose_verifier<'a>(
             && !nodes.is_late(id)
             && nodes
                 .node(id)
-                .is_some_and(|node| node.verifies() && node.serves_reads())
+                .is_some_and(|node| node.kind().verifies() && node.serves_reads())
             && is_eligible(id)
     };
     let all = nodes.verifiers();
@@ -61,7 +61,7 @@ pub fn choose_verifier<'a>(
 /// Returns the running nodes whose address belongs to another one: that with the fewest failures, or the oldest.
 pub fn address_sharers<'a>(nodes: impl Iterator<Item = NodeLiveness<'a>>) -> BTreeSet<&'a NodeId> {
     let mut by_address = BTreeMap::<_, Vec<_>>::new();
-    for node in nodes.filter(|node| node.row.exchanges_over_http() && node.row.serves_reads()) {
+    for node in nodes.filter(|node| node.row.kind().can_be_verified() && node.row.serves_reads()) {
         by_address.entry(node.row.endpoint()).or_default().push(node);
     }
     let mut sharers = BTreeSet::new();
@@ -92,7 +92,7 @@ pub fn addresses_to_test<'a>(
 ) -> impl Iterator<Item = &'a NodeId> {
     chunk.nodes_in(CopyState::Assigned).filter(|id| {
         nodes.node(id).is_some_and(|node| {
-            node.exchanges_over_http() && node.serves_reads() && node.disk.reach.doubts_address()
+            node.kind().can_be_verified() && node.serves_reads() && node.disk.reach.doubts_address()
         })
     })
 }

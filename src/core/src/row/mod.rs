@@ -3,6 +3,8 @@
 //! This is the logical format that the rules read and that dumps, snapshots and exports contain. Each engine chooses
 //! its own layout on disk.
 
+pub mod capability;
+
 mod beat;
 mod chunk;
 mod chunk_size;
@@ -26,6 +28,7 @@ use serde::{Deserialize, Serialize};
 
 pub use crate::status::{NodeStatus, ParseStatusError};
 pub use beat::{HeartbeatRow, NodeStats};
+pub use capability::{DiskFault, NodeKind};
 pub use chunk::{ChunkCopy, ChunkRow, CopyState};
 pub use cluster::{ClusterRow, DataSettings, RepairControl};
 pub use contact::Contact;
@@ -35,9 +38,7 @@ pub use file::{
     Attributes, Fate, FileChunk, FileKind, FileRow, Metadata, Provenance, content_size, is_encrypted,
 };
 pub use history::History;
-pub use node::{
-    CHUNKS_HTTP, DISK_FAULT, DesiredState, INCARNATION, NodeRow, ObservedState, READ_ONLY, VERIFIES,
-};
+pub use node::{DesiredState, NodeRow, ObservedState};
 pub use packed_chunk::PackedChunk;
 pub use policy::{AppliedPolicies, Policies, PolicyRow, PolicySettings, Reprieve};
 pub use reach::{Cause, Complaint, Reach};

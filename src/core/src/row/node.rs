@@ -4,21 +4,11 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{AfterDrain, ChunkRow, Contact, CopyState, DiskState, Drain};
+use super::capability::{DISK_FAULT, INCARNATION};
+use super::{AfterDrain, ChunkRow, Contact, CopyState, DiskFault, DiskState, Drain, NodeKind};
 use crate::Context;
 use crate::status::NodeStatus;
 use crate::units::{ByteSize, Millis, Timestamp};
-
-/// Capability of nodes that serve chunks over HTTP, and fetch them from each other that way.
-pub const CHUNKS_HTTP: &str = "chunks-http";
-/// Capability of nodes that execute tasks to verify copies.
-pub const VERIFIES: &str = "verifies";
-/// Capability with a random id of the node's process.
-pub const INCARNATION: &str = "incarnation";
-/// Capability of a node with a disk that its inventories leave out.
-pub const DISK_FAULT: &str = "disk-fault";
-/// Value of [`DISK_FAULT`] if the node still serves the chunks of that disk.
-pub const READ_ONLY: &str = "read-only";
 
 /// A registered storage node. An unregistered node keeps its row as a tombstone and must register again.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -200,24 +190,14 @@ impl NodeRow {
         })
     }
 
-    /// Returns true if the node exchanges chunks with others over HTTP. Other nodes cannot fetch its chunks.
-    pub fn exchanges_over_http(&self) -> bool {
-        self.capabilities.contains_key(CHUNKS_HTTP)
+    /// Returns the part of the node protocol that the node implements.
+    pub fn kind(&self) -> NodeKind {
+        NodeKind::of(&self.capabilities)
     }
 
-    /// Returns true if the node may keep its chunks under a new id. The others store their id with their chunks.
-    pub fn may_change_id(&self) -> bool {
-        !self.exchanges_over_http()
-    }
-
-    /// Returns true if a finished drain does not prove that the node is empty: a running old node can store chunks on its own.
+    /// Returns true if a finished drain does not prove that the node is empty.
     pub fn may_refill_after_drain(&self) -> bool {
-        !self.exchanges_over_http() && self.serves_reads()
-    }
-
-    /// Returns true if the node can verify copies on other nodes.
-    pub fn verifies(&self) -> bool {
-        self.exchanges_over_http() && self.capabilities.contains_key(VERIFIES)
+        self.kind().stores_chunks_on_its_own() && self.serves_reads()
     }
 
     /// Returns true if others cannot read from the node at its address.
@@ -227,7 +207,9 @@ impl NodeRow {
 
     /// Returns true if the disk is lost, and no inventory will say which copies are. A restart must not hide that.
     pub(crate) fn stays_lost(&self, context: &Context) -> bool {
-        context.tracks_copies() && !self.exchanges_over_http() && self.disk.has_lost_copy(Timestamp::EPOCH)
+        context.tracks_copies()
+            && !self.kind().sends_inventories()
+            && self.disk.has_lost_copy(Timestamp::EPOCH)
     }
 
     /// Returns the id of the registered process; empty if the node does not name it.
@@ -236,20 +218,20 @@ impl NodeRow {
     }
 
     /// Returns what is wrong with a disk, as the node says.
-    pub fn disk_fault(&self) -> Option<&str> {
-        self.capabilities.get(DISK_FAULT).map(String::as_str)
+    pub fn disk_fault(&self) -> Option<DiskFault<'_>> {
+        let name = self.capabilities.get(DISK_FAULT)?;
+        Some(DiskFault::named(name))
     }
 
     /// Returns true if the node may provide a chunk although its copy is not stored.
     pub fn may_serve(&self, chunk: &ChunkRow, state: CopyState) -> bool {
         match state {
-            // Nodes with this capability confirm each upload.
-            CopyState::Assigned => !self.exchanges_over_http(),
+            CopyState::Assigned => !self.kind().confirms_uploads(),
             // Older nodes do not tell that a disk is read-only, so a drain tries.
             CopyState::Missing => {
                 chunk.was_stored()
-                    && (self.disk_fault() == Some(READ_ONLY)
-                        || self.drain().is_some() && self.exchanges_over_http() && !self.verifies())
+                    && (self.disk_fault() == Some(DiskFault::ReadOnly)
+                        || self.drain().is_some() && self.kind().hides_read_only_disks())
             }
             CopyState::Stored | CopyState::Fetching | CopyState::Deleting => false,
         }

@@ -9,6 +9,7 @@ use zephyrfs_core::command::TokenChange;
 use zephyrfs_core::engine::At;
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::row::TokenKind;
+use zephyrfs_core::row::capability::{REGION, ZONE};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::duration;
 use zephyrfs_tls::joined::{JOINED_CAPABILITY, NodeAuthority, server_name, token_id_of};
@@ -265,8 +266,8 @@ reason: "joined nodes need tls.node_ca_file and tls.node_ca_key_file on every re
             .map(|row| row.kind)
         {
             // In a region of its own, it would count as another zone.
-            capabilities.remove("region");
-            capabilities.insert("zone".to_owned(), zone);
+            capabilities.remove(REGION);
+            capabilities.insert(ZONE.to_owned(), zone);
         }
         Ok(())
     }

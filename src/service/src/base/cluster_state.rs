@@ -143,7 +143,7 @@ impl Base {
 
     /// Returns true if a node is older than data version 7, and its missing copies may still look like expected uploads.
     pub(crate) fn lacks_first_inventory(&self, node: &NodeRow) -> bool {
-        node.exchanges_over_http()
+        node.kind().sends_inventories()
             && node.disk.listed_at == Timestamp::EPOCH
             && self
                 .cluster_state

@@ -290,7 +290,7 @@ impl Copies {
         let silent = view
             .nodes
             .iter()
-            .filter(|(_, row)| !row.serves_reads() && row.may_change_id());
+            .filter(|(_, row)| !row.serves_reads() && !row.kind().keeps_its_id());
         let silent: Vec<_> = silent
             .map(|(id, row)| NodeLiveness::new(id, row, view.beats.get(id)))
             .collect();

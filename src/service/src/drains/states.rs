@@ -8,7 +8,8 @@ use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::placement::Candidate;
 use zephyrfs_core::repair::NodeLookup as _;
-use zephyrfs_core::row::{AfterDrain, CHUNKS_HTTP, NodeStatus, Usage};
+use zephyrfs_core::row::capability::CHUNKS_HTTP;
+use zephyrfs_core::row::{AfterDrain, NodeStatus, Usage};
 use zephyrfs_core::{Command, Response};
 
 use super::{Drains, validate};
@@ -202,11 +203,11 @@ pub(crate) fn drain_blocker(node: &NodeId, wanted: usize, node_map: &NodeMap) ->
 /// Returns a warning if some other nodes cannot fetch chunks from this one, and fewer than `wanted` can.
 pub(crate) fn protocol_warning(node: &NodeId, wanted: usize, node_map: &NodeMap) -> Option<String> {
     let others = others_in_service(node, node_map)
-        .filter(|other| other.exchanges_over_http)
+        .filter(|other| other.kind.fetches_over_http())
         .count();
     let wanted = wanted.min(others_in_service(node, node_map).count());
     let row = node_map.node(node)?;
-    (row.exchanges_over_http() && !row.is_drained() && others < wanted).then(|| {
+    (row.kind().serves_only_http() && !row.is_drained() && others < wanted).then(|| {
         format!(
             "only {others} other nodes in service have the capability {CHUNKS_HTTP}, which they need to \
              take over its chunks; the drain may not finish until you add such nodes"

@@ -7,6 +7,7 @@ use zephyrfs_core::Rejection;
 use zephyrfs_core::engine::At;
 use zephyrfs_core::id::{ChunkId, FileId, NodeId};
 use zephyrfs_core::repair::{NodeLookup, Outage, UNLISTED_SINCE_RESTORE, blind_spot, explains_report};
+use zephyrfs_core::row::capability::ZONE;
 use zephyrfs_runtime::clock;
 
 use super::Drains;
@@ -108,7 +109,7 @@ impl Drains {
             },
         ) = self.placement.nodes_and_cluster(&context).await?;
         let in_zone = node_map.nodes().filter(|node| {
-            !zone.is_empty() && node.row.capabilities.get("zone") == Some(&zone) && !node.row.is_removed()
+            !zone.is_empty() && node.row.capabilities.get(ZONE) == Some(&zone) && !node.row.is_removed()
         });
         let mut stopped: BTreeMap<_, _> = in_zone.map(|node| (node.id, node.row)).collect();
         // A typo must not look like permission.

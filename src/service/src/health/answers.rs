@@ -8,7 +8,7 @@ use zephyrfs_core::command::PromoteFile;
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::placement::{Exclusion, Purpose, Room};
 use zephyrfs_core::repair::{ChunkCounts, NodeLiveness, NodeLookup as _};
-use zephyrfs_core::row::CHUNKS_HTTP;
+use zephyrfs_core::row::capability::CHUNKS_HTTP;
 use zephyrfs_core::units::ByteSize;
 
 use super::problems::{Problem, ProblemKind};
@@ -180,7 +180,7 @@ pub(super) fn about_uploads(
 ) -> (Answer, BTreeMap<u32, ByteSize>, Option<Problem>) {
     let registered = || nodes.nodes().filter(|node| !node.row.is_removed());
     // Clients of older nodes register a file with whatever nodes it gets.
-    let has_uploads = registered().any(|node| node.row.exchanges_over_http());
+    let has_uploads = registered().any(|node| node.row.kind().takes_uploads());
     let is_eligible = |id: &NodeId| !has_uploads || nodes.has_capability(id, CHUNKS_HTTP);
     let of_policies = statistics
         .into_iter()

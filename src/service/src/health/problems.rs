@@ -167,7 +167,7 @@ fn node_problems(node: &NodeRow, may_be_gone: bool) -> impl Iterator<Item = Prob
     let is_needed = !node.is_removed() && !node.is_drained();
     let is_in_doubt = disk.needs_inventory
         || disk.reach.is_accused() && !node.is_unreachable()
-        || node.exchanges_over_http() && (may_be_gone || disk.evidence == DiskEvidence::Missing);
+        || node.kind().can_be_verified() && (may_be_gone || disk.evidence == DiskEvidence::Missing);
     [
         (ProblemKind::NodesDead, node.status() == NodeStatus::Inactive),
         (

@@ -10,6 +10,7 @@ use zephyrfs_core::command::{RegisterNode, ReviewDisks, UnregisterNode};
 use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{At, NodeWithHeartbeat};
 use zephyrfs_core::id::NodeId;
+use zephyrfs_core::row::capability::CLUSTER_ID;
 use zephyrfs_core::row::{HeartbeatRow, NodeRow, NodeStatus};
 use zephyrfs_core::units::Timestamp;
 use zephyrfs_core::{Command, Rejection, Response};
@@ -43,9 +44,6 @@ pub struct RegisteredNode {
 
 /// Memory of the nodes in one page. Their message is smaller, so it is within the default limit of gRPC clients.
 const MAX_PAGE_BYTES: usize = 4 << 20;
-
-/// Capability with the id of the cluster in which the node last registered.
-const CLUSTER_ID: &str = "cluster_id";
 
 /// Returns true if a text has the form of a cluster id. Operators may use the same capability for names of their own.
 fn is_cluster_id(text: &str) -> bool {

@@ -91,7 +91,7 @@ impl NodeMap {
     pub(crate) fn is_full(&self, id: &NodeId, size: ByteSize) -> bool {
         self.last_beat(id)
             .is_some_and(|beat| beat.stats.storage_available < size)
-            && self.node(id).is_some_and(NodeRow::exchanges_over_http)
+            && self.node(id).is_some_and(|node| node.kind().reports_free_space())
     }
 
     /// Returns the candidates without reserved space.
@@ -153,7 +153,7 @@ impl NodeMap {
         let seem_empty = nodes.iter().filter(|(id, (row, beat))| {
             !row.serves_reads()
                 && !row.is_removed()
-                && row.exchanges_over_http()
+                && row.kind().confirms_uploads()
                 && NodeLiveness::new(id, row, beat.as_ref()).has_chunks == Some(false)
         });
         let reads = ReadSet {
@@ -179,7 +179,7 @@ impl NodeMap {
             node_map.late_after = policy.late_after;
             let verifiers = node_map.nodes().filter(|node| {
                 can_verify
-                    && node.row.verifies()
+                    && node.row.kind().verifies()
                     && !node.row.is_removed()
                     && (node.row.serves_reads() || node.row.drain().is_none())
             });
@@ -252,7 +252,7 @@ impl NodeMap {
     pub(crate) fn only_witness(&self) -> Option<NodeLiveness<'_>> {
         let mut running = self
             .nodes()
-            .filter(|node| node.row.verifies() && node.row.serves_reads());
+            .filter(|node| node.row.kind().verifies() && node.row.serves_reads());
         running.next().filter(|_| running.next().is_none())
     }
 

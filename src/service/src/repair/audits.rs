@@ -133,7 +133,7 @@ impl Repairer {
         let mut due: Vec<_> = node_map
             .nodes()
             .filter(|node| {
-                node.row.exchanges_over_http()
+                node.row.kind().can_be_verified()
                     && node.row.serves_reads()
                     && (can_verify || node.row.disk.reach.pardoned(&context) != node.row.disk.reach)
                     && due_at(node) <= now
@@ -218,7 +218,7 @@ impl Repairer {
         let (mut outdated, mut reads) = (Vec::new(), ReadSet::default());
         for NodeLiveness { id, row, last, .. } in node_map.nodes() {
             let disk = &row.disk;
-            if !row.exchanges_over_http()
+            if !row.kind().sends_inventories()
                 || !row.serves_reads()
                 || disk.needs_inventory
                 || outdated.len() + reads.usage.len() >= MAX_AUDITS
@@ -321,7 +321,7 @@ fn review_of(node_map: &NodeMap, now: Timestamp) -> ReviewDisks {
         }
         let is_stuck = disk.awaits_evidence()
             && (disk.listed_at >= disk.since || now.since(disk.since) > INVENTORY_TIME);
-        if is_stuck && row.verifies() && !disk.needs_inventory && review.to_list.len() < PAGE {
+        if is_stuck && row.kind().verifies() && !disk.needs_inventory && review.to_list.len() < PAGE {
             review.to_list.push(id.clone());
         }
     }

@@ -190,7 +190,7 @@ impl Repairer {
                     Some(Hold::Unconfirmed) if is_listed => {}
                     Some(Hold::Unconfirmed)
                         if is_empty
-                            && !node.exchanges_over_http()
+                            && !node.kind().confirms_uploads()
                             && !self.owns(id, &row, deadline).await? => {}
                     Some(hold) => return Ok(Some(Obstacle::Chunk(chunk.public(), hold))),
                     None => {}
@@ -222,8 +222,8 @@ impl Repairer {
         {
             return Ok(None);
         }
-        let can_be_asked = node.exchanges_over_http() && self.base.rules_context().tracks_copies();
-        Ok(if can_be_asked && (node.verifies() || reported > known) {
+        let can_be_asked = node.kind().sends_inventories() && self.base.rules_context().tracks_copies();
+        Ok(if can_be_asked && (node.kind().verifies() || reported > known) {
             Some(Obstacle::Inventory {
                 was_asked: disk.needs_inventory || disk.since > drain.since,
             })

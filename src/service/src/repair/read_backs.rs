@@ -46,7 +46,7 @@ impl ReadBacks {
 
     /// Notes that a node has the task to fetch a chunk.
     pub(super) fn note_fetch(&mut self, node: &NodeId, chunk: &ChunkId, nodes: &NodeMap) {
-        let is_unchecked = |row: &NodeRow| row.exchanges_over_http() && !row.verifies();
+        let is_unchecked = |row: &NodeRow| row.kind().can_be_verified() && !row.kind().verifies();
         if self.0.len() < MAX_COPIES
             && !nodes.verifiers().is_empty()
             && nodes.node(node).is_some_and(is_unchecked)

@@ -14,9 +14,10 @@ use zephyrfs_core::command::{
 };
 use zephyrfs_core::envelope::Idempotency;
 use zephyrfs_core::id::{FileId, NodeId, Stage};
+use zephyrfs_core::row::capability::{CHUNKS_HTTP, DISK_FAULT, INCARNATION, VERIFIES};
 use zephyrfs_core::row::{
-    AfterDrain, Attributes, CHUNKS_HTTP, DISK_FAULT, DataSettings, FileKind, Fingerprint, INCARNATION,
-    Metadata, NodeStats, READ_ONLY, TaskReason, TokenKind, VERIFIES,
+    AfterDrain, Attributes, DataSettings, DiskFault, FileKind, Fingerprint, Metadata, NodeStats, TaskReason,
+    TokenKind,
 };
 use zephyrfs_core::units::{ByteSize, Millis, Timestamp};
 
@@ -297,7 +298,7 @@ pub(super) fn register_node() -> impl Strategy<Value = Action> {
         5 => Just(Vec::new()),
         1 => Just(vec![(CHUNKS_HTTP, "1")]),
         4 => Just(current("1")),
-        1 => Just([current("2"), vec![(DISK_FAULT, READ_ONLY)]].concat()),
+        1 => Just([current("2"), vec![(DISK_FAULT, DiskFault::ReadOnly.as_str())]].concat()),
     ];
     let fields = (node(), 0..4_u64, capabilities, kind, weighted(0.2), weighted(0.1));
     fields.prop_map(|(node, capacity, capabilities, kind, resumes, is_foreign)| {

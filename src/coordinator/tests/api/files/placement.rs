@@ -6,7 +6,8 @@ use zephyrfs_coordinator::service::{
     FileListQuery, LocationsQuery, NodeRegistration, PageQuery, ServiceError,
 };
 use zephyrfs_core::Rejection;
-use zephyrfs_core::row::{CHUNKS_HTTP, CopyState};
+use zephyrfs_core::row::CopyState;
+use zephyrfs_core::row::capability::CHUNKS_HTTP;
 use zephyrfs_proto::coordinator as wire;
 
 use crate::harness::Replica;

@@ -108,7 +108,7 @@ pub(super) fn add_absent_owner(
     let Some((id, owner)) = command.owner.as_ref().and_then(|id| view.nodes.get_key_value(id)) else {
         return;
     };
-    if !context.protects_unconfirmed_copies() || owner.accepts_copies() || owner.exchanges_over_http() {
+    if !context.protects_unconfirmed_copies() || owner.accepts_copies() || owner.kind().confirms_uploads() {
         return;
     }
     let add = |row: &mut ChunkRow| {

@@ -124,7 +124,7 @@ impl BeginUpload {
             row.replicas.retain(|replica| {
                 let is_given_up = replica.state == CopyState::Assigned
                     && view.nodes.get(&replica.node).is_some_and(|node| {
-                        node.exchanges_over_http()
+                        node.kind().confirms_uploads()
                             && (self.avoid.contains(&replica.node) || is_out_of_service(node, context))
                     });
                 if is_given_up {
@@ -160,7 +160,7 @@ impl BeginUpload {
             match state {
                 CopyState::Missing => {}
                 CopyState::Deleting => targets.is_waiting = true,
-                _ if self.avoid.contains(id) || !node.exchanges_over_http() => unusable += 1,
+                _ if self.avoid.contains(id) || !node.kind().takes_uploads() => unusable += 1,
                 CopyState::Stored if is_leaving(node, context) => leaving += 1,
                 CopyState::Assigned | CopyState::Fetching if is_out_of_service(node, context) => {
                     unusable += 1
@@ -198,7 +198,8 @@ mod tests {
     use crate::id::{FileId, NodeId, Stage};
     use crate::rejection::Rejection;
     use crate::response::Response;
-    use crate::row::{AfterDrain, CHUNKS_HTTP};
+    use crate::row::AfterDrain;
+    use crate::row::capability::CHUNKS_HTTP;
     use crate::testing::{NewFile, World, locations, register, set_state};
     use crate::units::Millis;
 

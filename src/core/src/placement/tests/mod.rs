@@ -25,6 +25,6 @@ fn candidate<const N: usize>(id: &str, capacity: u64, used: u64, domain: [(&str,
         is_foreign: false,
         is_contested: false,
         has_disk_fault: false,
-        exchanges_over_http: false,
+        kind: crate::row::NodeKind::Basic,
     }
 }

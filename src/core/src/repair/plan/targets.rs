@@ -42,7 +42,10 @@ impl<N: NodeLookup> Planner<'_, N> {
                 && nodes
                     .node(node)
                     .is_none_or(|node| !node.disk.has_lost_copy(Timestamp::EPOCH))
-                && (!over_http || nodes.node(node).is_some_and(NodeRow::exchanges_over_http))
+                && (!over_http
+                    || nodes
+                        .node(node)
+                        .is_some_and(|node| node.kind().fetches_over_http()))
                 && (reason != TaskReason::Rebalance || imbalance.can_take(node))
         };
         let plans = topology.plan_copies(

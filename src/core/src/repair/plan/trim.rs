@@ -4,7 +4,7 @@ use super::Planner;
 use crate::command::{TrimPlan, VerificationPlan};
 use crate::id::{ChunkId, NodeId, digest};
 use crate::repair::{ChunkHealth, NodeLookup, TaskClass, choose_verifier, holders_to_verify};
-use crate::row::{ChunkRow, NodeRow, TaskKind, TaskReason};
+use crate::row::{ChunkRow, TaskKind, TaskReason};
 use crate::units::ByteSize;
 
 impl<N: NodeLookup> Planner<'_, N> {
@@ -106,7 +106,7 @@ impl<N: NodeLookup> Planner<'_, N> {
         self.round
             .nodes
             .node(node)
-            .is_some_and(NodeRow::exchanges_over_http)
+            .is_some_and(|node| node.kind().can_be_verified())
     }
 
     pub(super) fn needs_verification(&self, row: &ChunkRow) -> bool {

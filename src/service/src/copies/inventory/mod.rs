@@ -267,7 +267,7 @@ impl Inventory {
         let is_routine = node.as_ref().is_some_and(|node| {
             node.disk.evidence == DiskEvidence::Confirmed
                 && node.drain().is_none()
-                && (node.disk.listed_at > node.disk.since || !node.exchanges_over_http())
+                && (node.disk.listed_at > node.disk.since || !node.kind().sends_inventories())
         });
         let missing_disk =
             node.and_then(|node| missing_disk(&node, self.expected.tally(), self.absent.tally()));

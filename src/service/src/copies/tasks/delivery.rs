@@ -333,7 +333,7 @@ fn may_be_emptied(id: &NodeId, view: &View) -> bool {
         && disk.chunks_before > 0
         && (beat.at <= disk.since
             || beat.stats.chunks_stored == 0 && beat.at.since(disk.since) < REVIEW_TIME);
-    !node.exchanges_over_http() && (is_unreviewed || disk.has_lost_copy(Timestamp::EPOCH))
+    !node.kind().sends_inventories() && (is_unreviewed || disk.has_lost_copy(Timestamp::EPOCH))
 }
 
 #[cfg(test)]

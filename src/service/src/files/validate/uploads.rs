@@ -4,7 +4,8 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use zephyrfs_core::command::ChangePolicy;
-use zephyrfs_core::row::{Attributes, CHUNKS_HTTP, FileKind, Metadata, content_size};
+use zephyrfs_core::row::capability::CHUNKS_HTTP;
+use zephyrfs_core::row::{Attributes, FileKind, Metadata, content_size};
 use zephyrfs_core::units::{ByteSize, Millis};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::duration;

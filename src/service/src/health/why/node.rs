@@ -261,7 +261,8 @@ fn obstacles(node: &NodeRow, facts: &NodeFacts, node_map: &NodeMap) -> Vec<Strin
     }
     if let Some(fault) = node.disk_fault() {
         obstacles.push(format!(
-            "it reports a disk fault ({fault}); copies that it cannot read and write do not count"
+            "it reports a disk fault ({}); copies that it cannot read and write do not count",
+            fault.as_str()
         ));
     }
     if let Some(since) = node.disk.foreign_since {

@@ -5,7 +5,8 @@ mod stats;
 use std::collections::BTreeMap;
 
 use zephyrfs_core::id::NodeId;
-use zephyrfs_core::row::{CHUNKS_HTTP, NodeStatus};
+use zephyrfs_core::row::NodeStatus;
+use zephyrfs_core::row::capability::CHUNKS_HTTP;
 use zephyrfs_core::units::ByteSize;
 use zephyrfs_runtime::text::ends_in_folder;
 
