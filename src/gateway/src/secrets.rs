@@ -1,9 +1,16 @@
-//! Links and S3 keys. Both contain their owner's token, encrypted with the key of the gateways, so nothing is stored.
+//! Links and S3 access keys. Both contain their owner's token, encrypted with the gateway key, so nothing is stored.
+//!
+//! | secret | encrypted bytes | encoding |
+//! | --- | --- | --- |
+//! | id of an access key | `a`, token | Base32 |
+//! | link | `l`, hash of the [`Grant`], expiry (Unix time, 8 bytes), token if there is one | Base64 for URLs |
+//!
+//! The encryption is authenticated, so only a holder of the gateway key can make or change them.
 
 #[cfg(test)]
 mod tests;
 
-use data_encoding::{BASE32_NOPAD, BASE64URL_NOPAD};
+use data_encoding::{BASE32_NOPAD, BASE64URL_NOPAD, Encoding};
 use zephyrfs_client::{CipherError, EncryptionKey, Token};
 
 use crate::failure::{Code, Result};
@@ -15,9 +22,21 @@ pub(crate) const MAX_LINK_SECONDS: i64 = 7 * 86_400;
 const ACCESS_KEY: &[u8] = b"a";
 const LINK: &[u8] = b"l";
 
-pub(crate) struct Secrets(EncryptionKey);
+/// The length of a secret in AWS.
+const SECRET_LENGTH: usize = 40;
 
-/// What a link permits.
+/// Makes and opens links and access keys.
+pub(crate) struct Secrets {
+    gateway_key: EncryptionKey,
+}
+
+/// The content of an access key's id.
+pub(crate) struct OpenedAccessKey {
+    pub(crate) token: Token,
+    pub(crate) secret: String,
+}
+
+/// The one request that a link permits.
 pub(crate) struct Grant<'g> {
     pub(crate) method: &'g str,
     pub(crate) id: &'g str,
@@ -25,87 +44,99 @@ pub(crate) struct Grant<'g> {
 }
 
 impl Grant<'_> {
-    fn label(&self) -> Vec<u8> {
+    /// Returns the bytes that a link for this grant starts with.
+    fn link_prefix(&self) -> Vec<u8> {
         let mut hasher = blake3::Hasher::new();
-        for text in [self.method, self.id, self.version] {
-            hasher
-                .update(&(text.len() as u64).to_be_bytes())
-                .update(text.as_bytes());
+        for field in [self.method, self.id, self.version] {
+            // With the length, no text can move from one field to the next.
+            let length = field.len() as u64;
+            hasher.update(&length.to_be_bytes());
+            hasher.update(field.as_bytes());
         }
         [LINK, hasher.finalize().as_bytes()].concat()
     }
 }
 
 fn bytes_of(token: &Token) -> Vec<u8> {
-    token
-        .header()
-        .as_bytes()
-        .strip_prefix(b"Bearer ")
-        .unwrap_or_default()
-        .to_vec()
+    let header = token.header();
+    let bytes = header.as_bytes().strip_prefix(b"Bearer ");
+    bytes.unwrap_or_default().to_vec()
 }
 
+/// Reverses [`bytes_of`]. Returns `None` for no bytes.
 fn token_of(bytes: &[u8]) -> Option<Token> {
     str::from_utf8(bytes).ok()?.parse().ok()
 }
 
 impl Secrets {
-    pub(crate) const fn new(key: EncryptionKey) -> Self {
-        Self(key)
-    }
-
-    fn open(&self, mut bytes: Vec<u8>, label: &[u8]) -> Option<Vec<u8>> {
-        self.0.decrypt(&mut bytes).ok()?;
-        Some(bytes.strip_prefix(label)?.to_vec())
+    pub(crate) const fn new(gateway_key: EncryptionKey) -> Self {
+        Self { gateway_key }
     }
 
     /// Returns the id and the secret of a token's access key.
     pub(crate) fn access_key(&self, token: &Token) -> Result<(String, String), CipherError> {
-        let id = BASE32_NOPAD.encode(&self.0.encrypt(&[ACCESS_KEY, &bytes_of(token)].concat())?);
+        let plain = [ACCESS_KEY, &bytes_of(token)].concat();
+        let id = self.encrypt(&plain, &BASE32_NOPAD)?;
         let secret = self.secret_of(&id);
         Ok((id, secret))
     }
 
+    /// Returns `None` if the id was not made with this gateway key.
+    pub(crate) fn open_access_key(&self, id: &str) -> Option<OpenedAccessKey> {
+        let plain = self.decrypt(id, &BASE32_NOPAD)?;
+        let token = token_of(plain.strip_prefix(ACCESS_KEY)?)?;
+        let secret = self.secret_of(id);
+        Some(OpenedAccessKey { token, secret })
+    }
+
+    /// The secret is a MAC of the id. A key's only MAC is the seal of a list of chunks, so the id poses as one chunk.
     fn secret_of(&self, id: &str) -> String {
-        let mut mac = self.0.seal([(blake3::hash(id.as_bytes()).into(), 0)]);
-        mac.split_off(mac.len() - 40)
+        let id_hash = blake3::hash(id.as_bytes());
+        let seal = self.gateway_key.seal([(id_hash.into(), 0)]);
+        // A seal starts with the key's public id, and ends with the MAC.
+        seal[seal.len() - SECRET_LENGTH..].to_owned()
     }
 
-    /// Returns the token and the secret of an access key.
-    pub(crate) fn open_access_key(&self, id: &str) -> Option<(Token, String)> {
-        Some((
-            token_of(&self.open(BASE32_NOPAD.decode(id.as_bytes()).ok()?, ACCESS_KEY)?)?,
-            self.secret_of(id),
-        ))
-    }
-
+    /// Returns the secret part of a link.
     pub(crate) fn link(
         &self,
         grant: &Grant<'_>,
         token: Option<&Token>,
         expires_at: i64,
     ) -> Result<String, CipherError> {
-        let text = [
-            grant.label(),
-            expires_at.to_be_bytes().to_vec(),
-            token.map(bytes_of).unwrap_or_default(),
-        ]
-        .concat();
-        Ok(BASE64URL_NOPAD.encode(&self.0.encrypt(&text)?))
+        let mut plain = grant.link_prefix();
+        plain.extend(expires_at.to_be_bytes());
+        if let Some(token) = token {
+            plain.extend(bytes_of(token));
+        }
+        self.encrypt(&plain, &BASE64URL_NOPAD)
     }
 
-    /// Returns the token of the link's author, if that had one.
+    /// Checks that a link permits a request. Returns the token of the link's author, if the author had one.
     pub(crate) fn open_link(&self, link: &str, grant: &Grant<'_>, now: i64) -> Result<Option<Token>> {
-        let text = BASE64URL_NOPAD
-            .decode(link.as_bytes())
-            .ok()
-            .and_then(|bytes| self.open(bytes, &grant.label()))
-            .unwrap_or_default();
-        match text.split_first_chunk() {
-            Some((end, token)) if now < i64::from_be_bytes(*end) => Ok(token_of(token)),
-            Some(_) => Code::AccessDenied.fail("the link has expired; ask for a new one"),
-            None => Code::AccessDenied
-                .fail("the link is incomplete, or was made for another file, method or gateway key"),
+        let invalid = || {
+            Code::AccessDenied
+                .with("the link is incomplete, or was made for another file, method or gateway key")
+        };
+        let plain = self.decrypt(link, &BASE64URL_NOPAD).ok_or_else(invalid)?;
+        let after_prefix = plain
+            .strip_prefix(grant.link_prefix().as_slice())
+            .ok_or_else(invalid)?;
+        let (expires_at, token) = after_prefix.split_first_chunk().ok_or_else(invalid)?;
+        if now >= i64::from_be_bytes(*expires_at) {
+            return Code::AccessDenied.fail("the link has expired; ask for a new one");
         }
+        Ok(token_of(token))
+    }
+
+    fn encrypt(&self, plain: &[u8], encoding: &Encoding) -> Result<String, CipherError> {
+        let encrypted = self.gateway_key.encrypt(plain)?;
+        Ok(encoding.encode(&encrypted))
+    }
+
+    fn decrypt(&self, text: &str, encoding: &Encoding) -> Option<Vec<u8>> {
+        let mut bytes = encoding.decode(text.as_bytes()).ok()?;
+        self.gateway_key.decrypt(&mut bytes).ok()?;
+        Some(bytes)
     }
 }

@@ -6,15 +6,16 @@ use std::sync::Arc;
 
 use axum::body::{Body, HttpBody as _};
 use axum::http::request::Parts;
+use axum::http::{HeaderMap, Method};
 use axum::response::Response;
 use data_encoding::HEXLOWER_PERMISSIVE;
 use percent_encoding::percent_decode_str;
 use serde::de::DeserializeOwned;
-use zephyrfs_client::escape;
 use zephyrfs_client::relay::unescape;
+use zephyrfs_client::{Token, escape};
 
-use super::chunked;
-use super::signature::{Claim, Signer, UNSIGNED};
+use super::chunked::{self, Trailer};
+use super::signature::{Claim, SignatureChain, UNSIGNED};
 use super::xml::{self, Xml};
 use crate::failure::{Code, Result};
 use crate::files::{Algorithm, Checksum, Expected, Files, Incoming, query_of, set, stream_of, text};
@@ -28,70 +29,126 @@ const MAX_KEY_BYTES: usize = 1_024;
 /// Enough for 10,000 parts or 1,000 keys.
 const MAX_DOCUMENT: usize = 3 << 20;
 
+/// Values of `x-amz-content-sha256` that announce a body in the format `aws-chunked`.
+const CHUNKED_PREFIX: &str = "STREAMING-";
+const UNSIGNED_FRAMES_AND_TRAILER: &str = "STREAMING-UNSIGNED-PAYLOAD-TRAILER";
+const SIGNED_FRAMES: &str = "STREAMING-AWS4-HMAC-SHA256-PAYLOAD";
+const SIGNED_FRAMES_AND_TRAILER: &str = "STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER";
+
+/// A request without its body. Read the body only through [`Call::content`] or [`Call::document`], which check it.
 pub(super) struct Call {
     pub(super) files: Files,
     pub(super) request: Parts,
     pub(super) query: HashMap<String, String>,
     pub(super) bucket: String,
     pub(super) key: String,
-    signer: Signer,
+    signatures: SignatureChain,
 }
 
-/// Returns the id of a file. Names that are not UTF-8 keep their escapes as keys.
+/// Returns the id of the file that holds an object.
+///
+/// Ids escape control characters and bytes that are not UTF-8, as `file put` does with the names of local files. A key
+/// must be UTF-8, so the key of a name that is not UTF-8 is its escaped form.
 pub(super) fn id_of(bucket: &str, key: &str) -> String {
     let path = format!("{bucket}/{key}");
-    if unescape(&path).to_str().is_some() {
-        escape(OsStr::new(&path))
-    } else {
+    let is_escaped_already = unescape(&path).to_str().is_none();
+    if is_escaped_already {
         path
+    } else {
+        escape(OsStr::new(&path))
     }
 }
 
 /// Reverses [`id_of`].
 pub(super) fn key_of(id: &str) -> String {
-    let key = id.split_once('/').map_or("", |(_, key)| key);
-    unescape(key).into_string().unwrap_or_else(|_| key.to_owned())
+    let (_bucket, escaped_key) = id.split_once('/').unwrap_or_default();
+    match unescape(escaped_key).into_string() {
+        Ok(key) => key,
+        Err(_not_utf8) => escaped_key.to_owned(),
+    }
 }
 
 /// Returns the bucket and the key in an encoded path.
 pub(super) fn split(path: &str) -> Result<(String, String)> {
-    let path = percent_decode_str(path)
-        .decode_utf8()
-        .or_else(|_| Code::InvalidArgument.fail("a key must be UTF-8"))?;
-    let path = path.strip_prefix('/').unwrap_or(&path);
-    let (bucket, key) = path.split_once('/').unwrap_or((path, ""));
+    let Ok(decoded) = percent_decode_str(path).decode_utf8() else {
+        return Code::InvalidArgument.fail("a key must be UTF-8");
+    };
+    let relative = decoded.strip_prefix('/').unwrap_or(&decoded);
+    let (bucket, key) = relative.split_once('/').unwrap_or((relative, ""));
     Ok((bucket.to_owned(), key.to_owned()))
+}
+
+/// The secret that a request must be signed with, and the rights that it then has.
+struct Credentials {
+    secret: String,
+    token: Option<Token>,
+}
+
+async fn credentials_of(gateway: &Gateway, key_id: &str) -> Result<Credentials> {
+    if let Some(key) = gateway.secrets.open_access_key(key_id) {
+        return Ok(Credentials {
+            secret: key.secret,
+            token: Some(key.token),
+        });
+    }
+    if key_id == EXAMPLE_KEY && gateway.is_open().await? {
+        return Ok(Credentials {
+            secret: EXAMPLE_KEY.to_owned(),
+            token: None,
+        });
+    }
+    Code::InvalidAccessKeyId.fail(
+        "this access key is unknown; `gateway access-key` makes one of a token \
+         and this gateway's --gateway-key",
+    )
+}
+
+/// Links carry the headers of S3 as parameters. Afterwards, other code needs to look only at the headers.
+fn copy_parameters_to_headers(query: &HashMap<String, String>, headers: &mut HeaderMap) -> Result<()> {
+    for (name, value) in query {
+        // The SDK for JavaScript adds the checksum of an empty body to a link, because it has no body yet.
+        let is_placeholder = name == "x-amz-checksum-crc32" && value == "AAAAAA==";
+        if name.to_lowercase().starts_with("x-amz-") && !is_placeholder {
+            set(headers, name, value)?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the algorithm that all of these agree on.
+fn common_algorithm(algorithms: &[Option<Algorithm>]) -> Result<Option<Algorithm>> {
+    let mut named = algorithms.iter().flatten().copied();
+    let Some(first) = named.next() else {
+        return Ok(None);
+    };
+    if named.any(|other| other != first) {
+        return Code::InvalidRequest.fail("all checksums of an upload must have the same algorithm");
+    }
+    Ok(Some(first))
 }
 
 impl Call {
     pub(super) async fn new(gateway: &Arc<Gateway>, mut request: Parts) -> Result<Self> {
         let query = query_of(&request.uri);
         let claim = Claim::of(&request, &query)?;
-        let (token, secret) = match gateway.secrets.open_access_key(claim.key_id) {
-   Some((token, secret)) => (Some(token), secret),
-   None if claim.key_id == EXAMPLE_KEY && gateway.is_open().await? => (None, EXAMPLE_KEY.to_owned()),
-   None => return Code::InvalidAccessKeyId.fail("this access key is unknown; `gateway access-key` makes one of a token and this gateway's --gateway-key"),
-  };
-        let signer = claim.verify(&request, &secret, chrono::Utc::now().timestamp())?;
-        // Links carry headers as parameters. The SDK for JavaScript adds the checksum of an empty body, because it has none yet.
-        for (name, value) in &query {
-            if name.to_lowercase().starts_with("x-amz-")
-                && (name.as_str(), value.as_str()) != ("x-amz-checksum-crc32", "AAAAAA==")
-            {
-                set(&mut request.headers, name, value)?;
-            }
-        }
+        let credentials = credentials_of(gateway, claim.key_id).await?;
+        let now = chrono::Utc::now().timestamp();
+        let signatures = claim.verify(&request, &credentials.secret, now)?;
+        copy_parameters_to_headers(&query, &mut request.headers)?;
+
+        // Other clients can store longer names. Those files can still be read and deleted.
         let (bucket, key) = split(request.uri.path())?;
-        if key.len() > MAX_KEY_BYTES && matches!(request.method.as_str(), "PUT" | "POST") {
+        let is_write = matches!(request.method, Method::PUT | Method::POST);
+        if is_write && key.len() > MAX_KEY_BYTES {
             return Code::KeyTooLongError.fail(format!("a key can have {MAX_KEY_BYTES} bytes"));
         }
         Ok(Self {
-            files: gateway.files(token, &request)?,
+            files: gateway.files(credentials.token, &request)?,
             request,
             query,
             bucket,
             key,
-            signer,
+            signatures,
         })
     }
 
@@ -108,38 +165,56 @@ impl Call {
     }
 
     pub(super) fn number(&self, name: &str) -> Result<Option<usize>> {
-        self.parameter(name)
-            .map(str::parse)
-            .transpose()
-            .or_else(|_| Code::InvalidArgument.fail(format!("{name} must be a whole number")))
+        let Some(value) = self.parameter(name) else {
+            return Ok(None);
+        };
+        match value.parse() {
+            Ok(number) => Ok(Some(number)),
+            Err(_) => Code::InvalidArgument.fail(format!("{name} must be a whole number")),
+        }
     }
 
     /// Returns the checksum in the headers.
     pub(super) fn checksum(&self) -> Result<Option<Checksum>> {
-        let mut given = Algorithm::ALL.into_iter().filter_map(|algorithm| {
-            Some(Checksum {
+        let mut checksum = None;
+        for algorithm in Algorithm::ALL {
+            let Some(value) = self.header(&algorithm.header()) else {
+                continue;
+            };
+            if checksum.is_some() {
+                return Code::InvalidRequest.fail("send only one checksum");
+            }
+            checksum = Some(Checksum {
                 algorithm,
-                value: self.header(&algorithm.header())?.to_owned(),
-            })
-        });
-        match (given.next(), given.next()) {
-            (only, None) => Ok(only),
-            _ => Code::InvalidRequest.fail("send only one checksum"),
+                value: value.to_owned(),
+            });
         }
+        Ok(checksum)
     }
 
     /// Returns the size of the content, if it is known.
     pub(super) fn size(&self, body: &Body) -> Result<Option<u64>> {
-        let decoded = self
-            .header("x-amz-decoded-content-length")
-            .map(str::parse)
-            .transpose();
-        let decoded = decoded
-            .or_else(|_| Code::InvalidArgument.fail("x-amz-decoded-content-length must be a whole number"))?;
-        Ok(decoded.or(body
-            .size_hint()
-            .exact()
-            .filter(|_| !self.signer.payload.starts_with("STREAMING-"))))
+        if let Some(declared) = self.header("x-amz-decoded-content-length") {
+            let Ok(size) = declared.parse() else {
+                return Code::InvalidArgument.fail("x-amz-decoded-content-length must be a whole number");
+            };
+            return Ok(Some(size));
+        }
+        // The length of a chunked body includes its framing.
+        if self.signatures.payload.starts_with(CHUNKED_PREFIX) {
+            return Ok(None);
+        }
+        Ok(body.size_hint().exact())
+    }
+
+    /// Returns the algorithm of the checksum that follows a chunked body.
+    fn trailer_algorithm(&self) -> Result<Option<Algorithm>> {
+        let Some(header) = self.header("x-amz-trailer") else {
+            return Ok(None);
+        };
+        let header = header.to_lowercase();
+        let name = header.trim_start_matches("x-amz-checksum-");
+        Algorithm::named(name).map(Some)
     }
 
     /// Returns the content with all its checks. It gets a checksum of the `required` kind, even if the sender gives none.
@@ -149,45 +224,37 @@ impl Call {
         checksum: Option<Checksum>,
         required: Option<Algorithm>,
     ) -> Result<Incoming> {
-        let mut expected = Expected {
-            size: self.size(&body)?,
-            ..Expected::of(&self.request.headers)?
-        };
-        let trailer = self
-            .header("x-amz-trailer")
-            .map(|name| Algorithm::named(name.to_lowercase().trim_start_matches("x-amz-checksum-")))
-            .transpose()?;
-        let algorithms = [checksum.as_ref().map(|given| given.algorithm), trailer, required];
-        expected.algorithm = algorithms.into_iter().flatten().next();
-        if algorithms
-            .into_iter()
-            .flatten()
-            .any(|algorithm| Some(algorithm) != expected.algorithm)
-        {
-            return Code::InvalidRequest.fail("all checksums of an upload must have the same algorithm");
+        let size = self.size(&body)?;
+        let mut expected = Expected::of(&self.request.headers)?;
+        expected.size = size;
+
+        let header_algorithm = checksum.as_ref().map(|checksum| checksum.algorithm);
+        let trailer_algorithm = self.trailer_algorithm()?;
+        expected.algorithm = common_algorithm(&[header_algorithm, trailer_algorithm, required])?;
+        if let Some(checksum) = checksum {
+            expected.checksum = Arc::new(checksum.value.into());
         }
-        if let Some(given) = checksum {
-            expected.checksum = Arc::new(given.value.into());
-        }
-        let (content, trailer) = (
-            stream_of(body),
-            trailer.map(|algorithm| (algorithm.header(), Arc::clone(&expected.checksum))),
-        );
-        let content = match self.signer.payload.as_str() {
-            "STREAMING-UNSIGNED-PAYLOAD-TRAILER" => chunked::decode(content, None, trailer),
-            "STREAMING-AWS4-HMAC-SHA256-PAYLOAD" | "STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER" => {
-                chunked::decode(content, Some(self.signer.clone()), trailer)
+        let trailer = trailer_algorithm.map(|algorithm| Trailer {
+            name: algorithm.header(),
+            value: Arc::clone(&expected.checksum),
+        });
+
+        let body = stream_of(body);
+        let content = match self.signatures.payload.as_str() {
+            UNSIGNED_FRAMES_AND_TRAILER => chunked::decode(body, None, trailer),
+            SIGNED_FRAMES | SIGNED_FRAMES_AND_TRAILER => {
+                chunked::decode(body, Some(self.signatures.clone()), trailer)
             }
             _ if trailer.is_some() => {
                 return Code::InvalidRequest.fail("a trailer needs a streaming x-amz-content-sha256");
             }
-            UNSIGNED => content,
-            hash => {
-                expected.sha256 =
-                    Some(HEXLOWER_PERMISSIVE.decode(hash.as_bytes()).or_else(|_| {
-                        Code::InvalidArgument.fail("x-amz-content-sha256 is no SHA-256 hash")
-                    })?);
-                content
+            UNSIGNED => body,
+            hex_hash => {
+                let Ok(hash) = HEXLOWER_PERMISSIVE.decode(hex_hash.as_bytes()) else {
+                    return Code::InvalidArgument.fail("x-amz-content-sha256 is no SHA-256 hash");
+                };
+                expected.sha256 = Some(hash);
+                body
             }
         };
         Ok(Incoming::new(content, expected))
@@ -200,12 +267,16 @@ impl Call {
         checksum: Option<Checksum>,
     ) -> Result<Option<T>> {
         let parse = |text: &str| {
-            (!text.is_empty())
-                .then(|| quick_xml::de::from_str(text))
-                .transpose()
-                .or_else(|error| Code::MalformedXML.fail(error))
+            if text.is_empty() {
+                return Ok(None);
+            }
+            match quick_xml::de::from_str(text) {
+                Ok(document) => Ok(Some(document)),
+                Err(error) => Code::MalformedXML.fail(error),
+            }
         };
-        self.content(body, checksum, None)?
+        let content = self.content(body, checksum, None)?;
+        content
             .parse(MAX_DOCUMENT, &self.files.gateway.budgets, parse)
             .await
     }

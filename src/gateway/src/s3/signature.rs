@@ -1,7 +1,17 @@
 //! Signature Version 4, in a header or in a link.
+//!
+//! A client writes its request in a canonical form, and signs the hash of that text with a key that it derives from
+//! its secret. The gateway repeats these steps and compares the results. The signature usually comes in a header:
+//!
+//! ```text
+//! Authorization: AWS4-HMAC-SHA256 Credential=KEY_ID/SCOPE, SignedHeaders=host;x-amz-date, Signature=HEX
+//! ```
+//!
+//! A presigned link has the same fields as parameters (`X-Amz-Credential` and so on), and a lifetime.
 
 use std::collections::HashMap;
 
+use axum::http::HeaderValue;
 use axum::http::request::Parts;
 use chrono::NaiveDateTime;
 use data_encoding::HEXLOWER;
@@ -13,205 +23,319 @@ use crate::failure::{Code, Result};
 use crate::files::{COMPONENT, PATH, text};
 use crate::secrets::MAX_LINK_SECONDS;
 
-const ALGORITHM: &str = "AWS4-HMAC-SHA256";
+/// Each kind of signed text starts with its own name, so one cannot pass as another.
+const REQUEST_ALGORITHM: &str = "AWS4-HMAC-SHA256";
+const FRAME_ALGORITHM: &str = "AWS4-HMAC-SHA256-PAYLOAD";
+const TRAILER_ALGORITHM: &str = "AWS4-HMAC-SHA256-TRAILER";
+
 const PAYLOAD_HEADER: &str = "x-amz-content-sha256";
+
+/// The payload of a request whose signature does not cover its body.
 pub(super) const UNSIGNED: &str = "UNSIGNED-PAYLOAD";
 
 /// Seconds by which the clocks may differ.
 const MAX_SKEW: i64 = 900;
 
-/// What a request says about its signature.
+/// The place of a signature's fields.
+enum Fields<'r> {
+    /// The value of `Authorization`: an algorithm, a space, and a list of `Name=value`.
+    Header { algorithm: &'r str, list: &'r str },
+    /// The parameters of a link.
+    Query(&'r HashMap<String, String>),
+}
+
+impl<'r> Fields<'r> {
+    fn of(request: &'r Parts, query: &'r HashMap<String, String>) -> Self {
+        match text(&request.headers, "authorization") {
+            Some(authorization) => {
+                let (algorithm, list) = authorization.split_once(' ').unwrap_or_default();
+                Self::Header { algorithm, list }
+            }
+            None => Self::Query(query),
+        }
+    }
+
+    fn algorithm(&self) -> Option<&'r str> {
+        match self {
+            Self::Header { algorithm, .. } => Some(algorithm),
+            Self::Query(_) => self.get("Algorithm"),
+        }
+    }
+
+    fn get(&self, name: &str) -> Option<&'r str> {
+        match self {
+            Self::Header { list, .. } => list
+                .split(',')
+                .find_map(|field| field.trim().strip_prefix(name)?.strip_prefix('=')),
+            Self::Query(query) => query.get(&format!("X-Amz-{name}")).map(String::as_str),
+        }
+    }
+}
+
+/// A request's own statements about its signature. They prove nothing until [`Claim::verify`] has passed.
 pub(super) struct Claim<'r> {
     pub(super) key_id: &'r str,
+    /// `DAY/REGION/s3/aws4_request`. The gateway accepts any region.
     scope: &'r str,
+    /// Time of signing, such as `20300131T120000Z`.
     time: &'r str,
-    headers: &'r str,
+    /// Names, separated by semicolons.
+    signed_headers: &'r str,
     signature: &'r str,
-    /// Seconds for which a link is valid.
+    /// Seconds for which a link is valid; `None` if the signature is in a header.
     lifetime: Option<i64>,
-}
-
-/// Checks a chain of signatures: that of the request, and then those in its body.
-#[derive(Clone)]
-pub(super) struct Signer {
-    key: hmac::Key,
-    time_and_scope: String,
-    previous: String,
-    /// The signed hash of the body, or the name of its format.
-    pub(super) payload: String,
-}
-
-fn sha256(bytes: &[u8]) -> String {
-    HEXLOWER.encode(digest(&SHA256, bytes).as_ref())
 }
 
 impl<'r> Claim<'r> {
     pub(super) fn of(request: &'r Parts, query: &'r HashMap<String, String>) -> Result<Self> {
-        let header =
-            text(&request.headers, "authorization").map(|value| value.split_once(' ').unwrap_or_default());
-        let field = |name: &str| match header {
-            Some((_, fields)) => fields
-                .split(',')
-                .find_map(|field| field.trim().strip_prefix(name)?.strip_prefix('=')),
-            None => query.get(&format!("X-Amz-{name}")).map(String::as_str),
-        };
-        match header.map(|(algorithm, _)| algorithm).or(field("Algorithm")) {
-            Some(ALGORITHM) => {}
-            None if !query.contains_key("AWSAccessKeyId") => {
-                return Code::AccessDenied.fail("S3 requests need a signature");
-            }
-            _ => {
-                return Code::NotImplemented
-                    .fail("only Signature Version 4 is supported; in boto3, set signature_version to s3v4");
-            }
+        let fields = Fields::of(request, query);
+        let algorithm = fields.algorithm();
+        let is_version_2_link = query.contains_key("AWSAccessKeyId");
+        if algorithm.is_none() && !is_version_2_link {
+            return Code::AccessDenied.fail("S3 requests need a signature");
         }
-        let parse = || {
-            let (key_id, scope) = field("Credential")?.split_once('/')?;
-            let (time, lifetime) = match header {
-                Some(_) => (text(&request.headers, "x-amz-date")?, None),
-                None => (field("Date")?, Some(field("Expires")?.parse().ok()?)),
-            };
-            let is_for_s3 = scope.starts_with(time.get(..8)?)
-                && scope.ends_with("/s3/aws4_request")
-                && scope.split('/').count() == 4;
-            is_for_s3.then_some(Self {
-                key_id,
-                scope,
-                time,
-                headers: field("SignedHeaders")?,
-                signature: field("Signature")?,
-                lifetime,
-            })
+        if algorithm != Some(REQUEST_ALGORITHM) {
+            return Code::NotImplemented
+                .fail("only Signature Version 4 is supported; in boto3, set signature_version to s3v4");
+        }
+        match Self::parse(request, &fields) {
+            Some(claim) if claim.has_valid_scope() => Ok(claim),
+            _ => Code::AccessDenied
+                .fail("the signature is incomplete, or is not for S3 and the day of x-amz-date"),
+        }
+    }
+
+    fn parse(request: &'r Parts, fields: &Fields<'r>) -> Option<Self> {
+        let (key_id, scope) = fields.get("Credential")?.split_once('/')?;
+        let time = match fields {
+            Fields::Header { .. } => text(&request.headers, "x-amz-date")?,
+            Fields::Query(_) => fields.get("Date")?,
         };
-        parse().ok_or_else(|| {
-            Code::AccessDenied.with("the signature is incomplete, or is not for S3 and the day of x-amz-date")
+        let lifetime = match fields {
+            Fields::Header { .. } => None,
+            Fields::Query(_) => Some(fields.get("Expires")?.parse().ok()?),
+        };
+        Some(Self {
+            key_id,
+            scope,
+            time,
+            signed_headers: fields.get("SignedHeaders")?,
+            signature: fields.get("Signature")?,
+            lifetime,
         })
     }
 
-    pub(super) fn verify(&self, request: &Parts, secret: &str, now: i64) -> Result<Signer> {
+    /// The scope limits a derived key to one day and one service.
+    fn has_valid_scope(&self) -> bool {
+        let Some(day) = self.time.get(.."YYYYMMDD".len()) else {
+            return false;
+        };
+        self.scope.starts_with(day)
+            && self.scope.ends_with("/s3/aws4_request")
+            && self.scope.split('/').count() == 4
+    }
+
+    /// Checks the request's signature. The caller must still check the body against the result.
+    pub(super) fn verify(&self, request: &Parts, secret: &str, now: i64) -> Result<SignatureChain> {
         self.check_time(now)?;
-        // Otherwise the holder of a link for an upload could turn it into a copy of any file.
-        let mut needed = request
+        self.check_signed_headers(request)?;
+
+        let payload = self.payload(request);
+        let query = canonical_query(request.uri.query().unwrap_or_default());
+        let headers = self.canonical_headers(request);
+        let hash_with_path = |path: &str| {
+            let method = request.method.as_str();
+            let canonical_request =
+                [method, path, &query, &headers, self.signed_headers, &payload].join("\n");
+            sha256_hex(canonical_request.as_bytes())
+        };
+
+        // Some clients sign the path as they send it, and others in its strict encoding.
+        let key = SigningKey::derive(secret, self.time, self.scope);
+        let check_with_path =
+            |path: &str| key.check(REQUEST_ALGORITHM, &[&hash_with_path(path)], self.signature);
+        let path = request.uri.path();
+        check_with_path(path).or_else(|_| check_with_path(&canonical_path(path)))?;
+
+        Ok(SignatureChain {
+            key,
+            previous: self.signature.to_owned(),
+            payload,
+        })
+    }
+
+    fn check_time(&self, now: i64) -> Result<()> {
+        let Ok(signed_at) = NaiveDateTime::parse_from_str(self.time, "%Y%m%dT%H%M%SZ") else {
+            return Code::AccessDenied.fail("x-amz-date must be a time such as 20300131T120000Z");
+        };
+        let age = now - signed_at.and_utc().timestamp();
+        if let Some(lifetime) = self.lifetime {
+            if lifetime > MAX_LINK_SECONDS {
+                return Code::AccessDenied.fail("a link can be valid for at most seven days");
+            }
+            if age > lifetime {
+                return Code::AccessDenied.fail("the link has expired; ask for a new one");
+            }
+        }
+        let is_from_the_future = age < -MAX_SKEW;
+        let is_stale = self.lifetime.is_none() && age > MAX_SKEW;
+        if is_from_the_future || is_stale {
+            let skew = age.abs();
+            return Code::RequestTimeTooSkewed
+                .fail(format!("the clocks of client and gateway differ by {skew} s"));
+        }
+        Ok(())
+    }
+
+    fn check_signed_headers(&self, request: &Parts) -> Result<()> {
+        // All headers of S3 must be signed. Otherwise the holder of a link for an upload could turn it into a copy of
+        // any file. The payload's header is exempt, because its value has its own line in the canonical request.
+        let required = request
             .headers
             .keys()
             .map(|name| name.as_str())
             .filter(|name| name.starts_with("x-amz-") && *name != PAYLOAD_HEADER)
             .chain(["host"]);
-        if let Some(name) = needed.find(|name| !self.headers.split(';').any(|signed| signed == *name)) {
-            return Code::AccessDenied.fail(format!("the header {name} must be signed"));
+        for name in required {
+            if !self.signed_headers.split(';').any(|signed| signed == name) {
+                return Code::AccessDenied.fail(format!("the header {name} must be signed"));
+            }
         }
-        let key = |bytes: &[u8]| hmac::Key::new(hmac::HMAC_SHA256, bytes);
-        let usual = || {
-            if self.lifetime.is_some() {
-                UNSIGNED.to_owned()
-            } else {
-                sha256(b"")
-            }
-        };
-        let mut signer = Signer {
-            key: self
-                .scope
-                .split('/')
-                .fold(key(format!("AWS4{secret}").as_bytes()), |last, part| {
-                    key(hmac::sign(&last, part.as_bytes()).as_ref())
-                }),
-            time_and_scope: format!("{}\n{}", self.time, self.scope),
-            previous: String::new(),
-            payload: text(&request.headers, PAYLOAD_HEADER).map_or_else(usual, str::to_owned),
-        };
-        let (rest, path) = (self.canonical(request, &signer.payload)?, request.uri.path());
-        let mut check = |path: &str| {
-            signer.check(
-                "",
-                &sha256(format!("{}\n{path}\n{rest}", request.method).as_bytes()),
-                self.signature,
-            )
-        };
-        // Some clients sign the path as they send it, and others in its strict encoding.
-        check(path).or_else(|_| {
-            check(&percent_encode(&Vec::from_iter(percent_decode_str(path)), PATH).to_string())
-        })?;
-        Ok(signer)
-    }
-
-    fn check_time(&self, now: i64) -> Result<()> {
-        let signed = NaiveDateTime::parse_from_str(self.time, "%Y%m%dT%H%M%SZ")
-            .or_else(|_| Code::AccessDenied.fail("x-amz-date must be a time such as 20300131T120000Z"))?;
-        let age = now - signed.and_utc().timestamp();
-        match self.lifetime {
-            Some(lifetime) if lifetime > MAX_LINK_SECONDS => {
-                Code::AccessDenied.fail("a link can be valid for at most seven days")
-            }
-            Some(lifetime) if age > lifetime => {
-                Code::AccessDenied.fail("the link has expired; ask for a new one")
-            }
-            _ if age < -MAX_SKEW || self.lifetime.is_none() && age > MAX_SKEW => Code::RequestTimeTooSkewed
-                .fail(format!(
-                    "the clocks of client and gateway differ by {} s",
-                    age.abs()
-                )),
-            _ => Ok(()),
-        }
-    }
-
-    /// Returns the signed text after the method and the path.
-    fn canonical(&self, request: &Parts, payload: &str) -> Result<String> {
-        let pairs = form_urlencoded::parse(request.uri.query().unwrap_or_default().as_bytes())
-            .filter(|(name, _)| name != "X-Amz-Signature");
-        let mut pairs: Vec<_> = pairs
-            .map(|(name, value)| [name, value].map(|text| utf8_percent_encode(&text, COMPONENT).to_string()))
-            .collect();
-        pairs.sort();
-        // A repeated name would multiply the size of the text.
-        if !self.headers.split(';').is_sorted_by(|one, next| one < next)
-            || self.headers.contains(char::is_uppercase)
-        {
+        // A strict order rules out repeated names, which would multiply the size of the canonical request.
+        let is_sorted = self
+            .signed_headers
+            .split(';')
+            .is_sorted_by(|one, next| one < next);
+        if !is_sorted || self.signed_headers.contains(char::is_uppercase) {
             return Code::AccessDenied.fail("the signed headers must be sorted, and in lowercase");
         }
-        let line = |name: &str| {
-            let values = request.headers.get_all(name).iter().map(|value| {
-                Vec::from_iter(String::from_utf8_lossy(value.as_bytes()).split_ascii_whitespace()).join(" ")
-            });
-            format!("{name}:{}\n", Vec::from_iter(values).join(","))
-        };
-        let query = Vec::from_iter(pairs.iter().map(|pair| pair.join("="))).join("&");
-        Ok(format!(
-            "{query}\n{}\n{}\n{payload}",
-            String::from_iter(self.headers.split(';').map(line)),
-            self.headers
-        ))
-    }
-}
-
-impl Signer {
-    fn check(&mut self, kind: &str, hashes: &str, signature: &str) -> Result<()> {
-        let text = format!(
-            "{ALGORITHM}{kind}\n{}\n{}{hashes}",
-            self.time_and_scope, self.previous
-        );
-        hmac::verify(
-            &self.key,
-            text.as_bytes(),
-            &HEXLOWER.decode(signature.as_bytes()).unwrap_or_default(),
-        )
-        .or_else(|_| {
-            Code::SignatureDoesNotMatch.fail(
-                "the signature is wrong; check the secret, and that no proxy changes the host or the path",
-            )
-        })?;
-        self.previous = format!("{signature}\n");
         Ok(())
     }
 
-    pub(super) fn check_frame(&mut self, hash: &[u8], signature: &str) -> Result<()> {
-        self.check(
-            "-PAYLOAD",
-            &format!("{}\n{}", sha256(b""), HEXLOWER.encode(hash)),
-            signature,
-        )
+    /// Returns the text that stands for the body in the canonical request.
+    fn payload(&self, request: &Parts) -> String {
+        match text(&request.headers, PAYLOAD_HEADER) {
+            Some(payload) => payload.to_owned(),
+            // The author of a link does not know the body.
+            None if self.lifetime.is_some() => UNSIGNED.to_owned(),
+            None => sha256_hex(b""),
+        }
     }
 
-    pub(super) fn check_trailer(&mut self, line: &str, signature: &str) -> Result<()> {
-        self.check("-TRAILER", &sha256(line.as_bytes()), signature)
+    /// Returns a line `name:value,value` for each signed header.
+    fn canonical_headers(&self, request: &Parts) -> String {
+        let mut lines = String::new();
+        for name in self.signed_headers.split(';') {
+            let values: Vec<_> = request
+                .headers
+                .get_all(name)
+                .iter()
+                .map(canonical_value)
+                .collect();
+            lines.push_str(&format!("{name}:{}\n", values.join(",")));
+        }
+        lines
+    }
+}
+
+/// Reduces each run of whitespace to one space.
+fn canonical_value(value: &HeaderValue) -> String {
+    let text = String::from_utf8_lossy(value.as_bytes());
+    let words: Vec<_> = text.split_ascii_whitespace().collect();
+    words.join(" ")
+}
+
+/// Escapes exactly the bytes that the specification escapes.
+fn canonical_path(path: &str) -> String {
+    let decoded: Vec<u8> = percent_decode_str(path).collect();
+    percent_encode(&decoded, PATH).to_string()
+}
+
+/// Returns the parameters in their strict encoding and sorted, without the signature itself.
+fn canonical_query(query: &str) -> String {
+    let encode = |text: &str| utf8_percent_encode(text, COMPONENT).to_string();
+    let mut parameters = Vec::new();
+    for (name, value) in form_urlencoded::parse(query.as_bytes()) {
+        if name != "X-Amz-Signature" {
+            parameters.push([encode(&name), encode(&value)]);
+        }
+    }
+    // Sort before joining: the name `a` precedes `a-b`, but `a=` follows `a-b=`.
+    parameters.sort();
+    let pairs: Vec<_> = parameters.iter().map(|pair| pair.join("=")).collect();
+    pairs.join("&")
+}
+
+fn sha256_hex(bytes: &[u8]) -> String {
+    HEXLOWER.encode(digest(&SHA256, bytes).as_ref())
+}
+
+/// The key for all signatures of one request.
+#[derive(Clone)]
+struct SigningKey {
+    hmac: hmac::Key,
+    time: String,
+    scope: String,
+}
+
+impl SigningKey {
+    fn derive(secret: &str, time: &str, scope: &str) -> Self {
+        let mut key = hmac::Key::new(hmac::HMAC_SHA256, format!("AWS4{secret}").as_bytes());
+        for part in scope.split('/') {
+            let derived = hmac::sign(&key, part.as_bytes());
+            key = hmac::Key::new(hmac::HMAC_SHA256, derived.as_ref());
+        }
+        Self {
+            hmac: key,
+            time: time.to_owned(),
+            scope: scope.to_owned(),
+        }
+    }
+
+    /// Checks the signature of a "string to sign": the algorithm, the time, the scope, and then these lines.
+    fn check(&self, algorithm: &str, lines: &[&str], signature: &str) -> Result<()> {
+        let string_to_sign = [algorithm, &self.time, &self.scope, &lines.join("\n")].join("\n");
+        // Text that is not hexadecimal becomes an empty signature, which never matches.
+        let signature = HEXLOWER.decode(signature.as_bytes()).unwrap_or_default();
+        if hmac::verify(&self.hmac, string_to_sign.as_bytes(), &signature).is_err() {
+            return Code::SignatureDoesNotMatch.fail(
+                "the signature is wrong; check the secret, and that no proxy changes the host or the path",
+            );
+        }
+        Ok(())
+    }
+}
+
+/// Checks the signatures in the body of a verified request.
+///
+/// Each signature covers the one before it, starting with the request's. So frames cannot be dropped, reordered or
+/// moved to another request.
+#[derive(Clone)]
+pub(super) struct SignatureChain {
+    key: SigningKey,
+    previous: String,
+    /// The signed hash of the body, or the name of its format.
+    pub(super) payload: String,
+}
+
+impl SignatureChain {
+    pub(super) fn check_frame(&mut self, content_hash: &[u8], signature: &str) -> Result<()> {
+        // The format has a line for the hash of a frame's headers, but frames of S3 have none.
+        let headers_hash = sha256_hex(b"");
+        let content_hash = HEXLOWER.encode(content_hash);
+        self.key.check(
+            FRAME_ALGORITHM,
+            &[&self.previous, &headers_hash, &content_hash],
+            signature,
+        )?;
+        signature.clone_into(&mut self.previous);
+        Ok(())
+    }
+
+    /// Checks the last signature of a body.
+    pub(super) fn check_trailer(&self, name: &str, value: &str, signature: &str) -> Result<()> {
+        let hash = sha256_hex(format!("{name}:{value}\n").as_bytes());
+        self.key
+            .check(TRAILER_ALGORITHM, &[&self.previous, &hash], signature)
     }
 }

@@ -8,80 +8,92 @@ use crate::files::Digests;
 
 pub(super) const TYPE: &str = "application/xml";
 
-/// A sequence of elements.
+const DECLARATION: &str = r#"<?xml version="1.0" encoding="UTF-8"?>"#;
+const NAMESPACE: &str = "http://s3.amazonaws.com/doc/2006-03-01/";
+
+/// A sequence of elements. Each method appends to it. Values are escaped, but the names of elements are not.
 #[derive(Default)]
 pub(super) struct Xml(String);
 
 impl Xml {
-    pub(super) fn group(mut self, name: &str, Self(content): Self) -> Self {
-        self.0.extend(["<", name, ">", &content, "</", name, ">"]);
+    /// Appends an element that contains other elements.
+    pub(super) fn group(self, name: &str, children: Self) -> Self {
+        let Self(markup) = children;
+        self.element(name, &markup)
+    }
+
+    /// Appends one element of this name for each item.
+    pub(super) fn groups(mut self, name: &str, items: impl IntoIterator<Item = Self>) -> Self {
+        for children in items {
+            self = self.group(name, children);
+        }
         self
     }
 
-    pub(super) fn groups(self, name: &str, all: impl IntoIterator<Item = Self>) -> Self {
-        all.into_iter()
-            .fold(self, |xml, content| xml.group(name, content))
-    }
-
     pub(super) fn text(self, name: &str, value: impl Display) -> Self {
-        let mut text = quick_xml::escape::escape(value.to_string()).into_owned();
-        // Parsers change line ends.
-        if text.contains(char::is_control) {
-            text = text
-                .chars()
-                .map(|letter| {
-                    if letter.is_control() {
-                        format!("&#{};", u32::from(letter))
-                    } else {
-                        letter.to_string()
-                    }
-                })
-                .collect();
-        }
-        self.group(name, Self(text))
+        self.element(name, &escape(value.to_string()))
     }
 
     pub(super) fn optional(self, name: &str, value: Option<impl Display>) -> Self {
-        value.into_iter().fold(self, |xml, value| xml.text(name, value))
+        match value {
+            Some(value) => self.text(name, value),
+            None => self,
+        }
     }
 
+    /// Appends a Unix time, in the form `2030-01-31T12:00:00.000Z`.
     pub(super) fn time(self, name: &str, seconds: i64) -> Self {
-        self.text(
-            name,
-            DateTime::from_timestamp(seconds, 0)
-                .unwrap_or_default()
-                .to_rfc3339_opts(SecondsFormat::Millis, true),
-        )
+        let time = DateTime::from_timestamp(seconds, 0).unwrap_or_default();
+        self.text(name, time.to_rfc3339_opts(SecondsFormat::Millis, true))
     }
 
+    /// Appends the ETag, and the checksum if there is one.
     pub(super) fn digests(self, digests: &Digests) -> Self {
-        digests
-            .checksum
-            .iter()
-            .fold(self.text("ETag", digests.quoted()), |xml, checksum| {
-                xml.text(&format!("Checksum{}", checksum.algorithm.name()), &checksum.value)
-            })
+        let xml = self.text("ETag", digests.quoted());
+        let Some(checksum) = &digests.checksum else {
+            return xml;
+        };
+        let name = format!("Checksum{}", checksum.algorithm.name());
+        xml.text(&name, &checksum.value)
     }
 
     /// Files have no owners, but some clients need one.
     pub(super) fn owner(self, name: &str) -> Self {
-        self.group(
-            name,
-            Self::default()
-                .text("ID", "zephyrfs")
-                .text("DisplayName", "zephyrfs"),
-        )
+        let owner = Self::default()
+            .text("ID", "zephyrfs")
+            .text("DisplayName", "zephyrfs");
+        self.group(name, owner)
     }
 
     pub(super) fn into_document(self, root: &str) -> String {
-        let namespace = if root == "Error" {
-            ""
+        let Self(markup) = self;
+        // As in S3, errors have no namespace.
+        if root == "Error" {
+            format!("{DECLARATION}\n<{root}>{markup}</{root}>")
         } else {
-            " xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\""
-        };
-        format!(
-            "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<{root}{namespace}>{}</{root}>",
-            self.0
-        )
+            format!("{DECLARATION}\n<{root} xmlns=\"{NAMESPACE}\">{markup}</{root}>")
+        }
     }
+
+    fn element(mut self, name: &str, markup: &str) -> Self {
+        self.0.extend(["<", name, ">", markup, "</", name, ">"]);
+        self
+    }
+}
+
+/// Escapes markup and control characters. A parser would otherwise turn a carriage return in a key into a line feed.
+fn escape(text: String) -> String {
+    let without_markup = quick_xml::escape::escape(text);
+    if !without_markup.contains(char::is_control) {
+        return without_markup.into_owned();
+    }
+    let mut escaped = String::new();
+    for character in without_markup.chars() {
+        if character.is_control() {
+            escaped.push_str(&format!("&#{};", u32::from(character)));
+        } else {
+            escaped.push(character);
+        }
+    }
+    escaped
 }

@@ -111,8 +111,8 @@ fn gateway_with_another_key_refuses_links_and_access_keys() {
 fn id_of_an_access_key_yields_its_token_and_secret() {
     let (id, secret) = secrets().access_key(&token()).unwrap();
     let opened = secrets().open_access_key(&id).unwrap();
-    assert_eq!(opened.0, token());
-    assert_eq!(opened.1, secret);
+    assert_eq!(opened.token, token());
+    assert_eq!(opened.secret, secret);
 
     let (_, other_secret) = secrets().access_key(&"zfs_a_c".parse().unwrap()).unwrap();
     assert_ne!(secret, other_secret);

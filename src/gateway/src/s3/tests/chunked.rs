@@ -15,8 +15,8 @@ use super::client::{
 };
 use super::signature::verify;
 use crate::failure::{Code, Result};
-use crate::s3::chunked;
-use crate::s3::signature::Signer as SignatureChain;
+use crate::s3::chunked::{self, Trailer};
+use crate::s3::signature::SignatureChain;
 use crate::testing::{for_all, outcome};
 
 const TRAILER_NAME: &str = "x-amz-checksum-crc32c";
@@ -33,7 +33,10 @@ struct Decoded {
 
 fn decode(wire: Wire, chain: Option<SignatureChain>, trailer_name: Option<&str>) -> Result<Decoded, Code> {
     let value = Arc::new(OnceLock::new());
-    let trailer = trailer_name.map(|name| (name.to_owned(), Arc::clone(&value)));
+    let trailer = trailer_name.map(|name| Trailer {
+        name: name.to_owned(),
+        value: Arc::clone(&value),
+    });
     let pieces: Vec<Bytes> = outcome(block_on(chunked::decode(wire, chain, trailer).try_collect()))?;
     Ok(Decoded {
         content: pieces.concat(),

@@ -8,7 +8,7 @@ use super::client::{
 };
 use crate::failure::{Code, Result};
 use crate::files::query_of;
-use crate::s3::signature::{Claim, Signer as SignatureChain};
+use crate::s3::signature::{Claim, SignatureChain};
 use crate::testing::{for_all, outcome};
 
 const WEEK: i64 = 7 * 86_400;
