@@ -1,4 +1,12 @@
-//! Headers that are stored with a file.
+//! Headers that are stored with a file, and sent again with its content.
+//!
+//! | header | stored as |
+//! | --- | --- |
+//! | `content-type` | the file's content type |
+//! | `x-amz-meta-NAME` | the metadata `NAME` |
+//! | one of [`CONTENT_HEADERS`] | the metadata `http.NAME` |
+
+use std::collections::HashMap;
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use zephyrfs_client::relay::Ending;
@@ -7,7 +15,7 @@ use zephyrfs_proto::coordinator::FileRecord;
 use super::{DIGESTS, text};
 use crate::failure::{Code, Result};
 
-/// They are stored as `http.NAME`.
+/// Standard headers that S3 stores with an object.
 pub(crate) const CONTENT_HEADERS: [&str; 5] = [
     "cache-control",
     "content-disposition",
@@ -17,102 +25,124 @@ pub(crate) const CONTENT_HEADERS: [&str; 5] = [
 ];
 
 const USER_PREFIX: &str = "x-amz-meta-";
+const CONTENT_HEADER_PREFIX: &str = "http.";
 
 /// These leave room for the gateway's own values within the limits of the coordinator.
 const MAX_BYTES: usize = 3_000;
 const MAX_VALUES: usize = 56;
 const MAX_CONTENT_TYPE: usize = 256;
 
+/// Returns true for the names under which the gateway keeps its own values.
 fn is_reserved(name: &str) -> bool {
-    name == DIGESTS || name.starts_with("http.") || name.starts_with("s3.")
+    name == DIGESTS || name.starts_with(CONTENT_HEADER_PREFIX) || name.starts_with("s3.")
 }
 
 /// Returns the type and the metadata of a new file.
 pub(crate) fn describe(headers: &HeaderMap) -> Result<Ending> {
-    let mut ending = Ending {
-        content_type: text(headers, "content-type").unwrap_or_default().to_owned(),
+    let content_type = text(headers, "content-type").unwrap_or_default();
+    let metadata = metadata_of(headers)?;
+
+    let bytes: usize = metadata
+        .iter()
+        .map(|(name, value)| name.len() + value.len())
+        .sum();
+    if bytes > MAX_BYTES || metadata.len() > MAX_VALUES || content_type.len() > MAX_CONTENT_TYPE {
+        return Code::MetadataTooLarge.fail(format!(
+            "a file can have {MAX_VALUES} values with {MAX_BYTES} bytes in all, \
+             and a type of {MAX_CONTENT_TYPE} bytes"
+        ));
+    }
+    Ok(Ending {
+        content_type: content_type.to_owned(),
+        metadata,
         ..Ending::default()
-    };
+    })
+}
+
+fn metadata_of(headers: &HeaderMap) -> Result<HashMap<String, String>> {
+    let mut metadata = HashMap::<String, String>::new();
     for (header, value) in headers {
-        let name = match header.as_str().strip_prefix(USER_PREFIX) {
-            Some(name)
-                if name.is_empty()
-                    || is_reserved(name)
-                    || !name
-                        .bytes()
-                        .all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte)) =>
-            {
-                return Code::InvalidArgument.fail(format!(
-                    "{header} is reserved, or has other characters than letters, digits, `-`, `_` and `.`"
-                ));
-            }
-            Some(name) => name.to_owned(),
-            None if CONTENT_HEADERS.contains(&header.as_str()) => format!("http.{header}"),
-            None => continue,
+        let Some(name) = stored_name(header.as_str())? else {
+            continue;
         };
-        let mut value = str::from_utf8(value.as_bytes())
-            .or_else(|_| Code::InvalidArgument.fail(format!("{header} must be UTF-8")))?
-            .replace('\t', " ");
+        let Ok(value) = str::from_utf8(value.as_bytes()) else {
+            return Code::InvalidArgument.fail(format!("{header} must be UTF-8"));
+        };
+        // A header may contain tabs, but metadata may contain no control characters.
+        let mut value = value.replace('\t', " ");
         if header == "content-encoding" {
-            value = value
-                .split(',')
-                .map(str::trim)
-                .filter(|coding| *coding != "aws-chunked")
-                .collect::<Vec<_>>()
-                .join(", ");
+            value = without_aws_chunked(&value);
             if value.is_empty() {
                 continue;
             }
         }
-        ending
-            .metadata
-            .entry(name)
-            .and_modify(|known| *known = format!("{known},{value}"))
-            .or_insert(value);
+        // A repeated header means the same as one with a list.
+        if let Some(earlier) = metadata.get(&name) {
+            value = format!("{earlier},{value}");
+        }
+        metadata.insert(name, value);
     }
-    let bytes: usize = ending
-        .metadata
-        .iter()
-        .map(|(name, value)| name.len() + value.len())
-        .sum();
-    if bytes > MAX_BYTES || ending.metadata.len() > MAX_VALUES || ending.content_type.len() > MAX_CONTENT_TYPE
-    {
-        return Code::MetadataTooLarge.fail(format!("a file can have {MAX_VALUES} values with {MAX_BYTES} bytes in all, and a type of {MAX_CONTENT_TYPE} bytes"));
-    }
-    Ok(ending)
+    Ok(metadata)
 }
 
-pub(crate) fn set(headers: &mut HeaderMap, name: &str, value: &str) -> Result<()> {
-    let (Ok(header), Ok(value)) = (HeaderName::try_from(name), HeaderValue::try_from(value)) else {
-        return Code::InvalidArgument.fail(format!("{name} cannot be sent as a header"));
+/// Returns a header's name in the metadata; `None` if the header is not stored.
+fn stored_name(header: &str) -> Result<Option<String>> {
+    if CONTENT_HEADERS.contains(&header) {
+        return Ok(Some(format!("{CONTENT_HEADER_PREFIX}{header}")));
+    }
+    let Some(name) = header.strip_prefix(USER_PREFIX) else {
+        return Ok(None);
     };
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+    if name.is_empty() || is_reserved(name) || !name.bytes().all(is_allowed) {
+        return Code::InvalidArgument.fail(format!(
+            "{header} is reserved, or has other characters than letters, digits, `-`, `_` and `.`"
+        ));
+    }
+    Ok(Some(name.to_owned()))
+}
+
+/// `aws-chunked` describes the body of the request, not the stored content.
+fn without_aws_chunked(codings: &str) -> String {
+    let remaining: Vec<_> = codings
+        .split(',')
+        .map(str::trim)
+        .filter(|coding| *coding != "aws-chunked")
+        .collect();
+    remaining.join(", ")
+}
+
+/// Sets a header whose name or value may be invalid, because it comes from a client.
+pub(crate) fn set(headers: &mut HeaderMap, name: &str, value: &str) -> Result<()> {
+    let invalid = || Code::InvalidArgument.with(format!("{name} cannot be sent as a header"));
+    let header = HeaderName::try_from(name).map_err(|_| invalid())?;
+    let value = HeaderValue::try_from(value).map_err(|_| invalid())?;
     headers.insert(header, value);
     Ok(())
 }
 
 /// Reverses [`describe`].
 pub(super) fn headers_of(file: &FileRecord) -> Result<HeaderMap> {
-    let (mut headers, guess) = (
-        HeaderMap::new(),
-        mime_guess::from_path(&file.file_id)
-            .first_raw()
-            .unwrap_or("application/octet-stream"),
-    );
-    set(
-        &mut headers,
-        "content-type",
-        if file.content_type.is_empty() {
-            guess
-        } else {
-            &file.content_type
-        },
-    )?;
+    let mut headers = HeaderMap::new();
+    set(&mut headers, "content-type", content_type_of(file))?;
     for (name, value) in &file.metadata {
-        match name.strip_prefix("http.") {
-            Some(header) if CONTENT_HEADERS.contains(&header) => set(&mut headers, header, value)?,
-            _ if is_reserved(name) => {}
-            _ => set(&mut headers, &format!("{USER_PREFIX}{name}"), value)?,
+        // Other clients can store any name, so the prefix alone must not let them set a header such as a cookie.
+        if let Some(header) = name.strip_prefix(CONTENT_HEADER_PREFIX)
+            && CONTENT_HEADERS.contains(&header)
+        {
+            set(&mut headers, header, value)?;
+        } else if !is_reserved(name) {
+            set(&mut headers, &format!("{USER_PREFIX}{name}"), value)?;
         }
     }
     Ok(headers)
+}
+
+/// Returns the stored type, or else a guess from the file's extension.
+fn content_type_of(file: &FileRecord) -> &str {
+    if !file.content_type.is_empty() {
+        return &file.content_type;
+    }
+    let guess = mime_guess::from_path(&file.file_id).first_raw();
+    guess.unwrap_or("application/octet-stream")
 }

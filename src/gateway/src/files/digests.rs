@@ -1,4 +1,7 @@
 //! ETags and the checksums of S3.
+//!
+//! The gateway computes them while it receives a file, and stores them in its metadata as `SIZE ETAG` or
+//! `SIZE ETAG ALGORITHM CHECKSUM`. For an encrypted file, that text is encrypted and then encoded in Base64.
 
 use crc_fast::CrcAlgorithm;
 use data_encoding::BASE64;
@@ -21,8 +24,40 @@ pub(crate) enum Algorithm {
     Sha256,
 }
 
+/// One kind of CRC. The library returns each kind as a `u64`, and S3 sends it as big-endian bytes.
+#[derive(Clone, Copy)]
+pub(crate) struct Crc {
+    parameters: CrcAlgorithm,
+    length_in_bytes: usize,
+}
+
+impl Crc {
+    fn bytes_of(self, value: u64) -> Vec<u8> {
+        let bytes = value.to_be_bytes();
+        bytes[bytes.len() - self.length_in_bytes..].to_vec()
+    }
+
+    fn value_of(bytes: &[u8]) -> u64 {
+        bytes
+            .iter()
+            .fold(0, |value, byte| (value << 8) | u64::from(*byte))
+    }
+
+    /// Computes the CRC of a whole from the CRCs and sizes of its parts, without their content.
+    fn combine(self, parts: &[(Vec<u8>, u64)]) -> Vec<u8> {
+        let mut whole = 0;
+        for (checksum, size) in parts {
+            if *size > 0 {
+                whole = crc_fast::checksum_combine(self.parameters, whole, Self::value_of(checksum), *size);
+            }
+        }
+        self.bytes_of(whole)
+    }
+}
+
+/// A checksum that is being computed.
 pub(super) enum Hasher {
-    Crc(Box<crc_fast::Digest>, usize),
+    Crc { kind: Crc, state: Box<crc_fast::Digest> },
     Sha(Box<Context>),
 }
 
@@ -52,49 +87,55 @@ impl Algorithm {
         }
     }
 
+    /// Returns the name of the header or trailer that carries such a checksum.
     pub(crate) fn header(self) -> String {
         format!("x-amz-checksum-{}", self.name().to_lowercase())
     }
 
-    /// Returns its parameters and its length in bytes, if it is a CRC.
-    pub(crate) const fn crc(self) -> Option<(CrcAlgorithm, usize)> {
+    /// Returns `None` if the algorithm is not a CRC.
+    pub(crate) const fn crc(self) -> Option<Crc> {
         match self {
-            Self::Crc32 => Some((CrcAlgorithm::Crc32IsoHdlc, 4)),
-            Self::Crc32c => Some((CrcAlgorithm::Crc32Iscsi, 4)),
-            Self::Crc64nvme => Some((CrcAlgorithm::Crc64Nvme, 8)),
+            Self::Crc32 => Some(Crc {
+                parameters: CrcAlgorithm::Crc32IsoHdlc,
+                length_in_bytes: 4,
+            }),
+            Self::Crc32c => Some(Crc {
+                parameters: CrcAlgorithm::Crc32Iscsi,
+                length_in_bytes: 4,
+            }),
+            Self::Crc64nvme => Some(Crc {
+                parameters: CrcAlgorithm::Crc64Nvme,
+                length_in_bytes: 8,
+            }),
             Self::Sha1 | Self::Sha256 => None,
         }
     }
 
     pub(super) fn hasher(self) -> Hasher {
-        match self.crc() {
-            Some((crc, length)) => Hasher::Crc(Box::new(crc_fast::Digest::new(crc)), length),
-            None => Hasher::Sha(Box::new(Context::new(if self == Self::Sha1 {
-                &SHA1_FOR_LEGACY_USE_ONLY
-            } else {
-                &SHA256
-            }))),
+        if let Some(kind) = self.crc() {
+            let state = Box::new(crc_fast::Digest::new(kind.parameters));
+            return Hasher::Crc { kind, state };
         }
+        let sha = if self == Self::Sha1 {
+            &SHA1_FOR_LEGACY_USE_ONLY
+        } else {
+            &SHA256
+        };
+        Hasher::Sha(Box::new(Context::new(sha)))
     }
 
-    /// Returns the checksum of parts with these checksums and sizes: that of their content, or else that of their checksums.
+    /// Returns the checksum of a file whose parts have these checksums and sizes.
+    ///
+    /// S3 has two kinds. `FULL_OBJECT` (`of_content`) is the checksum of the content, which is possible only for a CRC.
+    /// `COMPOSITE` is the checksum of the parts' checksums, followed by a dash and the number of parts.
     pub(crate) fn join(self, parts: &[(Vec<u8>, u64)], of_content: bool) -> Checksum {
-        let value = if let Some((crc, length)) = self.crc().filter(|_| of_content) {
-            let number = |bytes: &[u8]| {
-                bytes
-                    .iter()
-                    .fold(0, |number, byte| number << 8 | u64::from(*byte))
-            };
-            let whole = parts
-                .iter()
-                .filter(|(_, size)| *size > 0)
-                .fold(0, |whole, (own, size)| {
-                    crc_fast::checksum_combine(crc, whole, number(own), *size)
-                });
-            BASE64.encode(&whole.to_be_bytes()[8 - length..])
+        let value = if of_content && let Some(crc) = self.crc() {
+            BASE64.encode(&crc.combine(parts))
         } else {
             let mut hasher = self.hasher();
-            parts.iter().for_each(|(own, _)| hasher.update(own));
+            for (checksum, _size) in parts {
+                hasher.update(checksum);
+            }
             format!("{}-{}", BASE64.encode(&hasher.finish()), parts.len())
         };
         Checksum {
@@ -107,15 +148,15 @@ impl Algorithm {
 impl Hasher {
     pub(super) fn update(&mut self, bytes: &[u8]) {
         match self {
-            Self::Crc(crc, _) => crc.update(bytes),
-            Self::Sha(sha) => sha.update(bytes),
+            Self::Crc { state, .. } => state.update(bytes),
+            Self::Sha(state) => state.update(bytes),
         }
     }
 
     pub(super) fn finish(self) -> Vec<u8> {
         match self {
-            Self::Crc(crc, length) => crc.finalize().to_be_bytes()[8 - length..].to_vec(),
-            Self::Sha(sha) => sha.finish().as_ref().to_vec(),
+            Self::Crc { kind, state } => kind.bytes_of(state.finalize()),
+            Self::Sha(state) => state.finish().as_ref().to_vec(),
         }
     }
 }
@@ -123,6 +164,7 @@ impl Hasher {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Checksum {
     pub(crate) algorithm: Algorithm,
+    /// In Base64, as clients send it.
     pub(crate) value: String,
 }
 
@@ -135,40 +177,60 @@ pub(crate) struct Digests {
 }
 
 impl Digests {
+    /// Returns the ETag as a response has it.
     pub(crate) fn quoted(&self) -> String {
         format!("\"{}\"", self.etag)
     }
 
-    /// Returns the value to store. Those of an encrypted file would reveal its content to a guess.
+    /// Returns the value to store. An encrypted file needs its key: plain digests would confirm a guess of its content.
     pub(crate) fn encode(&self, key: Option<&EncryptionKey>) -> Result<String> {
-        let checksum = self
-            .checksum
-            .as_ref()
-            .map(|Checksum { algorithm, value }| format!(" {} {value}", algorithm.name()));
-        let text = format!("{} {}{}", self.size, self.etag, checksum.unwrap_or_default());
-        match key {
-            Some(key) => Ok(BASE64.encode(&key.encrypt(text.as_bytes()).map_err(Failure::internal)?)),
-            None => Ok(text),
+        let mut text = format!("{} {}", self.size, self.etag);
+        if let Some(checksum) = &self.checksum {
+            text.push_str(&format!(" {} {}", checksum.algorithm.name(), checksum.value));
         }
+        let Some(key) = key else {
+            return Ok(text);
+        };
+        let encrypted = key.encrypt(text.as_bytes()).map_err(Failure::internal)?;
+        Ok(BASE64.encode(&encrypted))
     }
 
+    /// Reverses [`Self::encode`]. Returns `None` for any other text, which other clients can store.
     fn decode(stored: &str, key: Option<&EncryptionKey>) -> Option<Self> {
-        let mut bytes = stored.as_bytes().to_vec();
-        if let Some(key) = key {
-            bytes = BASE64.decode(&bytes).ok()?;
-            key.decrypt(&mut bytes).ok()?;
+        let Some(key) = key else {
+            return Self::parse(stored);
+        };
+        let mut bytes = BASE64.decode(stored.as_bytes()).ok()?;
+        key.decrypt(&mut bytes).ok()?;
+        Self::parse(str::from_utf8(&bytes).ok()?)
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        let mut words = text.split(' ');
+        let size = words.next()?.parse().ok()?;
+        let etag = words.next()?.to_owned();
+        let mut checksum = None;
+        if let Some(name) = words.next()
+            && let Some(value) = words.next()
+            && let Ok(algorithm) = Algorithm::named(name)
+        {
+            checksum = Some(Checksum {
+                algorithm,
+                value: value.to_owned(),
+            });
         }
-        let mut words = str::from_utf8(&bytes).ok()?.split(' ');
-        Some(Self {
-            size: words.next()?.parse().ok()?,
-            etag: words.next()?.to_owned(),
-            checksum: words.next().zip(words.next()).and_then(|(name, value)| {
-                Some(Checksum {
-                    algorithm: Algorithm::named(name).ok()?,
-                    value: value.to_owned(),
-                })
-            }),
-        })
+        Some(Self { size, etag, checksum })
+    }
+
+    /// Returns digests for a file that no gateway has written. Its ETag changes whenever its hash does.
+    fn derive(file_hash: &str, size: u64) -> Self {
+        let hash = blake3::hash(file_hash.as_bytes()).to_hex();
+        Self {
+            size,
+            // This is the form of a multipart upload's ETag, so S3 clients do not take it for an MD5 hash.
+            etag: format!("{}-1", &hash[..32]),
+            checksum: None,
+        }
     }
 }
 
@@ -177,21 +239,19 @@ impl Files {
         self.digests(&file.digests, &file.file_hash, file.file_size)
     }
 
+    /// Returns the digests that are stored with a file, or derived ones if those are missing or invalid.
     pub(super) fn digests(&self, stored: &str, file_hash: &str, size: i64) -> Digests {
-        let (key, size) = (
-            self.gateway
-                .encryption
-                .iter()
-                .find(|key| Some(key.id()) == key_id_of(file_hash)),
-            size.unsigned_abs(),
-        );
-        // A joined file inherits the metadata of its first source. The suffix tells S3 clients that an ETag is no MD5 hash.
-        Digests::decode(stored, key)
-            .filter(|digests| digests.size == size)
-            .unwrap_or_else(|| Digests {
-                size,
-                etag: format!("{}-1", &blake3::hash(file_hash.as_bytes()).to_hex()[..32]),
-                checksum: None,
-            })
+        let size = size.unsigned_abs();
+        let key_id = key_id_of(file_hash);
+        let key = self
+            .gateway
+            .encryption
+            .iter()
+            .find(|key| Some(key.id()) == key_id);
+        match Digests::decode(stored, key) {
+            // A joined file inherits the metadata of its first source. The size shows that those digests are not its own.
+            Some(digests) if digests.size == size => digests,
+            _ => Digests::derive(file_hash, size),
+        }
     }
 }
