@@ -26,7 +26,7 @@ const PAUSE: Duration = Duration::from_secs(120);
 
 /// What the transfers of a batch have in common. Each has its own ticket, but they share the identities of a connection.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(crate) struct Destination {
+pub(crate) struct BatchKey {
     pub(crate) url: Url,
     pub(crate) server_name: Option<Arc<str>>,
     pub(crate) shows_certificate: bool,
@@ -35,7 +35,7 @@ pub(crate) struct Destination {
 }
 
 #[derive(Default)]
-pub(crate) struct Batches(Mutex<HashMap<Destination, Arc<Lane>>>);
+pub(crate) struct Batches(Mutex<HashMap<BatchKey, Arc<Lane>>>);
 
 /// The small transfers with one destination. Each holds a reference while it runs.
 pub(crate) struct Lane {
@@ -61,7 +61,7 @@ impl std::fmt::Debug for Batches {
 }
 
 impl Batches {
-    pub(crate) fn enter(&self, destination: Destination) -> Arc<Lane> {
+    pub(crate) fn enter(&self, destination: BatchKey) -> Arc<Lane> {
         let mut lanes = self.0.lock();
         if let Some(lane) = lanes.get(&destination) {
             return Arc::clone(lane);

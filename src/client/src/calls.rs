@@ -3,10 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde::Serialize;
 use zephyrfs_proto::rest;
 
-use crate::{Api, Client, ClientError, Request, RetrySafety};
+use crate::{Api, Client, ClientError};
 
 /// Maximum time of a call, including failover and retries.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -105,15 +104,4 @@ impl Client {
     fn api(&self) -> Api {
         Api::new(Arc::new(self.share()), TIMEOUT)
     }
-}
-
-pub(crate) fn post<'r>(
-    path: &[&'r str],
-    body: &impl Serialize,
-    retry_safety: RetrySafety,
-) -> Result<Request<'r>, ClientError> {
-    Request::post(path, body, retry_safety).map_err(|error| ClientError::InvalidResponse {
-        url: "this request".to_owned(),
-        problem: error.to_string(),
-    })
 }

@@ -13,20 +13,34 @@ const STEP: u64 = 16 << 10;
 /// A transfer may stand still for this many timeouts while others with the same node advance.
 const MAX_TIMEOUTS: u32 = 6;
 
-/// Time of the last progress, and the bytes since then.
 #[derive(Debug)]
-struct Progress(Mutex<(Instant, u64)>);
+struct Progress(Mutex<LastStep>);
+
+#[derive(Debug)]
+struct LastStep {
+    at: Instant,
+    bytes_since: u64,
+}
+
+impl LastStep {
+    fn now() -> Self {
+        Self {
+            at: Instant::now(),
+            bytes_since: 0,
+        }
+    }
+}
 
 impl Progress {
     fn new() -> Self {
-        Self(Mutex::new((Instant::now(), 0)))
+        Self(Mutex::new(LastStep::now()))
     }
 
     fn add(&self, bytes: u64) {
-        let mut progress = self.0.lock();
-        progress.1 = progress.1.saturating_add(bytes);
-        if progress.1 >= STEP {
-            *progress = (Instant::now(), 0);
+        let mut last = self.0.lock();
+        last.bytes_since = last.bytes_since.saturating_add(bytes);
+        if last.bytes_since >= STEP {
+            *last = LastStep::now();
         }
     }
 }
@@ -74,14 +88,15 @@ impl Watch {
 
     /// Discounts a time in which the caller did not wait for the node.
     pub(crate) fn excuse(&self, time: Duration) {
-        self.own.0.lock().0 += time;
+        self.own.0.lock().at += time;
     }
 
     /// Waits for `work`; `None` if the transfer stalls first.
     pub(crate) async fn run<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         let stalled = async {
             loop {
-                let (own, node) = (self.own.0.lock().0, self.node.0.lock().0);
+                let own = self.own.0.lock().at;
+                let node = self.node.0.lock().at;
                 let deadline = (own.max(node) + self.timeout).min(own + self.timeout * MAX_TIMEOUTS);
                 if deadline <= Instant::now() {
                     return;
@@ -109,7 +124,8 @@ mod tests {
     async fn transfer_stalls_without_progress_of_its_own_or_of_its_node() {
         // Bytes per second of this transfer and of another one, and the seconds until the stall.
         for (own, other, expected) in [(STEP, 0, None), (1, 0, Some(10)), (0, STEP, Some(60))] {
-            let (stalls, began) = (Stalls::default(), Instant::now());
+            let stalls = Stalls::default();
+            let began = Instant::now();
             let [watch, second] = [(); 2].map(|()| stalls.watch("node", Duration::from_secs(10)));
             let transfer = async {
                 for _ in 0..100 {

@@ -5,6 +5,7 @@ use std::fmt::Display;
 use axum::http::StatusCode;
 use axum::response::{AppendHeaders, IntoResponse, Response};
 use axum::{Extension, Json};
+use zephyrfs_client::relay::{DetailedError, SpoolError};
 use zephyrfs_client::{ApiError, Cause, ClientError, TransferError};
 
 pub(crate) type Result<T, E = Failure> = std::result::Result<T, E>;
@@ -95,6 +96,15 @@ impl Failure {
         Code::InternalError.with(error)
     }
 
+    /// Converts the error of a request that the SDK has made in the course of a transfer.
+    fn of_transfer_request(error: ApiError) -> Self {
+        match error.status() {
+            // These are not about the client's file: an upload has ended or lacks copies. Clients must try again.
+            Some(StatusCode::NOT_FOUND | StatusCode::CONFLICT) => Code::ServiceUnavailable.with(error),
+            _ => error.into(),
+        }
+    }
+
     pub(crate) const fn concerns_operator(&self) -> bool {
         matches!(
             self.code,
@@ -151,16 +161,26 @@ impl From<ApiError> for Failure {
     }
 }
 
+impl From<DetailedError> for Failure {
+    fn from(error: DetailedError) -> Self {
+        match error {
+            DetailedError::RequestRefused(error) => Self::of_transfer_request(error),
+            DetailedError::FileRefused(refusal) => ApiError::of_refusal(refusal).into(),
+            DetailedError::Spool(SpoolError::Full) => {
+                Code::SlowDown.with("slow transfers fill the gateway's --spool-size; retry later")
+            }
+            DetailedError::Spool(SpoolError::Io(error)) => {
+                Code::SlowDown.with(format!("the gateway cannot use its TMPDIR: {error}"))
+            }
+            DetailedError::Other(error) => error.into(),
+        }
+    }
+}
+
 impl From<TransferError> for Failure {
     fn from(error: TransferError) -> Self {
         match error {
-            // An upload has ended or lacks copies. Clients must try again.
-            TransferError::Client(error)
-                if matches!(error.status(), Some(StatusCode::NOT_FOUND | StatusCode::CONFLICT)) =>
-            {
-                Code::ServiceUnavailable.with(error)
-            }
-            TransferError::Client(error) => error.into(),
+            TransferError::Client(error) => Self::of_transfer_request(error.into()),
             error @ TransferError::IdMismatch(_) => Code::BadDigest.with(error),
             error @ TransferError::TooFewCopies { .. } => Code::ServiceUnavailable.with(format!(
                 "{error} (a network with one node needs a policy with --copies 1)"

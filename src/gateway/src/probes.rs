@@ -84,7 +84,10 @@ async fn ready(State(gateway): State<Arc<Gateway>>) -> Result<&'static str> {
 }
 
 async fn metrics(State(gateway): State<Arc<Gateway>>) -> Result<String> {
-    gateway.metrics.spooled.set(gateway.budgets.spooled() as i64);
+    gateway
+        .metrics
+        .spooled
+        .set(gateway.budgets.content.on_disk() as i64);
     TextEncoder::new()
         .encode_to_string(&gateway.metrics.registry.gather())
         .map_err(Failure::internal)

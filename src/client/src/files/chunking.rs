@@ -1,4 +1,4 @@
-//! Splits a file into chunks and hashes them. Memory usage depends on the number of chunks, not on the file size.
+//! Hashes a file in chunks of a given size. Memory usage depends on the number of chunks, not on the file size.
 //!
 //! The hash of a chunk is the BLAKE3 hash of its content. The id of a chunk is its hash, too. Ids must be unique within
 //! a file, so if content repeats, the ids of the later chunks are derived from the hash and the number of the
@@ -56,14 +56,34 @@ pub fn read(
     progress: impl FnMut(u64, u64),
 ) -> Result<ChunkedFile, TransferError> {
     let metadata = fs::metadata(path).map_err(|source| cannot_read(path, source))?;
-    read_known((path, &metadata), (chunk_size, None), false, progress)
+    let format = ChunkFormat {
+        chunk_size,
+        key: None,
+    };
+    read_known(path, &metadata, format, Appends::Refuse, progress)
 }
 
-/// Like [`read`], for a file that was just looked up. With `may_grow`, what is appended in the meantime is left out.
+/// The form in which content is stored.
+#[derive(Clone, Copy)]
+pub(super) struct ChunkFormat<'k> {
+    /// Bytes of content in each chunk but the last.
+    pub(super) chunk_size: u64,
+    pub(super) key: Option<&'k EncryptionKey>,
+}
+
+/// The treatment of bytes that another process appends while a file is read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Appends {
+    Refuse,
+    LeaveOut,
+}
+
+/// Like [`read`], for a file that was just looked up.
 pub(super) fn read_known(
-    (path, metadata): (&Path, &Metadata),
-    (chunk_size, key): Cut<'_>,
-    may_grow: bool,
+    path: &Path,
+    metadata: &Metadata,
+    format: ChunkFormat<'_>,
+    appends: Appends,
     mut progress: impl FnMut(u64, u64),
 ) -> Result<ChunkedFile, TransferError> {
     let unreadable = |source| cannot_read(path, source);
@@ -72,19 +92,19 @@ pub(super) fn read_known(
     let mut file = File::open(path).map_err(unreadable)?;
     let before = file.metadata().map_err(unreadable)?;
     require_regular(path, &before)?;
-    let chunk_size = checked_chunk_size(path, before.len(), chunk_size)?;
+    let format = checked(path, before.len(), format)?;
     let limited = (&mut file).take(before.len());
-    let content = cut(limited, (chunk_size, key), |read| progress(read, before.len())).map_err(unreadable)?;
+    let content = hash_chunks(limited, format, |read| progress(read, before.len())).map_err(unreadable)?;
     // The files of some file systems are longer than they claim.
     let excess = file.read(&mut [0]).map_err(unreadable)? as u64;
     let after = file.metadata().map_err(unreadable)?;
     let Some(change) = difference(&before, &after, content.size + excess) else {
         return Ok(content);
     };
-    if may_grow && content.size == before.len() {
+    if appends == Appends::LeaveOut && content.size == before.len() {
         // Only a second pass can tell appending from other changes.
         file.rewind().map_err(unreadable)?;
-        let again = cut((&mut file).take(content.size), (chunk_size, key), |_| {}).map_err(unreadable)?;
+        let again = hash_chunks((&mut file).take(content.size), format, |_| {}).map_err(unreadable)?;
         if again == content && file.metadata().map_err(unreadable)?.len() > content.size {
             return Ok(content);
         }
@@ -101,23 +121,25 @@ pub(super) fn of_reader(
     name: &Path,
     content: impl Read,
     size: u64,
-    (chunk_size, key): Cut<'_>,
+    format: ChunkFormat<'_>,
 ) -> Result<ChunkedFile, TransferError> {
-    let chunk_size = checked_chunk_size(name, size, chunk_size)?;
-    cut(content, (chunk_size, key), |_| {}).map_err(|error| cannot_read(name, error))
+    let format = checked(name, size, format)?;
+    hash_chunks(content, format, |_| {}).map_err(|error| cannot_read(name, error))
 }
 
 pub(super) fn cannot_read(path: &Path, error: io::Error) -> TransferError {
     TransferError::io(format!("read {}", path.display()), error)
 }
 
-fn checked_chunk_size(path: &Path, size: u64, chunk_size: u64) -> Result<u64, TransferError> {
-    let (chunk_size, min_chunk_size) = (chunk_size.max(1), size.div_ceil(MAX_CHUNKS));
+/// Refuses a format with which content of this size would have more chunks than any coordinator accepts.
+fn checked<'k>(path: &Path, size: u64, format: ChunkFormat<'k>) -> Result<ChunkFormat<'k>, TransferError> {
+    let chunk_size = format.chunk_size.max(1);
+    let min_chunk_size = size.div_ceil(MAX_CHUNKS);
     if chunk_size < min_chunk_size {
         let path = path.to_owned();
         return Err(TransferError::TooManyChunks { path, min_chunk_size });
     }
-    Ok(chunk_size)
+    Ok(ChunkFormat { chunk_size, ..format })
 }
 
 fn require_regular(path: &Path, metadata: &Metadata) -> Result<(), TransferError> {
@@ -151,28 +173,28 @@ fn difference(before: &Metadata, after: &Metadata, read: u64) -> Option<String> 
     }
 }
 
-/// Bytes of content in each chunk, and the key that encrypts it.
-pub(super) type Cut<'k> = (u64, Option<&'k EncryptionKey>);
-
-/// With a key, describes the encrypted chunks, and leaves the hash of the whole at zero.
-fn cut(
-    mut reader: impl Read,
-    (chunk_size, key): Cut<'_>,
+fn hash_chunks(
+    reader: impl Read,
+    format: ChunkFormat<'_>,
     progress: impl FnMut(u64),
 ) -> io::Result<ChunkedFile> {
-    let Some(key) = key else {
-        return split(reader, chunk_size, progress);
+    match format.key {
+        Some(key) => split_encrypted(reader, format.chunk_size, key),
+        None => split(reader, format.chunk_size, progress),
+    }
+}
+
+/// Describes the encrypted chunks. The hash of the whole stays zero, because such a file has a seal instead.
+fn split_encrypted(mut reader: impl Read, chunk_size: u64, key: &EncryptionKey) -> io::Result<ChunkedFile> {
+    let mut file = ChunkedFile {
+        size: 0,
+        hash: [0; 32].into(),
+        chunks: Vec::new(),
     };
-    let (mut file, mut frame) = (
-        ChunkedFile {
-            size: 0,
-            hash: [0; 32].into(),
-            chunks: Vec::new(),
-        },
-        Vec::new(),
-    );
+    let mut frame = Vec::new();
     loop {
-        let (mut hasher, mut chunk) = (Hasher::new(), (&mut reader).take(chunk_size));
+        let mut hasher = Hasher::new();
+        let mut chunk = (&mut reader).take(chunk_size);
         loop {
             frame.clear();
             file.size += (&mut chunk).take(FRAME as u64).read_to_end(&mut frame)? as u64;
@@ -181,9 +203,12 @@ fn cut(
                 break;
             }
         }
-        let (hash, size) = (hasher.finalize(), hasher.count());
-        file.chunks
-            .extend((size > 0).then_some(Chunk { id: hash, hash, size }));
+        let size = hasher.count();
+        if size > 0 {
+            let hash = hasher.finalize();
+            file.chunks.push(Chunk { id: hash, hash, size });
+        }
+        // The content has ended within this chunk.
         if chunk.limit() > 0 {
             return Ok(file);
         }
@@ -262,7 +287,7 @@ mod tests {
     use std::io::{self, Read, Write};
     use std::time::{Duration, SystemTime};
 
-    use super::{ChunkedFile, TransferError, read, split};
+    use super::{Appends, ChunkFormat, ChunkedFile, TransferError, read, read_known, split};
 
     fn sizes(content: &ChunkedFile) -> Vec<u64> {
         content.chunks.iter().map(|chunk| chunk.size).collect()
@@ -422,12 +447,12 @@ mod tests {
             let log = tempfile::NamedTempFile::new().unwrap();
             log.as_file().write_all_at(b"line", 0).unwrap();
             let write = |_, _| log.as_file().write_all_at(b"more", offset).unwrap();
-            let read = super::read_known(
-                (log.path(), &log.as_file().metadata().unwrap()),
-                (100, None),
-                true,
-                write,
-            );
+            let metadata = log.as_file().metadata().unwrap();
+            let format = ChunkFormat {
+                chunk_size: 100,
+                key: None,
+            };
+            let read = read_known(log.path(), &metadata, format, Appends::LeaveOut, write);
             assert_eq!(
                 read.ok().map(|content| content.hash),
                 is_appended.then(|| blake3::hash(b"line"))

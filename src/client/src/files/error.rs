@@ -3,9 +3,11 @@
 use std::io;
 use std::path::PathBuf;
 
+use zephyrfs_proto::coordinator::Refusal;
 use zephyrfs_runtime::panics::Panicked;
 
-use crate::{ClientError, RetrySafety};
+use super::spool::SpoolError;
+use crate::{ApiError, ClientError, RetrySafety};
 
 /// Error of a transfer. Texts from servers are unchanged and may contain control characters.
 #[derive(Debug, thiserror::Error)]
@@ -109,6 +111,70 @@ impl TransferError {
                 })
             }
             error => error,
+        }
+    }
+}
+
+/// An error with the details for which [`TransferError`] has no place. That type is released, and cannot get new variants. A relay
+/// needs the details to choose its own response.
+#[derive(Debug, thiserror::Error)]
+pub enum DetailedError {
+    /// The coordinator has refused a whole request.
+    #[error(transparent)]
+    RequestRefused(ApiError),
+    /// The coordinator has refused one file of a request, and a retry would not help.
+    #[error("{}", .0.details)]
+    FileRefused(Refusal),
+    /// Content cannot wait in a temporary file.
+    #[error(transparent)]
+    Spool(#[from] SpoolError),
+    /// An error without further details.
+    #[error(transparent)]
+    Other(#[from] TransferError),
+}
+
+impl DetailedError {
+    /// See [`TransferError::after_unknown_outcome`].
+    pub(super) fn after_unknown_outcome(self) -> Self {
+        match self {
+            Self::Other(error) => Self::Other(error.after_unknown_outcome()),
+            error => error,
+        }
+    }
+}
+
+impl From<ApiError> for DetailedError {
+    fn from(error: ApiError) -> Self {
+        match error.status() {
+            Some(_) => Self::RequestRefused(error),
+            None => Self::Other(error.into()),
+        }
+    }
+}
+
+impl From<ClientError> for DetailedError {
+    fn from(error: ClientError) -> Self {
+        Self::Other(error.into())
+    }
+}
+
+impl From<Panicked> for DetailedError {
+    fn from(panicked: Panicked) -> Self {
+        Self::Other(panicked.into())
+    }
+}
+
+impl From<DetailedError> for TransferError {
+    fn from(error: DetailedError) -> Self {
+        match error {
+            DetailedError::RequestRefused(error) => error.into(),
+            DetailedError::FileRefused(refusal) => Self::Rejected(refusal.details),
+            DetailedError::Spool(error) => {
+                let folder = std::env::temp_dir();
+                let action = format!("keep content in {} (TMPDIR)", folder.display());
+                Self::io(action, error.into())
+            }
+            DetailedError::Other(error) => error,
         }
     }
 }

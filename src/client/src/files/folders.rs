@@ -5,7 +5,7 @@ use zephyrfs_proto::coordinator::{AbortUploadRequest, FileSummary};
 
 use super::attributes::Kind;
 use super::{Files, Outcome, Report, Transfer, TransferError};
-use crate::{ClientError, Request};
+use crate::ClientError;
 
 /// Requests that run at the same time.
 pub(super) const REQUESTS: usize = 32;
@@ -30,13 +30,6 @@ impl Entry {
 /// Returns the start of the ids in a folder.
 pub(super) fn prefix_of(folder: &str) -> String {
     format!("{}/", folder.trim_end_matches('/'))
-}
-
-/// Returns the request for all entries whose ids start with a prefix.
-pub(super) fn all_below(prefix: &str) -> Request<'static> {
-    Request::get(["files"])
-        .query("prefix", prefix)
-        .query("all_kinds", "true")
 }
 
 impl Files {

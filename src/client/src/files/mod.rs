@@ -1,6 +1,7 @@
 //! Stores files on storage nodes and reads them back.
 
 mod attributes;
+mod budget;
 pub mod chunking;
 mod copy;
 mod dry_run;
@@ -11,12 +12,14 @@ mod history;
 mod keys;
 mod listing;
 mod names;
+mod node_list;
 mod put;
 #[doc(hidden)]
 pub mod relay;
 mod report;
 mod restore;
 mod rules;
+mod spool;
 mod suspects;
 mod tickets;
 mod transfer;
@@ -29,6 +32,7 @@ use zephyrfs_runtime::Random;
 
 use crate::{Api, Client, NodeClient};
 pub use copy::CopyOptions;
+use error::DetailedError;
 pub use error::TransferError;
 pub use get::{GetOptions, ReadFiles, StoredFile};
 pub use history::Moment;

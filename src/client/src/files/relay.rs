@@ -3,36 +3,40 @@
 //! Internal: this serves `gateway`, and any release may change it.
 
 use std::net::IpAddr;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use reqwest::header::{AUTHORIZATION, HeaderMap};
-use serde::de::DeserializeOwned;
-use tokio::time::Instant;
 use zephyrfs_proto::coordinator::FileRecord;
 
-pub use super::get::{IdCheck, Layout, Reader};
+pub use super::budget::{Budget, BudgetSizes, SPOOL_UNIT};
+pub use super::error::DetailedError;
+use super::get::{ChunkOwner, Reader};
+pub use super::get::{IdCheck, Layout, VerifiedBytes};
 pub use super::names::unescape;
-pub use super::put::{Ending, Writer};
+use super::node_list::NodeList;
+pub use super::put::{
+    Condition, Ending, MAX_BODY_FILE, Product, Schedule, Segment, StoredStream, StreamSource, StreamWriter,
+    renewal_interval,
+};
 pub use super::rules::{Clash, MoveRules, NameRules, Placement, is_encrypted};
+pub use super::spool::{Spool, SpoolError};
 use super::suspects::Suspects;
-use super::transfer::Nodes;
 use crate::{
-    Access, Api, Client, ClientError, ClientFiles, EncryptionKey, Endpoints, Files, NodeClient, Request,
-    RetrySafety, Token, TransferError,
+    Access, Api, Client, ClientError, ClientFiles, EncryptionKey, Endpoints, Files, NodeClient, Token,
+    TransferError,
 };
 
 /// Outlasts an election, and ends before callers usually give up.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-type NodeList = Option<(Instant, Arc<Nodes>)>;
-
-/// What a call of a relay knows beyond its own experience.
+/// The knowledge that a call of a relay has beyond its own.
 #[derive(Clone, Default)]
 pub(super) struct Relayed {
-    pub(super) nodes: Arc<Mutex<NodeList>>,
+    pub(super) node_list: Arc<Mutex<Option<Arc<NodeList>>>>,
     pub(super) suspects: Arc<Suspects>,
     pub(super) has_token: bool,
 }
@@ -103,24 +107,23 @@ impl Caller {
         self.0.api()
     }
 
-    /// Sends a request to the coordinator.
-    pub async fn ask<T: DeserializeOwned>(&self, mut request: Request<'_>) -> Result<T, ClientError> {
-        request.is_list = request.retry_safety == RetrySafety::ReadOnly;
-        Box::pin(self.0.client.send(&request, TIMEOUT)).await?.read_list()
-    }
-
-    /// Begins to write a file, or the entry of a folder.
-    pub async fn writer(&self, id: &str, is_folder: bool) -> Result<Writer, TransferError> {
-        Box::pin(Writer::new(&self.0, id, is_folder)).await
+    /// Prepares to write a file, or the entry of a folder.
+    pub async fn writer(
+        &self,
+        id: &str,
+        is_folder: bool,
+        budget: &Budget,
+    ) -> Result<StreamWriter, TransferError> {
+        Box::pin(StreamWriter::for_relay(&self.0, id, is_folder, budget)).await
     }
 
     /// Checks that a file can be read with the keys of the relay.
     pub fn layout(&self, record: FileRecord) -> Result<Layout, TransferError> {
-        Layout::of(&self.0, record)
+        Layout::of(record, false, &self.0.keys)
     }
 
-    /// Begins to read.
-    pub fn reader(&self) -> Reader {
-        Reader::new(&self.0)
+    /// Yields the verified bytes of a range of a file.
+    pub fn read(&self, layout: Arc<Layout>, range: Range<u64>, budget: &Budget) -> VerifiedBytes {
+        Reader::new(&self.0, ChunkOwner::CurrentFile).stream(layout, range, budget)
     }
 }

@@ -27,12 +27,12 @@ pub(super) struct Suspects {
 struct Experience {
     at: Instant,
     /// `None` after a success.
-    failure: Option<Failure>,
+    failure: Option<NodeFailure>,
 }
 
 /// The last failure of a node.
 #[derive(Debug, Clone)]
-pub(super) struct Failure {
+pub(super) struct NodeFailure {
     pub(super) reason: String,
     /// It cost a whole timeout, so the node is not even a last resort.
     pub(super) has_hung: bool,
@@ -51,18 +51,19 @@ impl Suspects {
     }
 
     pub(super) fn blame(&self, node: &str, reason: String) {
-        self.record(
-            node,
-            Some(Failure {
-                reason,
-                has_hung: false,
-            }),
-        );
+        let failure = NodeFailure {
+            reason,
+            has_hung: false,
+        };
+        self.record(node, Some(failure));
     }
 
     pub(super) fn blame_for(&self, node: &str, error: &NodeError) {
-        let (reason, has_hung) = (error.to_string(), error.is_stall());
-        self.record(node, Some(Failure { reason, has_hung }));
+        let failure = NodeFailure {
+            reason: error.to_string(),
+            has_hung: error.is_stall(),
+        };
+        self.record(node, Some(failure));
     }
 
     /// Blames a node that others have overtaken, unless it has answered since then.
@@ -72,39 +73,33 @@ impl Suspects {
         }
     }
 
-    fn record(&self, node: &str, failure: Option<Failure>) {
+    fn record(&self, node: &str, failure: Option<NodeFailure>) {
         if let Some(common) = &self.common {
-            common.record(
-                node,
-                failure.clone().map(|failure| Failure {
-                    has_hung: false,
-                    ..failure
-                }),
-            );
+            // Other calls still use the node as a last resort.
+            let shared = failure.clone().map(|failure| NodeFailure {
+                has_hung: false,
+                ..failure
+            });
+            common.record(node, shared);
         }
-        self.nodes.lock().insert(
-            node.to_owned(),
-            Experience {
-                at: Instant::now(),
-                failure,
-            },
-        );
+        let experience = Experience {
+            at: Instant::now(),
+            failure,
+        };
+        self.nodes.lock().insert(node.to_owned(), experience);
     }
 
-    pub(super) fn failure(&self, node: &str) -> Option<Failure> {
-        match self.nodes.lock().get(node) {
-            Some(known) => known.failure_within(AVOIDED_FOR),
-            None => self
-                .common
-                .as_ref()?
-                .nodes
-                .lock()
-                .get(node)?
-                .failure_within(COMMONLY_AVOIDED_FOR),
+    /// Returns the last failure of a node, unless it is old or the node has succeeded since.
+    pub(super) fn failure(&self, node: &str) -> Option<NodeFailure> {
+        if let Some(own) = self.nodes.lock().get(node) {
+            return own.failure_within(AVOIDED_FOR);
         }
+        let common = self.common.as_ref()?.nodes.lock();
+        common.get(node)?.failure_within(COMMONLY_AVOIDED_FOR)
     }
 
-    pub(super) fn all(&self) -> Vec<(String, Failure)> {
+    /// Returns the nodes that have failed recently in this call.
+    pub(super) fn all(&self) -> Vec<(String, NodeFailure)> {
         let nodes = self.nodes.lock();
         nodes
             .iter()
@@ -114,7 +109,11 @@ impl Suspects {
 }
 
 impl Experience {
-    fn failure_within(&self, span: Duration) -> Option<Failure> {
-        self.failure.clone().filter(|_| self.at.elapsed() < span)
+    fn failure_within(&self, span: Duration) -> Option<NodeFailure> {
+        if self.at.elapsed() < span {
+            self.failure.clone()
+        } else {
+            None
+        }
     }
 }

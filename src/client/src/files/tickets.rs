@@ -1,6 +1,6 @@
 //! Tickets for the storage nodes of a chunk.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
@@ -56,14 +56,22 @@ impl Tickets<'_> {
     }
 }
 
+/// A chunk, and the file through which the caller has access to it.
+#[derive(Clone, Copy)]
+pub(super) struct ChunkOfFile<'c> {
+    pub(super) file_id: &'c str,
+    /// Empty unless the chunk belongs to an unfinished upload.
+    pub(super) upload_id: &'c str,
+    pub(super) chunk_id: &'c str,
+}
+
 impl Transfer {
-    /// Asks for tickets for a chunk of a file or its upload, for nodes with these ids and addresses.
+    /// Asks for tickets for a chunk. `addresses` has the nodes, by their id.
     pub(super) async fn tickets(
         &self,
         operation: ChunkOperation,
-        (file_id, upload_id): (&str, &str),
-        chunk_id: &str,
-        nodes: Vec<(&String, &String)>,
+        chunk: ChunkOfFile<'_>,
+        addresses: &BTreeMap<&str, &str>,
     ) -> Result<Tickets<'_>, ClientError> {
         // A relay may reach open nodes that its caller cannot, so the coordinator has to permit those reads too.
         let needs_permission = operation == ChunkOperation::Read
@@ -72,14 +80,14 @@ impl Transfer {
                 .relayed
                 .as_ref()
                 .is_some_and(|relayed| relayed.has_token);
-        let protected = nodes
-            .into_iter()
+        let protected = addresses
+            .iter()
             .filter(|(_, address)| needs_permission || NodeClient::is_encrypted(address));
-        let place = |(id, _): (&String, _)| ChunkOnNode {
-            chunk_id: chunk_id.to_owned(),
-            node_id: id.clone(),
-            file_id: file_id.to_owned(),
-            upload_id: upload_id.to_owned(),
+        let place = |(&node, _): (&&str, _)| ChunkOnNode {
+            chunk_id: chunk.chunk_id.to_owned(),
+            node_id: node.to_owned(),
+            file_id: chunk.file_id.to_owned(),
+            upload_id: chunk.upload_id.to_owned(),
         };
         let places: Vec<_> = protected.map(place).collect();
         let tickets = if places.is_empty() {

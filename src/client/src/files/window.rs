@@ -13,12 +13,19 @@ use super::TransferError;
 const MIN_WIDTH: usize = 4;
 const MAX_WIDTH: usize = 128;
 
+/// Chunks of one file that are sent or read at the same time. The window limits them further.
+pub(super) const CHUNKS_PER_FILE: usize = 16;
+
 /// File descriptors to allow for each chunk in transit. It needs one for each copy, and idle connections stay open.
 const DESCRIPTORS: usize = 16;
 
 /// Bytes in transit at first, and at most. The maximum limits the memory.
 const FIRST_BYTES: u32 = 1 << 20;
 const MAX_BYTES: u32 = 24 << 20;
+
+/// A chunk that arrives within this time shows that the line has room for more.
+const QUICK_LARGE_CHUNK: Duration = Duration::from_secs(5);
+const QUICK_SMALL_CHUNK: Duration = Duration::from_millis(500);
 
 /// Larger chunks are transferred in parts, and need no more memory than this.
 pub(super) const IN_MEMORY: u32 = 8 << 20;
@@ -88,15 +95,21 @@ impl Share<'_> {
     /// Records that the chunk has arrived.
     pub(super) fn finish(self) {
         let bytes = u32::try_from(self.permit.num_permits()).unwrap_or_default();
-        let quick = Duration::from_millis(if bytes >= 128 << 10 { 5_000 } else { 500 });
+        let is_large = bytes >= 128 << 10;
+        let quick = if is_large {
+            QUICK_LARGE_CHUNK
+        } else {
+            QUICK_SMALL_CHUNK
+        };
+        if self.began.elapsed() >= quick {
+            return;
+        }
         let grow = |size: u32| Some(size + bytes).filter(|size| *size <= MAX_BYTES);
-        if self.began.elapsed() < quick
-            && self
-                .window
-                .size
-                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, grow)
-                .is_ok()
-        {
+        let grown = self
+            .window
+            .size
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, grow);
+        if grown.is_ok() {
             self.window.bytes.add_permits(bytes as usize);
         }
     }

@@ -10,21 +10,22 @@ use data_encoding::{BASE64, HEXLOWER};
 use futures::{StreamExt as _, TryStreamExt as _};
 use md5::{Digest as _, Md5};
 use tokio::time::timeout;
+use zephyrfs_client::relay::{Budget, IdCheck, Spool};
 
 use super::digests::Hasher;
-use super::spool::Spool;
-use super::{Algorithm, Budgets, Checksum, Content, Digests, text};
+
+use super::{Algorithm, Budgets, ByteStream, Checksum, Digests, text};
 use crate::failure::{Code, Result};
 
 const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 
-pub(crate) fn stream_of(body: Body) -> Content {
+pub(crate) fn stream_of(body: Body) -> ByteStream {
     body.into_data_stream()
         .map_err(|_| Code::IncompleteBody.with("the body ended early; nothing was stored"))
         .boxed()
 }
 
-/// What a sender says about its content.
+/// The sender's claims about its content.
 #[derive(Default)]
 pub(crate) struct Expected {
     pub(crate) size: Option<u64>,
@@ -57,21 +58,25 @@ impl Expected {
 }
 
 pub(crate) struct Incoming {
-    content: Content,
+    content: ByteStream,
     pub(super) expected: Expected,
+    /// Bytes that have arrived and been hashed, but not taken.
     unread: Bytes,
+    /// Bytes that have arrived.
     pub(super) size: u64,
+    id_check: Option<IdCheck>,
     md5: Md5,
     sha256: Option<Hasher>,
     checksum: Option<Hasher>,
 }
 
 impl Incoming {
-    pub(crate) fn new(content: Content, expected: Expected) -> Self {
+    pub(crate) fn new(content: ByteStream, expected: Expected) -> Self {
         Self {
             content,
             unread: Bytes::new(),
             size: 0,
+            id_check: None,
             md5: Md5::new(),
             sha256: expected.sha256.as_ref().map(|_| Algorithm::Sha256.hasher()),
             checksum: expected.algorithm.map(Algorithm::hasher),
@@ -79,40 +84,70 @@ impl Incoming {
         }
     }
 
-    /// Reads up to `limit` bytes. The last ones come with the digests of all.
-    pub(super) async fn take(&mut self, limit: usize, budgets: &Budgets) -> Result<(Spool, Option<Digests>)> {
-        let mut spool = Spool::default();
-        loop {
-            spool
-                .push(
-                    &self.unread.split_to(self.unread.len().min(limit - spool.len())),
-                    budgets,
-                )
-                .await?;
-            if !self.unread.is_empty() {
-                return Ok((spool, None));
-            }
-            // Frees the buffer of the connection.
-            self.unread = Bytes::new();
-            let next = timeout(IDLE_TIMEOUT, self.content.try_next())
-                .await
-                .or_else(|_| Code::RequestTimeout.fail("the body has stalled; nothing was stored"))??;
-            let Some(bytes) = next else {
-                return Ok((spool, Some(self.verify()?)));
-            };
-            self.size += bytes.len() as u64;
-            self.md5.update(&bytes);
-            self.sha256
-                .iter_mut()
-                .chain(&mut self.checksum)
-                .for_each(|hasher| hasher.update(&bytes));
-            self.unread = bytes;
+    /// If the id of the new file is a hash, requires the content to have it.
+    pub(crate) fn matching_id(self, id: &str) -> Self {
+        Self {
+            id_check: IdCheck::of(id),
+            ..self
         }
     }
 
+    /// Reads up to `limit` bytes. The last ones come with the digests of all.
+    ///
+    /// It returns without them only after it has seen that more follows. So the last bytes never leave before they are checked.
+    pub(super) async fn take(&mut self, limit: u64, budget: &Budget) -> Result<(Spool, Option<Digests>)> {
+        let mut spool = Spool::new(budget, limit);
+        loop {
+            let room = (limit - spool.size()) as usize;
+            let fitting = self.unread.split_to(self.unread.len().min(room));
+            spool.push(&fitting).await?;
+            if !self.unread.is_empty() {
+                return Ok((spool, None));
+            }
+            // Both refer to a buffer of the connection, which can be freed during the wait.
+            drop(fitting);
+            self.unread = Bytes::new();
+            match self.receive().await? {
+                Some(bytes) => self.unread = bytes,
+                None => return Ok((spool, Some(self.verify()?))),
+            }
+        }
+    }
+
+    /// Waits for further bytes, and hashes them.
+    async fn receive(&mut self) -> Result<Option<Bytes>> {
+        let Ok(next) = timeout(IDLE_TIMEOUT, self.content.try_next()).await else {
+            return Code::RequestTimeout.fail("the body has stalled; nothing was stored");
+        };
+        let Some(bytes) = next? else {
+            return Ok(None);
+        };
+        self.size += bytes.len() as u64;
+        self.md5.update(&bytes);
+        for hasher in self.sha256.iter_mut().chain(&mut self.checksum) {
+            hasher.update(&bytes);
+        }
+        if let Some(id_check) = &mut self.id_check {
+            id_check.update(&bytes);
+        }
+        Ok(Some(bytes))
+    }
+
+    /// Compares the complete body with everything that the sender has claimed.
     fn verify(&mut self) -> Result<Digests> {
-        let (expected, size, md5) = (&self.expected, self.size, self.md5.finalize_reset().to_vec());
-        if let Some(declared) = expected.size.filter(|declared| *declared != size) {
+        let expected = &self.expected;
+        let size = self.size;
+        if self
+            .id_check
+            .take()
+            .is_some_and(|id_check| id_check.finish().is_err())
+        {
+            return Code::BadDigest
+                .fail("an id of 64 hex digits must be the BLAKE3 or SHA-256 hash of the content");
+        }
+        if let Some(declared) = expected.size
+            && declared != size
+        {
             return Code::IncompleteBody.fail(format!(
                 "the body has {size} bytes instead of {declared}; nothing was stored"
             ));
@@ -121,22 +156,21 @@ impl Incoming {
             return Code::XAmzContentSHA256Mismatch
                 .fail("the body differs from the signed one; nothing was stored");
         }
+        let md5 = self.md5.finalize_reset().to_vec();
         let value = self.checksum.take().map(|hasher| BASE64.encode(&hasher.finish()));
-        if expected.md5.as_ref().is_some_and(|given| *given != md5)
-            || expected
-                .checksum
-                .get()
-                .is_some_and(|given| Some(given) != value.as_ref())
-        {
+        let has_wrong_md5 = expected.md5.as_ref().is_some_and(|given| *given != md5);
+        let has_wrong_checksum = expected
+            .checksum
+            .get()
+            .is_some_and(|given| Some(given) != value.as_ref());
+        if has_wrong_md5 || has_wrong_checksum {
             return Code::BadDigest.fail("the body does not match its checksum; nothing was stored");
         }
+        let checksum = expected.algorithm.zip(value);
         Ok(Digests {
             size,
             etag: HEXLOWER.encode(&md5),
-            checksum: expected
-                .algorithm
-                .zip(value)
-                .map(|(algorithm, value)| Checksum { algorithm, value }),
+            checksum: checksum.map(|(algorithm, value)| Checksum { algorithm, value }),
         })
     }
 
@@ -147,13 +181,14 @@ impl Incoming {
         budgets: &Budgets,
         parse: impl FnOnce(&str) -> Result<T>,
     ) -> Result<T> {
-        let (spool, Some(digests)) = self.take(limit, budgets).await? else {
+        let (spool, Some(digests)) = self.take(limit as u64, &budgets.content).await? else {
             return Code::EntityTooLarge.fail(format!("the body may have at most {limit} bytes"));
         };
-        let _memory = budgets.transit(digests.size).await?;
-        parse(
-            &zephyrfs_runtime::text::decode(&spool.into_bytes().await?)
-                .or_else(|_| Code::InvalidArgument.fail("the body must be text in UTF-8"))?,
-        )
+        let _memory = budgets.content.transit(digests.size).await?;
+        let bytes = spool.into_bytes().await?;
+        let Ok(text) = zephyrfs_runtime::text::decode(&bytes) else {
+            return Code::InvalidArgument.fail("the body must be text in UTF-8");
+        };
+        parse(&text)
     }
 }

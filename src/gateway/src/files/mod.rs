@@ -5,11 +5,11 @@ mod conditions;
 mod description;
 mod digests;
 mod download;
-mod hash_ids;
+
 mod incoming;
 mod object;
 pub(crate) mod ranges;
-mod spool;
+
 #[cfg(test)]
 mod tests;
 mod upload;
@@ -21,10 +21,10 @@ use axum::http::{HeaderMap, Uri};
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC};
-use serde::de::DeserializeOwned;
+
 use zephyrfs_client::api::FolderQuery;
-use zephyrfs_client::relay::{Caller, NameRules, is_encrypted};
-use zephyrfs_client::{Api, ApiError, Request};
+use zephyrfs_client::relay::{Caller, Condition, NameRules, is_encrypted};
+use zephyrfs_client::{Api, ApiError};
 use zephyrfs_proto::coordinator::{ComposeFileRequest, FileSummary};
 
 use crate::failure::{Code, Failure, Result};
@@ -33,13 +33,13 @@ pub(crate) use budgets::Budgets;
 pub(crate) use conditions::Conditions;
 pub(crate) use description::{CONTENT_HEADERS, describe, set};
 pub(crate) use digests::{Algorithm, Checksum, DIGESTS, Digests};
-pub(crate) use hash_ids::matching_id;
+
 pub(crate) use incoming::{Expected, Incoming, stream_of};
 pub(crate) use object::{LargeFiles, Object, Revision};
-pub(crate) use upload::{MAX_FILE_SIZE, Target};
+pub(crate) use upload::WriteTarget;
 
 /// Content in transit. It is complete only if it ends without an error.
-pub(crate) type Content = BoxStream<'static, Result<Bytes>>;
+pub(crate) type ByteStream = BoxStream<'static, Result<Bytes>>;
 
 /// Characters to encode in a part of a URL, and in a path.
 pub(crate) const COMPONENT: &AsciiSet = &NON_ALPHANUMERIC
@@ -70,11 +70,6 @@ pub(crate) struct Files {
 }
 
 impl Files {
-    pub(crate) async fn ask<T: DeserializeOwned>(&self, request: Request<'_>) -> Result<T> {
-        let _turn = self.gateway.budgets.lookup().await?;
-        Ok(self.caller.ask(request).await?)
-    }
-
     /// Returns the client of the coordinator. Reads should go through [`Self::look_up`].
     pub(crate) fn api(&self) -> Api {
         self.caller.api()
@@ -129,26 +124,31 @@ impl Files {
         Ok(())
     }
 
-    /// Checks the conditions of a write. Returns the hash that the file must still have when the write takes effect.
-    pub(crate) async fn replaces(&self, id: &str, conditions: &Conditions) -> Result<Option<String>> {
+    /// Checks the conditions of a request. Returns the one that the coordinator checks again when the write takes effect.
+    pub(crate) async fn write_condition(&self, id: &str, conditions: &Conditions) -> Result<Condition> {
         if !conditions.limits_writes() {
-            return Ok(None);
+            return Ok(Condition::Any);
         }
-        match self.summary(id).await? {
-            None if conditions.needs_file() => Code::NoSuchKey.fail(format!("there is no file {id}")),
-            None => Ok(Some(String::new())),
-            Some(file) => conditions
-                .check_write(&self.digests_of(&file).etag, file.written_at)
-                .map(|()| Some(file.file_hash)),
-        }
+        let Some(file) = self.summary(id).await? else {
+            if conditions.needs_file() {
+                return Code::NoSuchKey.fail(format!("there is no file {id}"));
+            }
+            return Ok(Condition::Absent);
+        };
+        conditions.check_write(&self.digests_of(&file).etag, file.written_at)?;
+        Ok(Condition::Hash(file.file_hash))
     }
 
     pub(crate) async fn delete(&self, id: &str, conditions: &Conditions) -> Result<()> {
         let api = self.api();
-        let deletion = match self.replaces(id, conditions).await?.as_deref() {
-            None => api.delete_file(id),
-            Some("") => return Code::NoSuchKey.fail(format!("there is no file {id} with a hash to compare")),
-            Some(hash) => api.delete_file_with_hash(id, hash).map_err(Failure::internal)?,
+        let deletion = match self.write_condition(id, conditions).await? {
+            Condition::Any => api.delete_file(id),
+            Condition::Hash(hash) if !hash.is_empty() => {
+                api.delete_file_with_hash(id, &hash).map_err(Failure::internal)?
+            }
+            Condition::Absent | Condition::Hash(_) => {
+                return Code::NoSuchKey.fail(format!("there is no file {id} with a hash to compare"));
+            }
         };
         deletion.await?;
         Ok(())

@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use tokio::sync::OwnedSemaphorePermit;
-use zephyrfs_client::Request;
+use zephyrfs_client::Moment;
+use zephyrfs_client::api::{ApiCall, FileVersion};
 use zephyrfs_client::relay::Layout;
 use zephyrfs_proto::coordinator::{FileRecord, GetFileInfoResponse};
 
@@ -29,8 +30,9 @@ pub(crate) enum Revision<'r> {
 pub(crate) struct Object {
     /// Without its chunks.
     pub(crate) record: FileRecord,
-    pub(crate) layout: Layout,
+    pub(crate) layout: Arc<Layout>,
     pub(crate) digests: Digests,
+    /// The budget for the list of chunks. Only a large file needs one.
     memory: Option<OwnedSemaphorePermit>,
 }
 
@@ -51,14 +53,21 @@ impl LargeFiles {
 
 impl Files {
     pub(crate) async fn open(&self, id: &str, revision: Revision<'_>) -> Result<Arc<Object>> {
-        let earlier = |name, value: &str| Request::get(["file-version"]).query("id", id).query(name, value);
-        match revision {
-            Revision::Version(version) => return self.load(earlier("version", version)).await,
-            Revision::Upload(upload) => return self.load(earlier("upload_id", upload)).await,
-            Revision::Current => {}
-        }
+        let api = self.api();
+        let lookup = match revision {
+            Revision::Current => return self.open_current(id).await,
+            Revision::Version(version) => {
+                api.file_version(id, FileVersion::At(&Moment::Version(version.to_owned())))
+            }
+            Revision::Upload(upload) => api.file_version(id, FileVersion::Upload(upload)),
+        };
+        self.load(lookup).await
+    }
+
+    async fn open_current(&self, id: &str) -> Result<Arc<Object>> {
+        let large_files = &self.gateway.large_files;
         // The summary shows that the file is unchanged, and that this caller may see it.
-        if let Some(known) = self.gateway.large_files.find(id)
+        if let Some(known) = large_files.find(id)
             && let Some(now) = self.summary(id).await?
             && now.file_hash == known.record.file_hash
             && now.written_at == known.record.written_at
@@ -66,24 +75,19 @@ impl Files {
             return Ok(known);
         }
         let asked_at = chrono::Utc::now().timestamp();
-        let object = self.load(Request::get(["files", id])).await?;
+        let object = self.load(self.api().file_info(id)).await?;
         // New metadata within the same second would go unnoticed.
-        if object.memory.is_some() && object.record.written_at + 2 < asked_at {
-            self.gateway
-                .large_files
-                .0
-                .lock()
-                .push((Instant::now(), Arc::clone(&object)));
+        let is_settled = object.record.written_at + 2 < asked_at;
+        if object.memory.is_some() && is_settled {
+            large_files.0.lock().push((Instant::now(), Arc::clone(&object)));
         }
         Ok(object)
     }
 
-    async fn load(&self, request: Request<'_>) -> Result<Arc<Object>> {
-        let mut record = self
-            .ask::<GetFileInfoResponse>(request)
-            .await?
-            .file_info
-            .ok_or_else(|| Code::InternalError.with("the coordinator sent no file"))?;
+    async fn load(&self, lookup: ApiCall<'_, GetFileInfoResponse>) -> Result<Arc<Object>> {
+        let Some(mut record) = self.look_up(lookup).await?.file_info else {
+            return Code::InternalError.fail("the coordinator sent no file");
+        };
         if record
             .attributes
             .as_ref()
@@ -92,27 +96,30 @@ impl Files {
             return Code::NoSuchKey.fail("this is a symbolic link; `coordinator file get` reads it");
         }
         let chunks = std::mem::take(&mut record.chunks);
-        let reserve = || self.gateway.budgets.chunks(chunks.len());
-        let memory = (chunks.len() > MANY_CHUNKS)
-            .then(|| {
-                reserve().or_else(|_| {
-                    self.gateway.large_files.0.lock().clear();
-                    reserve()
-                })
-            })
-            .transpose()?;
+        let memory = self.reserve_chunks(chunks.len())?;
+        let layout = self.caller.layout(FileRecord {
+            chunks,
+            ..record.clone()
+        })?;
+        let stored_digests = record.metadata.get(DIGESTS).map_or("", String::as_str);
         Ok(Arc::new(Object {
-            layout: self.caller.layout(FileRecord {
-                chunks,
-                ..record.clone()
-            })?,
-            digests: self.digests(
-                record.metadata.get(DIGESTS).map_or("", String::as_str),
-                &record.file_hash,
-                record.file_size,
-            ),
+            layout: Arc::new(layout),
+            digests: self.digests(stored_digests, &record.file_hash, record.file_size),
             record,
             memory,
         }))
+    }
+
+    /// Reserves memory for the description of a large file. Cached descriptions give way if that is necessary.
+    fn reserve_chunks(&self, count: usize) -> Result<Option<OwnedSemaphorePermit>> {
+        if count <= MANY_CHUNKS {
+            return Ok(None);
+        }
+        let budgets = &self.gateway.budgets;
+        if let Ok(memory) = budgets.chunks(count) {
+            return Ok(Some(memory));
+        }
+        self.gateway.large_files.0.lock().clear();
+        budgets.chunks(count).map(Some)
     }
 }

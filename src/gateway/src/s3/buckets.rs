@@ -14,7 +14,7 @@ use super::call::{Call, id_of};
 use super::listing::{ListEntry, MAX_PAGE};
 use super::xml::Xml;
 use crate::failure::{Code, Failure, Result, found};
-use crate::files::{Conditions, Expected, Incoming, Target};
+use crate::files::{Conditions, Expected, Incoming, WriteTarget};
 
 /// Any region is accepted, as in signatures.
 #[derive(Deserialize)]
@@ -78,17 +78,9 @@ impl Call {
     }
 
     async fn create_entry(&self) -> Result<()> {
-        self.files
-            .store(
-                Target {
-                    id: id_of(&self.bucket, ""),
-                    ending: Ending::default(),
-                    offset: 0,
-                },
-                no_content(),
-            )
-            .await
-            .map(drop)
+        let target = WriteTarget::at_start(id_of(&self.bucket, ""), Ending::default());
+        self.files.store(target, no_content()).await?;
+        Ok(())
     }
 
     /// Keeps a folder without an entry from vanishing with its last object.

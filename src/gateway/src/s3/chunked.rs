@@ -25,7 +25,7 @@ use ring::digest::{Context, SHA256};
 
 use super::signature::SignatureChain;
 use crate::failure::{Code, Failure, Result};
-use crate::files::Content;
+use crate::files::ByteStream;
 
 /// These limit the memory that a body can take. Valid lines have about 100 bytes.
 const MAX_LINE: usize = 256;
@@ -40,7 +40,11 @@ pub(super) struct Trailer {
 }
 
 /// Returns the content of a body. Without `signatures`, any signatures in the body are ignored.
-pub(super) fn decode(body: Content, signatures: Option<SignatureChain>, trailer: Option<Trailer>) -> Content {
+pub(super) fn decode(
+    body: ByteStream,
+    signatures: Option<SignatureChain>,
+    trailer: Option<Trailer>,
+) -> ByteStream {
     let decoder = Box::new(Decoder {
         input: Input {
             body: body.fuse().boxed(),
@@ -63,7 +67,7 @@ fn malformed() -> Failure {
 
 /// Reads lines and bytes from a body, wherever the network has divided it.
 struct Input {
-    body: Content,
+    body: ByteStream,
     unread: Bytes,
 }
 

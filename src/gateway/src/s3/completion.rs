@@ -10,6 +10,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use md5::{Digest as _, Md5};
 use serde::Deserialize;
 use zephyrfs_cipher::{EncryptionKey, key_id_of};
+use zephyrfs_client::relay::MAX_BODY_FILE;
 use zephyrfs_proto::coordinator::{ComposeFileRequest, FileSource};
 use zephyrfs_runtime::panics::isolate;
 
@@ -17,7 +18,7 @@ use super::call::Call;
 use super::multipart::{CHECKSUM, CHECKSUM_TYPE, MAX_PARTS, Upload, algorithm_of};
 use super::objects::CALLS;
 use crate::failure::{Code, Failure, Result, found};
-use crate::files::{Algorithm, DIGESTS, Digests, MAX_FILE_SIZE, Object, Revision};
+use crate::files::{Algorithm, DIGESTS, Digests, Object, Revision};
 
 /// Names in the metadata of the file: runs of equal parts, such as `3x5242880,1x7`, and the session that it came from.
 pub(super) const PART_SIZES: &str = "s3.parts";
@@ -94,7 +95,7 @@ pub(super) fn part_of(object: &Object, number: usize) -> Result<(Range<u64>, Opt
     let run = |text: &str| {
         let (count, size) = text.split_once('x')?;
         Some(std::iter::repeat_n(
-            size.parse::<u64>().ok()?.min(MAX_FILE_SIZE),
+            size.parse::<u64>().ok()?.min(MAX_BODY_FILE),
             count.parse().ok()?,
         ))
     };
@@ -196,7 +197,7 @@ impl Call {
         );
         let file = ComposeFileRequest {
             file_id: self.id(),
-            replaces: self.replaces().await?,
+            replaces: self.check_write().await?.into_field(),
             file_hash: match key {
                 Some(key) => upload.seal(&parts, key).await?,
                 None => String::new(),
@@ -218,8 +219,8 @@ impl Call {
             .iter()
             .fold(0, |sum: u64, part| sum.saturating_add(part.digests.size));
         let given = self.checksum()?;
-        if size > MAX_FILE_SIZE {
-            return Code::EntityTooLarge.fail(format!("a file can have {MAX_FILE_SIZE} bytes"));
+        if size > MAX_BODY_FILE {
+            return Code::EntityTooLarge.fail(format!("a file can have {MAX_BODY_FILE} bytes"));
         }
         let kind = session
             .record

@@ -9,7 +9,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use zephyrfs_cipher::{EncryptionKey, key_id_of};
-use zephyrfs_client::relay::{Ending, NameRules};
+use zephyrfs_client::relay::{Ending, MAX_BODY_FILE, NameRules, Product, renewal_interval};
 use zephyrfs_proto::coordinator::{AbortUploadRequest, ComposeFileRequest, FileSource, FileSummary};
 
 use super::buckets::no_content;
@@ -18,7 +18,7 @@ use super::objects::{CALLS, COPY_SOURCE, headers_of};
 use super::xml::Xml;
 use crate::failure::{Code, Failure, Result, found};
 use crate::files::{
-    Algorithm, Expected, Files, Incoming, MAX_FILE_SIZE, Object, Revision, Target, describe, ranges, set,
+    Algorithm, Expected, Files, Incoming, Object, Revision, WriteTarget, describe, ranges, set,
 };
 
 /// The coordinator puts the first text before the name of a part, and the gateway the second one before the id of a session.
@@ -167,7 +167,8 @@ impl Upload {
     /// Keeps an upload in use from expiring. The session comes last, so that an interrupted renewal is repeated.
     async fn renew(&self, session: &Object) -> Result<()> {
         let limits = self.files.look_up(self.files.api().upload_limits(None)).await?;
-        if chrono::Utc::now().timestamp() - session.record.created_at <= limits.timeout_seconds / 4 {
+        let age = chrono::Utc::now().timestamp() - session.record.created_at;
+        if age <= renewal_interval(&limits).as_secs().cast_signed() {
             return Ok(());
         }
         let renew =
@@ -206,7 +207,7 @@ impl Call {
             rand::random::<u128>() >> 48
         );
         let mut ending = Ending {
-            part: format!("{SESSION}{id}"),
+            product: Product::Part(format!("{SESSION}{id}")),
             ..describe(&self.request.headers)?
         };
         let mut headers = HeaderMap::new();
@@ -236,16 +237,8 @@ impl Call {
         }
         self.require_bucket(&self.bucket).await?;
         self.files.check_target(&self.id(), NameRules::S3).await?;
-        self.files
-            .store(
-                Target {
-                    id: self.id(),
-                    ending,
-                    offset: 0,
-                },
-                no_content(),
-            )
-            .await?;
+        let target = WriteTarget::at_start(self.id(), ending);
+        self.files.store(target, no_content()).await?;
         let xml = self.names().text("UploadId", id);
         let response = self.answer("InitiateMultipartUploadResult", xml).await?;
         Ok((headers, response).into_response())
@@ -268,27 +261,22 @@ impl Call {
                 self.content(body, self.checksum()?, algorithm)?,
             )
         };
-        if size.saturating_mul(number as u64) > MAX_FILE_SIZE {
+        if size.saturating_mul(number as u64) > MAX_BODY_FILE {
             return Code::EntityTooLarge.fail(format!(
-                "{number} parts of this size exceed the limit of {MAX_FILE_SIZE} bytes"
+                "{number} parts of this size exceed the limit of {MAX_BODY_FILE} bytes"
             ));
         }
         upload.renew(&session).await?;
         let ending = Ending {
-            part: upload.name_of(number),
+            product: Product::Part(upload.name_of(number)),
             ..Ending::default()
         };
-        let (digests, _) = self
-            .files
-            .store(
-                Target {
-                    id: self.id(),
-                    ending,
-                    offset: size * (number as u64 - 1),
-                },
-                content,
-            )
-            .await?;
+        let target = WriteTarget {
+            id: self.id(),
+            ending,
+            offset: size * (number as u64 - 1),
+        };
+        let digests = self.files.store(target, content).await?.digests;
         // The upload may have ended meanwhile.
         if let Err(failure) = upload.open(&upload.session).await {
             if failure.code == Code::NoSuchUpload {

@@ -7,7 +7,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use futures::{StreamExt as _, stream};
 use serde::Deserialize;
-use zephyrfs_client::relay::NameRules;
+use zephyrfs_client::relay::{Condition, NameRules};
 use zephyrfs_proto::coordinator::{ComposeFileRequest, FileSource};
 
 use super::call::{Call, id_of, split};
@@ -15,7 +15,9 @@ use super::completion::{PART_SIZES, part_of};
 use super::listing::MAX_PAGE;
 use super::xml::Xml;
 use crate::failure::{Code, Result, found};
-use crate::files::{CONTENT_HEADERS, Conditions, DIGESTS, Digests, Object, Revision, Target, describe, set};
+use crate::files::{
+    CONTENT_HEADERS, Conditions, DIGESTS, Digests, Object, Revision, WriteTarget, describe, set,
+};
 
 pub(super) const COPY_SOURCE: &str = "x-amz-copy-source";
 
@@ -65,12 +67,11 @@ impl Call {
         opened
     }
 
-    /// Checks the conditions of a write; see [`crate::files::Files::replaces`].
-    pub(super) async fn replaces(&self) -> Result<Option<String>> {
+    /// Checks the target and the conditions of a write; see [`crate::files::Files::write_condition`].
+    pub(super) async fn check_write(&self) -> Result<Condition> {
         self.files.check_target(&self.id(), NameRules::S3).await?;
-        self.files
-            .replaces(&self.id(), &Conditions::of(&self.request.headers, ""))
-            .await
+        let conditions = Conditions::of(&self.request.headers, "");
+        self.files.write_condition(&self.id(), &conditions).await
     }
 
     pub(super) async fn get_object(&self) -> Result<Response> {
@@ -109,22 +110,10 @@ impl Call {
         let mut ending = describe(&self.request.headers)?;
         let content = self.content(body, self.checksum()?, None)?;
         self.require_bucket(&self.bucket).await?;
-        ending.replaces = self.replaces().await?;
-        Ok(headers_of(
-            &self
-                .files
-                .store(
-                    Target {
-                        id: self.id(),
-                        ending,
-                        offset: 0,
-                    },
-                    content,
-                )
-                .await?
-                .0,
-        )?
-        .into_response())
+        ending.condition = self.check_write().await?;
+        let target = WriteTarget::at_start(self.id(), ending);
+        let stored = self.files.store(target, content).await?;
+        Ok(headers_of(&stored.digests)?.into_response())
     }
 
     /// Returns the object to copy, if it meets the conditions.
@@ -172,7 +161,7 @@ impl Call {
         let mut copy = ComposeFileRequest {
             file_id: self.id(),
             sources,
-            replaces: self.replaces().await?,
+            replaces: self.check_write().await?.into_field(),
             ..ComposeFileRequest::default()
         };
         if self

@@ -18,7 +18,7 @@ use zephyrfs_client::{Outcome, Token};
 
 use crate::failure::{Code, Result, found};
 use crate::files::{
-    COMPONENT, Conditions, Expected, Files, Incoming, Revision, Target, describe, matching_id, query_of, set,
+    COMPONENT, Conditions, Expected, Files, Incoming, Revision, WriteTarget, describe, query_of, set,
     stream_of, text,
 };
 use crate::gateway::Gateway;
@@ -126,23 +126,17 @@ async fn put(files: &Files, id: String, request: &Parts, body: Body) -> Result<R
             .fail("an id that ends with a slash is a folder; add the name of the file");
     }
     files.check_target(&id, NameRules::BROWSER).await?;
-    ending.replaces = found(files.replaces(&id, &Conditions::of(&request.headers, "")).await)?
-        .ok_or_else(|| Code::PreconditionFailed.with("the file does not exist"))?;
-    let content = matching_id(&id, stream_of(body));
-    let (digests, outcome) = files
-        .store(
-            Target {
-                id,
-                ending,
-                offset: 0,
-            },
-            Incoming::new(content, expected),
-        )
-        .await?;
-    let status = if outcome == Outcome::New {
+    let conditions = Conditions::of(&request.headers, "");
+    let Some(condition) = found(files.write_condition(&id, &conditions).await)? else {
+        return Code::PreconditionFailed.fail("the file does not exist");
+    };
+    ending.condition = condition;
+    let content = Incoming::new(stream_of(body), expected).matching_id(&id);
+    let stored = files.store(WriteTarget::at_start(id, ending), content).await?;
+    let status = if stored.outcome == Outcome::New {
         StatusCode::CREATED
     } else {
         StatusCode::NO_CONTENT
     };
-    Ok((status, [("etag", digests.quoted())]).into_response())
+    Ok((status, [("etag", stored.digests.quoted())]).into_response())
 }

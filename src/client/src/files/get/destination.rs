@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use tempfile::TempPath;
 use zephyrfs_proto::coordinator::FileAttributes;
 
-use super::content::Content;
+use super::layout::Layout;
 use super::marks;
 use super::partial::{PREFIX, Partial, cannot_write, is_same_file, open_without_following};
 use crate::TransferError;
@@ -39,13 +39,17 @@ pub(super) struct Destination {
 }
 
 /// An open destination.
-pub(super) enum Target {
+pub(super) enum Opened {
     /// A file that has all chunks already.
     Unchanged(File),
     /// A file with other content that may not be replaced.
     Occupied,
-    /// With the file that it will replace, if that can be read.
-    Partial(Partial, Option<File>),
+    /// An incomplete file to fill.
+    Partial {
+        partial: Partial,
+        /// The file that it will replace, if that can be read.
+        old: Option<File>,
+    },
     /// A pipe, a device, or a descriptor of the caller.
     Stream(File),
 }
@@ -95,12 +99,12 @@ impl Destination {
     /// Returns `None` if a name leaves its folder, or is another spelling of a path.
     fn below(base: &Path, name: &str, is_escaped: bool) -> Option<Self> {
         let local = |part: &str| if is_escaped { unescape(part) } else { part.into() };
-        let below = name
-            .split('/')
-            .map(|part| (!matches!(part, "" | "." | "..")).then(|| local(part)));
+        if name.split('/').any(|part| matches!(part, "" | "." | "..")) {
+            return None;
+        }
         Some(Self {
             base: base.to_owned(),
-            below: below.collect::<Option<_>>()?,
+            below: name.split('/').map(local).collect(),
             may_replace: false,
             takes_mode: false,
             may_resume: true,
@@ -120,19 +124,20 @@ impl Destination {
     }
 
     /// Opens the place of a regular file.
-    pub(super) fn open(&self, content: &Content, has_mode: bool) -> Result<Target, TransferError> {
+    pub(super) fn open(&self, layout: &Layout, has_mode: bool) -> Result<Opened, TransferError> {
         let opened = if self.below.is_empty() {
-            self.open_base(content, has_mode)
+            self.open_base(layout, has_mode)
         } else {
             self.create_parents()
-                .and_then(|()| self.open_file(&self.path(), content, has_mode))
+                .and_then(|()| self.open_file(&self.path(), layout, has_mode))
         };
         opened.map_err(|error| cannot_write(&self.path(), error))
     }
 
     /// Creates a folder that can be filled, and decides whether it gets the stored mode afterwards.
     pub(super) fn create_folder(mut self, stored: &FileAttributes) -> Result<Self, TransferError> {
-        let (path, mode) = (self.path(), safe_mode(stored));
+        let path = self.path();
+        let mode = safe_mode(stored);
         let mut create = || {
             self.create_parents()?;
             let found = if self.below.is_empty() {
@@ -151,10 +156,10 @@ impl Destination {
                     .and_then(|()| if_possible(set_mode(&self.open_folder()?, mode | WRITABLE)));
             };
             // A folder with other content, or a more private one, belongs to the user. One with this mode is from an earlier command.
-            self.takes_mode = self.takes_mode
-                || found.mode() & 0o3777 | WRITABLE == mode | WRITABLE
-                || mode & !found.mode() & 0o077 == 0
-                    && path.read_dir().is_ok_and(|mut entries| entries.next().is_none());
+            let has_stored_mode = found.mode() & 0o3777 | WRITABLE == mode | WRITABLE;
+            let is_more_private = mode & !found.mode() & 0o077 != 0;
+            let is_empty = || path.read_dir().is_ok_and(|mut entries| entries.next().is_none());
+            self.takes_mode = self.takes_mode || has_stored_mode || (!is_more_private && is_empty());
             if self.takes_mode {
                 if_possible(fs::set_permissions(
                     &path,
@@ -188,7 +193,8 @@ impl Destination {
     }
 
     pub(super) fn create_link(&self, id: &str, stored: &FileAttributes) -> Result<(), TransferError> {
-        let (path, target) = (self.path(), PathBuf::from(unescape(&stored.link_target)));
+        let path = self.path();
+        let target = PathBuf::from(unescape(&stored.link_target));
         let create = || {
             self.create_parents()?;
             let mut is_ours = true;
@@ -241,14 +247,14 @@ impl Destination {
         ))
     }
 
-    fn open_base(&self, content: &Content, has_mode: bool) -> io::Result<Target> {
+    fn open_base(&self, layout: &Layout, has_mode: bool) -> io::Result<Opened> {
         let path = &self.base;
         if let Some(stdout) = self.stdout() {
-            return Ok(Target::Stream(stdout));
+            return Ok(Opened::Stream(stdout));
         }
         if existing(path)?.is_none() {
             self.create_parents()?;
-            return self.open_file(path, content, has_mode);
+            return self.open_file(path, layout, has_mode);
         }
         let is_file = path.metadata()?.is_file();
         if is_file
@@ -256,13 +262,13 @@ impl Destination {
                 .iter()
                 .any(|descriptors| path.starts_with(descriptors))
         {
-            return self.open_file(&path.canonicalize()?, content, has_mode);
+            return self.open_file(&path.canonicalize()?, layout, has_mode);
         }
         File::options()
             .write(true)
             .append(is_file)
             .open(path)
-            .map(Target::Stream)
+            .map(Opened::Stream)
     }
 
     fn create_parents(&self) -> io::Result<()> {
@@ -293,25 +299,24 @@ impl Destination {
         Ok(())
     }
 
-    fn open_file(&self, path: &Path, content: &Content, has_mode: bool) -> io::Result<Target> {
-        let (found, mut old) = (existing(path)?, None);
+    fn open_file(&self, path: &Path, layout: &Layout, has_mode: bool) -> io::Result<Opened> {
+        let found = existing(path)?;
+        let mut old = None;
         if let Some(found) = &found {
             self.make_way(path, found)?;
             old = match open_without_following(File::options().read(true), path) {
                 Err(error) if found.is_file() && !self.may_replace => return Err(error),
                 opened => opened.ok(),
             };
-            if let Some(file) = old.take_if(|file| content.is_in(file)) {
-                return Ok(Target::Unchanged(file));
+            if let Some(file) = old.take_if(|file| layout.is_in(file)) {
+                return Ok(Opened::Unchanged(file));
             }
-            if !self.may_replace && !marks::is_as_written(path, &content.id) {
-                return Ok(Target::Occupied);
+            if !self.may_replace && !marks::is_as_written(path, &layout.id) {
+                return Ok(Opened::Occupied);
             }
         }
-        Ok(Target::Partial(
-            Partial::open(path, content.size, found, self.may_resume, has_mode)?,
-            old,
-        ))
+        let partial = Partial::open(path, layout.size, found, self.may_resume, has_mode)?;
+        Ok(Opened::Partial { partial, old })
     }
 }
 

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use futures::{StreamExt as _, future, stream};
+use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use zephyrfs_proto::coordinator::{FileAttributes, FileRecord, FileSummary};
 use zephyrfs_runtime::panics::blocking;
 
@@ -12,7 +12,7 @@ use super::durable_names::Parents;
 use super::listed::{LOOKUPS, ListedFile};
 use super::{Downloads, ReadFiles, partial};
 use crate::files::attributes::Kind;
-use crate::files::folders::{all_below, prefix_of};
+use crate::files::folders::prefix_of;
 use crate::files::listing;
 use crate::{Moment, TransferError};
 
@@ -29,16 +29,17 @@ struct Entries {
 }
 
 /// The stored folder and its local place.
-struct Target {
+struct FolderDestination {
     to: PathBuf,
     folder: String,
     overwrite: bool,
 }
 
-impl Target {
+impl FolderDestination {
     fn of(&self, id: &str, has_attributes: bool) -> Result<Destination, TransferError> {
         let mut destination = Destination::in_folder(&self.to, &self.folder, id, has_attributes)?;
-        (destination.may_replace, destination.takes_mode) = (self.overwrite, self.overwrite);
+        destination.may_replace = self.overwrite;
+        destination.takes_mode = self.overwrite;
         Ok(destination)
     }
 
@@ -61,22 +62,23 @@ impl Downloads {
     async fn write_folder(
         &self,
         folder: &str,
-        Entries {
+        entries: Entries,
+        to: &Path,
+    ) -> Result<ReadFiles, TransferError> {
+        let Entries {
             files,
             folders,
             links,
             size,
-        }: Entries,
-        to: &Path,
-    ) -> Result<ReadFiles, TransferError> {
+        } = entries;
         if Destination::base(to, false).stdout().is_some() {
             return Err(TransferError::Invalid(format!(
                 "{folder} is a folder, and cannot be written to the standard output"
             )));
         }
         let total = files.len() + links.len();
-        self.transfer.start(size);
-        let target = Arc::new(Target {
+        self.transfer().start(size);
+        let target = Arc::new(FolderDestination {
             to: to.to_owned(),
             folder: folder.to_owned(),
             overwrite: self.options.overwrite,
@@ -115,13 +117,9 @@ impl Downloads {
                 read.err().map(|error| (file.id, error))
             }
         });
-        failures.extend(
-            reading
-                .buffer_unordered(self.transfer.window.width)
-                .filter_map(future::ready)
-                .collect::<Failures>()
-                .await,
-        );
+        let results = reading.buffer_unordered(self.transfer().window.width);
+        let failed_files: Failures = results.filter_map(future::ready).collect().await;
+        failures.extend(failed_files);
         failures.extend(blocking(move || create_links(&target, links)).await?);
         let unfinished = blocking(move || finish_folders(folders)).await?;
         failed_folders += unfinished.len();
@@ -154,7 +152,7 @@ impl Downloads {
         let mut failed = None;
         if let Some(listed) = listed {
             let chunk_id = listed.file_hash.clone();
-            match self.read(listed, destination.clone()).await {
+            match self.write_file(listed, destination.clone()).await {
                 Ok(()) => return Ok(()),
                 Err(error) => failed = Some((chunk_id, error)),
             }
@@ -165,7 +163,7 @@ impl Downloads {
             current.ok_or_else(|| TransferError::NotFound(format!("{id} was deleted in the meantime")))?;
         match (failed, current.chunks.as_slice()) {
             (Some((tried, error)), [only]) if only.chunk_id == tried => Err(error),
-            _ => self.read(current, destination).await,
+            _ => self.write_file(current, destination).await,
         }
     }
 
@@ -178,27 +176,28 @@ impl Downloads {
                 (Kind::Link, Some(attributes)) => entries.links.push((entry.file_id, attributes)),
                 (_, attributes) => entries.files.push(ListedFile::of(entry, attributes)),
             }
-            true
         };
-        if let Some(moment) = &mut self.moment {
-            let page = self
-                .transfer
-                .browse(listing::entries(&prefix_of(folder), Some(moment))?, |file, _| {
-                    add(file);
-                })
-                .await?;
-            *moment = Moment::pinned(&page.at).unwrap_or_else(|| moment.clone());
+        let prefix = prefix_of(folder);
+        if let Some(moment) = &self.moment {
+            let query = listing::entries(&prefix, Some(moment))?;
+            let page = self.transfer().browse(query, |file, _| add(file)).await?;
+            if let Some(pinned) = Moment::pinned(&page.at) {
+                self.moment = Some(pinned);
+            }
         } else {
-            self.transfer.visit(all_below(&prefix_of(folder)), add).await?;
+            let mut stored = self.transfer().api.entries(&prefix).items();
+            while let Some(entry) = stored.try_next().await? {
+                add(entry);
+            }
         }
         if entries.files.is_empty() && entries.folders.is_empty() && entries.links.is_empty() {
+            let when = if self.moment.is_some() {
+                " at that moment"
+            } else {
+                ""
+            };
             return Err(TransferError::NotFound(format!(
-                "there is no file or folder {folder}{}",
-                if self.moment.is_some() {
-                    " at that moment"
-                } else {
-                    ""
-                }
+                "there is no file or folder {folder}{when}"
             )));
         }
         Ok(entries)
@@ -207,10 +206,11 @@ impl Downloads {
 
 /// Returns the folders that exist now, and the failures of the others.
 fn create_folders(
-    target: &Target,
+    target: &FolderDestination,
     folders: Vec<(String, FileAttributes)>,
 ) -> (Vec<(String, Destination, FileAttributes)>, Failures) {
-    let (mut created, mut failures) = (Vec::new(), Vec::new());
+    let mut created = Vec::new();
+    let mut failures = Vec::new();
     for (id, attributes) in folders {
         match target
             .of_folder(&id)
@@ -223,7 +223,7 @@ fn create_folders(
     (created, failures)
 }
 
-fn create_links(target: &Target, links: Vec<(String, FileAttributes)>) -> Failures {
+fn create_links(target: &FolderDestination, links: Vec<(String, FileAttributes)>) -> Failures {
     links
         .into_iter()
         .filter_map(|(id, attributes)| {

@@ -85,6 +85,6 @@ impl Downloads {
             chunk_ids,
             skip_forbidden: true,
         };
-        Ok(self.transfer.api.find_chunks(&body).await?.results)
+        Ok(self.transfer().api.find_chunks(&body).await?.results)
     }
 }

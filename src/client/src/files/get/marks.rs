@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use blake3::{Hash, Hasher};
 use rustix::fs::{XattrFlags, fgetxattr, fsetxattr};
 
-use super::content::{Content, read_parts};
+use super::layout::{Layout, read_slices};
 use super::partial::open_without_following;
 
 const ATTRIBUTE: &str = "user.zephyrfs";
@@ -20,34 +20,28 @@ const ATTRIBUTE: &str = "user.zephyrfs";
 type Mark = [u8; 32];
 
 /// Marks a verified file, which has or will get this path.
-pub(super) fn mark_file(file: &File, path: &Path, content: &Content) {
-    let part = content.chunks.first().map_or(1, |chunk| chunk.size);
-    let is_regular = (0..).zip(&content.chunks).all(|(at, chunk)| {
+pub(super) fn mark_file(file: &File, path: &Path, layout: &Layout) {
+    let part = layout.chunks.first().map_or(1, |chunk| chunk.size);
+    // The hashes of plain chunks of one size can be computed from the local file later. Then it need not be read now.
+    let is_regular = (0..).zip(&layout.chunks).all(|(at, chunk)| {
         chunk.key.is_none() && chunk.offset == at * part && (1..=part).contains(&chunk.size)
     });
     let mark = if is_regular {
-        digest(
-            &content.id,
-            part,
-            content.chunks.iter().map(|chunk| Ok(chunk.hash)),
-        )
+        let hashes = layout.chunks.iter().map(|chunk| Ok(chunk.hash));
+        digest(&layout.id, part, hashes)
     } else {
-        of_file(&content.id, file, u64::MAX)
+        of_file(&layout.id, file, u64::MAX)
     };
-    log_failure(
-        path,
-        mark.and_then(|mark| {
-            fsetxattr(file, ATTRIBUTE, &mark, XattrFlags::empty()).or_else(|_| write_separately(path, &mark))
-        }),
-    );
+    let attach = |mark: Mark| {
+        fsetxattr(file, ATTRIBUTE, &mark, XattrFlags::empty()).or_else(|_| write_separately(path, &mark))
+    };
+    log_failure(path, mark.and_then(attach));
 }
 
 /// Marks a link.
 pub(super) fn mark_link(path: &Path, id: &str) {
-    log_failure(
-        path,
-        of_link(id, path).and_then(|mark| write_separately(path, &mark)),
-    );
+    let written = of_link(id, path).and_then(|mark| write_separately(path, &mark));
+    log_failure(path, written);
 }
 
 /// Returns true if a path has what a `get` of this id wrote there.
@@ -73,7 +67,7 @@ fn of_file(id: &str, file: &File, part: u64) -> io::Result<Mark> {
     let size = file.metadata()?.len();
     let hashes = (0..size.div_ceil(part)).map(|at| {
         let mut hasher = Hasher::new();
-        read_parts(file, at * part, part.min(size - at * part), |bytes| {
+        read_slices(file, at * part, part.min(size - at * part), |bytes| {
             hasher.update(bytes);
         })?;
         Ok(hasher.finalize())
@@ -82,13 +76,9 @@ fn of_file(id: &str, file: &File, part: u64) -> io::Result<Mark> {
 }
 
 fn of_link(id: &str, path: &Path) -> io::Result<Mark> {
-    digest(
-        id,
-        0,
-        [path
-            .read_link()
-            .map(|target| blake3::hash(target.as_os_str().as_encoded_bytes()))],
-    )
+    let target = path.read_link()?;
+    let hash = blake3::hash(target.as_os_str().as_encoded_bytes());
+    digest(id, 0, [Ok(hash)])
 }
 
 fn digest(id: &str, part: u64, hashes: impl IntoIterator<Item = io::Result<Hash>>) -> io::Result<Mark> {

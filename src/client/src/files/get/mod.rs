@@ -1,18 +1,23 @@
-//! Reads files from storage nodes.
+//! Reads files from storage nodes. `DESIGN.md` follows one download through these modules.
 
-mod content;
 mod destination;
 mod download;
 mod durable_names;
 mod fetch;
 mod folder;
+mod id_check;
+mod layout;
 mod listed;
 mod marks;
 mod partial;
 mod place;
 mod reader;
+mod receive;
 mod received;
 mod stored_file;
+mod to_file;
+mod to_stream;
+mod verifier;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -24,13 +29,16 @@ use zephyrfs_runtime::shared_syncs::Batches;
 use super::attributes::Kind;
 use super::history::is_gone;
 use super::{Files, Moment, Transfer, TransferError};
-pub use content::IdCheck;
 use destination::Destination;
 use durable_names::Parents;
+pub use id_check::IdCheck;
+pub use layout::Layout;
+pub(super) use layout::StoredChunk;
 pub(super) use partial::is_partial;
-pub use reader::{Layout, Reader};
+pub(super) use reader::{ChunkOwner, Reader};
 use received::ReceivedFile;
 pub use stored_file::StoredFile;
+pub use to_stream::VerifiedBytes;
 
 /// Options for reading files.
 #[derive(Debug, Clone, Copy, Default)]
@@ -57,12 +65,11 @@ pub struct ReadFiles {
 
 /// State that the downloads of one call share.
 struct Downloads {
-    transfer: Transfer,
+    reader: Reader,
     options: GetOptions,
     /// `None` for the current files.
     moment: Option<Moment>,
-    /// The upload that the chunks belong to; usually empty.
-    upload_id: String,
+    /// Small files that wait to be synced together.
     batches: Arc<Batches<ReceivedFile>>,
 }
 
@@ -107,34 +114,69 @@ impl Files {
             }
             found => found?,
         };
-        let Some(file) = found.filter(|file| !is_hash || Kind::of(file.attributes.as_ref()) == Kind::File)
-        else {
-            // Anybody could store a folder or a link under the hash of a file that is gone, and nothing in it could be checked.
-            if is_hash {
-                return Err(TransferError::NotFound(format!(
-                    "there is no file {id}; for a folder with this name, add a slash"
-                )));
-            }
-            return downloads.read_folder(id, to).await;
-        };
-        let kind = Kind::of(file.attributes.as_ref());
-        if kind == Kind::Folder {
-            return downloads.read_folder(id, to).await;
+        let kind = found.as_ref().map(|file| Kind::of(file.attributes.as_ref()));
+        // Anybody could store a folder or a link under the hash of a file that is gone, and nothing in it could be checked.
+        if is_hash && kind != Some(Kind::File) {
+            return Err(TransferError::NotFound(format!(
+                "there is no file {id}; for a folder with this name, add a slash"
+            )));
         }
+        match found {
+            Some(file) if kind != Some(Kind::Folder) => downloads.read_single(id, file, to).await,
+            _ => downloads.read_folder(id, to).await,
+        }
+    }
+
+    /// Returns the verified content of a file. An id of 64 hex digits must be its BLAKE3 or SHA-256 hash.
+    ///
+    /// # Errors
+    /// `NotFound`, `ChunkUnavailable`, `IdMismatch`, `Unsupported` or `Client`.
+    pub async fn get_bytes(&self, id: &str) -> Result<Vec<u8>, TransferError> {
+        let mut bytes = Vec::new();
+        self.open(id, None).await?.read(.., &mut bytes).await?;
+        Ok(bytes)
+    }
+}
+
+impl Downloads {
+    fn new(files: &Files, options: GetOptions, moment: Option<Moment>) -> Self {
+        let owner = match moment {
+            Some(_) => ChunkOwner::EarlierVersion,
+            None => ChunkOwner::CurrentFile,
+        };
+        Self {
+            reader: Reader::new(files, owner),
+            options,
+            moment,
+            batches: Arc::default(),
+        }
+    }
+
+    fn transfer(&self) -> &Transfer {
+        &self.reader.transfer
+    }
+
+    async fn file(&self, id: &str) -> Result<Option<FileRecord>, TransferError> {
+        Ok(self.transfer().file_at(id, self.moment.as_ref()).await?)
+    }
+
+    /// Writes a file or link that the caller has named, and makes its name durable.
+    async fn read_single(&self, id: &str, file: FileRecord, to: &Path) -> Result<ReadFiles, TransferError> {
+        let kind = Kind::of(file.attributes.as_ref());
         let mut destination = Destination::of_file(to, &file.file_name, id, file.attributes.is_some())?;
-        destination.may_replace |= options.overwrite;
+        destination.may_replace |= self.options.overwrite;
         let read = ReadFiles {
             path: destination.path(),
             files: 1,
             size: file.file_size.unsigned_abs(),
             is_stdout: destination.stdout().is_some(),
         };
-        downloads.transfer.start(read.size);
+        self.transfer().start(read.size);
         match file.attributes {
             Some(stored) if kind == Kind::Link => {
                 blocking(move || destination.create_link(&file.file_id, &stored)).await??
             }
-            _ => downloads.read(file, destination).await?,
+            _ => self.write_file(file, destination).await?,
         }
         if read.is_stdout {
             return Ok(read);
@@ -153,31 +195,5 @@ impl Files {
         })
         .await??;
         Ok(read)
-    }
-
-    /// Returns the verified content of a file. An id of 64 hex digits must be its BLAKE3 or SHA-256 hash.
-    ///
-    /// # Errors
-    /// `NotFound`, `ChunkUnavailable`, `IdMismatch`, `Unsupported` or `Client`.
-    pub async fn get_bytes(&self, id: &str) -> Result<Vec<u8>, TransferError> {
-        let mut bytes = Vec::new();
-        self.open(id, None).await?.read(.., &mut bytes).await?;
-        Ok(bytes)
-    }
-}
-
-impl Downloads {
-    async fn file(&self, id: &str) -> Result<Option<FileRecord>, TransferError> {
-        Ok(self.transfer.file_at(id, self.moment.as_ref()).await?)
-    }
-
-    fn new(files: &Files, options: GetOptions, moment: Option<Moment>) -> Self {
-        Self {
-            moment,
-            upload_id: String::new(),
-            transfer: Transfer::new(files),
-            options,
-            batches: Arc::default(),
-        }
     }
 }

@@ -65,7 +65,11 @@ impl Partial {
             .read(true)
             .write(true)
             .mode(if is_private || has_mode { PRIVATE } else { 0o666 });
-        let resumable = may_resume.then(|| claim(&options, &temporary)).flatten();
+        let resumable = if may_resume {
+            claim(&options, &temporary)
+        } else {
+            None
+        };
         let is_resumable = resumable.is_some();
         let file = match resumable {
             Some(file) => file,
@@ -83,7 +87,8 @@ impl Partial {
             resumed: 0,
         };
         let found = partial.file.metadata()?;
-        if let Some(replaced) = partial.replaced.as_ref().filter(|_| is_private)
+        if is_private
+            && let Some(replaced) = &partial.replaced
             && found.mode() & !replaced.mode() & 0o077 != 0
         {
             set_mode(&partial.file, PRIVATE)?;
@@ -101,14 +106,15 @@ impl Partial {
         self.temporary.disable_cleanup(self.is_resumable && has_content);
     }
 
-    /// Gives the complete file its owner, mode and time. `stored` has its attributes, and true if their mode also applies
-    /// instead of that of a replaced file.
-    pub(super) fn set_attributes(&self, stored: Option<(&FileAttributes, bool)>) -> io::Result<()> {
+    /// Gives the complete file its owner, mode and time. With `takes_mode`, the stored mode also applies instead of that of
+    /// a replaced file.
+    pub(super) fn set_attributes(&self, stored: Option<&FileAttributes>, takes_mode: bool) -> io::Result<()> {
         let replaced = self.replaced.as_ref().filter(|replaced| replaced.is_file());
         if let Some(replaced) = replaced {
-            let mode = stored
-                .filter(|(_, takes_mode)| *takes_mode)
-                .map_or(replaced.mode(), |(stored, _)| safe_mode(stored));
+            let mode = match stored {
+                Some(stored) if takes_mode => safe_mode(stored),
+                _ => replaced.mode(),
+            };
             let group = Some(replaced.gid());
             let owned =
                 fchown(&self.file, Some(replaced.uid()), group).or_else(|_| fchown(&self.file, None, group));
@@ -123,7 +129,7 @@ impl Partial {
             copy_acl(&self.path, &self.file)?;
             set_mode(&self.file, mode & allowed)?;
         }
-        if let Some((stored, _)) = stored {
+        if let Some(stored) = stored {
             attributes::restore(&self.file, stored, replaced.is_none())?;
         }
         Ok(())
@@ -242,7 +248,8 @@ mod tests {
     fn concurrent_commands_neither_mix_nor_replace_their_content() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("file");
-        let (first, second) = (written(&path, "first"), written(&path, "2nd"));
+        let first = written(&path, "first");
+        let second = written(&path, "2nd");
         first.finish(false, &SharedSync::default()).unwrap();
         second.finish(false, &SharedSync::default()).unwrap_err();
         assert_eq!(fs::read(&path).unwrap(), b"first");
@@ -253,7 +260,8 @@ mod tests {
     fn link_with_the_temporary_name_is_left_alone() {
         for is_hard in [false, true] {
             let folder = tempfile::tempdir().unwrap();
-            let (path, own) = (folder.path().join("file"), folder.path().join("own"));
+            let path = folder.path().join("file");
+            let own = folder.path().join("own");
             fs::write(&own, "mine").unwrap();
             let name = written(&path, "").temporary.to_path_buf();
             let link = if is_hard {

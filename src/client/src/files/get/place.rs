@@ -20,13 +20,11 @@ pub(super) struct Place {
     pub(super) offset: u64,
     /// Bytes from the offset on that may have other content than zeros.
     pub(super) used: u64,
-    /// The file is read again at once, and need not reach the disk.
-    pub(super) is_spool: bool,
 }
 
 impl Place {
     /// Writes a part of the chunk.
-    pub(super) fn write(&mut self, at: u64, bytes: &[u8]) -> Result<(), TransferError> {
+    pub(super) fn write_at(&mut self, at: u64, bytes: &[u8]) -> Result<(), TransferError> {
         let is_fresh = at >= self.used || punch_hole(&self.file, self.offset + at, bytes.len() as u64);
         let mut start = 0;
         self.used = self.used.max(at + bytes.len() as u64);
@@ -43,10 +41,8 @@ impl Place {
             }
         }
         write(start, bytes.len())?;
-        if !self.is_spool {
-            #[cfg(target_os = "linux")]
-            start_writeback(&self.file, self.offset + at, bytes.len() as u64);
-        }
+        #[cfg(target_os = "linux")]
+        start_writeback(&self.file, self.offset + at, bytes.len() as u64);
         Ok(())
     }
 }
@@ -98,13 +94,12 @@ mod tests {
             path: file.path().into(),
             offset: 0,
             used: 0,
-            is_spool: false,
         };
         let content = [vec![1], vec![0; 100 * BLOCK], vec![2]].concat();
-        place.write(0, &content).unwrap();
+        place.write_at(0, &content).unwrap();
         assert!(file.path().metadata().unwrap().blocks() * 512 < 10 * BLOCK as u64);
         assert!(std::fs::read(file.path()).unwrap() == content);
-        place.write(0, &vec![0; content.len()]).unwrap();
+        place.write_at(0, &vec![0; content.len()]).unwrap();
         assert!(std::fs::read(file.path()).unwrap() == vec![0; content.len()]);
         #[cfg(target_os = "linux")]
         assert!(file.path().metadata().unwrap().blocks() * 512 < 10 * BLOCK as u64);

@@ -1,55 +1,92 @@
-//! Reads a file one chunk at a time, for callers that limit their own memory.
+//! Reads the chunks of a range. Every download runs through [`Reader::read`]; they differ only in their [`Sink`].
 
 use std::ops::Range;
+use std::sync::Arc;
 
-use zephyrfs_proto::coordinator::FileRecord;
+use futures::stream::BoxStream;
+use futures::{StreamExt as _, stream};
+use tokio_util::task::AbortOnDropHandle;
+use zephyrfs_runtime::panics::isolate;
 
-use super::content::Content;
-use super::{Downloads, GetOptions};
-use crate::{Files, TransferError};
+use super::layout::{Layout, Piece};
+use crate::files::transfer::Transfer;
+use crate::files::{DetailedError, Files, TransferError};
 
-/// The chunks of a file. If it is encrypted, their order has been verified.
-pub struct Layout(Content);
+/// The row that keeps the chunks of a read alive. Tickets are issued for it, and its absence explains a chunk that is gone.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(in crate::files) enum ChunkOwner {
+    CurrentFile,
+    EarlierVersion,
+    /// The unfinished upload with this id.
+    Upload(String),
+}
 
-impl Layout {
-    pub(in crate::files) fn of(files: &Files, record: FileRecord) -> Result<Self, TransferError> {
-        Content::of(record, false, &files.keys).map(Self)
+/// Reads chunks with the rights of one caller, and remembers the nodes that have failed. Clones share that.
+#[derive(Clone)]
+pub(in crate::files) struct Reader {
+    pub(super) transfer: Arc<Transfer>,
+    pub(super) owner: ChunkOwner,
+}
+
+/// The number of chunks that are read at the same time, and the order in which their results are yielded.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Pace {
+    /// For a consumer that writes each chunk at its place, and never pauses.
+    AnyOrder(usize),
+    /// For a consumer that passes the bytes on, and may pause for a long time.
+    InOrder(usize),
+}
+
+/// The destination of a read.
+pub(super) trait Sink: Send + Sync + 'static {
+    /// The result for one chunk.
+    type Output: Send + 'static;
+
+    fn pace(&self, largest_chunk: u64) -> Pace;
+
+    /// Waits for the memory that a piece needs, and has the reader fetch it, unless the sink has it already.
+    fn take(
+        &self,
+        reader: &Reader,
+        piece: Piece,
+    ) -> impl Future<Output = Result<Self::Output, DetailedError>> + Send;
+}
+
+impl Reader {
+    pub(in crate::files) fn new(files: &Files, owner: ChunkOwner) -> Self {
+        Self {
+            transfer: Arc::new(Transfer::new(files)),
+            owner,
+        }
     }
 
-    /// Returns the bytes of the file that are in the same chunk as an offset.
-    pub fn chunk_at(&self, offset: u64) -> Option<Range<u64>> {
-        let chunk = self.0.chunks.get(
-            self.0
-                .chunks
-                .partition_point(|chunk| chunk.offset + chunk.size <= offset),
-        )?;
-        Some(chunk.offset..chunk.offset + chunk.size)
-    }
-
-    /// Returns the hashes and sizes that a [seal](crate::EncryptionKey::seal) covers.
-    pub fn stored_chunks(&self) -> impl Iterator<Item = ([u8; 32], u64)> {
-        self.0
-            .chunks
-            .iter()
-            .map(|chunk| (chunk.hash.into(), chunk.stored_size()))
+    /// Passes the pieces of a range to a sink, and yields its results. Dropping the stream stops all transfers.
+    pub(super) fn read<S: Sink>(
+        &self,
+        layout: Arc<Layout>,
+        range: Range<u64>,
+        sink: S,
+    ) -> BoxStream<'static, Result<S::Output, DetailedError>> {
+        let pace = sink.pace(layout.largest_chunk(&range));
+        let shared = Arc::new((self.clone(), sink));
+        let reads = stream::iter(layout.pieces(range)).map(move |piece| {
+            let shared = Arc::clone(&shared);
+            async move {
+                let (reader, sink) = &*shared;
+                Box::pin(sink.take(reader, piece)).await
+            }
+        });
+        match pace {
+            Pace::AnyOrder(chunks) => reads.buffer_unordered(chunks).boxed(),
+            Pace::InOrder(chunks) => reads.map(in_task).buffered(chunks).boxed(),
+        }
     }
 }
 
-/// Reads chunks, and remembers the nodes that have failed.
-pub struct Reader(Downloads);
-
-impl Reader {
-    pub(in crate::files) fn new(files: &Files) -> Self {
-        Self(Downloads::new(files, GetOptions::default(), None))
-    }
-
-    /// Passes the verified bytes of a range to `write`, in order.
-    pub async fn read<W: Future<Output = Result<(), TransferError>>>(
-        &self,
-        layout: &Layout,
-        range: Range<u64>,
-        write: impl FnMut(Vec<u8>) -> W,
-    ) -> Result<(), TransferError> {
-        self.0.read_in_order(&layout.0, range, write).await
-    }
+/// Runs a read in a task of its own. So it finishes, and returns its share of the budget, even while the consumer pauses.
+async fn in_task<T: Send + 'static>(
+    read: impl Future<Output = Result<T, DetailedError>> + Send + 'static,
+) -> Result<T, DetailedError> {
+    let task = AbortOnDropHandle::new(tokio::spawn(isolate(read)));
+    task.await.map_err(|_cancelled| TransferError::Aborted)??
 }

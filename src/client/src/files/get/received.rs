@@ -7,7 +7,7 @@ use zephyrfs_proto::coordinator::FileAttributes;
 use zephyrfs_runtime::files::OpenFile;
 use zephyrfs_runtime::shared_syncs::{NewFile, Syncs};
 
-use super::content::Content;
+use super::layout::Layout;
 use super::marks;
 use super::partial::{Partial, cannot_write};
 use crate::TransferError;
@@ -15,7 +15,7 @@ use crate::TransferError;
 /// A file whose chunks are all verified.
 pub(super) struct ReceivedFile {
     pub(super) partial: Partial,
-    pub(super) content: Arc<Content>,
+    pub(super) layout: Arc<Layout>,
     /// The whole content of a small file. That of others is written already.
     pub(super) unwritten: Vec<u8>,
     pub(super) attributes: Option<FileAttributes>,
@@ -32,11 +32,12 @@ impl ReceivedFile {
             .file
             .write_all_at(&self.unwritten, 0)
             .map_err(failed)?;
-        self.content.check_id(&self.partial.file)?;
+        self.layout.check_id(&self.partial.file)?;
         // While the file is still writable.
-        marks::mark_file(&self.partial.file, &self.path, &self.content);
-        let stored = self.attributes.as_ref().map(|stored| (stored, self.takes_mode));
-        self.partial.set_attributes(stored).map_err(failed)?;
+        marks::mark_file(&self.partial.file, &self.path, &self.layout);
+        self.partial
+            .set_attributes(self.attributes.as_ref(), self.takes_mode)
+            .map_err(failed)?;
         Ok(self)
     }
 }

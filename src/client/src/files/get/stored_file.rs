@@ -1,22 +1,23 @@
 //! Reads any range of a file.
 
-use std::ops::{Bound, RangeBounds};
+use std::ops::{Bound, Range, RangeBounds};
+use std::sync::Arc;
 
+use futures::TryStreamExt as _;
 use tokio::io::{AsyncWrite, AsyncWriteExt as _};
-use tokio::sync::Mutex;
 use zephyrfs_proto::coordinator::FileRecord;
 
-use super::content::Content;
-use super::{Downloads, GetOptions};
+use super::{Downloads, GetOptions, Layout, Reader};
 use crate::files::attributes::Kind;
+use crate::files::budget::{Budget, BudgetSizes};
 use crate::files::no_file;
 use crate::{Files, Moment, TransferError};
 
 /// One version of a file. It stays readable after the file is replaced, for as long as that version is kept.
 pub struct StoredFile {
     record: FileRecord,
-    content: Content,
-    downloads: Downloads,
+    layout: Arc<Layout>,
+    reader: Reader,
 }
 
 impl Files {
@@ -33,31 +34,14 @@ impl Files {
             )));
         }
         Ok(StoredFile {
-            content: Content::of(record.clone(), false, &self.keys)?,
+            layout: Arc::new(Layout::of(record.clone(), false, &self.keys)?),
             record,
-            downloads,
+            reader: downloads.reader,
         })
     }
 }
 
 impl StoredFile {
-    /// Opens chunks that belong to an upload.
-    pub(in crate::files) fn of_upload(
-        files: &Files,
-        record: FileRecord,
-        upload_id: String,
-    ) -> Result<Self, TransferError> {
-        let downloads = Downloads {
-            upload_id,
-            ..Downloads::new(files, GetOptions::default(), None)
-        };
-        Ok(Self {
-            content: Content::of(record.clone(), true, &files.keys)?,
-            record,
-            downloads,
-        })
-    }
-
     /// Returns its size, times, metadata and chunks.
     pub const fn record(&self) -> &FileRecord {
         &self.record
@@ -75,25 +59,32 @@ impl StoredFile {
         range: impl RangeBounds<u64>,
         to: &mut (impl AsyncWrite + Unpin),
     ) -> Result<u64, TransferError> {
-        let start = match range.start_bound() {
-            Bound::Included(start) => *start,
-            Bound::Excluded(start) => start.saturating_add(1),
-            Bound::Unbounded => 0,
-        };
-        let end = match range.end_bound() {
-            Bound::Included(end) => end.saturating_add(1),
-            Bound::Excluded(end) => *end,
-            Bound::Unbounded => u64::MAX,
-        }
-        .min(self.content.size);
-        let (start, to) = (start.min(end), &Mutex::new(to));
+        let range = within(&range, self.layout.size);
+        let length = range.end - range.start;
+        self.reader.transfer.start(length);
         let failed = |error| TransferError::io("write the content", error);
-        self.downloads.transfer.start(end - start);
-        let write = |bytes: Vec<u8>| async move { to.lock().await.write_all(&bytes).await.map_err(failed) };
-        self.downloads
-            .read_in_order(&self.content, start..end, write)
-            .await?;
-        to.lock().await.flush().await.map_err(failed)?;
-        Ok(end - start)
+        let budget = Budget::new(BudgetSizes::PIPE_OUTPUT);
+        let mut content = self.reader.stream(Arc::clone(&self.layout), range, &budget);
+        while let Some(bytes) = content.try_next().await? {
+            to.write_all(&bytes).await.map_err(failed)?;
+        }
+        to.flush().await.map_err(failed)?;
+        Ok(length)
     }
+}
+
+/// Returns the part of a range that a file of this size has.
+fn within(range: &impl RangeBounds<u64>, size: u64) -> Range<u64> {
+    let start = match range.start_bound() {
+        Bound::Included(start) => *start,
+        Bound::Excluded(start) => start.saturating_add(1),
+        Bound::Unbounded => 0,
+    };
+    let end = match range.end_bound() {
+        Bound::Included(end) => end.saturating_add(1),
+        Bound::Excluded(end) => *end,
+        Bound::Unbounded => size,
+    };
+    let end = end.min(size);
+    start.min(end)..end
 }

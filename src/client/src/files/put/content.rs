@@ -1,37 +1,30 @@
-//! The content of a local file: hashed once, and read again when it is sent.
+//! The content of an upload: hashed once, and read again when it is sent.
 
-use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::{self, Seek as _};
+use std::io;
 use std::os::unix::fs::FileExt as _;
-use std::path::PathBuf;
-use std::sync::{Arc, OnceLock};
+use std::path::{Path, PathBuf};
+use std::pin::pin;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _, stream};
-use parking_lot::Mutex;
 use zephyrfs_cipher::{EncryptionKey, FRAME};
-use zephyrfs_proto::coordinator::{FileAttributes, UploadLimits};
+use zephyrfs_proto::coordinator::FileAttributes;
 use zephyrfs_runtime::panics::blocking;
 
 use super::local_files::{LocalFile, Source};
+use crate::TransferError;
 use crate::files::attributes::Kind;
-use crate::files::chunking::{self, Chunk};
+use crate::files::chunking::{self, Appends, Chunk, ChunkFormat, ChunkedFile};
 use crate::files::keys::{content_size, file_hash};
 use crate::files::names::escape;
-use crate::{MAX_CHUNK, TransferError};
+use crate::files::spool::Spool;
 
-/// Size of the chunks of most files.
-pub(super) const CHUNK_SIZE: u64 = 4 << 20;
+/// Large chunks without encryption are read in slices of this size.
+const SLICE: u64 = 512 << 10;
 
-/// Chunks grow up to each size while a file has more of them than the number. Programs before 0.12 read only the first size.
-/// With the second number, a file fits in a gRPC message.
-const GROWTH: [(u64, u64); 2] = [(32 << 20, 8_192), (MAX_CHUNK, 19_000)];
-
-/// Large chunks are read in parts of this size.
-const PART: u64 = 512 << 10;
-
-/// A file whose content is known.
+/// A file, or a segment of a stream, whose chunks are known.
 #[derive(Debug, Clone)]
 pub(super) struct HashedFile {
     pub(super) path: PathBuf,
@@ -43,112 +36,77 @@ pub(super) struct HashedFile {
     pub(super) hash: String,
     pub(super) attributes: Option<FileAttributes>,
     pub(super) chunks: Arc<[Chunk]>,
-    /// Receipts of nodes, by the position of the chunk.
-    pub(super) receipts: Arc<Mutex<BTreeMap<usize, String>>>,
-    /// Sets its upload apart from equal ones.
-    pub(super) nonce: OnceLock<String>,
-    /// The stored file has this content and is healthy, so the nodes need not check it.
-    pub(super) is_stored: bool,
-}
-
-/// Returns the size of the chunks of a file. `chosen` is that of the user.
-///
-/// # Errors
-/// If the coordinator would refuse the file.
-pub(super) fn chunk_size_for(
-    file: &LocalFile,
-    chosen: Option<u64>,
-    limits: &UploadLimits,
-) -> Result<u64, TransferError> {
-    let max_chunks = limits.max_chunks.unsigned_abs().max(1);
-    let max_chunk_size = limits.max_chunk_size.unsigned_abs().clamp(1, MAX_CHUNK);
-    let max_size = limits
-        .max_file_size
-        .unsigned_abs()
-        .min(max_chunk_size.saturating_mul(max_chunks));
-    if file.size > max_size {
-        return Err(TransferError::Rejected(format!(
-            "{} has {} bytes, but its quota or the limits of the coordinator allow only {max_size}",
-            file.path.display(),
-            file.size
-        )));
-    }
-    let mut usual = CHUNK_SIZE;
-    for (max, chunks) in GROWTH {
-        while file.size / usual > chunks && usual < max {
-            usual *= 2;
-        }
-    }
-    let min_chunk_size = file.size.div_ceil(max_chunks);
-    match chosen {
-        None => Ok(usual.max(min_chunk_size).min(max_chunk_size)),
-        Some(chosen) if chosen >= min_chunk_size => Ok(chosen),
-        Some(_) => Err(TransferError::TooManyChunks {
-            path: file.path.clone(),
-            min_chunk_size,
-        }),
-    }
 }
 
 impl HashedFile {
-    /// Reads a file and hashes its chunks.
+    /// Reads a file and hashes its chunks. It blocks.
     pub(super) fn read(
-        LocalFile {
-            path,
-            source,
-            id,
-            size,
-        }: LocalFile,
+        file: LocalFile,
         chunk_size: u64,
         key: Option<&EncryptionKey>,
     ) -> Result<Self, TransferError> {
-        let key = key.filter(|_| !matches!(source, Source::FileSystem(Kind::Folder | Kind::Link)));
-        let cut = (chunk_size, key);
-        let unreadable = |error| chunking::cannot_read(&path, error);
-        let split = |content: &[u8]| chunking::of_reader(&path, content, content.len() as u64, cut);
-        let (content, attributes) = match &source {
-            Source::Memory(bytes) => (split(bytes)?, None),
-            Source::Spool(file) => {
-                (&**file).rewind().map_err(unreadable)?;
-                (chunking::of_reader(&path, &**file, size, cut)?, None)
-            }
-            Source::FileSystem(kind @ Kind::Link) => {
-                let target = escape(fs::read_link(&path).map_err(unreadable)?.as_os_str());
-                let metadata = fs::symlink_metadata(&path).map_err(unreadable)?;
-                let mut content = split(&[])?;
-                content.hash = blake3::hash(target.as_bytes());
-                (content, Some(kind.attributes(&metadata, target)))
-            }
+        // Folders and links have no content to encrypt.
+        let key = if file.kind() == Kind::File { key } else { None };
+        let format = ChunkFormat { chunk_size, key };
+        let mut attributes = None;
+        let content = match &file.source {
+            Source::Memory(bytes) => chunking::of_reader(&file.path, &bytes[..], file.size, format)?,
+            Source::Spool(spool) => chunking::of_reader(&file.path, spool.reader(), file.size, format)?,
             Source::FileSystem(kind) => {
-                // If the file changes after this, the stored time is too early. That errs on the side of a new transfer.
-                let metadata = fs::metadata(&path).map_err(unreadable)?;
-                let content = if *kind == Kind::Folder {
-                    split(&[])?
-                } else {
-                    chunking::read_known((&path, &metadata), cut, true, |_, _| {})?
-                };
-                (content, Some(kind.attributes(&metadata, String::new())))
+                let (content, found) = read_entry(&file.path, *kind, format)?;
+                attributes = Some(found);
+                content
             }
         };
+        Ok(Self::new(file, content, attributes, key))
+    }
+
+    /// Hashes a segment of a stream. It blocks. The result cannot be sent until it is [given its content](Self::with_source).
+    pub(super) fn of_segment(
+        id: &str,
+        content: &Spool,
+        chunk_size: u64,
+        key: Option<&EncryptionKey>,
+    ) -> Result<Self, TransferError> {
+        let file = LocalFile {
+            path: id.into(),
+            source: Source::Memory(Bytes::new()),
+            id: Some(id.to_owned()),
+            size: content.size(),
+        };
+        let format = ChunkFormat { chunk_size, key };
+        let content = chunking::of_reader(&file.path, content.reader(), file.size, format)?;
+        Ok(Self::new(file, content, None, key))
+    }
+
+    pub(super) fn with_source(self, source: Source) -> Self {
+        Self { source, ..self }
+    }
+
+    fn new(
+        file: LocalFile,
+        content: ChunkedFile,
+        attributes: Option<FileAttributes>,
+        key: Option<&EncryptionKey>,
+    ) -> Self {
         let hash = file_hash(key, content.hash, &content.chunks);
-        let name = path.file_name().map(|name| match attributes {
-            Some(_) => escape(name),
-            None => name.to_string_lossy().into_owned(),
-        });
-        Ok(Self {
-            receipts: Arc::default(),
-            nonce: OnceLock::new(),
-            is_stored: false,
+        let local_name = file.path.file_name().unwrap_or_default();
+        // Readers restore an escaped name only if the file has attributes.
+        let name = match attributes {
+            Some(_) => escape(local_name),
+            None => local_name.to_string_lossy().into_owned(),
+        };
+        Self {
+            path: file.path,
+            source: file.source,
             key: key.cloned(),
-            id: id.unwrap_or_else(|| hash.clone()),
-            name: name.unwrap_or_default(),
+            id: file.id.unwrap_or_else(|| hash.clone()),
+            name,
             size: content.size,
-            chunks: content.chunks.into(),
-            path,
-            source,
             hash,
             attributes,
-        })
+            chunks: content.chunks.into(),
+        }
     }
 
     /// Returns what the coordinator lists as `content_id`.
@@ -167,61 +125,53 @@ impl HashedFile {
         Kind::of(self.attributes.as_ref())
     }
 
-    /// Reads a chunk again, in parts of at most `part` bytes.
-    fn parts_of(&self, position: usize, part: u64) -> impl Stream<Item = io::Result<Bytes>> + Send + use<> {
-        let (path, source) = (self.path.clone(), self.source.clone());
-        let key = self.key.clone();
-        let [first, size] = [0, position].map(|at| content_size(key.as_ref(), self.chunks[at].size));
-        stream::iter((0..size).step_by(part as usize)).then(move |done| {
-            let (path, source, key) = (path.clone(), source.clone(), key.clone());
-            let (offset, length) = (position as u64 * first + done, part.min(size - done) as usize);
+    /// Reads a chunk again, in slices with at most this many bytes of content. Each slice is encrypted by itself.
+    fn slices_of(
+        &self,
+        position: usize,
+        slice_size: u64,
+    ) -> impl Stream<Item = io::Result<Bytes>> + Send + use<> {
+        let key = self.key.as_ref();
+        // All chunks but the last have the size of the first.
+        let start = position as u64 * content_size(key, self.chunks[0].size);
+        let end = start + content_size(key, self.chunks[position].size);
+        let origin = Arc::new(Origin {
+            path: self.path.clone(),
+            source: self.source.clone(),
+            key: self.key.clone(),
+        });
+        stream::iter((start..end).step_by(slice_size as usize)).then(move |offset| {
+            let origin = Arc::clone(&origin);
+            let length = slice_size.min(end - offset) as usize;
             async move {
-                let is_quick = key.is_none() && matches!(source, Source::Memory(_));
-                let read = move || {
-                    let read_from = |file: &File| {
-                        let mut content = vec![0; length];
-                        file.read_exact_at(&mut content, offset)
-                            .map(|()| Bytes::from(content))
-                    };
-                    let content = match source {
-                        Source::Memory(bytes) => bytes.slice(offset as usize..offset as usize + length),
-                        Source::Spool(file) => read_from(&file)?,
-                        Source::FileSystem(_) => read_from(&File::open(path)?)?,
-                    };
-                    match key {
-                        Some(key) => key.encrypt(&content).map(Bytes::from).map_err(io::Error::other),
-                        None => Ok(content),
-                    }
-                };
-                if is_quick {
-                    read()
-                } else {
-                    blocking(read).await.map_err(io::Error::other)?
+                if origin.is_instant() {
+                    return origin.read(offset, length);
                 }
+                let read = blocking(move || origin.read(offset, length));
+                read.await.map_err(io::Error::other)?
             }
         })
     }
 
     /// Reads a large chunk again.
     pub(super) fn stream(&self, position: usize) -> impl Stream<Item = io::Result<Bytes>> + Send + use<> {
-        self.parts_of(position, if self.key.is_some() { FRAME as u64 } else { PART })
+        let slice_size = if self.key.is_some() { FRAME as u64 } else { SLICE };
+        self.slices_of(position, slice_size)
     }
 
     /// Reads a small chunk again.
     pub(super) async fn bytes(&self, position: usize) -> Result<Bytes, TransferError> {
-        let mut parts = std::pin::pin!(self.parts_of(position, self.chunks[position].size));
-        parts
-            .next()
-            .await
-            .unwrap_or(Ok(Bytes::new()))
-            .map_err(|error| self.unreadable(error))
+        let mut slices = pin!(self.slices_of(position, self.chunks[position].size));
+        let whole = slices.next().await.unwrap_or(Ok(Bytes::new()));
+        whole.map_err(|error| self.unreadable(error))
     }
 
     /// Checks that a chunk still has its content.
     pub(super) async fn check(&self, position: usize) -> Result<(), TransferError> {
-        let (mut parts, mut hasher) = (std::pin::pin!(self.stream(position)), blake3::Hasher::new());
-        while let Some(part) = parts.next().await {
-            hasher.update(&part.map_err(|error| self.unreadable(error))?);
+        let mut slices = pin!(self.stream(position));
+        let mut hasher = blake3::Hasher::new();
+        while let Some(slice) = slices.next().await {
+            hasher.update(&slice.map_err(|error| self.unreadable(error))?);
         }
         if hasher.finalize() == self.chunks[position].hash {
             Ok(())
@@ -246,43 +196,66 @@ impl HashedFile {
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::{CHUNK_SIZE, Kind, LocalFile, Source, TransferError, UploadLimits, chunk_size_for};
+/// Returns the content and the attributes of a file, folder or link.
+fn read_entry(
+    path: &Path,
+    kind: Kind,
+    format: ChunkFormat<'_>,
+) -> Result<(ChunkedFile, FileAttributes), TransferError> {
+    let unreadable = |error| chunking::cannot_read(path, error);
+    let empty = |hash| ChunkedFile {
+        size: 0,
+        hash,
+        chunks: Vec::new(),
+    };
+    if kind == Kind::Link {
+        let target = escape(fs::read_link(path).map_err(unreadable)?.as_os_str());
+        let metadata = fs::symlink_metadata(path).map_err(unreadable)?;
+        let content = empty(blake3::hash(target.as_bytes()));
+        return Ok((content, kind.attributes(&metadata, target)));
+    }
+    // If the file changes after this, the stored time is too early. That errs on the side of a new transfer.
+    let metadata = fs::metadata(path).map_err(unreadable)?;
+    let content = if kind == Kind::Folder {
+        empty(blake3::hash(&[]))
+    } else {
+        chunking::read_known(path, &metadata, format, Appends::LeaveOut, |_, _| {})?
+    };
+    Ok((content, kind.attributes(&metadata, String::new())))
+}
 
-    #[test]
-    fn large_files_have_larger_chunks_or_are_refused() {
-        let limits = UploadLimits {
-            max_file_size: 1 << 60,
-            max_chunk_size: 1 << 40,
-            max_chunks: 32_768,
-            ..UploadLimits::default()
+/// Everything that another thread needs to read stored bytes of a file.
+struct Origin {
+    path: PathBuf,
+    source: Source,
+    key: Option<EncryptionKey>,
+}
+
+impl Origin {
+    /// Returns true if reading needs neither I/O nor computation.
+    const fn is_instant(&self) -> bool {
+        self.key.is_none() && matches!(self.source, Source::Memory(_))
+    }
+
+    /// Returns a stretch of the content as it is stored.
+    fn read(&self, offset: u64, length: usize) -> io::Result<Bytes> {
+        let content = match &self.source {
+            Source::Memory(bytes) => bytes.slice(offset as usize..offset as usize + length),
+            Source::Spool(spool) => {
+                let mut content = vec![0; length];
+                let read = spool.read_at(&mut content, offset)?;
+                content.truncate(read);
+                content.into()
+            }
+            Source::FileSystem(_) => {
+                let mut content = vec![0; length];
+                File::open(&self.path)?.read_exact_at(&mut content, offset)?;
+                content.into()
+            }
         };
-        let of = |size, chosen| {
-            let file = LocalFile {
-                path: "f".into(),
-                source: Source::FileSystem(Kind::File),
-                id: None,
-                size,
-            };
-            chunk_size_for(&file, chosen, &limits)
-        };
-        for (size, expected) in [
-            (0, CHUNK_SIZE),
-            (1 << 30, CHUNK_SIZE),
-            (40 << 30, 8 << 20),
-            (500 << 30, 32 << 20),
-            (5_000_000_000_000, 256 << 20),
-        ] {
-            assert_eq!(of(size, None).unwrap(), expected, "{size}");
+        match &self.key {
+            Some(key) => key.encrypt(&content).map(Bytes::from).map_err(io::Error::other),
+            None => Ok(content),
         }
-        assert!(matches!(of(1 << 50, None), Err(TransferError::Rejected(_))));
-        assert!(matches!(
-            of(1 << 20, Some(1)),
-            Err(TransferError::TooManyChunks {
-                min_chunk_size: 32,
-                ..
-            })
-        ));
     }
 }

@@ -1,8 +1,8 @@
 //! Finds the local files to store, and gives them ids.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File};
-use std::io::{self, Read};
+use std::fs;
+use std::io::{self, BufReader, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -12,10 +12,15 @@ use walkdir::WalkDir;
 use super::Exclusions;
 use crate::TransferError;
 use crate::files::attributes::Kind;
+use crate::files::budget::{Budget, BudgetSizes};
 use crate::files::chunking;
 use crate::files::folders::prefix_of;
 use crate::files::get::is_partial;
 use crate::files::names::escape;
+use crate::files::spool::Spool;
+
+/// Bytes that one read of a stream asks for.
+const READ_SIZE: usize = 256 << 10;
 
 /// A file, folder or link to store.
 #[derive(Debug, Clone)]
@@ -32,8 +37,7 @@ pub(super) struct LocalFile {
 pub(super) enum Source {
     FileSystem(Kind),
     Memory(Bytes),
-    /// A temporary file without a name.
-    Spool(Arc<File>),
+    Spool(Arc<Spool>),
 }
 
 impl LocalFile {
@@ -111,17 +115,24 @@ impl LocalFiles {
     ///
     /// # Errors
     /// `Io`.
-    pub fn from_reader(mut reader: impl Read, id: Option<&str>) -> Result<Self, TransferError> {
-        let spooled = tempfile::tempfile().and_then(|mut file| Ok((io::copy(&mut reader, &mut file)?, file)));
-        let action = || format!("copy the input to {} (TMPDIR)", std::env::temp_dir().display());
-        let (size, file) = spooled.map_err(|error| TransferError::io(action(), error))?;
+    pub fn from_reader(reader: impl Read, id: Option<&str>) -> Result<Self, TransferError> {
+        let mut content = Spool::new(&Budget::new(BudgetSizes::COMMAND), u64::MAX);
+        if let Err(error) = io::copy(&mut BufReader::with_capacity(READ_SIZE, reader), &mut content) {
+            let action = format!("copy the input to {} (TMPDIR)", std::env::temp_dir().display());
+            return Err(TransferError::io(action, error));
+        }
+        Ok(Self::spooled(content, id))
+    }
+
+    pub(super) fn spooled(content: Spool, id: Option<&str>) -> Self {
         let name = id.unwrap_or("stdin");
-        Ok(Self::single(
+        let size = content.size();
+        Self::single(
             name.as_ref(),
             id.map(str::to_owned),
             size,
-            Source::Spool(Arc::new(file)),
-        ))
+            Source::Spool(Arc::new(content)),
+        )
     }
 
     /// Finds the files at `path`, and blocks while it does so. `id` is the id of a single file (by default its BLAKE3 hash),

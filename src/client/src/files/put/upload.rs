@@ -1,359 +1,305 @@
-//! Sends the chunks of a file to storage nodes, and asks for others instead of those that fail.
+//! The life of one upload: it is begun, sent, renewed meanwhile, and then committed or aborted.
+//!
+//! An upload is a whole local file, or one segment of a stream. Only this module asks which protocol the cluster speaks.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeSet, HashSet};
 use std::convert::Infallible;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
-use bytes::Bytes;
-use futures::stream::FuturesUnordered;
-use futures::{StreamExt as _, TryStreamExt as _, future, stream};
-use parking_lot::Mutex;
-use tokio::sync::OnceCell;
-use tokio::time::{Instant, sleep, timeout_at};
-use zephyrfs_proto::coordinator::ChunkTargets;
-use zephyrfs_tls::ChunkOperation;
+use tokio::time::{Instant, sleep};
+use zephyrfs_proto::coordinator::{NewUpload, UploadCommit};
 
-use super::Uploads;
 use super::content::HashedFile;
-use super::protocol::{Plan, RETRY_DELAY};
-use crate::files::tickets::Tickets;
-use crate::files::window::{IN_MEMORY, Share};
-use crate::{NodeClient, NodeError, StatusCode, TransferError};
+use super::registration;
+use super::renewal::Renewal;
+use super::requests::{Commit, only};
+use super::retry::{self, RETRY_DELAY, Retry, ShortRound};
+use super::sender::{FailedNodes, Plan, Receipts, Round, RoundResult};
+use super::writer::{Protocol, Writer};
+use crate::files::DetailedError;
+use crate::{Outcome, TransferError};
 
-/// Chunks of one file that are sent at the same time. The window limits them further.
-const CHUNKS: usize = 16;
-
-/// Minimum time for further copies once there are enough.
-const MIN_EXTRA_TIME: Duration = Duration::from_secs(1);
-
-/// Failed nodes after which no further one is tried.
-const MAX_FAILURES: usize = 12;
+/// Further commits of an upload, if the coordinator does not count the copies that nodes have confirmed.
+pub(super) const MAX_RECOMMITS: usize = 4;
 
 /// Times in a row that an upload begins again because it gets no tickets.
 const MAX_RESTARTS: usize = 5;
 
-/// Time to wait for nodes that are still deleting the same content.
-pub(super) const WAITING_TIME: Duration = Duration::from_secs(90);
-
-/// One attempt to send the chunks that lack copies.
-struct Round<'r> {
-    file: &'r HashedFile,
-    plan: &'r Plan,
-    /// Reasons why nodes get no more chunks of the file.
-    refused: &'r Mutex<BTreeMap<String, String>>,
-    /// Nodes that failed with other files are used too.
-    is_last_resort: bool,
-    /// A chunk has too few nodes, so the others wait for a new plan.
-    is_short: AtomicBool,
-    /// A node will take the chunk once it has deleted its old copy.
-    may_improve: AtomicBool,
+/// A file on its way to the nodes.
+pub(super) struct Upload<'w> {
+    pub(super) writer: &'w Writer,
+    pub(super) file: HashedFile,
+    /// Empty until the upload is begun.
+    pub(super) plan: Plan,
+    /// The stored file has this content and is healthy, so the nodes need not check their copies.
+    pub(super) trusts_copies: bool,
+    /// Sets this upload apart from equal ones.
+    nonce: Option<String>,
+    receipts: Receipts,
+    /// A registration has its outcome once the file is sent, and needs no commit.
+    registered: Option<Outcome>,
 }
 
-/// The content of a chunk, once a node needs it. `None` for a large one, which each node gets from the disk.
-type Content<'w> = OnceCell<(Share<'w>, Option<Bytes>)>;
+impl<'w> Upload<'w> {
+    pub(super) fn new(writer: &'w Writer, file: HashedFile) -> Self {
+        Self {
+            writer,
+            file,
+            plan: Plan::default(),
+            trusts_copies: false,
+            nonce: None,
+            receipts: Receipts::default(),
+            registered: None,
+        }
+    }
 
-/// What follows a round that has left chunks with too few copies.
-enum Retry {
-    /// Some chunks are complete, so the others get the usual timeout again.
-    AfterProgress,
-    /// Another node has failed, and is avoided too.
-    OtherNodes,
-    /// Nodes that have failed are tried again, unless they hung.
-    LastResort,
-    /// Even that failed, for a reason that may pass.
-    Later,
-}
+    /// Makes this an upload of its own, which no equal one can end, and no later call can resume.
+    pub(super) fn set_apart(&mut self) {
+        if self.nonce.is_none() {
+            self.nonce = Some(self.writer.random_name());
+        }
+    }
 
-impl Uploads {
-    /// Stores the chunks of a file. Equal ones are sent once. Returns the id of the upload, which may be a new one.
-    pub(super) async fn send_file(&self, file: &HashedFile, mut plan: Plan) -> Result<String, TransferError> {
-        let mut seen = HashSet::new();
-        let (mut lacking, repeated): (BTreeSet<usize>, BTreeSet<usize>) =
-            (0..file.chunks.len()).partition(|at| seen.insert(file.chunks[*at].hash));
-        self.transfer
-            .advance(repeated.iter().map(|at| file.chunks[*at].size).sum());
-        let (refused, mut is_last_resort, mut advanced_at) = (Mutex::default(), false, Instant::now());
+    /// Returns the nodes' receipts for the chunks, in their order.
+    pub(super) fn receipts(&self) -> Vec<String> {
+        self.receipts.in_order()
+    }
+
+    fn description(&self) -> NewUpload {
+        self.writer.describe(&self.file, self.nonce.as_deref())
+    }
+
+    /// Begins uploads of one writer with a single request. Returns a result for each of them.
+    pub(super) async fn begin_all(writer: &Writer, uploads: &mut [Self]) -> Vec<Result<(), DetailedError>> {
+        if writer.protocol == Protocol::Registration {
+            // A registered file is visible at once, so that waits until its chunks can be sent.
+            return uploads.iter().map(|_| Ok(())).collect();
+        }
+        let descriptions: Vec<_> = uploads.iter().map(Self::description).collect();
+        let plans = writer
+            .request_plans(&descriptions, &writer.suspected_nodes())
+            .await;
+        let mut results = Vec::new();
+        for (upload, plan) in uploads.iter_mut().zip(plans) {
+            results.push(plan.map(|plan| upload.plan = plan));
+        }
+        results
+    }
+
+    pub(super) async fn begin(&mut self) -> Result<(), DetailedError> {
+        only(Self::begin_all(self.writer, std::slice::from_mut(self)).await)
+    }
+
+    /// Returns a new plan without certain nodes. That also renews the upload, or begins it again if it has ended.
+    async fn new_plan(&self, avoid: &[String]) -> Result<Plan, DetailedError> {
+        match self.writer.protocol {
+            Protocol::Uploads => only(self.writer.request_plans(&[self.description()], avoid).await),
+            Protocol::Registration => {
+                registration::complete_plan(self.writer, self.plan.clone(), avoid).await
+            }
+        }
+    }
+
+    async fn renew(&self) -> Result<(), Infallible> {
+        if let Err(error) = self.new_plan(&[]).await {
+            tracing::debug!(
+                %error,
+                file_id = self.file.id,
+                "Cannot renew an upload; the commit will show whether it is still valid"
+            );
+        }
+        Ok(())
+    }
+
+    /// Makes the chunks of a begun upload durable.
+    pub(super) async fn send(&mut self) -> Result<(), DetailedError> {
+        match self.writer.protocol {
+            Protocol::Uploads => self.send_as_planned().await,
+            Protocol::Registration => {
+                self.registered = Some(Box::pin(registration::store(self)).await?);
+                Ok(())
+            }
+        }
+    }
+
+    /// Sends the chunks in rounds, until each has enough copies. After a round in which nodes have failed, it gets a new plan.
+    pub(super) async fn send_as_planned(&mut self) -> Result<(), DetailedError> {
+        let mut lacking = self.distinct_chunks();
+        let failed_nodes = FailedNodes::default();
+        let mut is_last_resort = false;
+        let mut last_progress = Instant::now();
         let mut restarts = 0;
         while !lacking.is_empty() {
-            let round = Round {
-                file,
-                plan: &plan,
-                refused: &refused,
-                is_last_resort,
-                is_short: AtomicBool::new(false),
-                may_improve: AtomicBool::new(false),
-            };
-            let before = (lacking.len(), refused.lock().len());
-            let copies = tokio::select! {
-                biased;
-                copies = self.run(&round, &mut lacking) => copies,
-                never = self.renew(file) => match never {},
-            };
-            restarts = if lacking.len() < before.0 { 0 } else { restarts };
-            let copies = match copies {
-                // With a prefix, tickets need the upload. An abort ends it, and so does another command that commits the same file.
-                Err(TransferError::Client(error))
-                    if error.is_forbidden() && self.has_uploads && restarts < MAX_RESTARTS =>
-                {
+            let lacking_before = lacking.len();
+            let failed_before = failed_nodes.count();
+            let result = self.run_round(&mut lacking, &failed_nodes, is_last_resort).await;
+            let has_progress = lacking.len() < lacking_before;
+            if has_progress {
+                restarts = 0;
+            }
+            let (fewest_copies, may_improve) = match result {
+                Ok(RoundResult::Complete) => break,
+                Ok(RoundResult::Short {
+                    fewest_copies,
+                    may_improve,
+                }) => (fewest_copies, may_improve),
+                Err(error) if self.has_lost_its_tickets(&error) && restarts < MAX_RESTARTS => {
                     restarts += 1;
-                    self.set_apart(file);
-                    plan = self.begin_alone(file, &[]).await?;
+                    self.set_apart();
+                    self.plan = self.new_plan(&[]).await?;
                     continue;
                 }
-                copies => copies?,
+                Err(error) => return Err(error.into()),
             };
-            let Some(copies) = copies else { break };
-            let has_new_failure = (before.1 + 1..MAX_FAILURES).contains(&refused.lock().len());
-            let retry = if lacking.len() < before.0 {
-                Retry::AfterProgress
-            } else if has_new_failure {
-                Retry::OtherNodes
-            } else if !is_last_resort {
-                Retry::LastResort
-            } else if round.may_improve.into_inner() && advanced_at.elapsed() < WAITING_TIME {
-                Retry::Later
-            } else {
-                return Err(self.too_few(copies, plan.copies, refused.into_inner()));
+
+            let round = ShortRound {
+                has_progress,
+                failed_before,
+                failed_after: failed_nodes.count(),
+                was_last_resort: is_last_resort,
+                may_improve,
+                since_progress: last_progress.elapsed(),
             };
-            match retry {
-                Retry::AfterProgress => (is_last_resort, advanced_at) = (false, Instant::now()),
+            match retry::next_step(&round) {
+                Retry::AfterProgress => {
+                    is_last_resort = false;
+                    last_progress = Instant::now();
+                }
                 Retry::OtherNodes => {}
                 Retry::LastResort => {
                     is_last_resort = true;
-                    refused.lock().clear();
+                    failed_nodes.forgive();
                 }
                 Retry::Later => {
                     sleep(RETRY_DELAY).await;
-                    refused.lock().clear();
+                    failed_nodes.forgive();
+                }
+                Retry::GiveUp => {
+                    let error = TransferError::TooFewCopies {
+                        copies: fewest_copies,
+                        durability: self.plan.copies,
+                        failures: failed_nodes.into_reasons(&self.writer.transfer.suspects),
+                    };
+                    return Err(error.into());
                 }
             }
-            let suspects = self.transfer.suspects.all().into_iter();
-            let suspects = suspects.filter(|(_, failure)| failure.has_hung || !is_last_resort);
-            let avoid: Vec<String> = refused
-                .lock()
-                .keys()
-                .cloned()
-                .chain(suspects.map(|(id, _)| id))
-                .collect();
-            plan = if self.has_uploads {
-                self.begin_alone(file, &avoid).await?
+            let avoid = failed_nodes.to_avoid(&self.writer.transfer.suspects, is_last_resort);
+            self.plan = self.new_plan(&avoid).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the positions of the chunks to send. Equal chunks are sent once, so the repetitions count as progress now.
+    fn distinct_chunks(&self) -> BTreeSet<usize> {
+        let mut seen = HashSet::new();
+        let mut positions = BTreeSet::new();
+        let mut repeated_bytes = 0;
+        for (position, chunk) in self.file.chunks.iter().enumerate() {
+            if seen.insert(chunk.hash) {
+                positions.insert(position);
             } else {
-                self.complete_plan(plan, &avoid).await?
-            };
-        }
-        Ok(plan.upload_id)
-    }
-
-    fn too_few(
-        &self,
-        copies: usize,
-        durability: usize,
-        mut reasons: BTreeMap<String, String>,
-    ) -> TransferError {
-        let hung = self
-            .transfer
-            .suspects
-            .all()
-            .into_iter()
-            .filter(|(_, failure)| failure.has_hung);
-        reasons.extend(hung.map(|(id, failure)| (id, failure.reason)));
-        TransferError::TooFewCopies {
-            copies,
-            durability,
-            failures: reasons.into_values().collect(),
-        }
-    }
-
-    /// Keeps an upload from expiring.
-    async fn renew(&self, file: &HashedFile) -> Infallible {
-        loop {
-            sleep((Duration::from_secs(self.limits.timeout_seconds.unsigned_abs()) / 4).max(RETRY_DELAY / 2))
-                .await;
-            if let Err(error) = self.begin_alone(file, &[]).await {
-                tracing::debug!(%error, file_id = file.id, "Cannot renew an upload; the commit will show whether it is still valid");
+                repeated_bytes += chunk.size;
             }
         }
+        self.writer.transfer.advance(repeated_bytes);
+        positions
     }
 
-    /// Sends chunks, and removes those with enough copies. Returns the lowest number of copies if one has too few.
-    async fn run(
+    async fn run_round(
         &self,
-        round: &Round<'_>,
         lacking: &mut BTreeSet<usize>,
-    ) -> Result<Option<usize>, TransferError> {
-        let positions = stream::iter(lacking.clone());
-        let mut sending = positions
-            .take_while(|_| future::ready(!round.is_short.load(Ordering::Relaxed)))
-            .map(|at| async move { self.send_chunk(round, at).await.map(|copies| (at, copies)) })
-            .buffer_unordered(CHUNKS)
-            .boxed();
-        let mut fewest = None;
-        while let Some((at, copies)) = sending.try_next().await? {
-            if copies >= round.plan.copies {
-                lacking.remove(&at);
-                self.transfer.advance(round.file.chunks[at].size);
-            } else {
-                round.is_short.store(true, Ordering::Relaxed);
-                fewest = Some(copies.min(fewest.unwrap_or(copies)));
-            }
-        }
-        Ok(fewest)
+        failed_nodes: &FailedNodes,
+        is_last_resort: bool,
+    ) -> Result<RoundResult, TransferError> {
+        let round = Round {
+            writer: self.writer,
+            file: &self.file,
+            plan: &self.plan,
+            receipts: &self.receipts,
+            trusts_copies: self.trusts_copies,
+            failed_nodes,
+            is_last_resort,
+        };
+        // Each round follows a new plan, which has renewed the upload.
+        let mut renewal = Renewal::new(&self.writer.limits);
+        let Ok(result) = renewal.during(round.run(lacking), || self.renew()).await;
+        result
     }
 
-    /// Returns the number of nodes that have the chunk.
-    async fn send_chunk(&self, round: &Round<'_>, at: usize) -> Result<usize, TransferError> {
-        let Some(targets) = round.plan.chunks.get(at) else {
-            return Ok(0);
-        };
-        if round.file.is_stored && !targets.needs_receipt && targets.stored.len() >= round.plan.copies {
-            return Ok(targets.stored.len());
+    /// A caller with a prefix gets tickets only while its upload exists. An abort ends that, and so does another command that
+    /// commits the same file.
+    fn has_lost_its_tickets(&self, error: &TransferError) -> bool {
+        self.writer.protocol == Protocol::Uploads
+            && matches!(error, TransferError::Client(error) if error.is_forbidden())
+    }
+
+    /// Sends the copies that the coordinator has missed at a commit, and avoids the nodes that have not reported theirs.
+    pub(super) async fn send_again(&mut self) -> Result<(), DetailedError> {
+        self.plan = self.new_plan(&[]).await?;
+        for chunk in &self.plan.chunks {
+            if chunk.stored.len() >= self.plan.copies {
+                continue;
+            }
+            for node in &chunk.assigned {
+                let reason = format!("{node}: it has not reported its copy to the coordinator");
+                self.writer.transfer.suspects.blame(node, reason);
+            }
         }
-        let _slot = self.transfer.window.slot().await?;
-        round.may_improve.fetch_or(targets.is_waiting, Ordering::Relaxed);
-        let is_usable = |id: &str| {
-            let failure = self.transfer.suspects.failure(id);
-            failure.is_none_or(|failure| round.is_last_resort && !failure.has_hung)
-                && !round.refused.lock().contains_key(id)
+        self.send_as_planned().await
+    }
+
+    /// Commits sent uploads of one writer with a single request. Pass each answer to [`Self::finish`].
+    pub(super) async fn commit_all(writer: &Writer, uploads: &[Self]) -> Vec<Result<Commit, DetailedError>> {
+        if writer.protocol == Protocol::Registration {
+            let outcome = |upload: &Self| upload.registered.ok_or(TransferError::Aborted);
+            return uploads
+                .iter()
+                .map(|upload| Ok(Commit::Done(outcome(upload)?)))
+                .collect();
+        }
+        let describe = |upload: &Self| UploadCommit {
+            file_id: upload.file.id.clone(),
+            upload_id: upload.plan.upload_id.clone(),
+            receipts: upload.receipts(),
+            copies: writer.requested_copies(),
+            replaces: None,
         };
-        let nodes = targets
-            .stored
-            .iter()
-            .chain(&targets.assigned)
-            .filter(|id| is_usable(id));
-        let mut waiting: BTreeMap<&String, &String> = nodes
-            .filter_map(|id| round.plan.addresses.get_key_value(id))
-            .collect();
-        let (ids, chunk_id) = (
-            (round.file.id.as_str(), round.plan.upload_id.as_str()),
-            round.file.chunks[at].hash.to_hex(),
-        );
-        let places = waiting.iter().map(|(id, address)| (*id, *address)).collect();
-        let tickets = &self
-            .transfer
-            .tickets(ChunkOperation::Write, ids, &chunk_id, places)
-            .await?;
-        let (content, began, mut holders) = (Content::new(), Instant::now(), BTreeSet::new());
-        let mut sending: FuturesUnordered<_> = waiting
-            .iter()
-            .map(|(&id, &address)| {
-                let content = &content;
-                async move {
-                    (
-                        id,
-                        address,
-                        self.send((round.file, at), (id, address), (targets, tickets), content)
-                            .await,
-                    )
-                }
-            })
-            .collect();
-        let mut deadline = None;
+        let commits: Vec<_> = uploads.iter().map(describe).collect();
+        writer.request_commits(&commits).await
+    }
+
+    /// Returns the outcome of a commit. If that has lacked copies, or the upload had ended, it sends and commits again.
+    pub(super) async fn finish(&mut self, commit: Commit) -> Result<Outcome, DetailedError> {
+        // "Upload not found" can mean that an earlier commit succeeded and its response was lost.
+        let result = self.commit_until_done(commit).await;
+        result.map_err(DetailedError::after_unknown_outcome)
+    }
+
+    async fn commit_until_done(&mut self, mut commit: Commit) -> Result<Outcome, DetailedError> {
+        let mut recommits = 0;
         loop {
-            let next = match deadline {
-                None => sending.next().await,
-                Some(deadline) => timeout_at(deadline, sending.next()).await.unwrap_or_default(),
-            };
-            let Some((id, address, result)) = next else { break };
-            waiting.remove(id);
-            let reason = match result? {
-                Ok(()) if holders.insert(address) => {
-                    self.transfer.suspects.clear(id);
-                    None
+            match commit {
+                Commit::Done(outcome) => return Ok(outcome),
+                Commit::Lacking(reason) | Commit::Ended(reason) if recommits == MAX_RECOMMITS => {
+                    let advice = "check for draining or failing nodes, then store the file again";
+                    return Err(TransferError::Rejected(format!("{reason}; {advice}")).into());
                 }
-                Ok(()) => Some(format!("{address}: several nodes have this address")),
-                Err(error) => Some(self.examine(round, at, id, &error).await?),
-            };
-            round
-                .refused
-                .lock()
-                .extend(reason.map(|reason| (id.clone(), reason)));
-            if holders.len() >= round.plan.copies {
-                // A slow node does not delay the file. The coordinator has the chunk copied there later.
-                deadline.get_or_insert_with(|| Instant::now() + began.elapsed().max(MIN_EXTRA_TIME));
+                Commit::Lacking(_) if recommits > 0 => sleep(RETRY_DELAY).await,
+                Commit::Lacking(_) => {}
+                Commit::Ended(_) => self.set_apart(),
             }
+            recommits += 1;
+            self.send_again().await?;
+            commit = only(Self::commit_all(self.writer, std::slice::from_ref(self)).await)?;
         }
-        drop(sending);
-        // A node may only have been waiting for its share of the window.
-        let has_started = content.initialized();
-        for id in waiting
-            .into_keys()
-            .filter(|id| has_started || targets.stored.contains(id))
-        {
-            self.transfer.suspects.blame_if_silent(id, began);
-        }
-        if let Some((share, _)) = content.into_inner().filter(|_| deadline.is_some()) {
-            share.finish();
-        }
-        Ok(holders.len())
     }
 
-    /// Returns the reason why a node did not take a chunk.
-    ///
-    /// # Errors
-    /// If the local file is to blame.
-    async fn examine(
-        &self,
-        round: &Round<'_>,
-        at: usize,
-        node: &str,
-        error: &NodeError,
-    ) -> Result<String, TransferError> {
-        let status = match error {
-            NodeError::Refused { status, .. } => Some(*status),
-            NodeError::Unreachable { .. } => None,
-        };
-        // A read error breaks the connection of a large chunk.
-        if status == Some(StatusCode::BAD_REQUEST)
-            || status.is_none() && round.file.chunks[at].size > IN_MEMORY.into()
-        {
-            round.file.check(at).await?;
+    /// Ends the upload, if it was begun. Its chunks become garbage, which a prompt retry can still use.
+    pub(super) async fn abort(&self) {
+        // A registration has no upload, and so no id.
+        if !self.plan.upload_id.is_empty() {
+            self.writer
+                .request_abort(&self.file.id, &self.plan.upload_id)
+                .await;
         }
-        if status == Some(StatusCode::CONFLICT) {
-            round.may_improve.store(true, Ordering::Relaxed);
-        } else {
-            self.transfer.suspects.blame_for(node, error);
-        }
-        Ok(error.to_string())
-    }
-
-    /// Makes sure that a node has a chunk. One that has confirmed it reads its copy first, since that could be damaged.
-    async fn send<'w>(
-        &'w self,
-        (file, at): (&HashedFile, usize),
-        (node, address): (&str, &str),
-        (targets, tickets): (&ChunkTargets, &Tickets<'_>),
-        content: &Content<'w>,
-    ) -> Result<Result<(), NodeError>, TransferError> {
-        let (nodes, size) = (tickets.client(node), file.chunks[at].size);
-        let name = NodeClient::on_node(&file.chunks[at].hash.to_hex(), node);
-        if targets.stored.iter().any(|id| id == node) && !targets.needs_receipt {
-            match nodes.confirm_sized(address, &name, size).await {
-                Ok(true) => return Ok(Ok(())),
-                Err(error @ NodeError::Unreachable { .. }) => return Ok(Err(error)),
-                // The node may still take the chunk.
-                Ok(false) | Err(NodeError::Refused { .. }) => {}
-            }
-        }
-        let load = || async {
-            let share = self.transfer.window.share(size).await?;
-            let bytes = if size <= IN_MEMORY.into() {
-                Some(file.bytes(at).await?)
-            } else {
-                None
-            };
-            Ok::<_, TransferError>((share, bytes))
-        };
-        let body = match &content.get_or_try_init(load).await?.1 {
-            Some(bytes) => bytes.clone().into(),
-            None => reqwest::Body::wrap_stream(file.stream(at)),
-        };
-        let sent = nodes
-            .put_body(address, &name, size, body, targets.needs_receipt)
-            .await;
-        if sent.is_ok() {
-            self.sent.fetch_add(size, Ordering::Relaxed);
-        }
-        Ok(sent.map(|receipt| file.receipts.lock().extend(receipt.map(|receipt| (at, receipt)))))
     }
 }

@@ -1,94 +1,140 @@
-//! Stores a stream whose segments the caller cuts and holds.
+//! The state that all uploads of one call share, and what the cluster allows them.
 
-use std::sync::Arc;
-use std::time::UNIX_EPOCH;
+use std::sync::atomic::AtomicU64;
 
-use bytes::Bytes;
-use zephyrfs_proto::coordinator::{FileAttributes, UploadLimits};
-use zephyrfs_runtime::panics::blocking;
+use zephyrfs_cipher::EncryptionKey;
+use zephyrfs_proto::coordinator::UploadLimits;
 
-use super::content::HashedFile;
-use super::local_files::{LocalFile, Source};
-use super::streams::{Ending, Stream};
-use super::{StoreOptions, Uploads, require_compositions};
-use crate::{Files, Outcome, TransferError};
+use super::{StoreOptions, registration};
+use crate::files::keys::content_size;
+use crate::files::transfer::Transfer;
+use crate::{ApiError, Files, IdempotencyKey, MAX_CHUNK, StatusCode, TransferError};
 
-/// A file that is being written. If it is neither finished nor aborted, what was sent expires.
-pub struct Writer {
-    stream: Stream,
-    hasher: Box<blake3::Hasher>,
-    attributes: Option<FileAttributes>,
+/// The way in which a cluster accepts files.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Protocol {
+    /// A file is begun as an upload, and appears with its commit.
+    Uploads,
+    /// The cluster is not upgraded yet; see [`registration`].
+    Registration,
+}
+
+/// Writes the files of one call.
+pub(super) struct Writer {
+    pub(super) transfer: Transfer,
+    pub(super) options: StoreOptions,
+    pub(super) protocol: Protocol,
+    pub(super) limits: UploadLimits,
+    /// Bytes that storage nodes have accepted.
+    pub(super) sent: AtomicU64,
 }
 
 impl Writer {
-    pub(in crate::files) async fn new(
+    /// Checks the options against the cluster. With an id, the limits include the quota of that file.
+    pub(super) async fn new(
         files: &Files,
-        id: &str,
-        is_folder: bool,
+        options: &StoreOptions,
+        id: Option<&str>,
     ) -> Result<Self, TransferError> {
-        let (mut files, mut attributes) = (files.clone(), None);
-        if is_folder {
-            files = files.with_encryption(Vec::new());
-            let modified_at = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs().cast_signed();
-            attributes = Some(FileAttributes {
-                kind: "folder".to_owned(),
-                mode: 0o755,
-                modified_at,
-                ..FileAttributes::default()
-            });
+        if options.durability == Some(0) || !matches!(options.chunk_size, None | Some(1..=MAX_CHUNK)) {
+            let rule = "the durability must be at least 1, and the chunk size 1 byte to 1 GiB";
+            return Err(TransferError::Invalid(rule.to_owned()));
         }
-        let uploads = Uploads::new(&files, &StoreOptions::default(), Some(id)).await?;
-        require_compositions(Some(&uploads.limits), "uploads through a gateway")?;
+        let transfer = Transfer::new(files);
+        let limits = limits(&transfer, id).await?;
+        let key = files.keys.for_writing();
+        if key.is_some() {
+            require_compositions(limits.as_ref(), "encrypted files")?;
+        }
+        if options.has_metadata() {
+            require_compositions(limits.as_ref(), "content types and metadata")?;
+        }
+
+        let mut options = options.clone();
+        // A cluster without compositions has no encrypted files to protect.
+        options.keep_encrypted &= key.is_none() && limits.is_some_and(|limits| limits.can_compose);
+        if let Some(chunk_size) = &mut options.chunk_size {
+            *chunk_size = content_size(key, MAX_CHUNK).min(*chunk_size);
+        }
+        let protocol = match limits {
+            Some(_) => Protocol::Uploads,
+            None => Protocol::Registration,
+        };
         Ok(Self {
-            stream: Stream::new(Arc::new(uploads), id),
-            hasher: Box::default(),
-            attributes,
+            transfer,
+            options,
+            protocol,
+            limits: limits.unwrap_or(registration::LIMITS),
+            sent: AtomicU64::new(0),
         })
     }
 
-    /// Returns the limits for this file, with its quota.
-    pub fn limits(&self) -> UploadLimits {
-        self.stream.uploads.limits
+    /// Returns the key with which new content is encrypted.
+    pub(super) fn key(&self) -> Option<&EncryptionKey> {
+        self.transfer.files.keys.for_writing()
     }
 
-    /// Makes a segment durable. With an ending it is the last one, and the result says what happened to the file.
-    pub async fn append(
-        &mut self,
-        bytes: Bytes,
-        chunk_size: u64,
-        ending: Option<Ending>,
-    ) -> Result<Outcome, TransferError> {
-        let (id, key, mut hasher) = (
-            self.stream.id.clone(),
-            self.stream.uploads.key().cloned(),
-            self.hasher.clone(),
-        );
-        let chunk_size = chunk_size.min(self.limits().max_chunk_size.unsigned_abs());
-        let hash = move || {
-            hasher.update(&bytes);
-            let file = LocalFile {
-                path: id.clone().into(),
-                id: Some(id),
-                size: bytes.len() as u64,
-                source: Source::Memory(bytes),
-            };
-            HashedFile::read(file, chunk_size, key.as_ref()).map(|segment| (segment, hasher))
+    /// Returns true if the cluster stores links, folders, times and modes.
+    pub(super) fn stores_attributes(&self) -> bool {
+        self.protocol == Protocol::Uploads
+    }
+
+    /// Returns the durability as requests state it, where 0 leaves it to the coordinator.
+    pub(super) fn requested_copies(&self) -> u32 {
+        let durability = self.options.durability.unwrap_or(0);
+        u32::try_from(durability).unwrap_or(u32::MAX)
+    }
+
+    /// Returns the limits for one file, including its quota. This costs a request.
+    pub(super) async fn limits_for(&self, id: &str) -> Result<UploadLimits, ApiError> {
+        let own = match self.protocol {
+            Protocol::Uploads => limits(&self.transfer, Some(id)).await?,
+            Protocol::Registration => None,
         };
-        let mut segment;
-        (segment, self.hasher) = blocking(hash).await??;
-        segment.attributes.clone_from(&self.attributes);
-        let hash = ending.is_some().then(|| self.hasher.finalize());
-        self.stream.ending = ending.unwrap_or_default();
-        Box::pin(self.stream.append(&segment, hash)).await
+        Ok(own.unwrap_or(self.limits))
     }
 
-    /// Keeps the segments from expiring while the caller waits for the next one.
-    pub async fn keep_alive<T>(&mut self, waiting: impl Future<Output = T>) -> Result<T, TransferError> {
-        self.stream.renewing(waiting).await
+    /// Returns a name that no other writer uses.
+    pub(super) fn random_name(&self) -> String {
+        IdempotencyKey::draw(&self.transfer.files.random).to_string()
     }
 
-    /// Releases what was sent.
-    pub async fn abort(mut self) {
-        self.stream.abort().await;
+    /// Returns the ids of the nodes that have failed recently. New uploads avoid them.
+    pub(super) fn suspected_nodes(&self) -> Vec<String> {
+        let suspects = self.transfer.suspects.all();
+        suspects.into_iter().map(|(id, _)| id).collect()
     }
+}
+
+/// Returns the limits of uploads, optionally for one file; `None` if the cluster has no uploads yet.
+///
+/// The size of a chunk is given in bytes of content, which is less than the stored size if that is encrypted.
+pub(in crate::files) async fn limits(
+    transfer: &Transfer,
+    id: Option<&str>,
+) -> Result<Option<UploadLimits>, ApiError> {
+    let mut limits = match transfer.api.upload_limits(id).await {
+        Ok(limits) => limits,
+        Err(error) if matches!(error.status(), Some(StatusCode::NOT_FOUND | StatusCode::CONFLICT)) => {
+            return Ok(None);
+        }
+        Err(error) => return Err(error),
+    };
+    let largest_stored = limits.max_chunk_size.unsigned_abs().min(MAX_CHUNK);
+    let key = transfer.files.keys.for_writing();
+    limits.max_chunk_size = content_size(key, largest_stored).cast_signed();
+    Ok(Some(limits))
+}
+
+/// Refuses a feature unless the cluster has compositions and metadata.
+pub(in crate::files) fn require_compositions(
+    limits: Option<&UploadLimits>,
+    feature: &str,
+) -> Result<(), TransferError> {
+    if limits.is_some_and(|limits| limits.can_compose) {
+        return Ok(());
+    }
+    Err(TransferError::Rejected(format!(
+        "{feature} need data version 15; `coordinator cluster status` shows when the cluster upgrades"
+    )))
 }

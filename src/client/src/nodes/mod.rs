@@ -1,5 +1,8 @@
 //! Chunks on storage nodes. Callers choose another node if a request fails.
 
+mod download;
+mod error;
+
 use std::collections::HashMap;
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -17,18 +20,17 @@ use zephyrfs_proto::coordinator::IssueTicketsResponse;
 use zephyrfs_runtime::text::ends_in_folder;
 use zephyrfs_tls::{ClientConfig, ClientFiles, Token, for_joined_node};
 
-use crate::batches::{Batches, Destination, Lane};
+use crate::batches::{BatchKey, Batches, Lane};
 use crate::error::ClientError;
 use crate::stall::{Stalls, Watch};
-use crate::transport::{Http, Resolver, Transport, TransportError};
+use crate::transport::{Http, Resolver, Transport};
+pub use download::Download;
+pub use error::NodeError;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Default of the maximum time without progress.
 const STALL_TIMEOUT: Duration = Duration::from_secs(20);
-
-/// Start of the reason of a stall.
-const STALLED: &str = "no progress";
 
 /// Header of the response to `HEAD`: the number of bytes of the chunk that the node has received from running uploads. A sender
 /// cannot tell by itself, because its buffers can hold a whole chunk.
@@ -87,7 +89,7 @@ fn http_client(user_agent: &str, tls: ClientConfig) -> Result<reqwest::Client, C
         .map_err(ClientError::HttpClient)
 }
 
-/// What the client shows to a node.
+/// The credentials that the client shows to a node.
 #[derive(Debug, Clone)]
 enum Pass {
     /// A ticket of the coordinator.
@@ -101,58 +103,11 @@ enum Pass {
     },
 }
 
-/// Failure of a request to a storage node.
-#[derive(Debug, thiserror::Error)]
-pub enum NodeError {
-    /// The node did not answer, or the connection broke.
-    #[error("{address}: {reason}")]
-    Unreachable {
-        /// Address of the node.
-        address: String,
-        /// The reason.
-        reason: String,
-    },
-    /// The node refused the request.
-    #[error("{address}: {status}: {reason}")]
-    Refused {
-        /// Address of the node.
-        address: String,
-        /// HTTP status.
-        status: StatusCode,
-        /// Its explanation.
-        reason: String,
-    },
-}
-
-/// The content of a chunk as it arrives. The caller checks its hash.
-#[derive(Debug)]
-pub struct Download {
-    address: String,
-    response: Response,
-    watch: Watch,
-    /// End of the last call. Until the next one, the node is not to blame.
-    idle_since: Instant,
-}
-
-impl NodeError {
-    /// Returns the name of the failure in `Verification.causes`.
-    pub fn cause_name(&self) -> &'static str {
-        match self {
-            Self::Refused { .. } => "refused",
-            Self::Unreachable { .. } if self.is_stall() => "timeout",
-            Self::Unreachable { reason, .. }
-                if reason.contains("certificate") || reason.contains("fatal alert") =>
-            {
-                "certificate"
-            }
-            Self::Unreachable { .. } => "connection",
-        }
-    }
-
-    /// Returns true if the request ended with a timeout.
-    pub(crate) fn is_stall(&self) -> bool {
-        matches!(self, Self::Unreachable { reason, .. } if reason.starts_with(STALLED))
-    }
+impl Pass {
+    const NONE: Self = Self::Legacy {
+        certified: None,
+        token: None,
+    };
 }
 
 impl NodeClient {
@@ -173,18 +128,23 @@ impl NodeClient {
             identity: None,
         })?;
         let certified = files.identity.as_ref().map(|_| build(files)).transpose()?;
-        Ok(Self {
-            http: Http {
-                client,
-                transport: None,
-            },
-            pass: Pass::Legacy { certified, token },
+        let http = Http {
+            client,
+            transport: None,
+        };
+        Ok(Self::with_http(http, Pass::Legacy { certified, token }))
+    }
+
+    fn with_http(http: Http, pass: Pass) -> Self {
+        Self {
+            http,
+            pass,
             timeout: STALL_TIMEOUT,
             stalls: Arc::default(),
             joined: Arc::default(),
             batches: Arc::default(),
             server_name: None,
-        })
+        }
     }
 
     /// Creates a client without credentials that sends all requests through `transport` instead of the network.
@@ -196,21 +156,11 @@ impl NodeClient {
         let builder = reqwest::Client::builder()
             .tls_backend_preconfigured(zephyrfs_tls::unverified().map_err(ClientError::Tls)?);
         let client = builder.no_proxy().build().map_err(ClientError::HttpClient)?;
-        Ok(Self {
-            http: Http {
-                client,
-                transport: Some(transport),
-            },
-            pass: Pass::Legacy {
-                certified: None,
-                token: None,
-            },
-            timeout: STALL_TIMEOUT,
-            stalls: Arc::default(),
-            joined: Arc::default(),
-            batches: Arc::default(),
-            server_name: None,
-        })
+        let http = Http {
+            client,
+            transport: Some(transport),
+        };
+        Ok(Self::with_http(http, Pass::NONE))
     }
 
     /// Sets the maximum time without progress; by default 20 s.
@@ -264,10 +214,7 @@ impl NodeClient {
         client.server_name = Some(name.as_str().into());
         // A volunteer must not get credentials that are valid at other nodes.
         if matches!(client.pass, Pass::Legacy { .. }) {
-            client.pass = Pass::Legacy {
-                certified: None,
-                token: None,
-            };
+            client.pass = Pass::NONE;
         }
         Ok(client)
     }
@@ -311,19 +258,11 @@ impl NodeClient {
     }
 
     async fn ask(&self, method: Method, address: &str, chunk: &str, size: u64) -> Result<bool, NodeError> {
-        match self
-            .send(
-                address,
-                self.request(method, address, chunk)?,
-                &self.watch(address, size),
-            )
-            .await
-        {
-            Err(NodeError::Refused {
-                status: StatusCode::NOT_FOUND,
-                ..
-            }) => Ok(false),
-            response => response.map(|_| true),
+        let request = self.request(method, address, chunk)?;
+        match self.send(address, request, &self.watch(address, size)).await {
+            Ok(_) => Ok(true),
+            Err(error) if error.status() == Some(StatusCode::NOT_FOUND) => Ok(false),
+            Err(error) => Err(error),
         }
     }
 
@@ -343,66 +282,49 @@ impl NodeClient {
         let response = watch
             .run(self.http.send(request))
             .await
-            .ok_or_else(|| stalled(address, watch))?;
-        let response = response.map_err(|error| unreachable(address, &error))?;
+            .ok_or_else(|| NodeError::stalled(address, watch.timeout))?;
+        let response = response.map_err(|error| NodeError::unreachable(address, &error))?;
         watch.step();
         self.accept(address, response).await
     }
 
-    /// Tries to read a chunk, or to store `content`, in a batch. Without a response, the caller sends its own request, and keeps the
-    /// lane meanwhile.
+    /// Tries to read a small chunk, or to store `content`, in a batch.
     async fn send_with_others(
         &self,
         address: &str,
         chunk: &str,
         content: Option<Bytes>,
         wants_receipt: bool,
-    ) -> Result<(Option<Response>, Arc<Lane>), NodeError> {
+    ) -> Result<Batched, NodeError> {
         let (id, node) = split_node(chunk);
-        let (
-            Route {
-                url,
-                certified,
-                ticket,
-            },
-            is_write,
-        ) = (self.route(address, "batch", node)?, content.is_some());
-        let lane = self.batches.enter(Destination {
-            url,
+        let route = self.route(address, "batch", node)?;
+        let is_write = content.is_some();
+        let lane = self.batches.enter(BatchKey {
+            url: route.url,
             server_name: self.server_name.clone(),
-            shows_certificate: certified.is_some(),
+            shows_certificate: route.certified.is_some(),
             is_write,
         });
-        let authorization = ticket
-            .map(|ticket| ticket.header().as_bytes().to_vec())
-            .unwrap_or_default();
+        let authorization = route.ticket.map(|ticket| ticket.header().as_bytes().to_vec());
+        let item = Item {
+            chunk_id: id.to_owned(),
+            authorization: authorization.unwrap_or_default(),
+            content,
+            wants_receipt,
+        };
         let http = Http {
-            client: certified.unwrap_or(&self.http.client).clone(),
+            client: route.certified.unwrap_or(&self.http.client).clone(),
             transport: self.http.transport.clone(),
         };
-        let within = (self.timeout / 4).min(if is_write { Duration::MAX } else { READ_BATCH_TIME });
-        let reply = lane
-            .send(
-                Item {
-                    chunk_id: id.to_owned(),
-                    authorization,
-                    content,
-                    wants_receipt,
-                },
-                http,
-                within,
-            )
-            .await;
-        let response = reply.and_then(|batch::Reply { status, body }| {
-            let mut response = http::Response::builder()
-                .status(u16::try_from(status).ok()?)
-                .header(CONTENT_LENGTH, body.len());
-            if wants_receipt && !body.is_empty() {
-                response = response.header(RECEIPT, &*body);
-            }
-            response.body(body).ok().map(Response::from)
-        });
-        Ok((response, lane))
+        let mut within = self.timeout / 4;
+        if !is_write {
+            within = within.min(READ_BATCH_TIME);
+        }
+        let reply = lane.send(item, http, within).await;
+        Ok(Batched {
+            response: reply.and_then(|reply| response_of(reply, wants_receipt)),
+            _lane: lane,
+        })
     }
 
     async fn accept(&self, address: &str, mut response: Response) -> Result<Response, NodeError> {
@@ -453,23 +375,20 @@ impl NodeClient {
             text.filter(|text| text.len() <= MAX_RECEIPT).map(str::to_owned)
         };
         let watch = self.watch(address, size);
-        let _lane = match body
-            .as_bytes()
-            .filter(|content| content.len() <= batch::MAX_CHUNK)
-            .map(Bytes::copy_from_slice)
+        let mut batched = None;
+        if let Some(content) = body.as_bytes()
+            && content.len() <= batch::MAX_CHUNK
         {
-            None => None,
-            content => match Box::pin(self.send_with_others(address, chunk, content, wants_receipt)).await? {
-                (Some(response), _) => return self.accept(address, response).await.map(receipt),
-                (None, lane) => Some(lane),
-            },
-        };
-        let request = self.request(Method::PUT, address, chunk)?;
-        let request = if wants_receipt {
-            request.header(RECEIPT, "wanted")
-        } else {
-            request
-        };
+            let content = Some(Bytes::copy_from_slice(content));
+            batched = Some(Box::pin(self.send_with_others(address, chunk, content, wants_receipt)).await?);
+        }
+        if let Some(response) = batched.as_mut().and_then(|batched| batched.response.take()) {
+            return self.accept(address, response).await.map(receipt);
+        }
+        let mut request = self.request(Method::PUT, address, chunk)?;
+        if wants_receipt {
+            request = request.header(RECEIPT, "wanted");
+        }
         let request = request
             .header(CONTENT_TYPE, "application/octet-stream")
             .header(CONTENT_LENGTH, size);
@@ -482,7 +401,8 @@ impl NodeClient {
 
     /// Asks a node from time to time how much of a chunk it has received.
     async fn follow_upload(&self, address: &str, chunk: &str, size: u64, watch: &Watch) -> Infallible {
-        let (trusted_until, mut known) = (Instant::now() + Duration::from_secs(size / MIN_UPLOAD_RATE), 0);
+        let trusted_until = Instant::now() + Duration::from_secs(size / MIN_UPLOAD_RATE);
+        let mut known = 0;
         loop {
             sleep(self.timeout / 4).await;
             // Without an answer there is no progress, and the upload ends with a stall.
@@ -518,24 +438,18 @@ impl NodeClient {
     /// [`NodeError`].
     pub async fn get_sized(&self, address: &str, chunk: &str, size: u64) -> Result<Download, NodeError> {
         let watch = self.watch(address, 0);
-        let batched = if size <= batch::MAX_CHUNK as u64 {
-            Some(Box::pin(self.send_with_others(address, chunk, None, false)).await?)
-        } else {
-            None
-        };
-        let response = match batched {
-            Some((Some(response), _)) => self.accept(address, response).await?,
-            _ => {
-                self.send(address, self.request(Method::GET, address, chunk)?, &watch)
-                    .await?
+        let mut batched = None;
+        if size <= batch::MAX_CHUNK as u64 {
+            batched = Some(Box::pin(self.send_with_others(address, chunk, None, false)).await?);
+        }
+        let response = match batched.as_mut().and_then(|batched| batched.response.take()) {
+            Some(response) => self.accept(address, response).await?,
+            None => {
+                let request = self.request(Method::GET, address, chunk)?;
+                self.send(address, request, &watch).await?
             }
         };
-        Ok(Download {
-            address: address.to_owned(),
-            response,
-            watch,
-            idle_since: Instant::now(),
-        })
+        Ok(Download::new(address, response, watch))
     }
 
     fn request(&self, method: Method, address: &str, chunk: &str) -> Result<RequestBuilder, NodeError> {
@@ -561,30 +475,55 @@ impl NodeClient {
             address: address.to_owned(),
             reason: "this is not a storage node address".to_owned(),
         })?;
-        let (is_encrypted, has_path) = (url.scheme() == "https", url.path() != "/");
+        let is_encrypted = url.scheme() == "https";
+        let has_path = url.path() != "/";
 
         if let Ok(mut path) = url.path_segments_mut() {
             path.pop_if_empty().extend(["chunks", id]);
         }
         url.set_query(node.map(|node| format!("node={node}")).as_deref());
-        let (certified, ticket) = match &self.pass {
-            _ if !is_encrypted => (None, None),
-            Pass::Ticket(ticket) => (None, Some(ticket.clone())),
-            // Below a path may be another service that trusts the certificate.
-            Pass::Legacy { certified, token } => (
-                certified.as_ref().filter(|_| !has_path),
-                token.as_ref().and_then(Token::ticket),
-            ),
-        };
-        Ok(Route {
+        let mut route = Route {
             url,
-            certified,
-            ticket,
-        })
+            certified: None,
+            ticket: None,
+        };
+        if !is_encrypted {
+            return Ok(route);
+        }
+        match &self.pass {
+            Pass::Ticket(ticket) => route.ticket = Some(ticket.clone()),
+            Pass::Legacy { certified, token } => {
+                route.ticket = token.as_ref().and_then(Token::ticket);
+                // Below a path may be another service that trusts the certificate.
+                if !has_path {
+                    route.certified = certified.as_ref();
+                }
+            }
+        }
+        Ok(route)
     }
 }
 
-/// Where a request goes, and what it shows.
+/// The result of an attempt to use a batch.
+struct Batched {
+    /// `None` if the caller must send a request of its own.
+    response: Option<Response>,
+    /// While the caller keeps this, other transfers know that they are not alone.
+    _lane: Arc<Lane>,
+}
+
+/// Turns the reply to one item of a batch into the response that a request of its own would have had.
+fn response_of(reply: batch::Reply, wants_receipt: bool) -> Option<Response> {
+    let mut response = http::Response::builder()
+        .status(u16::try_from(reply.status).ok()?)
+        .header(CONTENT_LENGTH, reply.body.len());
+    if wants_receipt && !reply.body.is_empty() {
+        response = response.header(RECEIPT, &*reply.body);
+    }
+    response.body(reply.body).ok().map(Response::from)
+}
+
+/// The URL and the credentials of a request.
 struct Route<'c> {
     url: Url,
     certified: Option<&'c reqwest::Client>,
@@ -596,51 +535,6 @@ fn split_node(chunk: &str) -> (&str, Option<&str>) {
     chunk
         .split_once("?node=")
         .map_or((chunk, None), |(id, node)| (id, Some(node)))
-}
-
-impl Download {
-    /// Returns the size that the node has announced.
-    pub fn size(&self) -> Option<u64> {
-        self.response
-            .headers()
-            .get(CONTENT_LENGTH)?
-            .to_str()
-            .ok()?
-            .parse()
-            .ok()
-    }
-
-    /// Returns the next part; `None` at the end.
-    ///
-    /// # Errors
-    /// [`NodeError`] if the connection breaks, also if the node noticed that its copy is damaged.
-    pub async fn next(&mut self) -> Result<Option<Bytes>, NodeError> {
-        self.watch.excuse(self.idle_since.elapsed());
-        let part = self
-            .watch
-            .run(self.response.chunk())
-            .await
-            .ok_or_else(|| stalled(&self.address, &self.watch))?;
-        let part = part.map_err(|error| unreachable(&self.address, &error.into()))?;
-        self.watch
-            .advance(part.as_ref().map_or(0, |part| part.len() as u64));
-        self.idle_since = Instant::now();
-        Ok(part)
-    }
-}
-
-fn unreachable(address: &str, error: &TransportError) -> NodeError {
-    NodeError::Unreachable {
-        address: address.to_owned(),
-        reason: error.to_string(),
-    }
-}
-
-fn stalled(address: &str, watch: &Watch) -> NodeError {
-    NodeError::Unreachable {
-        address: address.to_owned(),
-        reason: format!("{STALLED} for {}", humantime::format_duration(watch.timeout)),
-    }
 }
 
 #[cfg(test)]

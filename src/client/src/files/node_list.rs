@@ -1,0 +1,145 @@
+//! The storage nodes that a transfer knows, and the address at which it reaches each of them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::TryStreamExt as _;
+use tokio::time::Instant;
+use zephyrfs_proto::capability::{CHUNKS_HTTP, REGION, ZONE};
+use zephyrfs_proto::rest::NodeRecord;
+
+use super::transfer::Transfer;
+use crate::ApiError;
+
+/// Minimum time between two requests for the list of nodes.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The addresses of one node, in the order in which it has registered them.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Addresses(Vec<String>);
+
+impl Addresses {
+    /// The coordinator names only one address for the nodes of an upload.
+    pub(super) fn single(address: String) -> Self {
+        Self(vec![address])
+    }
+
+    /// Returns the address to which requests go. Both reads and writes ask here.
+    pub(super) fn choose(&self) -> &str {
+        self.0.first().map_or("", String::as_str)
+    }
+}
+
+/// A storage node that serves chunks over HTTP.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Node {
+    pub(super) id: String,
+    pub(super) addresses: Addresses,
+    /// Only active nodes get new chunks. Others may still serve theirs.
+    pub(super) is_active: bool,
+    pub(super) distance: Distance,
+}
+
+/// The smallest area that a node shares with the client, the nearest first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Distance {
+    Zone,
+    Region,
+    Far,
+}
+
+/// The nodes that the coordinator has listed at one time.
+#[derive(Debug)]
+pub(super) struct NodeList {
+    by_id: BTreeMap<String, Node>,
+    read_at: Instant,
+}
+
+impl NodeList {
+    /// `zone` is that of the client. Its region is that of the nodes in this zone.
+    pub(super) fn new(mut records: Vec<NodeRecord>, zone: Option<&str>) -> Self {
+        records.retain(|node| node.capabilities.contains_key(CHUNKS_HTTP) && !node.addresses.is_empty());
+        let is_in_zone =
+            |node: &NodeRecord| zone.is_some() && node.capabilities.get(ZONE).map(String::as_str) == zone;
+        let near_regions: BTreeSet<String> = records
+            .iter()
+            .filter(|node| is_in_zone(node))
+            .filter_map(|node| node.capabilities.get(REGION).cloned())
+            .collect();
+
+        let mut by_id = BTreeMap::new();
+        for record in records {
+            let region = record.capabilities.get(REGION);
+            let distance = if is_in_zone(&record) {
+                Distance::Zone
+            } else if region.is_some_and(|region| near_regions.contains(region)) {
+                Distance::Region
+            } else {
+                Distance::Far
+            };
+            let node = Node {
+                id: record.node_id.clone(),
+                addresses: Addresses(record.addresses),
+                is_active: record.status == "active",
+                distance,
+            };
+            by_id.insert(record.node_id, node);
+        }
+        Self {
+            by_id,
+            read_at: Instant::now(),
+        }
+    }
+
+    pub(super) fn find(&self, id: &str) -> Option<&Node> {
+        self.by_id.get(id)
+    }
+
+    pub(super) fn all(&self) -> impl Iterator<Item = &Node> {
+        self.by_id.values()
+    }
+
+    fn is_fresh(&self) -> bool {
+        self.read_at.elapsed() < REFRESH_INTERVAL
+    }
+}
+
+impl Transfer {
+    /// Returns the storage nodes. The list may be as old as the transfer.
+    pub(super) async fn nodes(&self) -> Result<Arc<NodeList>, ApiError> {
+        let mut known = self.node_list.lock().await;
+        if let Some(list) = &*known {
+            return Ok(Arc::clone(list));
+        }
+        if let Some(relayed) = &self.files.relayed
+            && let Some(list) = &*relayed.node_list.lock()
+            && list.is_fresh()
+        {
+            return Ok(Arc::clone(list));
+        }
+        let list = self.read_nodes().await?;
+        Ok(Arc::clone(known.insert(list)))
+    }
+
+    /// Returns a recent list of the storage nodes, because some of the known ones have failed.
+    pub(super) async fn current_nodes(&self) -> Result<Arc<NodeList>, ApiError> {
+        let mut known = self.node_list.lock().await;
+        if let Some(list) = &*known
+            && list.is_fresh()
+        {
+            return Ok(Arc::clone(list));
+        }
+        let list = self.read_nodes().await?;
+        Ok(Arc::clone(known.insert(list)))
+    }
+
+    async fn read_nodes(&self) -> Result<Arc<NodeList>, ApiError> {
+        let records = self.api.nodes().items().try_collect().await?;
+        let list = Arc::new(NodeList::new(records, self.files.zone.as_deref()));
+        if let Some(relayed) = &self.files.relayed {
+            *relayed.node_list.lock() = Some(Arc::clone(&list));
+        }
+        Ok(list)
+    }
+}

@@ -1,0 +1,298 @@
+//! Stores content whose length is unknown: a pipe, or the body of an HTTP request.
+//!
+//! An upload begins with the hashes of all its chunks, so a stream is cut into segments, and each is an upload of its own. One
+//! segment travels to the nodes while the next one arrives. [`Parts`] joins them.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::UNIX_EPOCH;
+
+use tokio::sync::mpsc;
+use zephyrfs_cipher::FRAME;
+use zephyrfs_proto::coordinator::{FileAttributes, UploadLimits};
+use zephyrfs_runtime::panics::blocking;
+
+use super::StoreOptions;
+use super::chunker::{Chunker, Schedule};
+use super::content::HashedFile;
+use super::local_files::Source;
+use super::parts::Parts;
+use super::writer::{Writer, require_compositions};
+use crate::files::DetailedError;
+use crate::files::budget::{Budget, SEGMENT_IN_MEMORY};
+use crate::files::spool::Spool;
+use crate::{Files, Outcome, TransferError};
+
+/// The state that the existing file must have for a write to take effect.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub enum Condition {
+    /// There may be any file, or none.
+    #[default]
+    Any,
+    /// There must be no file.
+    Absent,
+    /// There must be a file with this hash.
+    Hash(String),
+}
+
+impl Condition {
+    /// Returns the value of the field `replaces` of a request.
+    pub fn into_field(self) -> Option<String> {
+        match self {
+            Self::Any => None,
+            Self::Absent => Some(String::new()),
+            Self::Hash(hash) => Some(hash),
+        }
+    }
+}
+
+/// The result of a stream.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub enum Product {
+    /// The file itself.
+    #[default]
+    File,
+    /// An invisible part with this name, which the caller later joins with others.
+    Part(String),
+}
+
+/// Describes what a stream becomes at its end.
+#[derive(Debug, Clone, Default)]
+pub struct Ending {
+    /// A file or a part.
+    pub product: Product,
+    /// The condition of the write.
+    pub condition: Condition,
+    /// Media type.
+    pub content_type: String,
+    /// Values to store with it.
+    pub metadata: HashMap<String, String>,
+}
+
+/// A stretch of a stream.
+#[derive(Debug)]
+pub struct Segment {
+    /// Its bytes.
+    pub content: Spool,
+    /// Only the last segment has an ending.
+    pub ending: Option<Ending>,
+}
+
+/// The origin of a stream.
+pub trait StreamSource {
+    /// The source's own errors, and those of the upload.
+    type Error: From<DetailedError>;
+
+    /// Returns the next `size` bytes, or at most that many with the ending.
+    ///
+    /// The ending makes the file appear. So a source returns it only after it has made all its checks of the content.
+    fn next_segment(&mut self, size: u64) -> impl Future<Output = Result<Segment, Self::Error>>;
+}
+
+/// A stream that has become a file or a part.
+#[derive(Debug)]
+pub struct StoredStream {
+    /// The effect on the file.
+    pub outcome: Outcome,
+    /// Bytes of content.
+    pub size: u64,
+    /// BLAKE3 hash of the content.
+    pub hash: blake3::Hash,
+}
+
+/// Stores one stream.
+pub struct StreamWriter {
+    pub(super) writer: Writer,
+    pub(super) id: String,
+    pub(super) budget: Budget,
+    /// Those of a folder, whose entry is an empty stream.
+    pub(super) attributes: Option<FileAttributes>,
+}
+
+/// A segment that is ready to be sent.
+struct HashedSegment {
+    /// Its description, without the content.
+    file: HashedFile,
+    content: Spool,
+    ending: Option<Ending>,
+    /// The state of the hash of the whole stream after this segment.
+    stream_hasher: Box<blake3::Hasher>,
+}
+
+impl StreamWriter {
+    /// Prepares to write a file for the caller of a relay, or the entry of a folder.
+    pub(in crate::files) async fn for_relay(
+        files: &Files,
+        id: &str,
+        is_folder: bool,
+        budget: &Budget,
+    ) -> Result<Self, TransferError> {
+        let mut files = files.clone();
+        let mut attributes = None;
+        if is_folder {
+            // The entry of a folder has no content to protect.
+            files = files.with_encryption(Vec::new());
+            let now = UNIX_EPOCH.elapsed().unwrap_or_default();
+            attributes = Some(FileAttributes {
+                kind: "folder".to_owned(),
+                mode: 0o755,
+                modified_at: now.as_secs().cast_signed(),
+                ..FileAttributes::default()
+            });
+        }
+        let writer = Writer::new(&files, &StoreOptions::default(), Some(id)).await?;
+        require_compositions(Some(&writer.limits), "uploads through a gateway")?;
+        Ok(Self {
+            writer,
+            id: id.to_owned(),
+            budget: budget.clone(),
+            attributes,
+        })
+    }
+
+    /// Returns the limits for this file, with its quota.
+    pub const fn limits(&self) -> &UploadLimits {
+        &self.writer.limits
+    }
+
+    /// Stores all that a source yields. Calls `on_durable` with the size of each segment that the nodes have.
+    ///
+    /// # Errors
+    /// If the source or the upload fails. The segments that were sent are then released. If this future is dropped instead, they
+    /// expire.
+    pub async fn store<S: StreamSource>(
+        &self,
+        source: &mut S,
+        schedule: Schedule,
+        on_durable: impl Fn(u64),
+    ) -> Result<StoredStream, S::Error> {
+        let mut parts = Parts::new(&self.writer, &self.id);
+        let (ready, mut to_send) = mpsc::channel(1);
+        let reading = async {
+            self.read_segments(source, schedule, ready).await;
+            // Sending decides when the stream is over.
+            std::future::pending().await
+        };
+        let sending = async {
+            loop {
+                let next = parts.keep_alive(to_send.recv()).await?;
+                let segment = next.ok_or(DetailedError::from(TransferError::Aborted))??;
+                let size = segment.file.size;
+                let stored = Box::pin(self.send(&mut parts, segment)).await?;
+                on_durable(size);
+                if let Some(stored) = stored {
+                    return Ok(stored);
+                }
+            }
+        };
+        let result = tokio::select! {
+            biased;
+            result = sending => result,
+            never = reading => never,
+        };
+        if result.is_err() {
+            parts.abort().await;
+        }
+        result
+    }
+
+    /// Passes on segments until the last one or the first error. It begins a segment only when the previous one is being sent,
+    /// so a stream holds two at most.
+    async fn read_segments<S: StreamSource>(
+        &self,
+        source: &mut S,
+        schedule: Schedule,
+        ready: mpsc::Sender<Result<HashedSegment, S::Error>>,
+    ) {
+        let mut chunker = Chunker::new(schedule, self.writer.options.chunk_size, self.limits());
+        let mut stream_hasher = Box::<blake3::Hasher>::default();
+        while let Ok(slot) = ready.reserve().await {
+            let read = self.read_segment(source, &mut chunker, stream_hasher).await;
+            let continued = match &read {
+                Ok(segment) if segment.ending.is_none() => Some(segment.stream_hasher.clone()),
+                _ => None,
+            };
+            slot.send(read);
+            match continued {
+                Some(hasher) => stream_hasher = hasher,
+                None => return,
+            }
+        }
+    }
+
+    async fn read_segment<S: StreamSource>(
+        &self,
+        source: &mut S,
+        chunker: &mut Chunker,
+        stream_hasher: Box<blake3::Hasher>,
+    ) -> Result<HashedSegment, S::Error> {
+        let cut = chunker.next_cut();
+        let segment = source.next_segment(cut.segment_size).await?;
+        chunker
+            .advance(segment.content.size())
+            .map_err(DetailedError::from)?;
+        Ok(self.hash(segment, cut.chunk_size, stream_hasher).await?)
+    }
+
+    async fn hash(
+        &self,
+        segment: Segment,
+        chunk_size: u64,
+        mut stream_hasher: Box<blake3::Hasher>,
+    ) -> Result<HashedSegment, DetailedError> {
+        let Segment { content, ending } = segment;
+        let id = self.id.clone();
+        let key = self.writer.key().cloned();
+        let attributes = self.attributes.clone();
+        // Encryption needs a frame of content and its encrypted copy.
+        let _memory = match key {
+            Some(_) => Some(self.budget.transit(2 * content.size().min(FRAME as u64)).await?),
+            None => None,
+        };
+        blocking(move || {
+            content.for_each_block(|block| {
+                stream_hasher.update(block);
+            })?;
+            let mut file = HashedFile::of_segment(&id, &content, chunk_size, key.as_ref())?;
+            file.attributes = attributes;
+            Ok(HashedSegment {
+                file,
+                content,
+                ending,
+                stream_hasher,
+            })
+        })
+        .await?
+    }
+
+    /// Makes a segment durable. After the last one, returns the result of the stream.
+    async fn send(
+        &self,
+        parts: &mut Parts<'_>,
+        segment: HashedSegment,
+    ) -> Result<Option<StoredStream>, DetailedError> {
+        let size = segment.file.size;
+        // Encryption makes a copy.
+        let copies = if self.writer.key().is_some() { 2 } else { 1 };
+        let _memory = self.budget.transit(size * copies).await?;
+        let source = if size <= SEGMENT_IN_MEMORY {
+            Source::Memory(segment.content.into_bytes().await?)
+        } else {
+            Source::Spool(Arc::new(segment.content))
+        };
+        let file = segment.file.with_source(source);
+        self.writer.transfer.add_total(size);
+
+        let Some(ending) = segment.ending else {
+            parts.append(file).await?;
+            return Ok(None);
+        };
+        let hash = segment.stream_hasher.finalize();
+        let outcome = parts.finish(file, hash, ending).await?;
+        Ok(Some(StoredStream {
+            outcome,
+            size: segment.stream_hasher.count(),
+            hash,
+        }))
+    }
+}
