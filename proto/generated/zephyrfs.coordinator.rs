@@ -2370,6 +2370,12 @@ pub struct Refusal {
     #[serde(default)]
     #[schema(required)]
     pub is_temporary: bool,
+    /// Fixed short text that tells the causes of one `error` apart: `no active nodes` or `nodes full` for `no node has room`.
+    /// Empty for other errors.
+    #[prost(string, tag = "5")]
+    #[serde(default)]
+    #[schema(required)]
+    pub cause: ::prost::alloc::string::String,
 }
 /// Uploads to commit.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]

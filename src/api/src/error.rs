@@ -125,6 +125,21 @@ pub const fn error_status(error: &ServiceError) -> ErrorStatus {
     }
 }
 
+/// Returns a fixed short text that tells apart errors with the same [`ErrorStatus::text`], where clients react differently.
+pub const fn error_cause(error: &ServiceError) -> Option<&'static str> {
+    match error {
+        ServiceError::NoRoom {
+            has_full_nodes: true, ..
+        } => Some("nodes full"),
+        ServiceError::NoRoom { .. }
+        | ServiceError::Rejected {
+            rejection: Rejection::NoRoom { .. },
+            ..
+        } => Some("no active nodes"),
+        _ => None,
+    }
+}
+
 const fn rejected(rejection: &Rejection) -> ErrorStatus {
     match rejection {
         Rejection::NodeNotFound { .. } => {

@@ -1,16 +1,17 @@
-//! REST client of the coordinator with failover between replicas and retries that are safe for each request, and a client of
-//! storage nodes ([`NodeClient`]).
+//! Clients of a ZephyrFS network: [`Files`] stores and reads files, [`Api`] has the coordinator's routes as typed methods, and
+//! [`NodeClient`] talks to storage nodes.
+//!
+//! A [`Client`] carries the requests to the coordinator, with failover between replicas and retries that are safe for each request:
 //!
 //! ```no_run
 //! # async fn delete_file() -> Result<(), Box<dyn std::error::Error>> {
 //! use std::time::Duration;
-//! use zephyrfs_client::{Client, IdempotencyKey, Request, RetrySafety};
+//! use zephyrfs_client::{Api, Client};
 //!
 //! let client = Client::new("http://c1:8090,http://c2:8090".parse()?, "example/1.0");
-//! let retry_safety = RetrySafety::Keyed(IdempotencyKey::random());
-//! let request = Request::delete(["files", "report"], retry_safety);
-//! let response = client.send(&request, Duration::from_secs(10)).await?;
-//! println!("{}", response.body);
+//! let api = Api::new(client.into(), Duration::from_secs(10));
+//! let response = api.delete_file("report").await?;
+//! println!("{}", response.message);
 //! # Ok(())
 //! # }
 //! ```

@@ -8,7 +8,7 @@ use zephyrfs_proto::coordinator as wire;
 use zephyrfs_service::{At, BegunUpload, FileResults, ListPage, ServiceError, StagedFile, UploadLimits};
 
 use crate::convert::Convert;
-use crate::error::error_status;
+use crate::error::{error_cause, error_status};
 
 impl Convert<Attributes> for wire::FileAttributes {
     fn convert(Attributes { kind, mode, modified }: Attributes) -> Self {
@@ -32,6 +32,7 @@ fn refusal(error: &ServiceError) -> Option<wire::Refusal> {
     Some(wire::Refusal {
         code: status.grpc.into(),
         error: status.text.to_owned(),
+        cause: error_cause(error).unwrap_or_default().to_owned(),
         details: error.to_string(),
         is_temporary: status.is_retryable || matches!(error, ServiceError::UnknownOutcome { .. }),
     })
@@ -122,3 +123,43 @@ fields!(staged: StagedFile => {
 fields!(page: ListPage<StagedFile> => {
     items, next_page_token,
 } for wire::ListUploadsResponse, wire::ListDeletedFilesResponse);
+
+#[cfg(test)]
+mod tests {
+    use zephyrfs_core::Rejection;
+    use zephyrfs_core::id::ChunkId;
+    use zephyrfs_core::units::{AppliedIndex, ByteSize};
+    use zephyrfs_service::ServiceError;
+
+    use super::refusal;
+
+    #[test]
+    fn lack_of_room_has_a_cause_and_keeps_the_wording_that_older_clients_read() {
+        let rejection = Rejection::NoRoom {
+            chunk: ChunkId::from("c"),
+            size: ByteSize::ZERO,
+        };
+        let index = AppliedIndex::new(1);
+        let with_nodes = |has_full_nodes| ServiceError::NoRoom {
+            rejection: rejection.clone(),
+            nodes: String::new(),
+            has_full_nodes,
+            index,
+        };
+        let without_nodes = ServiceError::Rejected {
+            rejection: rejection.clone(),
+            index,
+        };
+        for (error, cause) in [
+            (with_nodes(true), "nodes full"),
+            (with_nodes(false), "no active nodes"),
+            (without_nodes, "no active nodes"),
+        ] {
+            let refusal = refusal(&error).unwrap();
+            assert_eq!(refusal.cause, cause);
+            assert_eq!(refusal.error, "no node has room");
+            assert!(refusal.details.starts_with("no active node"), "{refusal:?}");
+        }
+        assert_eq!(refusal(&ServiceError::Internal).unwrap().cause, "");
+    }
+}

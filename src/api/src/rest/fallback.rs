@@ -10,7 +10,7 @@ use super::api_error::ApiError;
 /// Maximum length of path and query in bytes. The longest useful query is a list of excluded node ids.
 const MAX_TARGET_LENGTH: usize = 32 << 10;
 
-/// Returns the error for an unknown path.
+/// Returns the error for an unknown path. Clients recognize an older coordinator by its name, so no other error may have it.
 pub(super) async fn unknown_route(uri: Uri) -> ApiError {
     let details = format!("there is no resource at {}; see /docs", uri.path());
     ApiError::new(StatusCode::NOT_FOUND, "not found", details)

@@ -54,7 +54,9 @@ enum Origin {
 impl Cause {
     /// Returns the cause for which one file of a batch was refused.
     pub fn of_refusal(refusal: &Refusal) -> Option<Self> {
-        Self::named(&refusal.error).or_else(|| Self::from_wording(Origin::Batch, &refusal.details))
+        Self::named(&refusal.cause)
+            .or_else(|| Self::named(&refusal.error))
+            .or_else(|| Self::from_wording(Origin::Batch, &refusal.details))
     }
 
     /// Returns the cause for which the coordinator ended a watch.

@@ -13,6 +13,8 @@ mod nodes;
 mod pages;
 mod policies;
 mod repair;
+#[cfg(test)]
+mod tests;
 mod uploads;
 
 use std::sync::Arc;

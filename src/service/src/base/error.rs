@@ -87,6 +87,8 @@ pub enum ServiceError {
         rejection: Rejection,
         /// States of the nodes, in words.
         nodes: String,
+        /// Some nodes are in service, and only lack space. Otherwise the error can end when nodes return.
+        has_full_nodes: bool,
         /// Index of the state in which it was rejected.
         index: AppliedIndex,
     },

@@ -32,25 +32,30 @@ impl Files {
         };
         // Without them, the rejection is still correct.
         match self.nodes.all_nodes(&context).await {
-            Ok(At { value, .. }) => ServiceError::NoRoom {
-                rejection,
-                nodes: states_of(&value, capability),
-                index,
-            },
+            Ok(At { value: nodes, .. }) => {
+                let counts = count_states(&nodes, capability);
+                let description = if counts.is_empty() && !nodes.is_empty() {
+                    format!("no storage node has the capability {capability}")
+                } else {
+                    describe(&counts)
+                };
+                ServiceError::NoRoom {
+                    rejection,
+                    nodes: description,
+                    has_full_nodes: counts.contains_key(FULL),
+                    index,
+                }
+            }
             Err(_) => ServiceError::Rejected { rejection, index },
         }
     }
 }
 
-/// Describes how many nodes have which status: "all 3 nodes are draining". Only nodes with the capability count, if it is not
-/// empty.
-fn states_of(nodes: &[NodeDetails], capability: &str) -> String {
+/// Counts the nodes in each state. Only nodes with the capability count, if it is not empty.
+fn count_states(nodes: &[NodeDetails], capability: &str) -> BTreeMap<&'static str, usize> {
     let is_capable =
         |node: &&NodeDetails| capability.is_empty() || node.node.capabilities.contains_key(capability);
-    if !nodes.is_empty() && !nodes.iter().any(|node| is_capable(&node)) {
-        return format!("no storage node has the capability {capability}");
-    }
-    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+    let mut counts = BTreeMap::new();
     for node in nodes.iter().filter(is_capable) {
         let state = match node.status() {
             NodeStatus::Active if node.node.disk_fault().is_some() => "active with a faulty disk",
@@ -61,6 +66,11 @@ fn states_of(nodes: &[NodeDetails], capability: &str) -> String {
         };
         *counts.entry(state).or_default() += 1;
     }
+    counts
+}
+
+/// Describes how many nodes have which state: "all 3 nodes are draining".
+fn describe(counts: &BTreeMap<&str, usize>) -> String {
     let mut states = counts.iter();
     let text = match (states.next(), states.next()) {
         (None, _) => "no storage node is registered".to_owned(),

@@ -31,7 +31,7 @@ async fn new_node_receives_chunks_immediately() {
         .unwrap_err();
     let no_room = matches!(
         &refused,
-        ServiceError::NoRoom { rejection: Rejection::NoRoom { chunk, .. }, nodes, .. }
+        ServiceError::NoRoom { rejection: Rejection::NoRoom { chunk, .. }, nodes, has_full_nodes: false, .. }
             if chunk.as_str() == "c" && nodes == "no storage node is registered"
     );
     assert!(no_room, "{refused:?}");
@@ -114,6 +114,7 @@ async fn reserved_space_is_not_reserved_twice() {
             result,
             Err(ServiceError::NoRoom {
                 rejection: Rejection::NoRoom { .. },
+                has_full_nodes: true,
                 ..
             })
         )
