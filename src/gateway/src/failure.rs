@@ -213,7 +213,7 @@ mod tests {
     use zephyrfs_client::{ApiError, ClientError, StatusCode};
     use zephyrfs_proto::coordinator::Refusal;
 
-    use super::{Code, Failure};
+    use super::{Code, DetailedError, Failure, SpoolError};
 
     const RESOURCE_EXHAUSTED: i32 = 8;
 
@@ -241,6 +241,28 @@ mod tests {
                 url: "http://coordinator".to_owned(),
             };
             assert_eq!(Failure::from(error).code, code, "{status} {reason}");
+        }
+    }
+
+    #[test]
+    fn upload_that_has_ended_or_lacks_space_is_worth_a_retry() {
+        let refused = |status| {
+            let error = ClientError::Rejected {
+                status,
+                reason: "the reason".to_owned(),
+                url: "http://coordinator".to_owned(),
+            };
+            DetailedError::RequestRefused(error.into())
+        };
+        for (error, code) in [
+            (refused(StatusCode::NOT_FOUND), Code::ServiceUnavailable),
+            (refused(StatusCode::CONFLICT), Code::ServiceUnavailable),
+            (refused(StatusCode::PRECONDITION_FAILED), Code::PreconditionFailed),
+            (refused(StatusCode::FORBIDDEN), Code::AccessDenied),
+            (DetailedError::Spool(SpoolError::Full), Code::SlowDown),
+        ] {
+            let description = format!("{error:?}");
+            assert_eq!(Failure::from(error).code, code, "{description}");
         }
     }
 

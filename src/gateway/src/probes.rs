@@ -103,26 +103,18 @@ pub(crate) async fn observe(
         .into_iter()
         .find(|name| request.method() == *name)
         .unwrap_or("other");
-    let (uri, _timer) = (
-        request.uri().clone(),
-        gateway
-            .metrics
-            .durations
-            .with_label_values(&[api, method])
-            .start_timer(),
-    );
+    let metrics = &gateway.metrics;
+    let uri = request.uri().clone();
+    let _timer = metrics.durations.with_label_values(&[api, method]).start_timer();
     let response = next.run(request).await;
-    let (status, path) = (response.status(), uri.path());
-    gateway
-        .metrics
+    let status = response.status();
+    let path = uri.path();
+    metrics
         .requests
         .with_label_values(&[api, method, status.as_str()])
         .inc();
-    match response
-        .extensions()
-        .get::<Failure>()
-        .filter(|failure| failure.concerns_operator())
-    {
+    let failure = response.extensions().get::<Failure>();
+    match failure.filter(|failure| failure.concerns_operator()) {
         Some(error) => tracing::warn!(api, method, path, %error, "Request failed"),
         None => tracing::debug!(api, method, path, status = status.as_u16(), "Request answered"),
     }

@@ -76,10 +76,10 @@ impl BudgetSizes {
 
 /// Memory and disk space for streams. Clones share it.
 #[derive(Debug, Clone)]
-pub struct Budget(Arc<Shared>);
+pub struct Budget(Arc<Pools>);
 
 #[derive(Debug)]
-struct Shared {
+struct Pools {
     sizes: BudgetSizes,
     /// In spool units.
     spool_memory: Arc<Semaphore>,
@@ -92,7 +92,7 @@ struct Shared {
 impl Budget {
     /// Creates a budget of which nothing is used.
     pub fn new(sizes: BudgetSizes) -> Self {
-        Self(Arc::new(Shared {
+        Self(Arc::new(Pools {
             sizes,
             spool_memory: Arc::new(Semaphore::new(units(sizes.spool_memory))),
             spool_disk: Arc::new(Semaphore::new(units(sizes.spool_disk))),

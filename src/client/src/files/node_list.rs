@@ -33,7 +33,7 @@ impl Addresses {
 
 /// A storage node that serves chunks over HTTP.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Node {
+pub(super) struct ListedNode {
     pub(super) id: String,
     pub(super) addresses: Addresses,
     /// Only active nodes get new chunks. Others may still serve theirs.
@@ -52,7 +52,7 @@ pub(super) enum Distance {
 /// The nodes that the coordinator has listed at one time.
 #[derive(Debug)]
 pub(super) struct NodeList {
-    by_id: BTreeMap<String, Node>,
+    by_id: BTreeMap<String, ListedNode>,
     read_at: Instant,
 }
 
@@ -78,7 +78,7 @@ impl NodeList {
             } else {
                 Distance::Far
             };
-            let node = Node {
+            let node = ListedNode {
                 id: record.node_id.clone(),
                 addresses: Addresses(record.addresses),
                 is_active: record.status == "active",
@@ -92,11 +92,11 @@ impl NodeList {
         }
     }
 
-    pub(super) fn find(&self, id: &str) -> Option<&Node> {
+    pub(super) fn find(&self, id: &str) -> Option<&ListedNode> {
         self.by_id.get(id)
     }
 
-    pub(super) fn all(&self) -> impl Iterator<Item = &Node> {
+    pub(super) fn all(&self) -> impl Iterator<Item = &ListedNode> {
         self.by_id.values()
     }
 

@@ -120,7 +120,8 @@ impl Destination {
     /// Returns the standard output if that is the destination.
     pub(super) fn stdout(&self) -> Option<File> {
         let stdout = File::from(io::stdout().as_fd().try_clone_to_owned().ok()?);
-        is_same_file(&stdout.metadata().ok()?, &self.base.metadata().ok()?).then_some(stdout)
+        let is_destination = is_same_file(&stdout.metadata().ok()?, &self.base.metadata().ok()?);
+        if is_destination { Some(stdout) } else { None }
     }
 
     /// Opens the place of a regular file.

@@ -13,7 +13,7 @@ use super::layout::StoredChunk;
 use super::reader::{ChunkOwner, Reader};
 use super::receive::{ChunkBuffer, CopyFault, receive};
 use crate::files::DetailedError;
-use crate::files::node_list::{Node, NodeList};
+use crate::files::node_list::{ListedNode, NodeList};
 use crate::files::tickets::ChunkOfFile;
 use crate::{Download, NodeClient, NodeError, TransferError};
 
@@ -84,8 +84,8 @@ impl Reader {
         nodes: &'n NodeList,
         holders: &[String],
         with_unlisted: bool,
-    ) -> VecDeque<&'n Node> {
-        let mut candidates: Vec<&Node> = holders.iter().filter_map(|id| nodes.find(id)).collect();
+    ) -> VecDeque<&'n ListedNode> {
+        let mut candidates: Vec<&ListedNode> = holders.iter().filter_map(|id| nodes.find(id)).collect();
         if with_unlisted {
             candidates.extend(nodes.all().filter(|node| !holders.contains(&node.id)));
         }
@@ -102,10 +102,10 @@ impl Reader {
     /// Returns the first node that begins to send the chunk. Those that are only slower stay candidates.
     async fn open_any<'n>(
         &self,
-        candidates: &mut VecDeque<&'n Node>,
+        candidates: &mut VecDeque<&'n ListedNode>,
         chunk: &StoredChunk,
         reasons: &mut Reasons,
-    ) -> Result<Option<(&'n Node, Download)>, TransferError> {
+    ) -> Result<Option<(&'n ListedNode, Download)>, TransferError> {
         let suspects = &self.transfer.suspects;
         let mut opening = FuturesUnordered::new();
         // The nodes that have not answered yet, each with the time at which it was asked.
@@ -152,7 +152,7 @@ impl Reader {
     }
 
     /// Records that a node has not delivered a good copy, and returns the reason.
-    fn blame(&self, node: &Node, fault: &CopyFault) -> String {
+    fn blame(&self, node: &ListedNode, fault: &CopyFault) -> String {
         let suspects = &self.transfer.suspects;
         match fault {
             CopyFault::Interrupted(error) => {
@@ -173,7 +173,7 @@ impl Reader {
     }
 
     /// Gets the ticket for one node. Most chunks come from their first node, and each ticket costs a signature.
-    async fn client_for(&self, node: &Node, chunk: &StoredChunk) -> Result<NodeClient, TransferError> {
+    async fn client_for(&self, node: &ListedNode, chunk: &StoredChunk) -> Result<NodeClient, TransferError> {
         let upload_id = match &self.owner {
             ChunkOwner::Upload(id) => id.as_str(),
             ChunkOwner::CurrentFile | ChunkOwner::EarlierVersion => "",
@@ -221,7 +221,11 @@ impl Reader {
 
 /// Decides which part of a copy is transferred: all of it, however little the read wants, because only a whole chunk can be
 /// verified. The buffer drops the rest.
-async fn request_copy(client: &NodeClient, node: &Node, chunk: &StoredChunk) -> Result<Download, NodeError> {
+async fn request_copy(
+    client: &NodeClient,
+    node: &ListedNode,
+    chunk: &StoredChunk,
+) -> Result<Download, NodeError> {
     client
         .get_sized(node.addresses.choose(), &chunk.id, chunk.stored_size)
         .await

@@ -198,8 +198,12 @@ fn claim(options: &OpenOptions, path: &Path) -> Option<File> {
     let found = file.metadata().ok()?;
     let is_own = is_new
         || (found.is_file() && found.nlink() == 1 && found.uid() == rustix::process::geteuid().as_raw());
+    if !is_exclusive || !is_own {
+        return None;
+    }
     // Another command may have completed it before the lock.
-    (is_exclusive && is_own && is_same_file(&found, &path.symlink_metadata().ok()?)).then_some(file)
+    let still_has_name = is_same_file(&found, &path.symlink_metadata().ok()?);
+    if still_has_name { Some(file) } else { None }
 }
 
 /// Opens a file unless it is a link, and without waiting if it is a pipe.

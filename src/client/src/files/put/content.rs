@@ -135,7 +135,7 @@ impl HashedFile {
         // All chunks but the last have the size of the first.
         let start = position as u64 * content_size(key, self.chunks[0].size);
         let end = start + content_size(key, self.chunks[position].size);
-        let origin = Arc::new(Origin {
+        let origin = Arc::new(ContentOrigin {
             path: self.path.clone(),
             source: self.source.clone(),
             key: self.key.clone(),
@@ -225,13 +225,13 @@ fn read_entry(
 }
 
 /// Everything that another thread needs to read stored bytes of a file.
-struct Origin {
+struct ContentOrigin {
     path: PathBuf,
     source: Source,
     key: Option<EncryptionKey>,
 }
 
-impl Origin {
+impl ContentOrigin {
     /// Returns true if reading needs neither I/O nor computation.
     const fn is_instant(&self) -> bool {
         self.key.is_none() && matches!(self.source, Source::Memory(_))

@@ -1,4 +1,5 @@
 mod conditions;
 mod description;
 mod digests;
+mod incoming;
 mod ranges;
