@@ -7,7 +7,7 @@ use zephyrfs_client::agent::LinksError;
 use zephyrfs_tls::TlsError;
 
 use crate::disk::DiskError;
-use crate::node::NodeError;
+use crate::node::ChunkError;
 
 /// Reason why a node cannot start or continue.
 #[derive(Debug, thiserror::Error)]
@@ -20,7 +20,7 @@ pub(crate) enum StartError {
     #[error(transparent)]
     Disk(#[from] DiskError),
     #[error(transparent)]
-    Node(#[from] NodeError),
+    Node(#[from] ChunkError),
     #[error(transparent)]
     Join(#[from] crate::join::JoinError),
     #[error(transparent)]

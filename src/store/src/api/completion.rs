@@ -14,7 +14,7 @@ use tokio::sync::Semaphore;
 use zephyrfs_runtime::panics::{Panicked, isolate};
 
 use super::error::ApiError;
-use crate::node::NodeError;
+use crate::node::ChunkError;
 
 /// Runs up to `limit` changes in tasks that outlive their connections. Further uploads end with their connections, and
 /// other changes are refused.
@@ -46,7 +46,7 @@ async fn complete(
         let _permit = permit;
         next.run(request).await
     }));
-    Ok(task.await.unwrap_or(Err(Panicked)).map_err(NodeError::from)?)
+    Ok(task.await.unwrap_or(Err(Panicked)).map_err(ChunkError::from)?)
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use axum::response::{IntoResponse, Response};
 use super::access::Denied;
 use crate::chunk_id::InvalidId;
 use crate::disk::DiskError;
-use crate::node::NodeError;
+use crate::node::ChunkError;
 
 /// An error response.
 #[derive(Debug)]
@@ -52,22 +52,22 @@ impl From<Denied> for ApiError {
     }
 }
 
-impl From<NodeError> for ApiError {
-    fn from(error: NodeError) -> Self {
+impl From<ChunkError> for ApiError {
+    fn from(error: ChunkError) -> Self {
         let status = match &error {
-            NodeError::Disk(DiskError::Full | DiskError::Limit) => StatusCode::INSUFFICIENT_STORAGE,
-            NodeError::Disk(DiskError::WrongContent { .. }) | NodeError::Incomplete(_) => {
+            ChunkError::Disk(DiskError::Full | DiskError::Limit) => StatusCode::INSUFFICIENT_STORAGE,
+            ChunkError::Disk(DiskError::WrongContent { .. }) | ChunkError::Incomplete(_) => {
                 StatusCode::BAD_REQUEST
             }
-            NodeError::Rejected | NodeError::Needed { .. } | NodeError::Expired | NodeError::LastCopy => {
+            ChunkError::Rejected | ChunkError::Needed { .. } | ChunkError::Expired | ChunkError::LastCopy => {
                 StatusCode::CONFLICT
             }
-            NodeError::Unrecorded(_)
-            | NodeError::Unanswered(_)
-            | NodeError::Disk(DiskError::NotReady | DiskError::Hung) => StatusCode::SERVICE_UNAVAILABLE,
-            NodeError::Disk(_) | NodeError::Panicked(_) => StatusCode::INTERNAL_SERVER_ERROR,
+            ChunkError::Unrecorded(_)
+            | ChunkError::Unanswered(_)
+            | ChunkError::Disk(DiskError::NotReady | DiskError::Hung) => StatusCode::SERVICE_UNAVAILABLE,
+            ChunkError::Disk(_) | ChunkError::Panicked(_) => StatusCode::INTERNAL_SERVER_ERROR,
         };
-        if status == StatusCode::INTERNAL_SERVER_ERROR && matches!(error, NodeError::Disk(_)) {
+        if status == StatusCode::INTERNAL_SERVER_ERROR && matches!(error, ChunkError::Disk(_)) {
             tracing::error!(%error, "A disk failed");
         }
         Self::new(status, &error)

@@ -17,7 +17,7 @@ use zephyrfs_runtime::panics::{blocking, supervise};
 
 use super::system::{cpu_usage, memory_usage};
 use super::tasks::Tasks;
-use super::{DEFAULT_HEARTBEAT, Node, NodeError};
+use super::{ChunkError, DEFAULT_HEARTBEAT, Node};
 use crate::disk::Mounts;
 use crate::disks::DiskUsage;
 
@@ -87,7 +87,7 @@ struct Member {
 }
 
 /// Takes part in the storage network until the future is dropped. Fails if the data directories turn out to be unusable.
-pub(crate) async fn take_part(node: Arc<Node>, registration: Registration) -> Result<Infallible, NodeError> {
+pub(crate) async fn take_part(node: Arc<Node>, registration: Registration) -> Result<Infallible, ChunkError> {
     let member = Member {
         node: Arc::clone(&node),
         registration,

@@ -67,7 +67,7 @@ pub(crate) struct Node {
 
 /// Failure to store, read or delete a chunk.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum NodeError {
+pub(crate) enum ChunkError {
     /// A disk refused it.
     #[error(transparent)]
     Disk(#[from] DiskError),
@@ -136,7 +136,7 @@ impl Node {
     pub(crate) async fn on_disks<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Arc<Disks>) -> T + Send + 'static,
-    ) -> Result<T, NodeError> {
+    ) -> Result<T, ChunkError> {
         let disks = Arc::clone(&self.disks);
         Ok(self
             .disks
@@ -160,11 +160,11 @@ impl Node {
         size: Option<u64>,
         part_size: usize,
         mut content: impl Stream<Item = Result<Bytes, E>> + Unpin,
-    ) -> Result<(), NodeError> {
+    ) -> Result<(), ChunkError> {
         let mut chunk = Partial(None);
         let mut block = Block::new(part_size);
         while let Some(part) = content.next().await {
-            let part = part.map_err(|error| NodeError::Incomplete(error.to_string()))?;
+            let part = part.map_err(|error| ChunkError::Incomplete(error.to_string()))?;
             let mut rest = block.fill(&part);
             while block.len() == part_size {
                 let (begun, written) = (chunk.0.take(), block);
@@ -183,7 +183,7 @@ impl Node {
     pub(crate) async fn store_all(
         &self,
         chunks: Vec<(ChunkId, Bytes)>,
-    ) -> Result<Vec<Result<(), NodeError>>, NodeError> {
+    ) -> Result<Vec<Result<(), ChunkError>>, ChunkError> {
         let begun = self.on_disks(|disks| {
             let begin =
                 |(id, content): (_, Bytes)| (disks.begin(id, Some(content.len() as u64)), id, content);
@@ -201,7 +201,7 @@ impl Node {
         size: Option<u64>,
         mut chunk: Partial,
         rest: Bytes,
-    ) -> Result<(), NodeError> {
+    ) -> Result<(), ChunkError> {
         // A task to delete the chunk must not come between.
         let _lock = self.locks.lock(id).await;
         let chunk = match chunk.0.take() {
@@ -224,7 +224,7 @@ impl Node {
         &self,
         id: ChunkId,
         begin: impl Fn(ChunkReader) -> T + Send + 'static,
-    ) -> Result<Option<T>, NodeError> {
+    ) -> Result<Option<T>, ChunkError> {
         self.open_all(vec![id], begin).await?.pop().ok_or(Panicked)?
     }
 
@@ -233,7 +233,7 @@ impl Node {
         &self,
         ids: Vec<ChunkId>,
         begin: impl Fn(ChunkReader) -> T + Send + 'static,
-    ) -> Result<Vec<Result<Option<T>, NodeError>>, NodeError> {
+    ) -> Result<Vec<Result<Option<T>, ChunkError>>, ChunkError> {
         let opening = self.on_disks(move |disks| {
             let open = |id: ChunkId| {
                 // An empty file is never read, so its hash is checked here.
@@ -268,11 +268,11 @@ impl Node {
 
     /// Deletes a chunk for the coordinator, unless the copies on `others` vanish with it. After `deadline`, the coordinator may
     /// have changed its mind.
-    async fn delete(&self, id: ChunkId, others: &[Source], deadline: Instant) -> Result<(), NodeError> {
+    async fn delete(&self, id: ChunkId, others: &[Source], deadline: Instant) -> Result<(), ChunkError> {
         let _permit = self.process.permit_deletion().await;
         let _lock = self.locks.lock(id).await;
         if Instant::now() >= deadline {
-            return Err(NodeError::Expired);
+            return Err(ChunkError::Expired);
         }
         let check_time = self.disks.guard();
         // An open file keeps its content. One that cannot be opened is no good copy.
@@ -288,7 +288,7 @@ impl Node {
             self.needs_inventory.notify_one();
             let nodes: Vec<_> = others.iter().map(|other| &other.node_id).collect();
             tracing::error!(chunk_id = %id, ?nodes, "Other copies vanished when a chunk was deleted here, so it was put back; check the disks of these nodes, and that they share no files with this one");
-            return Err(NodeError::LastCopy);
+            return Err(ChunkError::LastCopy);
         }
         self.report_removal(id).await
     }
@@ -309,7 +309,7 @@ impl Node {
     }
 
     /// Deletes a chunk for an operator, unless a file needs it. Returns false if the node does not have it.
-    pub(crate) async fn delete_unneeded(&self, id: ChunkId) -> Result<bool, NodeError> {
+    pub(crate) async fn delete_unneeded(&self, id: ChunkId) -> Result<bool, ChunkError> {
         let _lock = self.locks.lock(id).await;
         prove_unneeded(self.look_up(id).await?)?;
         let is_deleted = self.on_disks(move |disks| disks.delete(id)).await??;
@@ -318,7 +318,7 @@ impl Node {
     }
 
     /// Asks the coordinator about a chunk.
-    async fn look_up(&self, id: ChunkId) -> Result<wire::GetChunkResponse, NodeError> {
+    async fn look_up(&self, id: ChunkId) -> Result<wire::GetChunkResponse, ChunkError> {
         let question = wire::GetChunkRequest {
             with_deleted: true,
             chunk_id: id.to_string(),
@@ -331,7 +331,7 @@ impl Node {
     }
 
     /// Confirms a chunk that the node has already. Returns false if it does not have it.
-    pub(crate) async fn confirm(&self, id: ChunkId) -> Result<bool, NodeError> {
+    pub(crate) async fn confirm(&self, id: ChunkId) -> Result<bool, ChunkError> {
         let _lock = self.locks.lock(id).await;
         let Finding::Good { size } = self.verify(id).await? else {
             return Ok(false);
@@ -342,7 +342,7 @@ impl Node {
     }
 
     /// Reads a whole chunk, and reports it if it is damaged. The caller has the lock.
-    async fn verify(&self, id: ChunkId) -> Result<Finding, NodeError> {
+    async fn verify(&self, id: ChunkId) -> Result<Finding, ChunkError> {
         let findings = self.on_disks(move |disks| disks.verify(id)).await??;
         if findings.contains(&Finding::Damaged) {
             self.damage.send_replace(());
@@ -356,18 +356,18 @@ impl Node {
     }
 
     /// Waits until the coordinator has recorded that the node has a chunk.
-    async fn report(&self, id: ChunkId, size: u64) -> Result<(), NodeError> {
+    async fn report(&self, id: ChunkId, size: u64) -> Result<(), ChunkError> {
         let confirmed = self.confirmations.confirm(held(id, size)).await;
-        self.recorded(confirmed, NodeError::Unrecorded)
+        self.recorded(confirmed, ChunkError::Unrecorded)
     }
 
     fn recorded(
         &self,
         result: Result<(), Unconfirmed>,
-        unavailable: fn(String) -> NodeError,
-    ) -> Result<(), NodeError> {
+        unavailable: fn(String) -> ChunkError,
+    ) -> Result<(), ChunkError> {
         result.map_err(|unconfirmed| match unconfirmed {
-            Unconfirmed::Rejected => NodeError::Rejected,
+            Unconfirmed::Rejected => ChunkError::Rejected,
             Unconfirmed::Unavailable(reason) => {
                 // An inventory is repeated until it arrives.
                 self.needs_inventory.notify_one();
@@ -377,10 +377,10 @@ impl Node {
     }
 
     /// Tells the coordinator that the node no longer has a chunk. Repeating it is harmless.
-    async fn report_removal(&self, id: ChunkId) -> Result<(), NodeError> {
+    async fn report_removal(&self, id: ChunkId) -> Result<(), ChunkError> {
         self.recorded(
             self.confirmations.removed(id.to_string()).await,
-            NodeError::Unanswered,
+            ChunkError::Unanswered,
         )
     }
 }
@@ -438,19 +438,19 @@ fn held(id: ChunkId, size: u64) -> wire::HeldChunk {
 }
 
 /// Returns an error unless the answer of the coordinator proves that no file needs the chunk.
-fn prove_unneeded(known: wire::GetChunkResponse) -> Result<(), NodeError> {
+fn prove_unneeded(known: wire::GetChunkResponse) -> Result<(), ChunkError> {
     if let Some(chunk) = known.chunk {
-        return Err(NodeError::Needed { file: chunk.file_id });
+        return Err(ChunkError::Needed { file: chunk.file_id });
     }
     // Only a refusal with a reason says that the coordinator does not know the chunk.
     if known.success || known.message.is_empty() {
-        return Err(NodeError::Unanswered("the response is incomplete".to_owned()));
+        return Err(ChunkError::Unanswered("the response is incomplete".to_owned()));
     }
     Ok(())
 }
 
-fn unanswered(error: &Status) -> NodeError {
-    NodeError::Unanswered(error.message().to_owned())
+fn unanswered(error: &Status) -> ChunkError {
+    ChunkError::Unanswered(error.message().to_owned())
 }
 
 /// A chunk that is still arriving. Deleting its file must not block the async runtime.
@@ -507,7 +507,7 @@ mod tests {
     use zephyrfs_proto::coordinator::{ChunkDetails, GetChunkResponse};
     use zephyrfs_testkit::disks::Machine;
 
-    use super::{Metrics, Node, NodeError, prove_unneeded};
+    use super::{ChunkError, Metrics, Node, prove_unneeded};
     use crate::tests::{NoNetwork, check, start, store};
 
     #[tokio::test]
@@ -537,13 +537,13 @@ mod tests {
         assert!(prove_unneeded(answer(false, "chunk not found")).is_ok());
         for incomplete in [answer(false, ""), answer(true, ""), answer(true, "found")] {
             let proven = prove_unneeded(incomplete);
-            assert!(matches!(proven, Err(NodeError::Unanswered(_))), "{proven:?}");
+            assert!(matches!(proven, Err(ChunkError::Unanswered(_))), "{proven:?}");
         }
         let needed = GetChunkResponse {
             chunk: Some(ChunkDetails::default()),
             ..answer(false, "chunk not found")
         };
         let proven = prove_unneeded(needed);
-        assert!(matches!(proven, Err(NodeError::Needed { .. })), "{proven:?}");
+        assert!(matches!(proven, Err(ChunkError::Needed { .. })), "{proven:?}");
     }
 }

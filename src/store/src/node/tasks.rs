@@ -6,13 +6,13 @@ use std::time::Duration;
 use futures::stream::try_unfold;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
-use zephyrfs_client::NodeError as TransferError;
+use zephyrfs_client::NodeError;
 use zephyrfs_client::agent::Storage as _;
 use zephyrfs_proto::task::{DELETE, REPLICATE, Task, VERIFY};
 use zephyrfs_runtime::panics;
 
 use super::verification::{Verifier, open, report_for};
-use super::{Node, NodeError};
+use super::{ChunkError, Node};
 use crate::chunk_id::{ChunkId, InvalidId};
 use crate::disk::{DiskError, PART};
 
@@ -31,7 +31,7 @@ enum TaskError {
     #[error(transparent)]
     Chunk(#[from] InvalidId),
     #[error(transparent)]
-    Node(#[from] NodeError),
+    Node(#[from] ChunkError),
     #[error("no node could provide the chunk: {0}")]
     NoSource(String),
     #[error("the type is unknown; is this node older than the coordinator?")]
@@ -70,7 +70,7 @@ impl Tasks {
         });
         let result = result
             .await
-            .unwrap_or_else(|panicked| Err(NodeError::from(panicked).into()));
+            .unwrap_or_else(|panicked| Err(ChunkError::from(panicked).into()));
         self.node.metrics.task(&task.kind, result.is_ok());
         if let Err(error) = &result {
             // The coordinator repeats the task, or gives it to another node.
@@ -114,7 +114,7 @@ impl Tasks {
             let download = match open(&self.node, source, id, task.size).await {
                 Ok(download) => download,
                 Err(error) => {
-                    if let TransferError::Unreachable { .. } = error {
+                    if let NodeError::Unreachable { .. } = error {
                         report.unreachable.push(source.node_id.clone());
                         report.causes.push(error.cause_name().to_owned());
                     }
@@ -126,14 +126,16 @@ impl Tasks {
             let size = download.size().unwrap_or(task.size);
             let content = try_unfold(download, async |mut download| {
                 let part = download.next().await?;
-                Ok::<_, TransferError>(part.map(|part| (part, download)))
+                Ok::<_, NodeError>(part.map(|part| (part, download)))
             });
             match self.node.store(id, Some(size), PART, Box::pin(content)).await {
                 Ok(()) => return Ok(()),
-                Err(error @ (NodeError::Incomplete(_) | NodeError::Disk(DiskError::WrongContent { .. }))) => {
+                Err(
+                    error @ (ChunkError::Incomplete(_) | ChunkError::Disk(DiskError::WrongContent { .. })),
+                ) => {
                     report
                         .bad
-                        .extend(matches!(error, NodeError::Disk(_)).then(|| source.node_id.clone()));
+                        .extend(matches!(error, ChunkError::Disk(_)).then(|| source.node_id.clone()));
                     failures.push(error.to_string());
                 }
                 Err(error) => return Err(error.into()),

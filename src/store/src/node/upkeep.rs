@@ -12,7 +12,7 @@ use zephyrfs_client::agent::Storage as _;
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::panics::{blocking, supervise};
 
-use super::{DEFAULT_HEARTBEAT, Node, NodeError, unanswered};
+use super::{ChunkError, DEFAULT_HEARTBEAT, Node, unanswered};
 use crate::chunk_id::ChunkId;
 use crate::disk::{Directory, Finding, TICK};
 
@@ -78,7 +78,7 @@ async fn scrub_while_usable(
     node: &Node,
     directory: &Arc<Directory>,
     period: Duration,
-) -> Result<(), NodeError> {
+) -> Result<(), ChunkError> {
     let width: u16 = if period > Duration::from_hours(24) { 1 } else { 256 };
     let mut steps = interval((period / (1 << 16) * width.into()).max(Duration::from_millis(1)));
     steps.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -125,7 +125,7 @@ async fn sample_after_damage(node: &Node, directory: &Arc<Directory>) {
 }
 
 /// Reads chunks until enough in a row are good, or all were read, and records the amount of damage that this covers.
-async fn sample(node: &Node, directory: &Arc<Directory>) -> Result<(), NodeError> {
+async fn sample(node: &Node, directory: &Arc<Directory>) -> Result<(), ChunkError> {
     let first: u8 = node.disks.random.draw(|rng| rng.random());
     let (mut damaged, mut good) = (directory.damaged(), 0);
     'disk: for prefix in (0..=u8::MAX).map(|step| first.wrapping_add(step)) {
@@ -172,7 +172,7 @@ async fn examine(node: &Node, id: ChunkId) {
 }
 
 /// Reports an absent chunk if the coordinator counts on it. Clients also ask for chunks that have not arrived yet.
-async fn report_if_lost(node: &Node, id: ChunkId) -> Result<(), NodeError> {
+async fn report_if_lost(node: &Node, id: ChunkId) -> Result<(), ChunkError> {
     // Only the inventory can tell the loss of single chunks from that of a disk.
     let is_listing = node.is_listing.load(Ordering::Relaxed);
     let is_confirmed = is_confirmed(node, id).await;
@@ -199,7 +199,7 @@ async fn report_if_lost(node: &Node, id: ChunkId) -> Result<(), NodeError> {
 }
 
 /// Returns true if the coordinator has a confirmed copy on this node.
-async fn is_confirmed(node: &Node, id: ChunkId) -> Result<bool, NodeError> {
+async fn is_confirmed(node: &Node, id: ChunkId) -> Result<bool, ChunkError> {
     let own = node.id();
     // This question is cheaper, but its answer includes copies that are only assigned.
     if !node

@@ -10,11 +10,11 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 use zephyrfs_client::agent::Storage as _;
-use zephyrfs_client::{Download, NodeClient, NodeError as TransferError};
+use zephyrfs_client::{Download, NodeClient, NodeError};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::task::{Source, Task};
 
-use super::{Node, NodeError};
+use super::{ChunkError, Node};
 use crate::chunk_id::ChunkId;
 
 /// Verifications at the same time. Large chunks count several times, so that each is finished soon on a slow line.
@@ -55,7 +55,7 @@ impl Verifier {
         id: ChunkId,
         task: &Task,
         begin_by: Instant,
-    ) -> Result<wire::Verification, NodeError> {
+    ) -> Result<wire::Verification, ChunkError> {
         let known = self.good_copies(task);
         let slots = if self.is_slow.load(Ordering::Relaxed) {
             SLOTS
@@ -69,7 +69,7 @@ impl Verifier {
         };
         let began = Instant::now();
         if began >= begin_by {
-            return Err(NodeError::Expired);
+            return Err(ChunkError::Expired);
         }
         let limit = READ_TIME + Duration::from_secs(task.size / MIN_READ_RATE);
         let check = async |source: &Source| {
@@ -91,7 +91,7 @@ impl Verifier {
                 Ok(Ok(true)) => &mut result.good,
                 Ok(
                     Ok(false)
-                    | Err(TransferError::Refused {
+                    | Err(NodeError::Refused {
                         status: StatusCode::NOT_FOUND,
                         ..
                     }),
@@ -99,12 +99,9 @@ impl Verifier {
                 failure => {
                     tracing::debug!(?failure, node_id = source.node_id, "Cannot read a copy");
                     let error = failure.ok().and_then(Result::err);
-                    result.causes.push(
-                        error
-                            .as_ref()
-                            .map_or("timeout", TransferError::cause_name)
-                            .to_owned(),
-                    );
+                    result
+                        .causes
+                        .push(error.as_ref().map_or("timeout", NodeError::cause_name).to_owned());
                     &mut result.unreachable
                 }
             };
@@ -136,7 +133,7 @@ pub(super) async fn open(
     source: &Source,
     id: ChunkId,
     size: u64,
-) -> Result<Download, TransferError> {
+) -> Result<Download, NodeError> {
     let nodes = node.links().reader(&id.to_string(), source).await?;
     nodes
         .get_sized(
@@ -148,7 +145,7 @@ pub(super) async fn open(
 }
 
 /// Asks another node if it has a file for a chunk.
-pub(super) async fn is_present(node: &Node, source: &Source, id: ChunkId) -> Result<bool, TransferError> {
+pub(super) async fn is_present(node: &Node, source: &Source, id: ChunkId) -> Result<bool, NodeError> {
     let nodes = node.links().reader(&id.to_string(), source).await?;
     nodes
         .has(
@@ -158,7 +155,7 @@ pub(super) async fn is_present(node: &Node, source: &Source, id: ChunkId) -> Res
         .await
 }
 
-async fn has_content(node: &Node, source: &Source, id: ChunkId, size: u64) -> Result<bool, TransferError> {
+async fn has_content(node: &Node, source: &Source, id: ChunkId, size: u64) -> Result<bool, NodeError> {
     let mut download = open(node, source, id, size).await?;
     let mut hasher = blake3::Hasher::new();
     while let Some(part) = download.next().await? {
