@@ -1,5 +1,8 @@
 //! Buckets: the folders at the top. One exists if it has an entry of its own, or any file.
 
+#[cfg(test)]
+mod tests;
+
 use std::net::Ipv4Addr;
 
 use axum::body::Body;

@@ -1,5 +1,8 @@
 //! Makes a file of the parts of an upload. One command creates it and ends the session, which excludes an abort.
 
+#[cfg(test)]
+mod tests;
+
 use std::collections::HashMap;
 use std::ops::Range;
 

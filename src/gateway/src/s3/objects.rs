@@ -1,5 +1,8 @@
 //! Reads, writes, copies and deletes objects.
 
+#[cfg(test)]
+mod tests;
+
 use std::sync::Arc;
 
 use axum::body::Body;

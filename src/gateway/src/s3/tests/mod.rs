@@ -1,3 +1,4 @@
+mod arguments;
 mod call;
 mod chunked;
 mod client;
