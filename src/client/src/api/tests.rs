@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tonic::{Code, Status};
 use zephyrfs_fixtures::http::{FakeServer, Reaction};
 use zephyrfs_proto::coordinator::{
-    AbortUploadRequest, BeginUploadsRequest, CommitUploadsRequest, ComposeFileRequest, Refusal,
+    AbortUploadRequest, BeginUploadsRequest, CommitUploadsRequest, ComposeFileRequest, FileSummary, Refusal,
 };
 
 use super::{Api, Cause};
@@ -253,17 +253,15 @@ async fn only_the_command_line_refuses_new_content_for_a_file_that_is_also_a_fol
     assert!(clash.is_some());
 }
 
-#[tokio::test]
-async fn file_is_encrypted_if_its_hash_names_a_key() {
+#[test]
+fn file_is_encrypted_if_its_hash_names_a_key() {
     let key: EncryptionKey = EncryptionKey::generate().unwrap().parse().unwrap();
-    let sealed = key.seal([]);
-    for (body, expected) in [
-        (folder_page("a", &sealed), true),
-        (folder_page("a", &blake3::hash(b"").to_string()), false),
-        (page(&[], None), false),
-    ] {
-        let server = server(&[body]);
-        assert_eq!(is_encrypted(&api(&server), "a").await.unwrap(), expected);
-        assert_eq!(server.lines(), ["GET /api/v1/folder?limit=1&prefix=a&exact=true"]);
+    let plain = blake3::hash(b"").to_string();
+    for (file_hash, expected) in [(key.seal([]), true), (plain, false), (String::new(), false)] {
+        let file = FileSummary {
+            file_hash,
+            ..FileSummary::default()
+        };
+        assert_eq!(is_encrypted(&file), expected, "{}", file.file_hash);
     }
 }

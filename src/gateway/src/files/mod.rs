@@ -106,7 +106,7 @@ impl Files {
             return Code::InvalidArgument.fail("the names in a path must not be empty, `.` or `..`");
         }
         // The gateway's interfaces permit a file below a file, so only a folder can be in the way.
-        if self.look_up(rules.find_clash(&self.api(), id)).await?.is_some() {
+        if rules.may_clash(id) && self.look_up(rules.find_clash(&self.api(), id)).await?.is_some() {
             return Code::OperationAborted
                 .fail(format!("{id} is a folder; add a slash and the name of the file"));
         }
@@ -116,7 +116,7 @@ impl Files {
     /// Checks that new content may be stored under an id: its name is permitted, and no key was forgotten.
     pub(crate) async fn check_target(&self, id: &str, rules: NameRules) -> Result<()> {
         self.check_name(id, rules).await?;
-        if self.gateway.keeps_encrypted && self.look_up(is_encrypted(&self.api(), id)).await? {
+        if self.gateway.keeps_encrypted && self.summary(id).await?.as_ref().is_some_and(is_encrypted) {
             return Code::InvalidObjectState.fail(format!(
                 "{id} is encrypted; use a gateway with --encryption-key or --allow-unencrypted, or delete it first"
             ));

@@ -60,6 +60,11 @@ impl NameRules {
         !(self.refuses_special_names && has_special_name)
     }
 
+    /// Returns true if a stored entry could be in the way of an id. Otherwise, [`Self::find_clash`] makes no request.
+    pub fn may_clash(self, id: &str) -> bool {
+        self.sought_prefixes(id).next().is_some()
+    }
+
     /// Asks the coordinator for an entry that is in the way of an id.
     pub async fn find_clash(self, api: &Api, id: &str) -> Result<Option<Clash>, ApiError> {
         let taken = Taken::find(api, self.sought_prefixes(id).collect()).await?;
