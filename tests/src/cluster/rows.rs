@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use futures::future::join_all;
 use serde_json::json;
 
 use super::replica::TestReplica;
@@ -41,9 +42,12 @@ async fn rows_of(replica: &TestReplica) -> Result<RowDigest, String> {
 pub(super) async fn until_same(replicas: &[TestReplica]) -> RowDigest {
     let mut seen: BTreeMap<u64, (RowDigest, String)> = BTreeMap::new();
     until_ok("all replicas have the same rows at the same index", async || {
+        let running: Vec<&TestReplica> = replicas.iter().filter(|replica| replica.is_running()).collect();
+        // At the same time, because even an idle leader writes now and then, and a backup can take seconds.
+        let reported = join_all(running.iter().copied().map(rows_of)).await;
         let mut indexes = Vec::new();
-        for replica in replicas.iter().filter(|replica| replica.is_running()) {
-            let rows = rows_of(replica).await?;
+        for (replica, rows) in running.iter().zip(reported) {
+            let rows = rows?;
             let index = rows.index;
             indexes.push(index);
             let (known, holder) = seen
