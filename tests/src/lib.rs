@@ -11,6 +11,7 @@ mod certificates;
 mod cluster;
 mod endpoints;
 mod engine;
+mod gateway;
 pub mod history;
 mod load;
 pub mod nemesis;
@@ -28,6 +29,7 @@ pub use binary::{ProcessOutput, binary, run_to_end, run_with_closed_stdout, send
 pub use certificates::{TestAuthority, TestIdentity};
 pub use cluster::{ClusterOptions, ClusterStatus, MemberStatus, RowDigest, TestCluster, TestReplica};
 pub use endpoints::Endpoints;
+pub use gateway::TestGateway;
 pub use load::{Attempt, Load, longest_gap};
 pub use network::{FaultyLinks, ReservedPorts};
 pub use node::TestNode;

@@ -13,6 +13,7 @@ use crate::wait::until;
 /// A storage node that tests can kill, stop and restart.
 pub struct TestStore {
     data: TempDir,
+    program: PathBuf,
     arguments: Vec<String>,
     process: Process,
     address: String,
@@ -29,8 +30,17 @@ impl TestStore {
     ///
     /// # Panics
     /// If the node does not start.
-    #[allow(clippy::panic, reason = "a failure to create a directory fails the test")]
     pub async fn start_with_disks(coordinators: &[String], disks: usize, arguments: &[&str]) -> Self {
+        Self::create(binary("store"), coordinators, disks, arguments).await
+    }
+
+    /// Like [`Self::start`], with another program, such as a released one.
+    pub async fn start_program(program: &Path, coordinators: &[String], arguments: &[&str]) -> Self {
+        Self::create(program.to_owned(), coordinators, 1, arguments).await
+    }
+
+    #[allow(clippy::panic, reason = "a failure to create a directory fails the test")]
+    async fn create(program: PathBuf, coordinators: &[String], disks: usize, arguments: &[&str]) -> Self {
         let data =
             TempDir::new().unwrap_or_else(|error| panic!("cannot create a temporary directory: {error}"));
         let mut all: Vec<String> = ["--listen", "127.0.0.1:0", "--log-format", "json"]
@@ -44,9 +54,10 @@ impl TestStore {
             all.extend(["--data".to_owned(), path]);
         }
         all.extend(arguments.iter().map(|argument| (*argument).to_owned()));
-        let process = spawn(&[], &all);
+        let process = spawn(&[], &program, &all);
         let mut node = Self {
             data,
+            program,
             arguments: all,
             process,
             address: String::new(),
@@ -144,6 +155,11 @@ impl TestStore {
         self.ready().await;
     }
 
+    /// Changes the program for the next start.
+    pub fn set_program(&mut self, program: &Path) {
+        self.program = program.to_owned();
+    }
+
     /// Changes an argument for the next start.
     pub fn replace_argument(&mut self, old: &str, new: &str) {
         self.arguments
@@ -154,14 +170,14 @@ impl TestStore {
 
     /// Starts the node again without waiting for it.
     pub fn launch(&mut self) {
-        self.process = spawn(&[], &self.arguments);
+        self.process = spawn(&[], &self.program, &self.arguments);
     }
 
     /// Restarts the node with a hard limit of open files.
     pub async fn limit_descriptors(&mut self, limit: usize) {
         self.kill().await;
         let wrapper = ["sh", "-c", &format!(r#"ulimit -n {limit} && exec "$0" "$@""#)].map(str::to_owned);
-        self.process = spawn(&wrapper, &self.arguments);
+        self.process = spawn(&wrapper, &self.program, &self.arguments);
         self.ready().await;
     }
 }
@@ -170,8 +186,8 @@ fn disk_path(data: &Path, number: usize) -> PathBuf {
     data.join(format!("disk-{number}"))
 }
 
-fn spawn(wrapper: &[String], arguments: &[String]) -> Process {
-    let mut command = wrapped_command(wrapper, &binary("store"));
+fn spawn(wrapper: &[String], program: &Path, arguments: &[String]) -> Process {
+    let mut command = wrapped_command(wrapper, program);
     command.args(arguments).stdout(Stdio::null());
     Process::spawn(command)
 }

@@ -19,6 +19,35 @@ const SETTLING_TIME: Duration = Duration::from_secs(120);
 /// Both values, by the name of what differs.
 type Differences = BTreeMap<String, String>;
 
+/// A line of `differences.txt`.
+struct IntendedChange<'t> {
+    /// Version numbers of the first release with the change. It excuses no difference from this or a later release.
+    since: Vec<u32>,
+    /// Words of the manual that state the change.
+    words: &'t str,
+}
+
+/// Returns the intended changes by the command and the name of what differs.
+fn intended_changes(text: &str) -> BTreeMap<&str, IntendedChange<'_>> {
+    let mut changes = BTreeMap::new();
+    for line in lines(text) {
+        let (version, rest) = line.split_once(" | ").unwrap();
+        let (key, words) = rest.rsplit_once(" | ").unwrap();
+        let since = version_numbers(version);
+        changes.insert(key, IntendedChange { since, words });
+    }
+    changes
+}
+
+fn version_numbers(version: &str) -> Vec<u32> {
+    version.split('.').map(|number| number.parse().unwrap()).collect()
+}
+
+async fn version_of(program: &Path) -> Vec<u32> {
+    let printed = run_to_end(program.to_str().unwrap(), &["--version"], &[]).await;
+    version_numbers(printed.stdout.split_whitespace().nth(1).unwrap())
+}
+
 /// A server, its nodes, and a user's directory.
 struct Installation {
     program: PathBuf,
@@ -185,14 +214,13 @@ async fn commands_of_releases_give_the_same_results() {
     );
     let (varying, commands): (Vec<_>, Vec<_>) = lines(&script).partition(|line| line.starts_with("varies "));
     let varying: Vec<_> = varying.iter().flat_map(|line| line.split(' ').skip(1)).collect();
-    let allowed: BTreeMap<_, _> = lines(&listed)
-        .map(|line| line.rsplit_once(" | ").unwrap())
-        .collect();
+    let allowed = intended_changes(&listed);
     let mut unused: BTreeSet<_> = allowed.keys().chain(&commands).copied().collect();
     let mut problems = Vec::new();
     // No release has these commands yet.
     unused.retain(|line| !line.ends_with("# unreleased"));
     for release in prepared_releases() {
+        let version = version_of(&release.program()).await;
         let has_stores = run_to_end(
             release.program().to_str().unwrap(),
             &["file", "put", "--help"],
@@ -212,7 +240,9 @@ async fn commands_of_releases_give_the_same_results() {
                 found.retain(|what, _| {
                     let key = format!("{command} | {what}");
                     unused.remove(key.as_str());
-                    !allowed.contains_key(key.as_str())
+                    allowed
+                        .get(key.as_str())
+                        .is_none_or(|change| version >= change.since)
                 });
                 if found.is_empty()
                     || command == *line
@@ -235,8 +265,8 @@ async fn commands_of_releases_give_the_same_results() {
     problems.extend(
         allowed
             .values()
-            .filter(|words| !manual.contains(**words))
-            .map(|words| format!("not in the manual: {words}")),
+            .filter(|change| !manual.contains(change.words))
+            .map(|change| format!("not in the manual: {}", change.words)),
     );
     let names = read("end_to_end/interface/released.txt");
     let names = lines(&names)

@@ -4,6 +4,7 @@
 //! Their times are 75 years ahead, so nothing in them expires.
 
 mod commands;
+mod flags;
 mod record;
 mod release;
 mod upgrade;
@@ -38,6 +39,16 @@ fn prepared_releases() -> impl Iterator<Item = Release> {
     subdirectories(Path::new(&directory))
         .into_iter()
         .map(Release::expired)
+}
+
+/// Returns the prepared releases that come with their `store` and `gateway`.
+pub(crate) fn complete_releases() -> Vec<Release> {
+    let releases: Vec<Release> = prepared_releases().filter(Release::is_complete).collect();
+    assert!(
+        !releases.is_empty(),
+        "no release has a store and a gateway; run: scripts/releases"
+    );
+    releases
 }
 
 /// Starts today's program on a data directory, and checks its answers.

@@ -82,7 +82,7 @@ pub(super) struct Imported {
 }
 
 /// Directory with the files of a release. They may be compressed.
-pub(super) struct Release {
+pub(crate) struct Release {
     directory: PathBuf,
     /// Start of the paths whose answers are compared.
     compared: &'static [&'static str],
@@ -146,7 +146,16 @@ impl Release {
 
     /// Returns the coordinator binary.
     pub(super) fn program(&self) -> PathBuf {
-        self.directory.join("coordinator")
+        self.binary("coordinator")
+    }
+
+    pub(crate) fn binary(&self, name: &str) -> PathBuf {
+        self.directory.join(name)
+    }
+
+    /// Returns true if the release comes with its `store` and `gateway`.
+    pub(super) fn is_complete(&self) -> bool {
+        self.binary("store").exists() && self.binary("gateway").exists()
     }
 
     /// Unpacks an archive with a directory `data`.

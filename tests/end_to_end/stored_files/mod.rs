@@ -8,6 +8,7 @@ mod encryption;
 mod history;
 mod nodes;
 mod released_client;
+mod released_servers;
 mod slow_networks;
 mod stories;
 mod summary;

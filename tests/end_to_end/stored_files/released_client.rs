@@ -10,7 +10,7 @@ use super::StorageNetwork;
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "scripts/test upgrade"]
 async fn released_and_current_client_read_the_files_of_each_other() {
-    for release in ["d8539b9", "a5d3f2b"] {
+    for release in ["d8539b9", "a5d3f2b", "6813734"] {
         exchange_files(release).await;
     }
 }
