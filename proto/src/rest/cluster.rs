@@ -7,7 +7,7 @@ use utoipa::ToSchema;
 
 use super::WholeNumber;
 use super::bounded::{FileId, Id, OptionalId, Span};
-use crate::coordinator::{ClusterMember, ForeignReplica};
+use crate::coordinator::{ClusterMember, ForeignReplica, Problem};
 
 /// The replicas of the coordinator, as seen by the responding replica.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -82,6 +82,11 @@ pub struct ClusterStatus {
     #[serde(default)]
     #[schema(required)]
     pub foreign_replicas: Vec<ForeignReplica>,
+    /// Conditions of the replicas that need an operator, the most urgent first. They follow from the other fields. The problems of
+    /// files and storage nodes are in the status of repair.
+    #[serde(default)]
+    #[schema(required)]
+    pub replica_problems: Vec<Problem>,
 }
 
 /// The next leader.

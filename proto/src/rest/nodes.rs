@@ -50,6 +50,10 @@ pub struct NodeRecord {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub returns: Option<u32>,
+    /// Only for a registered node that has used at least 90 % of its capacity: true.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub nearly_full: Option<bool>,
     /// True if the node was unregistered. Its status is `inactive`.
     #[serde(default)]
     #[schema(required)]

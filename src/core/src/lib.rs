@@ -14,6 +14,7 @@ pub mod encoding;
 pub mod engine;
 pub mod envelope;
 pub mod event;
+pub mod health;
 pub mod id;
 pub mod model;
 #[cfg(test)]
@@ -32,10 +33,13 @@ mod context;
 mod decide;
 mod dump;
 mod effects;
+mod node_map;
 mod rejection;
 mod response;
 mod silence;
 mod status;
+#[cfg(test)]
+mod test_nodes;
 #[cfg(test)]
 mod testing;
 mod totals;
@@ -48,6 +52,7 @@ pub use dump::{DumpDigest, Dumper, EncodedRows, MAX_ROW_BYTES, decode_row};
 pub use effects::{Effects, Mutation};
 pub use engine::Engine;
 pub use envelope::{Envelope, Idempotency, Proposal};
+pub use node_map::{NodeMap, NodeMapInput};
 pub use rejection::Rejection;
 pub use response::{FileOutcome, Placement, Response, UploadTargets};
 pub use row::{Usage, users};

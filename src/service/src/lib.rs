@@ -44,8 +44,7 @@ pub use files::{
     RegisteredFiles, StagedFile, UploadLimits,
 };
 pub use health::{
-    Answer, Answers, ChunkFacts, DataSummary, FileHealth, Grade, Health, NodeFacts, Problem, ProblemKind,
-    RepairStatus, Severity, TaskCount, Why, WhyCopy,
+    ChunkFacts, DataSummary, FileHealth, Health, NodeFacts, RepairStatus, TaskCount, Why, WhyCopy,
 };
 pub use nodes::{
     ActiveNodesQuery, HeartbeatOutcome, NetworkStats, NetworkStatus, NetworkSummary, NodeDetails,

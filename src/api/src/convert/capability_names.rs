@@ -13,6 +13,7 @@ fn rules_and_nodes_agree_on_the_names_of_capabilities() {
         (rules::CLUSTER_ID, wire::CLUSTER_ID),
         (rules::DISK, wire::DISK),
         (rules::DISK_FAULT, wire::DISK_FAULT),
+        (rules::CERTIFICATE_EXPIRY, zephyrfs_tls::joined::EXPIRY_CAPABILITY),
         (rules::REGION, wire::REGION),
         (rules::ZONE, wire::ZONE),
         (rules::RACK, wire::RACK),

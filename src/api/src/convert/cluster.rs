@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use zephyrfs_core::engine::{EngineStatus, ForeignReplica, Member, StorageReport};
+use zephyrfs_core::health::{ReplicaFacts, ReplicaProblem, replica_problems};
 use zephyrfs_core::row::NodeStatus;
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::rest::{
@@ -52,6 +53,7 @@ fields!(status: EngineStatus => {
     open_addresses: Vec::<String>::new(),
     auth_is_off: false,
     legacy_node_access: false,
+    replica_problems: Vec::<ReplicaProblem>::new(),
 });
 
 pub(crate) fn cluster_status(
@@ -59,7 +61,13 @@ pub(crate) fn cluster_status(
     open_addresses: Vec<String>,
     legacy_node_access: bool,
 ) -> ClusterStatus {
+    let problems = replica_problems(&ReplicaFacts {
+        status: &status,
+        open_addresses: &open_addresses,
+        has_legacy_node_access: legacy_node_access,
+    });
     ClusterStatus {
+        replica_problems: Convert::convert(problems),
         open_addresses,
         legacy_node_access,
         ..ClusterStatus::convert(status)
@@ -121,6 +129,21 @@ mod tests {
     use zephyrfs_proto::coordinator as wire;
 
     use crate::convert::Convert as _;
+
+    #[test]
+    fn rest_status_lists_the_problems_of_the_replicas() {
+        let status = super::cluster_status(EngineStatus::default(), vec!["0.0.0.0:8090".to_owned()], true);
+        let kinds: Vec<_> = status
+            .replica_problems
+            .iter()
+            .map(|problem| &problem.kind)
+            .collect();
+        assert_eq!(kinds, ["no_leader", "open_access", "legacy_node_access"]);
+        let first = &status.replica_problems[0];
+        assert_eq!(first.severity, "critical");
+        assert_eq!(first.summary, "No leader: changes are impossible");
+        assert!(first.advice.ends_with("Start the missing replicas."));
+    }
 
     #[test]
     fn leader_is_empty_while_there_is_none() {

@@ -1,7 +1,8 @@
 //! Converts the health of files and of the cluster.
 
+use zephyrfs_core::health::{Answer, CanRead, CanStore, MayFail, Problem, ReplicaProblem};
 use zephyrfs_proto::coordinator as wire;
-use zephyrfs_service::{Answer, FileHealth, ListPage, Problem, StopCheck};
+use zephyrfs_service::{FileHealth, ListPage, StopCheck};
 
 use crate::convert::Convert;
 
@@ -23,11 +24,33 @@ fields!(check: StopCheck => {
     reasons, files,
 } for wire::CheckStopResponse);
 
-fields!(answer: Answer => { text, grade: answer.grade.as_str() } for wire::HealthAnswer);
+fields!(answer: Answer<CanRead> => {
+    grade: answer.grade().as_str(),
+    text: answer.to_string(),
+} for wire::HealthAnswer);
+
+fields!(answer: Answer<CanStore> => {
+    grade: answer.grade().as_str(),
+    text: answer.to_string(),
+} for wire::HealthAnswer);
+
+fields!(answer: MayFail => {
+    grade: answer.grade().as_str(),
+    text: answer.to_string(),
+} for wire::HealthAnswer);
 
 fields!(problem: Problem => {
-    count, summary,
+    count,
+    summary: problem.summary(),
     kind: problem.kind.as_str(),
     severity: problem.kind.severity().as_str(),
     advice: problem.kind.advice(),
+} for wire::Problem);
+
+fields!(problem: ReplicaProblem => {
+    kind: problem.kind(),
+    severity: problem.severity().as_str(),
+    count: problem.count(),
+    summary: problem.summary(),
+    advice: problem.advice(),
 } for wire::Problem);

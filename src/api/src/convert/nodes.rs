@@ -1,5 +1,6 @@
 //! Converts messages about nodes.
 
+use zephyrfs_core::health::is_nearly_full;
 use zephyrfs_core::row::NodeStats;
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::rest::{NodeHeartbeatResponse, NodeRecord, RegisterNodeRequest, ReportedNodeStats};
@@ -121,7 +122,9 @@ fields!(details: NodeDetails => {
     returns: details.flapping.map(|(_, returns)| returns),
     removed: details.node.is_removed(),
     node_id: details.id,
-} for wire::NodeRecord, NodeRecord);
+} for wire::NodeRecord, NodeRecord {
+    nearly_full: is_nearly_full(&details.node, details.beat.as_ref()).then_some(true),
+});
 
 #[cfg(test)]
 mod tests {
@@ -198,6 +201,16 @@ mod tests {
         assert_eq!(record.registered_at, 5);
         assert_eq!(record.capabilities["zone"], "z");
         assert_eq!(record.stats, Some(wire_stats()));
+    }
+
+    #[test]
+    fn only_a_nearly_full_node_has_that_field() {
+        for (used, expected) in [(899, None), (900, Some(true))] {
+            let mut node = details();
+            Arc::make_mut(&mut node.node).capacity = ByteSize::new(1_000);
+            node.beat.as_mut().unwrap().stats.storage_used = ByteSize::new(used);
+            assert_eq!(super::NodeRecord::convert(node).nearly_full, expected);
+        }
     }
 
     #[test]

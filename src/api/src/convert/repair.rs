@@ -26,12 +26,13 @@ impl Convert<DataSummary> for wire::DataSummary {
             files: summary.files,
             can_read: Some(Convert::convert(answers.read)),
             can_store: Some(Convert::convert(answers.store)),
-            may_fail: Some(Convert::convert(answers.may_fail)),
             tolerated_failures: answers
-                .tolerance
+                .may_fail
+                .tolerance()
                 .iter()
                 .map(|(level, count)| ((*level).to_owned(), (*count).into()))
                 .collect(),
+            may_fail: Some(Convert::convert(answers.may_fail)),
             room_bytes: answers
                 .room
                 .iter()

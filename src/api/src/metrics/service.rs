@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use prometheus::Result;
+use zephyrfs_core::health::{Diagnosis, ProblemKind};
 use zephyrfs_core::repair::{Condition, TaskClass};
-use zephyrfs_service::{CutOff, PassReport, ProblemKind, RepairReport, Service};
+use zephyrfs_service::{CutOff, PassReport, RepairReport, Service};
 
 use super::declare::Scrape;
 
@@ -39,7 +40,7 @@ pub(super) fn read(service: &Service, scrape: &mut Scrape) -> Result<()> {
     let Some(report) = service.repair.repair_report() else {
         return Ok(());
     };
-    if let Some((problems, answers)) = service.health.known_problems() {
+    if let Some(Diagnosis { problems, answers }) = service.health.known_diagnosis() {
         let value = |kind: &ProblemKind| {
             let found = problems.iter().find(|problem| problem.kind == *kind);
             let count = found.map_or(0, |problem| problem.count);
@@ -57,7 +58,8 @@ pub(super) fn read(service: &Service, scrape: &mut Scrape) -> Result<()> {
             "Number of nodes or failure domains that may fail without making a file unreadable. Leader only.",
             ["level"],
             answers
-                .tolerance
+                .may_fail
+                .tolerance()
                 .iter()
                 .map(|(level, count)| ([*level], f64::from(*count))),
         )?;

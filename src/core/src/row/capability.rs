@@ -18,6 +18,8 @@ pub const CLUSTER_ID: &str = "cluster_id";
 pub const DISK: &str = "disk";
 /// The node's inventories leave out a disk. The value is a [`DiskFault`].
 pub const DISK_FAULT: &str = "disk-fault";
+/// Set by a node whose certificate expires soon. Nodes take this name from `zephyrfs_tls::joined`.
+pub const CERTIFICATE_EXPIRY: &str = "certificate-expiry";
 
 /// Name of the node's region, the widest failure domain.
 pub const REGION: &str = "region";

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use zephyrfs_core::health::HealthSettings;
 use zephyrfs_core::repair::{BrakePolicy, CopyRates};
 use zephyrfs_core::row::DataSettings;
 use zephyrfs_core::units::{Millis, Timestamp};
@@ -132,6 +133,17 @@ impl Settings {
             delay_few: self.repair_delay_few.into(),
             delay_last: self.repair_delay_last.into(),
             outage_ended_at,
+        }
+    }
+
+    /// Returns the settings that health depends on.
+    pub(crate) fn health(&self) -> HealthSettings {
+        HealthSettings {
+            replication_factor: self.replication_factor,
+            placement: self.placement(),
+            two_heartbeats: Millis::from((self.heartbeat_interval + self.heartbeat_flush) * 2),
+            node_inactive_after: self.node_inactive_after.into(),
+            repair_delay: self.repair_delay.into(),
         }
     }
 

@@ -7,14 +7,13 @@ use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::repair::{DrainProgress, NodeLookup as _, assess, check_room, is_missing_copy, progress};
 use zephyrfs_core::row::{AfterDrain, ChunkRow, CopyState, DesiredState, Drain, NodeRow, NodeStatus, Usage};
 use zephyrfs_core::units::{AppliedIndex, ByteSize};
-use zephyrfs_core::{ReadSet, Rejection, View};
+use zephyrfs_core::{NodeMap, ReadSet, Rejection, View};
 
 use super::Drains;
 use crate::base::{
     InvalidField, RequestContext, ServiceError, first_names, local, local_at, validate, wait_until,
     with_margin,
 };
-use crate::placement::NodeMap;
 use crate::repair::Wait;
 
 /// Maximum number of chunks that a search for remaining chunks scans before it returns its findings.

@@ -10,11 +10,10 @@ use zephyrfs_core::placement::Candidate;
 use zephyrfs_core::repair::NodeLookup as _;
 use zephyrfs_core::row::capability::CHUNKS_HTTP;
 use zephyrfs_core::row::{AfterDrain, NodeStatus, Usage};
-use zephyrfs_core::{Command, Response};
+use zephyrfs_core::{Command, NodeMap, Response};
 
 use super::{Drains, validate};
 use crate::base::{Fingerprinter, RequestContext, ServiceError, local_at, unexpected_response, with_margin};
-use crate::placement::NodeMap;
 
 /// Change of a node's desired state.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -14,7 +14,7 @@ use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::placement::PlanNodes;
 use zephyrfs_core::row::{CopyState, FileRow, Fingerprint};
 use zephyrfs_core::units::ByteSize;
-use zephyrfs_core::{Command, Idempotency, Placement, ReadSet, Rejection, Response};
+use zephyrfs_core::{Command, Idempotency, NodeMap, Placement, ReadSet, Rejection, Response};
 use zephyrfs_tls::Permission;
 
 use super::request::FileRegistration;
@@ -24,7 +24,7 @@ use crate::base::{
     Fingerprinter, InvalidField, RequestContext, Scope, ServiceError, inconsistent_state, local,
     unexpected_response,
 };
-use crate::placement::{NodeMap, ReservedPlan};
+use crate::placement::ReservedPlan;
 
 /// Attempts to select nodes before the network counts as full.
 const MAX_ATTEMPTS: u32 = 3;

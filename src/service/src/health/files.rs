@@ -4,12 +4,11 @@ use zephyrfs_core::engine::At;
 use zephyrfs_core::id::{ChunkId, FileId};
 use zephyrfs_core::repair::{Condition, readable_on};
 use zephyrfs_core::row::{ChunkRow, FileRow};
-use zephyrfs_core::{ReadSet, View};
+use zephyrfs_core::{NodeMap, ReadSet, View};
 
 use super::Health;
 use crate::base::{ListPage, RequestContext, ServiceError, encode_token, inconsistent_state, local_at};
 use crate::files::FileListQuery;
-use crate::placement::NodeMap;
 
 /// A page ends with the file that reaches this number of chunks that are loaded. Those of settled files are not.
 const CHUNKS_PER_PAGE: usize = 5_000;

@@ -1,8 +1,7 @@
 //! Health of each file and of the whole cluster, and the reasons for it.
 
-mod answers;
+mod facts;
 mod files;
-mod problems;
 mod summary;
 mod why;
 
@@ -18,9 +17,7 @@ use crate::placement::Placer;
 use crate::repair::Repairer;
 use crate::watch::Watches;
 
-pub use answers::{Answer, Answers, Grade};
 pub use files::FileHealth;
-pub use problems::{Problem, ProblemKind, Severity};
 pub use summary::{DataSummary, RepairStatus};
 pub use why::{ChunkFacts, NodeFacts, TaskCount, Why, WhyCopy};
 

@@ -3,17 +3,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use zephyrfs_core::NodeMap;
 use zephyrfs_core::engine::At;
+use zephyrfs_core::health::{Answers, Diagnosis, Problem};
 use zephyrfs_core::placement::usable_capacity;
 use zephyrfs_core::repair::{Brake, Condition};
 use zephyrfs_core::row::RepairControl;
 use zephyrfs_core::units::{ByteSize, Millis};
 
 use super::Health;
-use super::answers::Answers;
-use super::problems::Problem;
 use crate::base::{RequestContext, ServiceError};
-use crate::placement::NodeMap;
 use crate::repair::{BackupSchedule, RepairStatistics};
 
 /// Figures that show if the data is safe.
@@ -60,7 +59,8 @@ impl Health {
         answers: Answers,
     ) -> DataSummary {
         let pass = statistics.and_then(|statistics| statistics.last_pass.as_ref());
-        let (repairing, now) = (pass.filter(|_| is_repairing), self.base.now());
+        let repairing = if is_repairing { pass } else { None };
+        let now = self.base.now();
         DataSummary {
             answers,
             files: self.base.engine.totals().value.files,
@@ -84,17 +84,16 @@ impl Health {
     /// # Errors
     /// [`ServiceError`].
     pub async fn repair_status(&self, context: RequestContext) -> Result<At<RepairStatus>, ServiceError> {
-        let (
-            node_map,
-            At {
-                index,
-                value: cluster,
-            },
-        ) = self.placement.nodes_and_cluster(&context).await?;
+        let (node_map, cluster) = self.placement.nodes_and_cluster(&context).await?;
+        let At {
+            index,
+            value: cluster,
+        } = cluster;
         let statistics = self.repair.statistics();
         let control = cluster.as_ref().map(|cluster| cluster.repair).unwrap_or_default();
         let is_repairing = node_map.brake.is_none() && !control.is_paused;
-        let (problems, answers) = self.problems(&node_map, cluster.as_ref(), statistics.as_ref());
+        let Diagnosis { problems, answers } =
+            self.diagnosis(&node_map, cluster.as_ref(), statistics.as_ref());
         let value = RepairStatus {
             summary: self.data_summary(&node_map, statistics.as_ref(), is_repairing, answers),
             brake: node_map.brake.clone().map(Arc::new),

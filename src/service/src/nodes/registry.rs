@@ -130,16 +130,16 @@ impl Nodes {
             _ => context.scope.check(node.as_str())?,
         }
         let peers = {
-            let node_map = self.placement.cached_node_map(context.deadline).await?;
+            let cached = self.placement.cached_nodes(context.deadline).await?;
             if let Some(limit) = self.base.limits.max_node_bytes {
                 admit(
-                    &node_map,
+                    &cached,
                     &node,
                     node_bytes(&node, &addresses, &capabilities),
                     limit,
                 )?;
             }
-            node_map.peers_for(&node, self.base.ids.seed())
+            cached.map.peers_for(&node, self.base.ids.seed())
         };
         let cluster_id = self.base.engine.status().cluster_id;
         let last_cluster = capabilities.get(CLUSTER_ID).filter(|id| is_cluster_id(id));

@@ -14,7 +14,6 @@ use node_map::NodeMapCache;
 pub(crate) use reservations::NO_PARTY;
 use reservations::Reservations;
 
-pub(crate) use node_map::NodeMap;
 pub(crate) use node_memory::{admit, node_bytes};
 pub(crate) use selection::ReservedPlan;
 

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use zephyrfs_core::NodeMap;
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::repair::NodeLookup as _;
 use zephyrfs_core::units::ByteSize;
 
-use super::node_map::NodeMap;
+use super::node_map::CachedNodes;
 use crate::base::ServiceError;
 
 /// Approximate memory of a node without its texts, including its share of indexes and node maps.
@@ -45,8 +46,14 @@ impl NodeMemory {
 }
 
 /// Counts a registration that needs `bytes`, or refuses it if all nodes together would exceed `limit`.
-pub(crate) fn admit(node_map: &NodeMap, id: &NodeId, bytes: usize, limit: usize) -> Result<(), ServiceError> {
-    let before = node_map
+pub(crate) fn admit(
+    cached: &CachedNodes,
+    id: &NodeId,
+    bytes: usize,
+    limit: usize,
+) -> Result<(), ServiceError> {
+    let before = cached
+        .map
         .node(id)
         .map_or(0, |row| node_bytes(id, &row.addresses, &row.capabilities));
     let growth = bytes.saturating_sub(before);
@@ -56,7 +63,7 @@ pub(crate) fn admit(node_map: &NodeMap, id: &NodeId, bytes: usize, limit: usize)
         _ => limit,
     };
     let add = |used: usize| used.checked_add(growth).filter(|used| *used <= allowed);
-    let used = &node_map.memory().0;
+    let used = &cached.memory().0;
     match used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add) {
         Ok(_) => Ok(()),
         Err(_) => Err(ServiceError::Overloaded {

@@ -3,22 +3,23 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use zephyrfs_core::ReadSet;
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::placement::{PlacementPlan, PlanNodes};
 use zephyrfs_core::row::ClusterRow;
 use zephyrfs_core::units::ByteSize;
+use zephyrfs_core::{NodeMap, ReadSet};
 
 use super::Placer;
-use super::node_map::NodeMap;
+use super::node_map::CachedNodes;
 use super::reservations::Reservations;
 use crate::base::{RequestContext, ServiceError, local_at};
 
 impl Placer {
     /// Returns the last node map, however old.
     pub(crate) fn latest_node_map(&self) -> Option<Arc<NodeMap>> {
-        self.node_map_cache.latest()
+        let cached = self.node_map_cache.latest()?;
+        Some(Arc::clone(&cached.map))
     }
 
     pub(crate) const fn reservations(&self) -> &Reservations {
@@ -30,11 +31,20 @@ impl Placer {
         &self,
         deadline: Option<Instant>,
     ) -> Result<Arc<NodeMap>, ServiceError> {
+        let cached = self.cached_nodes(deadline).await?;
+        Ok(Arc::clone(&cached.map))
+    }
+
+    /// Returns the cached node map, with the account of the memory that its nodes take.
+    pub(crate) async fn cached_nodes(
+        &self,
+        deadline: Option<Instant>,
+    ) -> Result<Arc<CachedNodes>, ServiceError> {
         self.base.refresh_cluster_state().await?;
-        let node_map = self
+        let cached = self
             .node_map_cache
             .get(&*self.base.engine, &self.reservations, &self.brake_policy);
-        self.base.read("the list of nodes", deadline, node_map).await
+        self.base.read("the list of nodes", deadline, cached).await
     }
 
     /// Returns a new node map of a state with the given freshness.
@@ -44,13 +54,14 @@ impl Placer {
         deadline: Option<Instant>,
     ) -> Result<Arc<NodeMap>, ServiceError> {
         self.base.refresh_cluster_state().await?;
-        let node_map = self.node_map_cache.refresh(
+        let refreshed = self.node_map_cache.refresh(
             &*self.base.engine,
             &self.reservations,
             freshness,
             &self.brake_policy,
         );
-        self.base.read("the list of nodes", deadline, node_map).await
+        let cached = self.base.read("the list of nodes", deadline, refreshed).await?;
+        Ok(Arc::clone(&cached.map))
     }
 
     /// Selects nodes for chunks of the given sizes; a chunk that fits on no node gets none. Reserves `new_bytes` of

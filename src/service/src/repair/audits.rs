@@ -12,13 +12,12 @@ use zephyrfs_core::repair::{
 };
 use zephyrfs_core::row::{Complaint, CopyState, NodeRow, TaskReason};
 use zephyrfs_core::units::{Millis, Timestamp};
-use zephyrfs_core::{Command, ReadSet};
+use zephyrfs_core::{Command, NodeMap, ReadSet};
 use zephyrfs_runtime::clock;
 
 use super::Repairer;
 use super::read_backs::ReadBacks;
 use crate::base::{ServiceError, local};
-use crate::placement::NodeMap;
 
 /// Heartbeat intervals between two audits of a node, and the same while it is in doubt.
 const USUAL_PAUSE: u32 = 30;

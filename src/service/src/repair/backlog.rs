@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use zephyrfs_core::NodeMap;
 use zephyrfs_core::engine::{EventsError, ScanCursor};
 use zephyrfs_core::event::{Change, ChunkChanged, TaskChanged};
 use zephyrfs_core::id::{ChunkId, NodeId};
@@ -21,7 +22,6 @@ use super::node_scans::NodeScans;
 use super::queues::{Queue, Queues};
 use super::read_backs::ReadBacks;
 use crate::base::{ServiceError, Settings};
-use crate::placement::NodeMap;
 
 const EVENTS_PER_PAGE: usize = 1_000;
 

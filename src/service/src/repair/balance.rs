@@ -5,11 +5,11 @@
 
 use std::time::Duration;
 
+use zephyrfs_core::NodeMap;
 use zephyrfs_core::repair::Imbalance;
 use zephyrfs_core::units::{Millis, Timestamp};
 
 use crate::base::Settings;
-use crate::placement::NodeMap;
 
 /// Longest wave in heartbeat intervals, because uploads change the fill levels too. Moves that are stuck delay the next one as long.
 const WAVE: u32 = 60;

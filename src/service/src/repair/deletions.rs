@@ -8,7 +8,7 @@ use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::repair::{NodeLookup as _, TaskLimits, deletable};
 use zephyrfs_core::row::{ChunkRow, ClusterRow, DesiredState, NodeRow};
 use zephyrfs_core::units::Timestamp;
-use zephyrfs_core::{Command, ReadSet, Response, Usage};
+use zephyrfs_core::{Command, NodeMap, ReadSet, Response, Usage};
 use zephyrfs_runtime::clock;
 
 use super::Repairer;
@@ -16,7 +16,6 @@ use super::pass_schedule::PassSchedule;
 use super::tasks::{OpenTasks, SlowNodes};
 use crate::base::{ServiceError, local, unexpected_response};
 use crate::copies::is_waiting;
-use crate::placement::NodeMap;
 
 /// Pages of unreferenced chunks processed per round.
 const PAGES_PER_ROUND: usize = 10;

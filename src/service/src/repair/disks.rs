@@ -7,11 +7,10 @@ use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::repair::{CopyCount, DiskDoubt, NodeLookup, has_lost_disk, is_listed_loss};
 use zephyrfs_core::row::{DiskEvidence, DiskState, TaskKind};
 use zephyrfs_core::units::Timestamp;
-use zephyrfs_core::{Command, ReadSet, Response, View};
+use zephyrfs_core::{Command, NodeMap, ReadSet, Response, View};
 
 use super::Repairer;
 use crate::base::{ServiceError, local, unexpected_response};
-use crate::placement::NodeMap;
 
 /// Nodes whose disks were reviewed.
 #[derive(Debug, Default)]

@@ -3,16 +3,15 @@
 use std::fmt;
 use std::time::Instant;
 
-use zephyrfs_core::ReadSet;
 use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::repair::{
     HiddenCopies, Hold, NodeLiveness, NodeLookup, Outage, earlier_ids, explains_report, hidden_copies, hold,
 };
 use zephyrfs_core::row::ChunkRow;
+use zephyrfs_core::{NodeMap, ReadSet};
 
 use super::Repairer;
 use crate::base::{ServiceError, local};
-use crate::placement::NodeMap;
 
 /// Reason why a node without stored copies cannot be switched off.
 #[derive(Debug)]

@@ -3,12 +3,11 @@
 use zephyrfs_core::command::{FinishDrains, PAGE, ReviewDisks};
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::row::AfterDrain;
-use zephyrfs_core::{Command, ReadSet, Response};
+use zephyrfs_core::{Command, NodeMap, ReadSet, Response};
 
 use super::Repairer;
 use super::drain_obstacle::Obstacle;
 use crate::base::{ServiceError, local, unexpected_response};
-use crate::placement::NodeMap;
 
 impl Repairer {
     /// Returns those nodes without stored copies that are not needed for anything else.

@@ -2,16 +2,15 @@
 
 use std::time::Instant;
 
-use zephyrfs_core::ReadSet;
 use zephyrfs_core::id::ChunkId;
 use zephyrfs_core::placement::{Purpose, explain};
 use zephyrfs_core::repair::{Brake, ChunkHealth, Condition};
 use zephyrfs_core::row::{ChunkCopy, ChunkRow, CopyState, TaskReason};
 use zephyrfs_core::units::Timestamp;
+use zephyrfs_core::{NodeMap, ReadSet};
 
 use super::Repairer;
 use crate::base::{ServiceError, first_names, local};
-use crate::placement::NodeMap;
 
 /// Reason why a chunk is not where it should be.
 pub(crate) enum Wait {

@@ -28,16 +28,16 @@ mod tasks;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use zephyrfs_core::ReadSet;
 use zephyrfs_core::engine::Freshness;
 use zephyrfs_core::id::ChunkId;
 use zephyrfs_core::repair::{BandwidthBudget, CongestionWindow, RepairMemory, TaskClass, TaskLimits};
 use zephyrfs_core::units::{Millis, Timestamp};
+use zephyrfs_core::{NodeMap, ReadSet};
 use zephyrfs_runtime::clock;
 
 use crate::base::{Base, ServiceError, local, translate};
 use crate::nodes::Nodes;
-use crate::placement::{NodeMap, Placer};
+use crate::placement::Placer;
 use backlog::Backlog;
 use deletions::UnknownChunks;
 use disks::ReviewedDisks;

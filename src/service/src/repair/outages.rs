@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use zephyrfs_core::Command;
 use zephyrfs_core::command::{ReviewDisks, UpdateCluster};
 use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::ScanCursor;
@@ -10,10 +9,10 @@ use zephyrfs_core::id::NodeId;
 use zephyrfs_core::repair::Condition;
 use zephyrfs_core::row::{CopyState, NodeStatus};
 use zephyrfs_core::units::Timestamp;
+use zephyrfs_core::{Command, NodeMap};
 
 use super::Repairer;
 use crate::base::ServiceError;
-use crate::placement::NodeMap;
 
 /// Chunks that one round reads.
 const CHUNKS_PER_ROUND: usize = 200;

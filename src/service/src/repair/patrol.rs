@@ -12,7 +12,7 @@ use zephyrfs_core::repair::{
 };
 use zephyrfs_core::row::{ChunkRow, CopyState, NodeRow};
 use zephyrfs_core::units::{Millis, Timestamp};
-use zephyrfs_core::{Command, ReadSet, Response};
+use zephyrfs_core::{Command, NodeMap, ReadSet, Response};
 use zephyrfs_runtime::clock;
 
 use super::Repairer;
@@ -20,7 +20,7 @@ use super::backlog::{Backlog, PassReason, ScanReason};
 use super::queues::{CAPACITY, Queue};
 use super::report::PassReport;
 use crate::base::{ServiceError, local, unexpected_response};
-use crate::placement::{NO_PARTY, NodeMap};
+use crate::placement::NO_PARTY;
 
 /// Chunks per page: few enough that neither planning a page nor the resulting command delays clients.
 const CHUNKS_PER_PAGE: usize = 200;

@@ -2,15 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use zephyrfs_core::ReadSet;
 use zephyrfs_core::command::{PAGE, VerificationPlan};
 use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::repair::{NodeLookup as _, choose_verifier};
 use zephyrfs_core::row::{ChunkRow, CopyState, NodeRow, Reach, TaskReason};
+use zephyrfs_core::{NodeMap, ReadSet};
 
 use super::Repairer;
 use crate::base::{ServiceError, local};
-use crate::placement::NodeMap;
 
 /// Copies beyond this number are left to the samples.
 const MAX_COPIES: usize = PAGE;

@@ -10,11 +10,10 @@ use zephyrfs_core::id::{ChunkId, NodeId, TaskId};
 use zephyrfs_core::repair::{NodeLookup, RepairMemory, Standing, TaskClass, TaskLimits, Workload};
 use zephyrfs_core::row::{ChunkRow, DesiredState, NodeRow, TaskKind, TaskReason, TaskRow};
 use zephyrfs_core::units::{Millis, Timestamp};
-use zephyrfs_core::{Command, ReadSet, Response};
+use zephyrfs_core::{Command, NodeMap, ReadSet, Response};
 
 use super::Repairer;
 use crate::base::{ServiceError, local, unexpected_response};
-use crate::placement::NodeMap;
 
 /// Maximum number of due tasks that a round handles; the next round handles the rest.
 const MAX_DUE_TASKS: usize = 10_000;

@@ -9,13 +9,12 @@ use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::repair::{NodeLookup, Standing, TaskClass, addresses_to_test, holders_to_verify};
 use zephyrfs_core::row::{ChunkRow, ClusterRow, DiskEvidence, NodeRow, TaskKind, TaskReason, TaskRow};
 use zephyrfs_core::units::{AppliedIndex, Millis, Timestamp};
-use zephyrfs_core::{Command, ReadSet, View};
+use zephyrfs_core::{Command, NodeMap, ReadSet, View};
 use zephyrfs_proto::task::{Source, Task};
 use zephyrfs_runtime::clock;
 
 use crate::base::{ServiceError, inconsistent_state, local_at};
 use crate::copies::Copies;
-use crate::placement::NodeMap;
 
 /// Maximum number of tasks in a heartbeat response.
 const MAX_TASKS: usize = 300;

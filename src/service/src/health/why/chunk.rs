@@ -9,13 +9,12 @@ use zephyrfs_core::repair::{
 };
 use zephyrfs_core::row::{ChunkCopy, ChunkRow, CopyState, NodeRow, NodeStatus, TaskRow};
 use zephyrfs_core::units::{ByteSize, Millis, Timestamp};
-use zephyrfs_core::{ReadSet, Rejection};
+use zephyrfs_core::{NodeMap, ReadSet, Rejection};
 
 use super::{MAX_TASKS, Why, poor_spread, rfc3339};
 use crate::base::{RequestContext, ServiceError, local_at, validate};
 use crate::copies::is_waiting;
 use crate::health::Health;
-use crate::placement::NodeMap;
 use crate::watch::RecentChanges;
 
 impl Health {

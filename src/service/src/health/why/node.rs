@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use zephyrfs_core::ReadSet;
 use zephyrfs_core::engine::{At, TaskKey};
+use zephyrfs_core::health::describe_links;
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::placement::{Exclusion, Purpose};
 use zephyrfs_core::repair::{NodeLookup as _, TaskClass};
@@ -12,14 +12,13 @@ use zephyrfs_core::row::{
     DesiredState, DiskEvidence, DiskState, NodeRow, NodeStatus, ObservedState, TaskKind, TaskRow, Usage,
 };
 use zephyrfs_core::units::{AppliedIndex, ByteSize, Timestamp};
+use zephyrfs_core::{NodeMap, ReadSet};
 
 use super::{MAX_TASKS, Why, rfc3339};
 use crate::base::{RequestContext, ServiceError, local_at};
 use crate::drains::DrainStatus;
 use crate::health::Health;
-use crate::health::problems::describe_links;
 use crate::nodes::NodeDetails;
-use crate::placement::NodeMap;
 use crate::repair::brake_summary;
 use crate::watch::RecentChanges;
 

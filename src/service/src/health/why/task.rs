@@ -1,17 +1,16 @@
 //! Explanation of a task's state.
 
-use zephyrfs_core::ReadSet;
 use zephyrfs_core::engine::{At, TaskKey};
 use zephyrfs_core::id::TaskId;
 use zephyrfs_core::repair::{NodeLookup as _, assess};
 use zephyrfs_core::row::{ObservedState, TaskKind, TaskRow};
 use zephyrfs_core::units::AppliedIndex;
+use zephyrfs_core::{NodeMap, ReadSet};
 
 use super::{Why, rfc3339};
 use crate::base::{InvalidField, RequestContext, ServiceError, local_at};
 use crate::copies::TaskDetails;
 use crate::health::Health;
-use crate::placement::NodeMap;
 use crate::repair::brake_summary;
 use crate::watch::{ChangeDetails, RecentChanges};
 

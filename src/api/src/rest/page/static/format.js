@@ -31,6 +31,15 @@ export function counted(value, one, many = `${one}s`) {
   return `${count(value)} ${value === 1 ? one : many}`;
 }
 
+/**
+ * The first names, and the number of the others.
+ * @param {string[]} all
+ */
+export function names(all) {
+  const shown = all.slice(0, 3).map((name) => escaped(name.length > 40 ? `${name.slice(0, 40)}…` : name));
+  return shown.join(", ") + (all.length > 3 ? ` and ${all.length - 3} more` : "");
+}
+
 /** @param {number | undefined} bytes */
 export function size(bytes) {
   if (bytes === undefined) return EMPTY;

@@ -2,7 +2,6 @@
 
 import { count, counted, duration, EMPTY, escaped, instant, percent, size } from "../format.js";
 import { html, nothing } from "../lit-html-3.3.3/lit-html.js";
-import { isNearlyFull } from "../problems.js";
 import { MIN_ROWS, serverNow, state, update } from "../state.js";
 import { layout, nodeMap } from "./node_map.js";
 import { badge, bar, detailsLink, failure } from "./parts.js";
@@ -100,7 +99,7 @@ function hasStatus(node, status) {
 /** @param {NodeRecord} node */
 function rank(node) {
   if (node.status === "inactive") return 0;
-  if (isNearlyFull(node) || node.held_until) return 1;
+  if (node.nearly_full || node.held_until) return 1;
   return node.status === "active" ? 3 : 2;
 }
 
@@ -197,7 +196,7 @@ function row(node) {
     <th scope="row">${detailsLink("node", node_id)}</th>
     <td>${nodeState(node)}</td>
     <td class="wide">${escaped([zoneOf(node), rackOf(node)].filter(Boolean).join(" / ")) || EMPTY}</td>
-    <td class="usage">${bar(share, isNearlyFull(node) ? "warning" : "")}<span class="number">${share.toFixed(0)} %</span></td>
+    <td class="usage">${bar(share, node.nearly_full ? "warning" : "")}<span class="number">${share.toFixed(0)} %</span></td>
     <td class="number wide">${count(stats?.chunks_stored)}</td>
   </tr>`;
 }

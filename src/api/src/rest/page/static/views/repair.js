@@ -1,10 +1,9 @@
 // Under-replicated chunks, drains, and deletions that wait for a decision.
 
 import { approveDeletions, keepChunks, releaseRepair } from "../actions.js";
-import { count, counted, duration, escaped, moment, percent, size } from "../format.js";
+import { count, counted, duration, escaped, moment, names, percent, size } from "../format.js";
 import { affectedFiles, unknownReason } from "../health.js";
 import { html, nothing } from "../lit-html-3.3.3/lit-html.js";
-import { names } from "../problems.js";
 import { state } from "../state.js";
 import { actionButton, badge, bar, detailsLink, failure } from "./parts.js";
 

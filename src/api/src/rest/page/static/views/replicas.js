@@ -1,9 +1,8 @@
 // The replicas of the coordinator.
 
 import { applySettings, removeMember, resize, transferLeader } from "../actions.js";
-import { count, EMPTY, escaped } from "../format.js";
+import { count, counted, EMPTY, escaped } from "../format.js";
 import { html, nothing } from "../lit-html-3.3.3/lit-html.js";
-import { tolerance } from "../problems.js";
 import { readOnlyReason, state } from "../state.js";
 import { actionButton, badge, failure } from "./parts.js";
 
@@ -51,6 +50,12 @@ function content(cluster) {
         ${actionButton("Apply settings", applySettings())}
       </div>
     </details>`;
+}
+
+/** @param {number} replicas */
+function tolerance(replicas) {
+  if (replicas === 0) return "The next failure of a replica makes changes impossible.";
+  return `${counted(replicas, "more replica")} can fail without an outage.`;
 }
 
 /** @param {Member} member @param {import("../types.d.ts").ClusterStatus} cluster */

@@ -1,0 +1,80 @@
+//! Everything that the health of the data depends on.
+
+use std::collections::BTreeSet;
+
+use crate::NodeMap;
+use crate::placement::PlacementPolicy;
+use crate::repair::ChunkCounts;
+use crate::row::ClusterRow;
+use crate::units::{Millis, Timestamp};
+
+/// Older counts may miss a failure: repair is stuck, or is still reading the chunks of a failed node.
+const MAX_COUNT_AGE: Millis = Millis::from_seconds(30);
+
+/// Input of [`diagnose`](super::diagnose).
+#[derive(Debug, Clone)]
+pub struct Facts<'a> {
+    /// Current time. The node map has its own, earlier one.
+    pub now: Timestamp,
+    /// Settings in effect.
+    pub settings: HealthSettings,
+    /// All storage nodes.
+    pub nodes: &'a NodeMap,
+    /// State of the cluster; `None` before the first leader has stored it.
+    pub cluster: Option<&'a ClusterRow>,
+    /// The state was restored, and the rows of the nodes do not show that yet.
+    pub is_restoring: bool,
+    /// The leader's counts; `None` before its first pass has ended, or if this replica has not received them.
+    pub counts: Option<Counts<'a>>,
+    /// Different numbers of copies that policies ask for.
+    pub policy_copies: &'a BTreeSet<u32>,
+    /// Number of unknown chunks that are kept until an operator decides.
+    pub unknown_chunks: u64,
+    /// The leader's disk is so full that it registers no files.
+    pub is_leader_nearly_full: bool,
+    /// The last attempt at a scheduled backup failed.
+    pub backups_are_failing: bool,
+    /// Reason why an external database takes no writes.
+    pub database_problem: Option<&'a str>,
+    /// The replicas have different rows, and no majority agrees.
+    pub replicas_differ: bool,
+    /// Descriptions of the certificates that this replica has found to expire soon.
+    pub expiring_certificates: &'a [String],
+}
+
+/// The leader's counts of all chunks.
+#[derive(Debug, Clone, Copy)]
+pub struct Counts<'a> {
+    /// The counts.
+    pub chunks: &'a ChunkCounts,
+    /// Last time at which they included all changes.
+    pub complete_at: Timestamp,
+}
+
+/// The settings that health depends on.
+#[derive(Debug, Clone, Copy)]
+pub struct HealthSettings {
+    /// Desired number of copies, unless a policy says otherwise.
+    pub replication_factor: u32,
+    /// Rules for the placement of new chunks.
+    pub placement: PlacementPolicy,
+    /// Time in which a running node gets two heartbeats recorded.
+    pub two_heartbeats: Millis,
+    /// Silence after which a node is inactive.
+    pub node_inactive_after: Millis,
+    /// Longest time for which repair waits for an inactive node.
+    pub repair_delay: Millis,
+}
+
+impl<'a> Facts<'a> {
+    /// Returns the counts, unless they come from a leader of an earlier version, which does not count conditions.
+    pub(super) fn counts_with_conditions(&self) -> Option<Counts<'a>> {
+        self.counts
+            .filter(|counts| counts.chunks.chunks == 0 || !counts.chunks.by_condition.is_empty())
+    }
+
+    pub(super) fn has_current_counts(&self) -> bool {
+        self.counts_with_conditions()
+            .is_some_and(|counts| self.now.since(counts.complete_at) <= MAX_COUNT_AGE)
+    }
+}

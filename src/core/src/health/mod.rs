@@ -1,0 +1,96 @@
+//! Decides what "healthy" means: the answers of `coordinator status`, and the conditions that need an operator.
+//!
+//! The service collects the [`Facts`], and [`diagnose`] judges them. Its results are typed; `text` has their sentences.
+//! [`replica_problems`] judges the coordinator's own replicas, which needs neither a leader nor the list of nodes.
+
+mod answer;
+mod facts;
+mod files;
+mod nodes;
+mod problem;
+mod replicas;
+#[cfg(test)]
+mod tests;
+mod text;
+mod uploads;
+
+pub use answer::{Answer, Answers, Caveat, Grade};
+pub use facts::{Counts, Facts, HealthSettings};
+pub use files::{CanRead, Doubt, MayFail};
+pub use nodes::is_nearly_full;
+pub use problem::{Details, ExpiringCertificate, Problem, ProblemKind, Severity};
+pub use replicas::{ReplicaFacts, ReplicaProblem, replica_problems};
+pub use text::describe_links;
+pub use uploads::{CanStore, Prospect, Space};
+
+use crate::units::Millis;
+
+/// Time after an upgrade in which operators may want to roll back.
+const ROLLBACK_TIME: Millis = Millis::from_seconds(7 * 24 * 3_600);
+
+/// The health of the stored data.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Diagnosis {
+    /// Conditions that need an operator, the most urgent first. `status`, the status page, metrics and alerts all show this list.
+    pub problems: Vec<Problem>,
+    /// The answers of `status`.
+    pub answers: Answers,
+}
+
+/// Returns all problems, and the answers that follow from the same facts.
+///
+/// The answers come from the leader's counts and from placement, so a fault shows in them even if no problem names its cause.
+pub fn diagnose(facts: &Facts<'_>) -> Diagnosis {
+    let nodes = nodes::assess(facts);
+    let files = files::assess(facts, &nodes.doubted);
+    let uploads = uploads::assess(facts);
+
+    let mut problems = cluster_problems(facts);
+    problems.extend(nodes.problems);
+    problems.extend(files::problems(facts));
+    problems.extend(uploads.problem);
+    problems.retain(|problem| problem.count > 0);
+    problems.sort_by_key(|problem| problem.kind);
+
+    let answers = Answers {
+        read: Answer {
+            caveat: Caveat::on(files.can_read.grade(), facts.nodes),
+            finding: files.can_read,
+        },
+        store: Answer {
+            caveat: Caveat::on(uploads.can_store.grade(), facts.nodes),
+            finding: uploads.can_store,
+        },
+        may_fail: files.may_fail,
+        room: uploads.room,
+    };
+    Diagnosis { problems, answers }
+}
+
+/// Returns the problems that belong to no node or file.
+fn cluster_problems(facts: &Facts<'_>) -> Vec<Problem> {
+    let mut problems = Vec::new();
+    if let Some(reason) = facts.database_problem {
+        let details = Details::Database(reason.to_owned());
+        problems.push(Problem::single(ProblemKind::DatabaseRefusesWrites, details));
+    }
+    let upgraded_at = facts.cluster.and_then(|cluster| cluster.upgraded_without_backup);
+    if upgraded_at.is_some_and(|at| facts.now.since(at) < ROLLBACK_TIME) {
+        problems.push(Problem::single(ProblemKind::NoUpgradeBackup, Details::None));
+    }
+    if facts.cluster.is_some_and(|cluster| cluster.repair.is_paused) {
+        problems.push(Problem::single(ProblemKind::RepairPaused, Details::None));
+    }
+    if facts.replicas_differ {
+        problems.push(Problem::single(ProblemKind::ReplicasDiffer, Details::None));
+    }
+    if facts.backups_are_failing {
+        problems.push(Problem::single(ProblemKind::BackupsFailing, Details::None));
+    }
+    problems.push(Problem::of_chunks(
+        ProblemKind::UnknownChunks,
+        facts.unknown_chunks,
+        0,
+    ));
+    problems
+}

@@ -1,0 +1,162 @@
+//! Conditions of the stored data and the storage nodes that need an operator.
+
+use super::Space;
+use crate::id::NodeId;
+use crate::repair::BrokenLink;
+
+/// Urgency of a problem, the highest first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Severity {
+    /// Data cannot be read, or is not being repaired.
+    Critical,
+    /// An operator should act.
+    Warning,
+    /// Usually ends without an operator.
+    Notice,
+}
+
+impl Severity {
+    /// Returns the name in the APIs and metrics.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Critical => "critical",
+            Self::Warning => "warning",
+            Self::Notice => "notice",
+        }
+    }
+}
+
+macro_rules! problem_kinds {
+    ($($kind:ident, $name:literal, $severity:ident;)*) => {
+        /// Kind of a problem, the most urgent first.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum ProblemKind {
+            $(#[doc = concat!("`", $name, "`")] $kind,)*
+        }
+
+        impl ProblemKind {
+            /// All kinds.
+            pub const ALL: &[Self] = &[$(Self::$kind),*];
+
+            /// Returns the name in the APIs and metrics.
+            pub const fn as_str(self) -> &'static str {
+                match self { $(Self::$kind => $name,)* }
+            }
+
+            /// Returns the urgency.
+            pub const fn severity(self) -> Severity {
+                match self { $(Self::$kind => Severity::$severity,)* }
+            }
+        }
+    };
+}
+
+problem_kinds! {
+    FilesLost, "files_lost", Critical;
+    FilesUnavailable, "files_unavailable", Critical;
+    DatabaseRefusesWrites, "database_refuses_writes", Critical;
+    RepairStopped, "repair_stopped", Critical;
+    ReplicasDiffer, "replicas_differ", Critical;
+    HealthUnknown, "health_unknown", Warning;
+    UnderReplicated, "under_replicated", Warning;
+    PoorlySpread, "poorly_spread", Warning;
+    RepairPaused, "repair_paused", Warning;
+    NodesDead, "nodes_dead", Warning;
+    NodesUnreachable, "nodes_unreachable", Warning;
+    LinksBroken, "links_broken", Warning;
+    SharedAddress, "shared_address", Warning;
+    SharedId, "shared_id", Warning;
+    DiskFault, "disk_fault", Warning;
+    DiskLost, "disk_lost", Warning;
+    ForeignNodes, "foreign_nodes", Warning;
+    StateRestored, "state_restored", Warning;
+    UnknownChunks, "unknown_chunks", Warning;
+    NodesFull, "nodes_full", Warning;
+    UploadsFail, "uploads_fail", Warning;
+    SpaceLow, "space_low", Warning;
+    DrainsBlocked, "drains_blocked", Warning;
+    CertificatesExpire, "certificates_expire", Warning;
+    BackupsFailing, "backups_failing", Warning;
+    NoUpgradeBackup, "no_upgrade_backup", Notice;
+    TooFewNodes, "too_few_nodes", Notice;
+    FilesDegraded, "files_degraded", Notice;
+    FilesUnconfirmed, "files_unconfirmed", Notice;
+    NodesInDoubt, "nodes_in_doubt", Notice;
+}
+
+/// A condition that needs an operator.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Problem {
+    /// Kind; a list has at most one problem of each.
+    pub kind: ProblemKind,
+    /// Number of affected chunks or nodes; 1 if there is nothing to count.
+    pub count: u64,
+    /// The affected things, or the cause.
+    pub details: Details,
+}
+
+impl Problem {
+    /// Creates a problem with nothing to count.
+    pub(super) const fn single(kind: ProblemKind, details: Details) -> Self {
+        Self {
+            kind,
+            count: 1,
+            details,
+        }
+    }
+
+    pub(super) const fn of_chunks(kind: ProblemKind, chunks: u64, files: u64) -> Self {
+        Self {
+            kind,
+            count: chunks,
+            details: Details::Chunks { files },
+        }
+    }
+}
+
+/// The things that a problem affects, or its cause.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Details {
+    /// The kind says everything.
+    None,
+    /// The problem counts chunks.
+    Chunks {
+        /// Lower bound for the number of their files.
+        files: u64,
+    },
+    /// The affected nodes.
+    Nodes(Vec<NodeId>),
+    /// Nodes that keep failing to read from others, ordered by witness and cause.
+    Links(Vec<BrokenLink>),
+    /// The expiring certificates.
+    Certificates(Vec<ExpiringCertificate>),
+    /// The reason why the database takes no writes.
+    Database(String),
+    /// The space for new files.
+    Space {
+        /// The space.
+        space: Space,
+        /// Number of copies that the files want.
+        wanted: usize,
+    },
+    /// The nodes that are too full for new chunks.
+    NoSpace(Vec<NodeId>),
+    /// The nodes that have no space because their disks have failed.
+    NoWorkingDisk(Vec<NodeId>),
+    /// The leader's disk is nearly full.
+    LeaderDiskFull,
+}
+
+/// A certificate that expires soon, or has expired.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ExpiringCertificate {
+    /// One that this replica has found, with its description.
+    Described(String),
+    /// One that a storage node has reported.
+    OfNode {
+        /// Id of the node.
+        node: NodeId,
+        /// The node's own words.
+        expiry: String,
+    },
+}

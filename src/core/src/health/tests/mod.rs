@@ -1,0 +1,135 @@
+//! Tables of facts, and the diagnoses that follow from them.
+
+mod answers;
+mod problems;
+mod replicas;
+
+use std::collections::BTreeSet;
+
+use super::{Counts, Diagnosis, Facts, HealthSettings, diagnose};
+use crate::placement::{PlacementPolicy, Spread};
+use crate::repair::{ChunkCounts, Condition};
+use crate::row::ClusterRow;
+use crate::test_nodes::{NOW, TestNode, node_map, seconds_ago, store};
+use crate::units::Millis;
+
+/// The facts of a test. They begin as four healthy stores with 100 healthy chunks, which have three copies each.
+#[derive(Clone)]
+struct Scene {
+    nodes: Vec<TestNode>,
+    cluster: ClusterRow,
+    counts: Option<ChunkCounts>,
+    count_age_seconds: u64,
+    replication_factor: u32,
+    policy_copies: BTreeSet<u32>,
+    is_restoring: bool,
+    unknown_chunks: u64,
+    is_leader_nearly_full: bool,
+    backups_are_failing: bool,
+    database_problem: Option<&'static str>,
+    replicas_differ: bool,
+    expiring_certificates: Vec<String>,
+}
+
+fn healthy() -> Scene {
+    let counts = ChunkCounts {
+        chunks: 100,
+        by_condition: [(Condition::Healthy, 100)].into(),
+        has_spread: true,
+        ..ChunkCounts::default()
+    };
+    let scene = Scene {
+        nodes: ["a", "b", "c", "d"].map(store).into(),
+        cluster: ClusterRow::default(),
+        counts: Some(counts),
+        count_age_seconds: 0,
+        replication_factor: 3,
+        policy_copies: BTreeSet::new(),
+        is_restoring: false,
+        unknown_chunks: 0,
+        is_leader_nearly_full: false,
+        backups_are_failing: false,
+        database_problem: None,
+        replicas_differ: false,
+        expiring_certificates: Vec::new(),
+    };
+    scene.spread(Spread([1, 1, 1, 3, 3]))
+}
+
+impl Scene {
+    fn with(mut self, change: impl FnOnce(&mut Self)) -> Self {
+        change(&mut self);
+        self
+    }
+
+    /// Adds a node, or replaces the one with its id.
+    fn node(self, node: TestNode) -> Self {
+        self.with(|scene| scene.nodes.push(node))
+    }
+
+    fn only_nodes(self, nodes: impl IntoIterator<Item = TestNode>) -> Self {
+        self.with(|scene| scene.nodes = nodes.into_iter().collect())
+    }
+
+    /// Replaces the nodes by stores with these fill levels, in percent.
+    fn fill_levels<const N: usize>(self, levels: [u64; N]) -> Self {
+        let ids = ["a", "b", "c", "d"].into_iter();
+        self.only_nodes(ids.zip(levels).map(|(id, level)| store(id).filled(level)))
+    }
+
+    fn counts(self, change: impl FnOnce(&mut ChunkCounts)) -> Self {
+        self.with(|scene| change(scene.counts.as_mut().unwrap()))
+    }
+
+    /// Sets the narrowest spread of a chunk.
+    fn spread(self, spread: Spread) -> Self {
+        self.counts(|counts| counts.by_spread = spread.0.map(|domains| [(domains, 100)].into()))
+    }
+
+    /// Adds chunks in a condition, which belong to at least this many files.
+    fn chunks(self, condition: Condition, chunks: u64, files: u64) -> Self {
+        self.counts(|counts| {
+            counts.chunks += chunks;
+            counts.by_condition.insert(condition, chunks);
+            if files > 0 {
+                counts.files.insert(condition, files);
+            }
+            if condition.is_unreadable() {
+                counts.without_source += chunks;
+            }
+        })
+    }
+
+    fn diagnosis(&self) -> Diagnosis {
+        diagnose(&Facts {
+            now: NOW,
+            settings: HealthSettings {
+                replication_factor: self.replication_factor,
+                placement: PlacementPolicy {
+                    geographic_spread: true,
+                },
+                two_heartbeats: Millis::from_seconds(22),
+                node_inactive_after: Millis::from_seconds(60),
+                repair_delay: Millis::from_seconds(900),
+            },
+            nodes: &node_map(self.nodes.clone()),
+            cluster: Some(&self.cluster),
+            is_restoring: self.is_restoring,
+            counts: self.counts.as_ref().map(|chunks| Counts {
+                chunks,
+                complete_at: seconds_ago(self.count_age_seconds),
+            }),
+            policy_copies: &self.policy_copies,
+            unknown_chunks: self.unknown_chunks,
+            is_leader_nearly_full: self.is_leader_nearly_full,
+            backups_are_failing: self.backups_are_failing,
+            database_problem: self.database_problem,
+            replicas_differ: self.replicas_differ,
+            expiring_certificates: &self.expiring_certificates,
+        })
+    }
+}
+
+fn in_zone(id: &str, zone: &str) -> TestNode {
+    store(id).capability("zone", zone)
+}

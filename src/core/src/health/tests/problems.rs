@@ -1,0 +1,299 @@
+use std::collections::BTreeSet;
+
+use super::{Scene, healthy};
+use crate::health::{ProblemKind, is_nearly_full};
+use crate::repair::{Condition, PendingWork, TaskClass};
+use crate::row::DiskEvidence;
+use crate::test_nodes::{NOW, TestNode, basic_node, seconds_ago, store};
+use crate::units::ByteSize;
+
+const WEEK: u64 = 7 * 24 * 3_600;
+
+/// Facts, and all their problems as `kind, count: summary`.
+struct Row {
+    scene: Scene,
+    expected: Vec<&'static str>,
+}
+
+fn row<const N: usize>(scene: Scene, expected: [&'static str; N]) -> Row {
+    Row {
+        scene,
+        expected: expected.into(),
+    }
+}
+
+fn degraded_for(seconds: u64, class: TaskClass) -> Scene {
+    let work = PendingWork {
+        chunks: 5,
+        bytes: ByteSize::ZERO,
+        oldest: Some(seconds_ago(seconds)),
+    };
+    let scene = healthy().chunks(Condition::Degraded, 5, 2);
+    scene.counts(|counts| counts.waiting = [(class, work)].into())
+}
+
+fn faulty(id: &str) -> TestNode {
+    let mut node = store(id).capability("disk-fault", "missing");
+    node.beat.stats.storage_available = ByteSize::ZERO;
+    node
+}
+
+fn rows_of_files() -> Vec<Row> {
+    let degraded = "files_degraded, 5: Chunks of files have too few copies: 5 in at least 2 files";
+    let unknown = "health_unknown, 1: The health of the files is not known yet";
+    let lost = "files_lost, 3: Chunks of files are lost: 3 in at least 1 file";
+    vec![
+        row(healthy(), []),
+        row(healthy().chunks(Condition::Lost, 3, 1), [lost]),
+        row(
+            healthy().chunks(Condition::Unavailable, 2, 0),
+            ["files_unavailable, 2: Chunks of files cannot be read: 2"],
+        ),
+        row(
+            healthy().chunks(Condition::Unconfirmed, 4, 0),
+            ["files_unconfirmed, 4: Chunks of files have no confirmed copy: 4"],
+        ),
+        row(degraded_for(899, TaskClass::LastCopy), [degraded]),
+        row(degraded_for(900, TaskClass::Trim), [degraded]),
+        row(
+            degraded_for(900, TaskClass::LastCopy),
+            ["under_replicated, 5: Chunks stay under-replicated: 5 in at least 2 files"],
+        ),
+        row(
+            healthy().counts(|counts| counts.poorly_spread = 7),
+            ["poorly_spread, 7: Chunks have their copies in too few failure domains: 7"],
+        ),
+        row(healthy().with(|scene| scene.counts = None), [unknown]),
+        row(
+            degraded_for(1, TaskClass::LastCopy)
+                .chunks(Condition::Lost, 3, 1)
+                .with(|scene| scene.count_age_seconds = 31),
+            [lost, unknown, degraded],
+        ),
+    ]
+}
+
+fn rows_of_the_cluster() -> Vec<Row> {
+    let upgraded =
+        |seconds| healthy().with(|scene| scene.cluster.upgraded_without_backup = Some(seconds_ago(seconds)));
+    vec![
+        // Heartbeats cannot be recorded, so their age says nothing.
+        row(
+            healthy()
+                .node(store("a").quiet_for(40))
+                .with(|scene| scene.database_problem = Some("it is read-only")),
+            ["database_refuses_writes, 1: The database takes no writes: it is read-only"],
+        ),
+        row(
+            healthy().with(|scene| scene.replicas_differ = true),
+            ["replicas_differ, 1: The replicas have different data, and no majority agrees"],
+        ),
+        row(
+            healthy().with(|scene| scene.cluster.repair.is_paused = true),
+            ["repair_paused, 1: Repair is paused"],
+        ),
+        row(
+            healthy().with(|scene| scene.unknown_chunks = 9),
+            ["unknown_chunks, 9: Unknown chunks wait for a decision: 9"],
+        ),
+        row(
+            healthy().with(|scene| scene.backups_are_failing = true),
+            ["backups_failing, 1: Scheduled backups fail"],
+        ),
+        row(
+            upgraded(WEEK - 1),
+            ["no_upgrade_backup, 1: The backup before the upgrade of the data version failed"],
+        ),
+        row(upgraded(WEEK), []),
+        row(
+            healthy()
+                .node(store("a").capability("certificate-expiry", "in 2 days"))
+                .node(store("b").capability("certificate-expiry", "in 2 days").drained())
+                .with(|scene| scene.expiring_certificates = vec!["the CA".to_owned()]),
+            ["certificates_expire, 2: Certificates expire soon, or have expired: node a (in 2 days), the CA"],
+        ),
+    ]
+}
+
+fn rows_of_nodes() -> Vec<Row> {
+    let with = |node| healthy().node(node);
+    let in_doubt = "nodes_in_doubt, 1: Storage nodes have just stopped, miss heartbeats, owe an inventory or have failed a read: a";
+    let unreachable = "nodes_unreachable, 1: Copies on storage nodes fail verification: a";
+    let blocked_drain = |wanted| {
+        with(store("a").draining()).counts(|counts| counts.draining_by_wanted = [(wanted, 1)].into())
+    };
+    let mass_failure = ["e", "f", "g", "h", "i", "j"].map(|id| store(id).silent_for(100));
+    vec![
+        row(
+            with(store("a").silent_for(100)),
+            ["nodes_dead, 1: Storage nodes are inactive: a"],
+        ),
+        row(with(store("a").removed()), []),
+        row(with(faulty("a").drained().silent_for(100)), []),
+        row(
+            mass_failure.into_iter().fold(healthy(), Scene::node),
+            [
+                "repair_stopped, 6: Repair is stopped, because many nodes failed together: e, f, g, h, i and 1 more",
+                "nodes_dead, 6: Storage nodes are inactive: e, f, g, h, i and 1 more",
+            ],
+        ),
+        row(with(store("a").quiet_for(23)), [in_doubt]),
+        row(with(basic_node("a").quiet_for(23)), []),
+        row(with(store("a").failed_reads("b", 1)), [in_doubt]),
+        row(
+            with(store("a").disk(|disk| disk.needs_inventory = true)),
+            [in_doubt],
+        ),
+        row(
+            with(store("a").disk(|disk| disk.evidence = DiskEvidence::Missing)),
+            [in_doubt],
+        ),
+        row(
+            with(store("a").unreadable_for(&["b", "c", "d"]).condemned(false)),
+            [unreachable],
+        ),
+        row(
+            with(store("a").unreadable_for(&["b"]).condemned(true)),
+            [
+                unreachable,
+                "links_broken, 1: Storage nodes cannot read from others: b cannot read from a (the connection fails)",
+            ],
+        ),
+        row(
+            with(store("a").unreadable_for(&["d"]).read_by("c"))
+                .node(store("b").unreadable_for(&["d"]).read_by("c")),
+            [
+                "links_broken, 2: Storage nodes cannot read from others: d cannot read from a, b (the connection fails)",
+            ],
+        ),
+        row(
+            with(store("a").disk(|disk| disk.reach = disk.reach.sharing(true, NOW))),
+            ["shared_address, 1: Storage nodes advertise the address of another node: a"],
+        ),
+        row(
+            with(store("a").disk(|disk| disk.shared_at = Some(NOW))),
+            ["shared_id, 1: Several processes use one node id: a"],
+        ),
+        row(
+            with(faulty("a")),
+            [
+                "disk_fault, 1: Storage nodes have a failed, hung or read-only disk, or chunks that are damaged or that they lack permission to read: a",
+            ],
+        ),
+        row(
+            with(store("a").disk(|disk| disk.evidence = DiskEvidence::Lost)),
+            ["disk_lost, 1: Storage nodes have lost their chunks: a"],
+        ),
+        row(
+            with(store("a").disk(|disk| disk.foreign_since = Some(NOW))),
+            ["foreign_nodes, 1: Storage nodes come from another cluster: a"],
+        ),
+        row(
+            with(store("a").disk(|disk| disk.evidence = DiskEvidence::Restored)),
+            ["state_restored, 1: The state was restored, and nodes have not sent an inventory since: a"],
+        ),
+        row(blocked_drain(3), []),
+        row(
+            blocked_drain(4),
+            ["drains_blocked, 1: Too few nodes can take the chunks of draining nodes: a"],
+        ),
+    ]
+}
+
+fn rows_of_uploads() -> Vec<Row> {
+    vec![
+        row(healthy().only_nodes([]), []),
+        row(healthy().fill_levels([10, 10, 10, 99]), []),
+        row(
+            healthy().fill_levels([10, 99, 99]),
+            ["nodes_full, 2: Too few storage nodes have space for new files: no space on b, c"],
+        ),
+        row(
+            healthy().only_nodes([store("a"), faulty("b")]),
+            [
+                "disk_fault, 1: Storage nodes have a failed, hung or read-only disk, or chunks that are damaged or that they lack permission to read: b",
+                "uploads_fail, 1: New files cannot be stored: no working disk on b",
+            ],
+        ),
+        row(
+            healthy().fill_levels([10]),
+            ["uploads_fail, 1: New files cannot be stored: 1 node in service, but an upload needs 2"],
+        ),
+        row(
+            healthy()
+                .fill_levels([87; 4])
+                .with(|scene| scene.is_leader_nearly_full = true),
+            ["uploads_fail, 1: New files cannot be stored: the leader's disk is nearly full"],
+        ),
+        row(
+            healthy().fill_levels([87; 4]),
+            ["space_low, 1: Space for new files is running out: only 4.0 GiB with 3 copies"],
+        ),
+        row(
+            healthy().with(|scene| scene.policy_copies = [5].into()),
+            ["too_few_nodes, 1: New files get too few copies: 80.0 GiB with only 4 of 5 copies"],
+        ),
+    ]
+}
+
+fn all_rows() -> impl Iterator<Item = Row> {
+    let tables = [
+        rows_of_files(),
+        rows_of_the_cluster(),
+        rows_of_nodes(),
+        rows_of_uploads(),
+    ];
+    tables.into_iter().flatten()
+}
+
+#[test]
+fn facts_lead_to_exactly_these_problems_in_this_order() {
+    for Row { scene, expected } in all_rows() {
+        let problems = scene.diagnosis().problems;
+        let described: Vec<String> = problems
+            .iter()
+            .map(|problem| {
+                format!(
+                    "{}, {}: {}",
+                    problem.kind.as_str(),
+                    problem.count,
+                    problem.summary()
+                )
+            })
+            .collect();
+        assert_eq!(described, expected);
+    }
+}
+
+#[test]
+fn each_kind_of_problem_has_a_row() {
+    let problems = all_rows().flat_map(|row| row.scene.diagnosis().problems);
+    let kinds: BTreeSet<ProblemKind> = problems.map(|problem| problem.kind).collect();
+    assert_eq!(Vec::from_iter(kinds), ProblemKind::ALL);
+}
+
+#[test]
+fn order_of_the_kinds_is_that_of_their_severities() {
+    assert!(ProblemKind::ALL.is_sorted_by_key(|kind| kind.severity()));
+}
+
+#[test]
+fn registered_node_is_nearly_full_from_ninety_percent() {
+    let using = |used, capacity| {
+        let mut node = store("a");
+        node.beat.stats.storage_used = ByteSize::new(used);
+        node.row.capacity = ByteSize::new(capacity);
+        node
+    };
+    for (node, expected) in [
+        (using(899, 1_000), false),
+        (using(900, 1_000), true),
+        (using(u64::MAX, u64::MAX), true),
+        (using(900, 1_000).silent_for(100), true),
+        (using(900, 1_000).removed(), false),
+        (using(900, 0), false),
+    ] {
+        assert_eq!(is_nearly_full(&node.row, Some(&node.beat)), expected, "{node:?}");
+        assert!(!is_nearly_full(&node.row, None));
+    }
+}

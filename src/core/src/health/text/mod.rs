@@ -1,0 +1,28 @@
+//! The sentences for answers and problems. Nothing here decides anything.
+
+mod answers;
+mod problems;
+mod replicas;
+
+pub use problems::describe_links;
+
+/// Returns a text such as "1 node" or "2 nodes".
+fn counted(count: u64, noun: &str) -> String {
+    let ending = if count == 1 { "" } else { "s" };
+    format!("{count} {noun}{ending}")
+}
+
+/// Joins the first names, and counts the others.
+fn first_names(names: &[impl ToString]) -> String {
+    const SHOWN: usize = 5;
+    let mut shown: Vec<String> = names.iter().take(SHOWN).map(ToString::to_string).collect();
+    shown.sort();
+    join_with_rest(&shown, names.len())
+}
+
+fn join_with_rest(shown: &[String], total: usize) -> String {
+    match total - shown.len() {
+        0 => shown.join(", "),
+        more => format!("{} and {more} more", shown.join(", ")),
+    }
+}

@@ -1,0 +1,193 @@
+//! Sentences for the problems of the data.
+
+use std::fmt;
+
+use super::answers::{LEADER_DISK_FULL, describe_space};
+use super::{counted, first_names};
+use crate::health::{Details, ExpiringCertificate, Problem, ProblemKind};
+use crate::repair::BrokenLink;
+
+impl Problem {
+    /// Returns the description in one line.
+    pub fn summary(&self) -> String {
+        let title = self.kind.title();
+        let details = self.describe_details();
+        if details.is_empty() {
+            title.to_owned()
+        } else {
+            format!("{title}: {details}")
+        }
+    }
+
+    fn describe_details(&self) -> String {
+        match &self.details {
+            Details::None => String::new(),
+            Details::Chunks { files: 0 } => self.count.to_string(),
+            Details::Chunks { files } => format!("{} in at least {}", self.count, counted(*files, "file")),
+            Details::Nodes(nodes) => first_names(nodes),
+            Details::Links(links) => describe_links(links.iter()).join("; "),
+            Details::Certificates(certificates) => first_names(certificates),
+            Details::Database(reason) => reason.clone(),
+            Details::Space { space, wanted } => describe_space(*space, *wanted),
+            Details::NoSpace(nodes) => format!("no space on {}", first_names(nodes)),
+            Details::NoWorkingDisk(nodes) => format!("no working disk on {}", first_names(nodes)),
+            Details::LeaderDiskFull => LEADER_DISK_FULL.to_owned(),
+        }
+    }
+}
+
+impl fmt::Display for ExpiringCertificate {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Described(description) => f.write_str(description),
+            Self::OfNode { node, expiry } => write!(f, "node {node} ({expiry:.60})"),
+        }
+    }
+}
+
+/// Says who cannot read from whom, and why, for the first witnesses.
+pub fn describe_links<'l>(links: impl Iterator<Item = &'l BrokenLink>) -> Vec<String> {
+    const SHOWN: usize = 6;
+    let links: Vec<_> = links.collect();
+    let groups = links.chunk_by(|one, other| one.from == other.from && one.cause == other.cause);
+    let describe = |group: &[&BrokenLink]| {
+        let others: Vec<_> = group.iter().map(|link| &link.to).collect();
+        format!(
+            "{} cannot read from {} ({})",
+            group[0].from,
+            first_names(&others),
+            group[0].cause.as_str()
+        )
+    };
+    groups.take(SHOWN).map(describe).collect()
+}
+
+impl ProblemKind {
+    const fn title(self) -> &'static str {
+        match self {
+            Self::FilesLost => "Chunks of files are lost",
+            Self::FilesUnavailable => "Chunks of files cannot be read",
+            Self::DatabaseRefusesWrites => "The database takes no writes",
+            Self::RepairStopped => "Repair is stopped, because many nodes failed together",
+            Self::ReplicasDiffer => "The replicas have different data, and no majority agrees",
+            Self::HealthUnknown => "The health of the files is not known yet",
+            Self::UnderReplicated => "Chunks stay under-replicated",
+            Self::PoorlySpread => "Chunks have their copies in too few failure domains",
+            Self::RepairPaused => "Repair is paused",
+            Self::NodesDead => "Storage nodes are inactive",
+            Self::NodesUnreachable => "Copies on storage nodes fail verification",
+            Self::LinksBroken => "Storage nodes cannot read from others",
+            Self::SharedAddress => "Storage nodes advertise the address of another node",
+            Self::SharedId => "Several processes use one node id",
+            Self::DiskFault => {
+                "Storage nodes have a failed, hung or read-only disk, or chunks that are damaged or that \
+                 they lack permission to read"
+            }
+            Self::DiskLost => "Storage nodes have lost their chunks",
+            Self::ForeignNodes => "Storage nodes come from another cluster",
+            Self::StateRestored => "The state was restored, and nodes have not sent an inventory since",
+            Self::UnknownChunks => "Unknown chunks wait for a decision",
+            Self::NodesFull => "Too few storage nodes have space for new files",
+            Self::UploadsFail => "New files cannot be stored",
+            Self::SpaceLow => "Space for new files is running out",
+            Self::DrainsBlocked => "Too few nodes can take the chunks of draining nodes",
+            Self::CertificatesExpire => "Certificates expire soon, or have expired",
+            Self::BackupsFailing => "Scheduled backups fail",
+            Self::NoUpgradeBackup => "The backup before the upgrade of the data version failed",
+            Self::TooFewNodes => "New files get too few copies",
+            Self::FilesDegraded => "Chunks of files have too few copies",
+            Self::FilesUnconfirmed => "Chunks of files have no confirmed copy",
+            Self::NodesInDoubt => {
+                "Storage nodes have just stopped, miss heartbeats, owe an inventory or have failed a read"
+            }
+        }
+    }
+
+    /// Returns the next step for an operator.
+    pub const fn advice(self) -> &'static str {
+        match self {
+            Self::FilesLost => {
+                "List the files with `coordinator fsck --unhealthy`. Check that each node has all its \
+                 disks and --data options. If `file get` fails and no disk can return, upload the files \
+                 again or delete them."
+            }
+            Self::FilesUnavailable => {
+                "They become readable when their nodes or disks return. List the files with `coordinator \
+                 fsck --unhealthy`."
+            }
+            Self::DatabaseRefusesWrites => {
+                "Files can be read, but uploads, heartbeats and repair wait for PostgreSQL. Failed \
+                 storage nodes go unnoticed until then."
+            }
+            Self::RepairStopped => {
+                "Bring the nodes back. If they are lost, run `coordinator repair release`."
+            }
+            Self::ReplicasDiffer => {
+                "No chunk is deleted. Start missing replicas, and see `coordinator cluster verify`."
+            }
+            Self::HealthUnknown => {
+                "The leader has no current counts. `coordinator fsck` checks the files directly."
+            }
+            Self::UnderReplicated => {
+                "See `coordinator fsck --unhealthy` and `coordinator why file ID`. Failed uploads count \
+                 too: see `coordinator file list --uploads` and `file abort`."
+            }
+            Self::PoorlySpread => {
+                "Repair moves them while the other domains have space. List the files with `coordinator \
+                 fsck --unhealthy`."
+            }
+            Self::RepairPaused => "Lost copies are not replaced until you run `coordinator repair resume`.",
+            Self::NodesDead => "Start the node, or remove it with `coordinator node decommission ID`.",
+            Self::NodesUnreachable => "Check the node's advertised address, firewall and disks.",
+            Self::LinksBroken => {
+                "If one node fails against all, check its CA file, firewall and memory; otherwise the \
+                 network between them. See `coordinator why node ID`."
+            }
+            Self::SharedAddress => "Give each node its own address.",
+            Self::SharedId => "Stop one of them, or give it its own id.",
+            Self::DiskFault => {
+                "The node's log names the disk or file. Correct its permissions, or repair or replace \
+                 the disk."
+            }
+            Self::DiskLost => "Check that the node's disks are mounted.",
+            Self::ForeignNodes => {
+                "Check the node's coordinator address, then see `coordinator deletions status`."
+            }
+            Self::StateRestored => "Newer files may be missing. See `coordinator deletions status`.",
+            Self::UnknownChunks => "No known file contains them. See `coordinator deletions status`.",
+            Self::NodesFull => {
+                "Add nodes or disks, or delete files and unfinished uploads (`coordinator file list \
+                 --uploads`). What failed uploads have sent is freed after `coordinator.gc_grace`."
+            }
+            Self::UploadsFail => {
+                "Start, repair or add storage nodes, or end their maintenance with `coordinator node \
+                 activate ID`. The coordinator needs free disk space too."
+            }
+            Self::SpaceLow => {
+                "Add nodes or disks, or delete files and unfinished uploads (`coordinator file list \
+                 --uploads`). What failed uploads have sent is freed after `coordinator.gc_grace`. Each \
+                 failure domain needs space; see `coordinator node list`."
+            }
+            Self::DrainsBlocked => "Add nodes or space, or run `coordinator node cancel-drain ID`.",
+            Self::CertificatesExpire => {
+                "Replace their files; see `coordinator cert --help`. The log of a joined node says why \
+                 it has not renewed its own."
+            }
+            Self::BackupsFailing => "The leader's log shows the reason.",
+            Self::NoUpgradeBackup => {
+                "A rollback needs an older backup. Check `backup.location` with `coordinator backup \
+                 create`. This notice ends after a week."
+            }
+            Self::TooFewNodes => "Repair adds the others when enough nodes are in service.",
+            Self::FilesDegraded => {
+                "The files can be read. Repair may wait for `coordinator.repair_delay`; `coordinator \
+                 repair status` shows the progress."
+            }
+            Self::FilesUnconfirmed => "Uploads are incomplete, or the nodes do not confirm them.",
+            Self::NodesInDoubt => {
+                "Their copies still count, but may be unreadable. If this lasts, start the node or read \
+                 its log."
+            }
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! Collects the facts from which the core judges the health of the data.
+
+use std::collections::BTreeSet;
+
+use zephyrfs_core::NodeMap;
+use zephyrfs_core::health::{Counts, Diagnosis, Facts, diagnose};
+use zephyrfs_core::row::ClusterRow;
+
+use super::Health;
+use crate::repair::RepairStatistics;
+
+impl Health {
+    /// Returns the problems and answers from memory, for metrics. Only the leader keeps that state current.
+    pub fn known_diagnosis(&self) -> Option<Diagnosis> {
+        let node_map = self.placement.latest_node_map()?;
+        let statistics = self.repair.statistics();
+        let cluster = self.base.cluster_state.get();
+        Some(self.diagnosis(&node_map, cluster.as_ref(), statistics.as_ref()))
+    }
+
+    pub(super) fn diagnosis(
+        &self,
+        nodes: &NodeMap,
+        cluster: Option<&ClusterRow>,
+        statistics: Option<&RepairStatistics>,
+    ) -> Diagnosis {
+        let status = self.base.engine.status();
+        let last_pass = statistics.and_then(|statistics| statistics.last_pass.as_ref());
+        let no_policies = BTreeSet::new();
+        diagnose(&Facts {
+            now: self.base.now(),
+            settings: self.base.settings().health(),
+            nodes,
+            cluster,
+            is_restoring: self.base.is_restoring(cluster),
+            counts: last_pass.map(|pass| Counts {
+                chunks: &pass.tally,
+                complete_at: pass.ended,
+            }),
+            policy_copies: statistics.map_or(&no_policies, |statistics| &statistics.policy_copies),
+            unknown_chunks: statistics.map_or(0, |statistics| statistics.waiting_deletions),
+            is_leader_nearly_full: statistics.is_some_and(|statistics| statistics.is_nearly_full),
+            backups_are_failing: statistics.is_some_and(|statistics| statistics.backups_are_failing),
+            database_problem: status.database_problem.as_deref(),
+            replicas_differ: status.is_disputed(),
+            expiring_certificates: &self.access.expiring_certificates(),
+        })
+    }
+}
