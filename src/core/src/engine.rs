@@ -429,7 +429,7 @@ pub trait Engine: Send + Sync + 'static {
         limit: usize,
     ) -> Result<Page<ChunkId, ChunkRow>, EngineError>;
 
-    /// Returns a page of all chunks, from this replica's state, for the repair patrol. It has about `limit` chunks, or
+    /// Returns a page of all chunks, from this replica's state, for a pass of repair. It has about `limit` chunks, or
     /// fewer if they are stored far apart. Chunks that are created or deleted during the scan may be missed or
     /// included.
     ///

@@ -10,8 +10,13 @@
 //! - Work that is not urgent is throttled to keep client latency low ([`CongestionWindow`]).
 //! - Repair stops when many nodes become silent together ([`brake`]).
 //! - Copies move from full nodes to emptier ones only while no missing ones are being made ([`Imbalance`]).
+//!
+//! The leader's other decisions are here too: which chunks the planner sees ([`Backlog`]), which tasks are renewed or end
+//! ([`OpenTasks`]), which nodes are audited ([`AuditSchedule`]), and when a drain may end ([`DrainCheck`]).
 
 mod assess;
+mod audit;
+mod backlog;
 mod brake;
 mod budget;
 mod chunk_counts;
@@ -20,16 +25,19 @@ mod condition;
 mod copy_count;
 mod disk_doubt;
 mod drain;
+mod drain_obstacle;
 mod forecast;
 mod garbage;
 mod health_counts;
 mod memory;
 mod missing_disk;
 mod node_liveness;
+mod open_tasks;
 mod outage;
 mod outage_sweep;
 mod pace;
 mod plan;
+mod read_backs;
 mod rebalance;
 mod sieve;
 mod standing;
@@ -42,6 +50,11 @@ mod workload;
 
 pub(crate) use assess::drains_verifiable_copy;
 pub use assess::{ChunkHealth, RepairPolicy, assess};
+pub use audit::{AuditRound, AuditSchedule, MAX_AUDITS, OutdatedNodes, Pardon, matches_usage};
+pub use backlog::{
+    Backlog, BacklogSettings, NodeScan, Pass, PassReason, Queue, ROUND_TIME, RoundStart, ScanReason,
+    WorkSource,
+};
 pub use brake::{Brake, BrakePolicy, brake};
 pub use budget::{BandwidthBudget, CopyRates};
 pub use chunk_counts::{ChunkCounts, ChunkSummary, PendingWork};
@@ -52,15 +65,18 @@ pub use disk_doubt::DiskDoubt;
 pub use drain::{
     DrainProgress, HiddenCopies, Hold, Shortfall, check_room, hidden_copies, hold, is_missing_copy, progress,
 };
+pub use drain_obstacle::{ChunkClaim, DrainCheck, Obstacle, repair_obstacle};
 pub use forecast::Forecast;
 pub use garbage::deletable;
 pub use health_counts::HealthCounts;
 pub use memory::RepairMemory;
 pub use missing_disk::{Listed, is_listed_loss, missing_disk};
 pub use node_liveness::NodeLiveness;
+pub use open_tasks::{OpenTasks, SlowNodes, TaskAction, could_fetch};
 pub use outage::{Outage, UNLISTED_SINCE_RESTORE, blind_spot, explains_report};
 pub use pace::CongestionWindow;
 pub use plan::{Finding, RepairPlan, RepairRound, awaits_upload, has_lost_disk, plan};
+pub use read_backs::ReadBacks;
 pub use rebalance::Imbalance;
 pub use sieve::Sieve;
 pub use standing::{Access, Reason, Standing, readable_on};

@@ -1,5 +1,8 @@
 //! Weighs the reports of nodes that cannot read from each other. A failure may be the fault of the node, the witness or the link.
 
+#[cfg(test)]
+mod tests;
+
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,7 +33,7 @@ pub struct Witnesses {
     links: Vec<BrokenLink>,
     failed_readers: BTreeMap<NodeId, Vec<NodeId>>,
     /// Witnesses that fail where others succeed.
-    suspects: BTreeSet<NodeId>,
+    unreliable: BTreeSet<NodeId>,
     /// The last test of some running node has succeeded.
     is_any_readable: bool,
 }
@@ -41,8 +44,12 @@ impl Witnesses {
         let accused = all.filter(|node| {
             node.row.serves_reads() && node.row.disk.reach.complaints.iter().any(Option::is_some)
         });
-        let (accused, mut this): (Vec<_>, _) = (accused.collect(), Self::default());
-        for id in nodes.verifiers().iter().filter(|_| !accused.is_empty()) {
+        let accused: Vec<_> = accused.collect();
+        let mut this = Self::default();
+        if accused.is_empty() {
+            return this;
+        }
+        for id in nodes.verifiers() {
             if let Some(row) = nodes.node(id).filter(|row| row.serves_reads()) {
                 this.is_any_readable |= row.disk.reach.failures == 0;
                 this.running
@@ -65,8 +72,9 @@ impl Witnesses {
                     .entry(id.clone())
                     .or_default()
                     .push(from.clone());
-                this.suspects
-                    .extend((!row.disk.reach.is_accused()).then(|| from.clone()));
+                if !row.disk.reach.is_accused() {
+                    this.unreliable.insert(from.clone());
+                }
                 this.links.push(BrokenLink {
                     from: from.clone(),
                     cause: complaint.cause,
@@ -96,14 +104,15 @@ impl Witnesses {
 
     /// Returns the witnesses that decide about a node: those that are the most likely to reach it.
     pub fn panel(&self, id: &NodeId, node: &NodeRow) -> Vec<&NodeId> {
-        let (domain, own) = (DomainPath::of(&node.capabilities), Reach::digest(id));
+        let domain = DomainPath::of(&node.capabilities);
+        let own = Reach::digest(id);
         let others = self.running.iter().filter(|(_, (other, _))| other != id);
         let mut ranked: Vec<_> = others
             .map(|(digest, (other, place))| {
                 let nearness = Reverse(domain.levels_shared_with(place));
                 (
                     node.disk.reach.reader != Some(*digest),
-                    self.suspects.contains(other),
+                    self.unreliable.contains(other),
                     nearness,
                     digest ^ own,
                     other,
@@ -111,7 +120,7 @@ impl Witnesses {
             })
             .collect();
         ranked.sort_unstable();
-        // While sites are cut off from each other, all witnesses are suspects, but a neighbour can still read.
+        // While sites are cut off from each other, all witnesses seem unreliable, but a neighbour can still read.
         let nearest = ranked
             .iter()
             .min_by_key(|(_, _, nearness, ..)| *nearness)
@@ -143,7 +152,7 @@ impl Witnesses {
             .iter()
             .filter_map(accused_back)
             .any(|row| !row.is_unreachable() || !self.is_any_readable);
-        let is_doubtful = |witness| self.suspects.contains(witness) || accused_back(witness).is_some();
+        let is_doubtful = |witness| self.unreliable.contains(witness) || accused_back(witness).is_some();
         Some(failed.len() < 2 || is_cut_off || failed.iter().all(is_doubtful))
     }
 }

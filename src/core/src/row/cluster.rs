@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{ChunkRow, History};
+use super::{ChunkRow, History, NodeRow};
 use crate::units::{Millis, Timestamp};
 
 /// A longer pause is an interruption: the cluster was down, or a clock jumped.
@@ -108,6 +108,13 @@ impl ClusterRow {
     /// Returns true if something happened before missing copies had a state of their own.
     pub fn predates_tracking(&self, at: Timestamp) -> bool {
         self.tracked_since.is_none_or(|since| at < since)
+    }
+
+    /// Returns true if a node is older than data version 7, and its missing copies may still look like expected uploads.
+    pub fn lacks_first_inventory(&self, node: &NodeRow) -> bool {
+        node.kind().sends_inventories()
+            && node.disk.listed_at == Timestamp::EPOCH
+            && self.predates_tracking(node.registered_at)
     }
 
     /// Remembers the pause before a supervision at `now`, if there was one.

@@ -7,8 +7,7 @@ use parking_lot::RwLock;
 use zephyrfs_core::command::UpdateCluster;
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::repair::RepairPolicy;
-use zephyrfs_core::row::{ClusterRow, DataSettings, NodeRow};
-use zephyrfs_core::units::Timestamp;
+use zephyrfs_core::row::{ClusterRow, DataSettings};
 use zephyrfs_core::{Command, ReadSet};
 use zephyrfs_runtime::clock;
 
@@ -139,16 +138,6 @@ impl Base {
     /// Returns true if the state was restored, and the rows of the nodes do not show that yet.
     pub(crate) fn is_restoring(&self, cluster: Option<&ClusterRow>) -> bool {
         cluster.is_some_and(|row| row.was_restored || row.cluster_id != self.engine.status().cluster_id)
-    }
-
-    /// Returns true if a node is older than data version 7, and its missing copies may still look like expected uploads.
-    pub(crate) fn lacks_first_inventory(&self, node: &NodeRow) -> bool {
-        node.kind().sends_inventories()
-            && node.disk.listed_at == Timestamp::EPOCH
-            && self
-                .cluster_state
-                .get()
-                .is_some_and(|cluster| cluster.predates_tracking(node.registered_at))
     }
 }
 

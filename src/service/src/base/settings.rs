@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use zephyrfs_core::health::HealthSettings;
-use zephyrfs_core::repair::{BrakePolicy, CopyRates};
+use zephyrfs_core::repair::{BacklogSettings, BrakePolicy, CopyRates};
 use zephyrfs_core::row::DataSettings;
 use zephyrfs_core::units::{Millis, Timestamp};
 use zephyrfs_core::{placement, repair};
@@ -133,6 +133,19 @@ impl Settings {
             delay_few: self.repair_delay_few.into(),
             delay_last: self.repair_delay_last.into(),
             outage_ended_at,
+        }
+    }
+
+    /// Returns the settings of the backlog of repair.
+    pub(crate) fn backlog(&self, max_health_bytes: usize) -> BacklogSettings {
+        BacklogSettings {
+            wanted: self.replication_factor as usize,
+            geographic_spread: self.geographic_spread,
+            rebalance: self.rebalance,
+            heartbeat_time: Millis::from(self.heartbeat_interval + self.heartbeat_flush),
+            delay_few: self.repair_delay_few.into(),
+            delay_last: self.repair_delay_last.into(),
+            max_health_bytes,
         }
     }
 

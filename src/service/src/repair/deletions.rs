@@ -5,7 +5,7 @@ use std::time::Duration;
 use zephyrfs_core::command::{DeleteCopies, PAGE};
 use zephyrfs_core::engine::Page;
 use zephyrfs_core::id::{ChunkId, NodeId};
-use zephyrfs_core::repair::{NodeLookup as _, TaskLimits, deletable};
+use zephyrfs_core::repair::{NodeLookup as _, OpenTasks, SlowNodes, TaskLimits, deletable};
 use zephyrfs_core::row::{ChunkRow, ClusterRow, DesiredState, NodeRow};
 use zephyrfs_core::units::Timestamp;
 use zephyrfs_core::{Command, NodeMap, ReadSet, Response, Usage};
@@ -13,7 +13,6 @@ use zephyrfs_runtime::clock;
 
 use super::Repairer;
 use super::pass_schedule::PassSchedule;
-use super::tasks::{OpenTasks, SlowNodes};
 use crate::base::{ServiceError, local, unexpected_response};
 use crate::copies::is_waiting;
 

@@ -2,11 +2,11 @@
 
 use zephyrfs_core::command::{FinishDrains, PAGE, ReviewDisks};
 use zephyrfs_core::id::NodeId;
+use zephyrfs_core::repair::Obstacle;
 use zephyrfs_core::row::AfterDrain;
 use zephyrfs_core::{Command, NodeMap, ReadSet, Response};
 
 use super::Repairer;
-use super::drain_obstacle::Obstacle;
 use crate::base::{ServiceError, local, unexpected_response};
 
 impl Repairer {

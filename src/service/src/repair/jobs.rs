@@ -50,9 +50,9 @@ impl Job for RepairRounds {
         // A search has left the thread to clients, so it counts as a part of the pause.
         let searched = self
             .progress
-            .backlog
+            .chunk_work
             .as_ref()
-            .map_or(Duration::ZERO, |backlog| backlog.searched);
+            .map_or(Duration::ZERO, |work| work.searched);
         let worked = ended.duration_since(began).saturating_sub(searched);
         self.paused_until = ended + worked.saturating_sub(searched).min(MAX_PAUSE);
         Ok(result?)

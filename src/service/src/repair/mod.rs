@@ -6,8 +6,8 @@
 //! command checks its own preconditions, so a replica that wrongly considers itself leader does no harm.
 
 mod audits;
-mod backlog;
-mod balance;
+mod changes;
+mod chunks;
 mod controls;
 mod deletions;
 mod disks;
@@ -15,12 +15,8 @@ mod drain_obstacle;
 mod drains;
 mod jobs;
 mod missing_copies;
-mod node_scans;
 mod outages;
 mod pass_schedule;
-mod patrol;
-mod queues;
-mod read_backs;
 mod report;
 mod supervision;
 mod tasks;
@@ -30,7 +26,7 @@ use std::time::{Duration, Instant};
 
 use zephyrfs_core::engine::Freshness;
 use zephyrfs_core::id::ChunkId;
-use zephyrfs_core::repair::{BandwidthBudget, CongestionWindow, RepairMemory, TaskClass, TaskLimits};
+use zephyrfs_core::repair::{BandwidthBudget, CongestionWindow, RepairMemory, SlowNodes, TaskLimits};
 use zephyrfs_core::units::{Millis, Timestamp};
 use zephyrfs_core::{NodeMap, ReadSet};
 use zephyrfs_runtime::clock;
@@ -38,11 +34,10 @@ use zephyrfs_runtime::clock;
 use crate::base::{Base, ServiceError, local, translate};
 use crate::nodes::Nodes;
 use crate::placement::Placer;
-use backlog::Backlog;
+use changes::ChunkWork;
 use deletions::UnknownChunks;
 use disks::ReviewedDisks;
 use pass_schedule::PassSchedule;
-use queues::Queue;
 use report::RepairState;
 
 pub use controls::{BrakeRelease, RepairChange};
@@ -69,13 +64,13 @@ pub struct Repair {
     /// Start of the supervision without a long pause.
     supervised_since: Option<Timestamp>,
     pace: CongestionWindow,
-    backlog: Option<Backlog>,
+    chunk_work: Option<ChunkWork>,
     unreferenced: PassSchedule<ChunkId>,
     unknown: UnknownChunks,
     reviewed: ReviewedDisks,
     audits: audits::Audits,
     outages: outages::Outages,
-    slow_nodes: tasks::SlowNodes,
+    slow_nodes: SlowNodes,
     policies_read_at: Option<Instant>,
     /// There was no leader for so long that the known node states are outdated. `None` until the first node map.
     had_leader_gap: Option<bool>,
@@ -125,8 +120,8 @@ impl Repairer {
         if repair.supervised_since != supervised_since {
             repair.supervised_since = supervised_since;
             repair.memory.restart_surplus();
-            if let Some(backlog) = &mut repair.backlog {
-                backlog.queues.mark_changed(Queue::Delayed(TaskClass::Trim));
+            if let Some(work) = &mut repair.chunk_work {
+                work.backlog.reassess_surplus();
             }
         }
         let node_map = self.placement.cached_node_map(None).await?;
@@ -150,8 +145,8 @@ impl Repairer {
         let is_stopped = node_map.brake.is_some() || control.is_paused;
         let rate = control.rate.or(self.base.settings().repair_rates().overall);
         repair.memory.budget.set_overall_rate(rate);
-        let backlog = self
-            .follow_changes(&mut repair.backlog, &node_map, &mut repair.memory)
+        let work = self
+            .follow_changes(&mut repair.chunk_work, &node_map, &mut repair.memory)
             .await?;
         repair
             .memory
@@ -166,11 +161,11 @@ impl Repairer {
         }
         let mut open = self.open_tasks(&node_map, limits, &mut repair.slow_nodes).await?;
         if is_stopped {
-            self.patrol(backlog, &mut open.workload, &mut repair.memory, true)
+            self.repair_chunks(work, &mut open.workload, &mut repair.memory, true)
                 .await?;
             // Health and `ok-to-stop` need audits, above all during rolling restarts and outages.
             return self
-                .audit(&node_map, &mut repair.audits, &mut backlog.read_backs)
+                .audit(&node_map, &mut repair.audits, &mut work.read_backs)
                 .await;
         }
         repair.pace.under_way(open.workload.under_way());
@@ -182,7 +177,7 @@ impl Repairer {
         {
             self.handle_due_tasks(&node_map, &open, &mut repair.memory)
                 .await?;
-            self.patrol(backlog, &mut open.workload, &mut repair.memory, false)
+            self.repair_chunks(work, &mut open.workload, &mut repair.memory, false)
                 .await?;
         }
         self.delete_unreferenced(
@@ -192,7 +187,7 @@ impl Repairer {
             &mut repair.unknown,
         )
         .await?;
-        self.audit(&node_map, &mut repair.audits, &mut backlog.read_backs)
+        self.audit(&node_map, &mut repair.audits, &mut work.read_backs)
             .await?;
         self.finish_drains(&node_map).await
     }

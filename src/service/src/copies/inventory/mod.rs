@@ -261,9 +261,10 @@ impl Inventory {
             .into_values()
             .next();
         let is_first = by_inventory
-            && node
-                .as_ref()
-                .is_some_and(|node| self.base.lacks_first_inventory(node));
+            && node.as_ref().is_some_and(|node| {
+                let cluster = self.base.cluster_state.get();
+                cluster.is_some_and(|cluster| cluster.lacks_first_inventory(node))
+            });
         let is_routine = node.as_ref().is_some_and(|node| {
             node.disk.evidence == DiskEvidence::Confirmed
                 && node.drain().is_none()

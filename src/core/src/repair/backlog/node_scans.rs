@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use zephyrfs_core::engine::ScanCursor;
-use zephyrfs_core::id::NodeId;
-use zephyrfs_core::units::Timestamp;
+use crate::engine::ScanCursor;
+use crate::id::NodeId;
+use crate::units::Timestamp;
 
 /// Running and requested scans with one priority.
 #[derive(Debug, Default)]
@@ -14,11 +14,15 @@ pub(super) struct NodeScans {
     requested: BTreeMap<NodeId, Timestamp>,
 }
 
+/// A running scan of the chunks of a node.
 #[derive(Debug, Clone)]
-pub(super) struct NodeScan {
-    pub(super) node: NodeId,
-    pub(super) cursor: Option<ScanCursor>,
-    pub(super) began: Timestamp,
+pub struct NodeScan {
+    /// Id of the node.
+    pub node: NodeId,
+    /// Start of the next page.
+    pub cursor: Option<ScanCursor>,
+    /// Start of the scan.
+    pub began: Timestamp,
 }
 
 impl NodeScans {
@@ -57,7 +61,9 @@ impl NodeScans {
 
     /// Moves on after a completed page.
     pub(super) fn advance(&mut self, cursor: Option<ScanCursor>) {
-        if let Some(scan) = self.running.pop_front().filter(|_| cursor.is_some()) {
+        if let Some(scan) = self.running.pop_front()
+            && cursor.is_some()
+        {
             self.running.push_back(NodeScan { cursor, ..scan });
         }
     }

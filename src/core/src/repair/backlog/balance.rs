@@ -3,19 +3,20 @@
 //! A copy that moves is on both nodes for a while, so comparing during moves would start too many. Rebalancing therefore works in
 //! waves: it compares once, counts its own moves, and compares again when heartbeats show their result.
 
-use std::time::Duration;
-
-use zephyrfs_core::NodeMap;
-use zephyrfs_core::repair::Imbalance;
-use zephyrfs_core::units::{Millis, Timestamp};
-
-use crate::base::Settings;
+use super::BacklogSettings;
+use crate::NodeMap;
+use crate::repair::Imbalance;
+use crate::units::{Millis, Timestamp};
 
 /// Longest wave in heartbeat intervals, because uploads change the fill levels too. Moves that are stuck delay the next one as long.
 const WAVE: u32 = 60;
 
 /// After a wave in which no copy could move, the pause is this many times as long.
 const FUTILE_PAUSES: u32 = 20;
+
+/// Limits of the pause between two comparisons.
+const MIN_PAUSE: Millis = Millis::new(500);
+const MAX_PAUSE: Millis = Millis::from_seconds(30);
 
 /// State of rebalancing.
 #[derive(Debug, Default)]
@@ -48,12 +49,13 @@ impl Balance {
     pub(super) fn advance(
         &mut self,
         nodes: &NodeMap,
-        settings: &Settings,
+        settings: &BacklogSettings,
         is_searching: bool,
         now: Timestamp,
     ) -> bool {
-        let beat = Millis::from(settings.heartbeat_interval + settings.heartbeat_flush);
-        let (age, is_open) = (now.since(self.compared_at), !self.imbalance.is_even());
+        let beat = settings.heartbeat_time;
+        let age = now.since(self.compared_at);
+        let is_open = !self.imbalance.is_even();
         if age >= beat.times(WAVE) && self.imbalance.has_moved() {
             self.end_wave();
         }
@@ -61,8 +63,8 @@ impl Balance {
         if !is_settled || now < self.due_at || is_open && is_searching {
             return false;
         }
-        let shortest = settings.repair_delay_last.min(settings.repair_delay_few);
-        let pause = Millis::from((shortest / 2).clamp(Duration::from_millis(500), Duration::from_secs(30)));
+        let shortest_delay = settings.delay_last.min(settings.delay_few);
+        let pause = Millis::new(shortest_delay.get() / 2).clamp(MIN_PAUSE, MAX_PAUSE);
         let is_futile = is_open && !self.imbalance.has_moved() && self.due_at > Timestamp::EPOCH;
         // Reservations for copies that never come must neither start nor prevent moves.
         self.imbalance = if is_futile {

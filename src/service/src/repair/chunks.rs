@@ -1,14 +1,16 @@
-//! The patrol: reads the chunks of the backlog page by page, most urgent first, lets the planner decide on each page, and
+//! Reads the chunks of the backlog page by page, most urgent first, lets the planner decide on each page, and
 //! proposes the result.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use zephyrfs_core::command::{AssignReplicas, ForgetReplicas, PAGE, TrimCopies};
 use zephyrfs_core::engine::ChunkScan;
 use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::repair::{
-    NodeLookup as _, RepairMemory, RepairPlan, RepairRound, TaskClass, Workload, plan,
+    NodeLookup as _, PassReason, Queue, ROUND_TIME, RepairMemory, RepairPlan, RepairRound, RoundStart,
+    ScanReason, TaskClass, WorkSource, Workload, plan,
 };
 use zephyrfs_core::row::{ChunkRow, CopyState, NodeRow};
 use zephyrfs_core::units::{Millis, Timestamp};
@@ -16,8 +18,7 @@ use zephyrfs_core::{Command, NodeMap, ReadSet, Response};
 use zephyrfs_runtime::clock;
 
 use super::Repairer;
-use super::backlog::{Backlog, PassReason, ScanReason};
-use super::queues::{CAPACITY, Queue};
+use super::changes::{ChunkWork, FinishedPass};
 use super::report::PassReport;
 use crate::base::{ServiceError, local, unexpected_response};
 use crate::placement::NO_PARTY;
@@ -25,15 +26,9 @@ use crate::placement::NO_PARTY;
 /// Chunks per page: few enough that neither planning a page nor the resulting command delays clients.
 const CHUNKS_PER_PAGE: usize = 200;
 
-/// Time per round for all work. After that, each source of work still gets one page.
-const ROUND_TIME: Duration = Duration::from_millis(200);
-
 /// Further time per round in which the first pass waits for the engine. Health is unknown until that pass ends, and requests are
 /// served during a search, so it may fill the time until the next round.
 const SEARCH_TIME: Duration = Duration::from_millis(500);
-
-/// A blocked queue is tried completely within this many rounds, so that chunks without a suitable node do not hide others.
-const ROUNDS_PER_ROTATION: usize = 10;
 
 /// Time for which a decision to remove copies is valid, since it depends on recent heartbeats.
 const PLAN_VALIDITY: Millis = Millis::from_seconds(5);
@@ -66,60 +61,9 @@ impl Drop for RoundCounts {
     }
 }
 
-/// Source of chunks to plan.
-#[derive(Debug, Clone, Copy)]
-enum Source {
-    Queue(Queue),
-    Nodes(ScanReason),
-    Pass,
-}
-
-impl Source {
-    /// Returns all sources, most urgent first. Any change may reveal last copies.
-    fn all() -> impl Iterator<Item = Self> {
-        let of_class = |class| {
-            [
-                Self::Queue(Queue::Delayed(class)),
-                Self::Queue(Queue::Blocked(class)),
-                Self::Nodes(ScanReason::Refill(class)),
-            ]
-        };
-        let [last_copy, others @ ..] = TaskClass::ALL;
-        of_class(last_copy)
-            .into_iter()
-            .chain([Self::Queue(Queue::Changed)])
-            .chain([ScanReason::Failed, ScanReason::LostDisk, ScanReason::Changed].map(Self::Nodes))
-            .chain(others.into_iter().flat_map(of_class))
-            .chain([Self::Pass])
-    }
-
-    /// Returns the time per round after which no further page is read.
-    fn time(self, backlog: &Backlog) -> Duration {
-        match self {
-            Self::Nodes(ScanReason::Failed | ScanReason::LostDisk) => ROUND_TIME,
-            Self::Queue(Queue::Changed | Queue::Delayed(_)) | Self::Nodes(ScanReason::Changed) => {
-                ROUND_TIME / 2
-            }
-            Self::Queue(Queue::Blocked(class)) if class.is_under_replicated() => ROUND_TIME / 2,
-            Self::Nodes(ScanReason::Refill(class))
-                if backlog.queues.len(Queue::Blocked(class)) > CAPACITY / 2 =>
-            {
-                Duration::ZERO
-            }
-            Self::Queue(Queue::Blocked(_)) | Self::Nodes(ScanReason::Refill(_)) => ROUND_TIME / 4,
-            Self::Pass => match backlog.pass.as_ref().map(|pass| pass.reason) {
-                Some(PassReason::First) => ROUND_TIME,
-                Some(PassReason::MissedEvents | PassReason::Spread) => ROUND_TIME / 4,
-                Some(PassReason::Recount) => ROUND_TIME / 8,
-                Some(PassReason::Audit) | None => ROUND_TIME / 40,
-            },
-        }
-    }
-}
-
 /// State of one round.
 struct Round<'r> {
-    backlog: &'r mut Backlog,
+    work: &'r mut ChunkWork,
     workload: &'r mut Workload,
     memory: &'r mut RepairMemory,
     now: Timestamp,
@@ -131,17 +75,26 @@ struct Round<'r> {
 
 impl Repairer {
     /// Works on the backlog for a limited time, and publishes the counts. While repair `is_stopped`, it proposes nothing.
-    pub(super) async fn patrol(
+    pub(super) async fn repair_chunks(
         &self,
-        backlog: &mut Backlog,
+        work: &mut ChunkWork,
         workload: &mut Workload,
         memory: &mut RepairMemory,
         is_stopped: bool,
     ) -> Result<(), ServiceError> {
-        let (now, last_pass) = (self.base.now(), backlog.last_pass);
-        backlog.start_due_work(now, workload, is_stopped);
+        let now = self.base.now();
+        let earlier_pass = work.last_pass;
+        let begins_pass = work.backlog.start_due_work(RoundStart {
+            now,
+            workload,
+            is_stopped,
+            since_last_pass: earlier_pass.map(|pass| clock::since(pass.ended)),
+        });
+        if begins_pass {
+            work.pass_began = clock::now();
+        }
         let round = Round {
-            backlog,
+            work,
             workload,
             memory,
             now,
@@ -150,51 +103,61 @@ impl Repairer {
             counts: RoundCounts::default(),
         };
         let result = self.read_sources(round).await;
-        let (began, chunks) = backlog
-            .pass
-            .as_ref()
-            .map(|pass| (pass.began, pass.chunks))
-            .unzip();
-        self.findings
-            .set_pass_progress(began, chunks.unwrap_or(0), backlog.balance.is_active);
-        if let Some((_, took)) = backlog.last_pass {
-            let tally = backlog.health_counts.counts(backlog.total);
-            let report = PassReport {
-                delay_ends_at: backlog
-                    .queues
-                    .first_delay_end()
-                    .filter(|_| tally.awaiting_nodes > 0),
-                time_left: backlog.forecast.update(tally.missing_bytes(), now),
-                tally,
-                took,
-                ended: now,
-            };
-            let is_complete =
-                backlog.is_current() || backlog.last_pass != last_pass && !backlog.lacks_changes();
-            self.findings.set_counts(report, is_complete && result.is_ok());
-        }
+        let has_ended_pass = work.last_pass != earlier_pass;
+        let is_complete = work.backlog.is_current() || has_ended_pass && !work.backlog.lacks_changes();
+        self.publish_counts(work, now, is_complete && result.is_ok());
         result
+    }
+
+    fn publish_counts(&self, work: &mut ChunkWork, now: Timestamp, is_complete: bool) {
+        let backlog = &work.backlog;
+        let is_rebalancing = backlog.is_rebalancing();
+        match backlog.pass() {
+            Some(pass) => self
+                .findings
+                .set_pass_progress(Some(work.pass_began), pass.chunks, is_rebalancing),
+            None => self.findings.set_pass_progress(None, 0, is_rebalancing),
+        }
+        let Some(last_pass) = work.last_pass else { return };
+        let tally = backlog.counts();
+        let delay_ends_at = if tally.awaiting_nodes > 0 {
+            backlog.first_delay_end()
+        } else {
+            None
+        };
+        let report = PassReport {
+            delay_ends_at,
+            time_left: work.forecast.update(tally.missing_bytes(), now),
+            tally,
+            took: last_pass.took,
+            ended: now,
+        };
+        self.findings.set_counts(report, is_complete);
     }
 
     async fn read_sources(&self, mut round: Round<'_>) -> Result<(), ServiceError> {
         let round_began = clock::now();
-        for source in Source::all() {
-            let (began, mut futile_pages) = (clock::now(), 0);
+        for source in WorkSource::all() {
+            if round.is_stopped && source.waits_while_stopped() {
+                continue;
+            }
+            let began = clock::now();
+            let mut futile_chunks = 0;
             loop {
                 let proposed = round.proposed.len();
                 let has_more = match source {
-                    Source::Nodes(ScanReason::LostDisk | ScanReason::Refill(_)) if round.is_stopped => false,
-                    Source::Nodes(reason) => self.read_node(reason, &mut round).await?,
-                    Source::Queue(queue) => self.read_queue(queue, &mut round).await?,
-                    Source::Pass => self.continue_pass(&mut round).await?,
+                    WorkSource::Nodes(reason) => self.read_node(reason, &mut round).await?,
+                    WorkSource::Queue(queue) => self.read_queue(queue, &mut round).await?,
+                    WorkSource::Pass => self.continue_pass(&mut round).await?,
                 };
-                futile_pages += usize::from(round.proposed.len() == proposed);
-                let is_blocked = matches!(source, Source::Queue(queue @ Queue::Blocked(_))
-                    if futile_pages * CHUNKS_PER_PAGE * ROUNDS_PER_ROTATION >= round.backlog.queues.len(queue));
-                let searched = round.backlog.searched;
+                if round.proposed.len() == proposed {
+                    futile_chunks += CHUNKS_PER_PAGE;
+                }
+                let backlog = &round.work.backlog;
+                let searched = round.work.searched;
                 if !has_more
-                    || is_blocked
-                    || clock::since(began) >= source.time(round.backlog) + searched
+                    || backlog.has_tried_enough(source, futile_chunks)
+                    || clock::since(began) >= backlog.time_for(source) + searched
                     || clock::since(round_began) >= ROUND_TIME + searched
                     || searched >= SEARCH_TIME
                 {
@@ -209,7 +172,7 @@ impl Repairer {
 
     /// Handles a page of a queue. Returns true if there may be another.
     async fn read_queue(&self, queue: Queue, round: &mut Round<'_>) -> Result<bool, ServiceError> {
-        let chunks = round.backlog.queues.ready(queue, CHUNKS_PER_PAGE);
+        let chunks = round.work.backlog.ready_chunks(queue, CHUNKS_PER_PAGE);
         if chunks.is_empty() {
             return Ok(false);
         }
@@ -224,7 +187,7 @@ impl Repairer {
             .value
             .chunks;
         for deleted in chunks.iter().filter(|id| !rows.contains_key(*id)) {
-            round.backlog.forget(deleted);
+            round.work.backlog.forget(deleted);
         }
         self.handle_page(rows.into_iter().collect(), false, round).await?;
         Ok(chunks.len() == CHUNKS_PER_PAGE)
@@ -232,12 +195,7 @@ impl Repairer {
 
     /// Handles a page of a node's chunks. Returns true if there is another.
     async fn read_node(&self, reason: ScanReason, round: &mut Round<'_>) -> Result<bool, ServiceError> {
-        let Some(scan) = round
-            .backlog
-            .scans
-            .get(&reason)
-            .and_then(|scans| scans.current().cloned())
-        else {
+        let Some(scan) = round.work.backlog.current_scan(reason).cloned() else {
             return Ok(false);
         };
         let page = self
@@ -247,49 +205,50 @@ impl Repairer {
         let ChunkScan { items, next } = self.base.read("the chunks of a node", None, page).await?;
         self.handle_page(items, false, round).await?;
         if next.is_none() && reason == ScanReason::LostDisk {
-            self.confirm_disk(&round.backlog.nodes, &scan.node, scan.began)
+            self.confirm_disk(round.work.backlog.nodes(), &scan.node, scan.began)
                 .await?;
         }
-        round.backlog.scans.entry(reason).or_default().advance(next);
-        Ok(round.backlog.is_scanning(reason))
+        round.work.backlog.advance_scan(reason, next);
+        Ok(round.work.backlog.is_scanning(reason))
     }
 
     /// Handles a page of the pass over all chunks. Returns true if there is another.
     async fn continue_pass(&self, round: &mut Round<'_>) -> Result<bool, ServiceError> {
-        let Some(mut pass) = round.backlog.pass.clone() else {
+        let Some(pass) = round.work.backlog.pass().cloned() else {
             return Ok(false);
         };
-        let (engine, backlog) = (&self.base.engine, &*round.backlog);
+        let engine = &self.base.engine;
+        let work = &*round.work;
         let page = async {
-            match pass.reason {
-                // These correct what is recorded about chunks that have become settled without an event.
-                PassReason::Audit | PassReason::Spread => {
-                    Ok((engine.scan_chunks(pass.cursor, CHUNKS_PER_PAGE).await?, 0))
-                }
-                PassReason::First | PassReason::MissedEvents | PassReason::Recount => {
-                    let factor = backlog.policy.replication_factor as usize;
-                    engine
-                        .unsettled_chunks(backlog.nodes.sieve(), factor, pass.cursor, CHUNKS_PER_PAGE)
-                        .await
-                }
+            if pass.reason.skips_settled_chunks() {
+                let sieve = work.backlog.nodes().sieve();
+                let factor = work.settings.replication_factor as usize;
+                engine
+                    .unsettled_chunks(sieve, factor, pass.cursor, CHUNKS_PER_PAGE)
+                    .await
+            } else {
+                Ok((engine.scan_chunks(pass.cursor, CHUNKS_PER_PAGE).await?, 0))
             }
         };
         let began = clock::now();
         let (ChunkScan { items, next }, settled) = self.base.read("a page of chunks", None, page).await?;
         if pass.reason == PassReason::First {
-            round.backlog.searched += clock::since(began);
+            round.work.searched += clock::since(began);
         }
-        pass.chunks += settled;
-        pass.chunks += items.iter().filter(|(_, row)| row.is_referenced()).count() as u64;
-        pass.cursor = next;
+        let referenced = items.iter().filter(|(_, row)| row.is_referenced()).count() as u64;
         self.handle_page(items, true, round).await?;
-        if pass.cursor.is_none() {
-            round.memory.end_pass();
-            round.backlog.health_counts.end_pass(pass.generation);
-            round.backlog.last_pass = Some((clock::now(), clock::since(pass.began)));
+        let has_more = next.is_some();
+        round
+            .work
+            .backlog
+            .advance_pass(settled + referenced, next, round.memory);
+        if !has_more {
+            round.work.last_pass = Some(FinishedPass {
+                ended: clock::now(),
+                took: clock::since(round.work.pass_began),
+            });
         }
-        round.backlog.pass = pass.cursor.is_some().then_some(pass);
-        Ok(round.backlog.pass.is_some())
+        Ok(has_more)
     }
 
     async fn handle_page(
@@ -301,10 +260,10 @@ impl Repairer {
         page.retain(|(id, _)| !round.proposed.contains(id));
         if !round.is_stopped {
             // The next round sees that these nodes have changed, and reads their chunks again.
-            let lost = self.lost_meanwhile(&page, &round.backlog.nodes).await?;
+            let lost = self.lost_meanwhile(&page, round.work.backlog.nodes()).await?;
             page.retain(|(_, row)| !row.nodes_in(CopyState::Missing).any(|node| lost.contains(node)));
         }
-        for node in round.backlog.read_backs.follow(&page, &round.backlog.nodes) {
+        for node in round.work.read_backs.follow(&page, round.work.backlog.nodes()) {
             round
                 .memory
                 .failed(node, round.now, self.base.settings().task_time());
@@ -312,9 +271,9 @@ impl Repairer {
         let plan = self.plan_page(&page, round);
         for copy in &plan.copies {
             round
-                .backlog
+                .work
                 .read_backs
-                .note_fetch(&copy.target, &copy.chunk, &round.backlog.nodes);
+                .note_fetch(&copy.target, &copy.chunk, round.work.backlog.nodes());
         }
         if !round.is_stopped {
             self.propose_plan(&plan, &mut round.counts).await?;
@@ -322,7 +281,7 @@ impl Repairer {
         }
         // Recorded after the proposal succeeded: a page whose plan could not be proposed is read again.
         for ((id, row), finding) in page.iter().zip(&plan.findings) {
-            round.backlog.record(id, row, finding, is_pass);
+            round.work.backlog.record(id, row, finding, is_pass);
         }
         Ok(())
     }
@@ -357,24 +316,21 @@ impl Repairer {
 
     /// Plans a page and reserves the space on the selected nodes.
     fn plan_page(&self, page: &[(ChunkId, ChunkRow)], round: &mut Round<'_>) -> RepairPlan {
-        let Backlog {
-            nodes,
-            policy,
-            balance,
-            ..
-        } = round.backlog;
+        let nodes = Arc::clone(round.work.backlog.nodes());
+        let settings = &round.work.settings;
         let mut ledger = self.placement.reservations().lock();
         let input = RepairRound {
-            nodes: &**nodes,
+            nodes: &*nodes,
             topology: &nodes.topology,
             policy: &self.base.repair_policy(),
-            placement: policy.placement(),
-            trim_after: policy.trim_after.into(),
+            placement: settings.placement(),
+            trim_after: settings.trim_after.into(),
             now: round.now,
             seed: self.base.ids.seed(),
             promised: ledger.since_node_map(),
         };
-        let plan = plan(page, &input, round.workload, round.memory, &mut balance.imbalance);
+        let imbalance = round.work.backlog.imbalance_mut();
+        let plan = plan(page, &input, round.workload, round.memory, imbalance);
         for (node, bytes) in &plan.promises {
             ledger.reserve(NO_PARTY, node, *bytes, nodes.last_beat(node));
         }

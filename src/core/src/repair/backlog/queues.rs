@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use zephyrfs_core::id::ChunkId;
-use zephyrfs_core::repair::TaskClass;
-use zephyrfs_core::units::{Millis, Timestamp};
+use crate::id::ChunkId;
+use crate::repair::TaskClass;
+use crate::units::{Millis, Timestamp};
 
 /// Capacity of each queue of a class. A chunk takes about 200 bytes.
 pub(super) const CAPACITY: usize = 20_000;
@@ -14,7 +14,7 @@ const MIN_RETRY: Millis = Millis::from_seconds(1);
 
 /// Name of a queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Queue {
+pub enum Queue {
     /// Chunks with an event, in order of arrival. The caller limits their number.
     Changed,
     /// Chunks that wait for the end of a delay, ordered by that time.

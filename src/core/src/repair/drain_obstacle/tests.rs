@@ -1,0 +1,125 @@
+use super::{ChunkClaim, DrainCheck, Obstacle, repair_obstacle};
+use crate::NodeMap;
+use crate::id::NodeId;
+use crate::repair::Hold;
+use crate::row::CopyState::{Assigned, Deleting, Fetching, Missing, Stored};
+use crate::row::{ClusterRow, CopyState};
+use crate::test_nodes::{NOW, TestNode, basic_node, chunk, four_stores, node_map, old_store, store};
+
+fn check<'a>(id: &'a NodeId, nodes: &'a NodeMap) -> Option<DrainCheck<'a>> {
+    DrainCheck::new(id, nodes, None, 3)
+}
+
+fn listed(node: TestNode) -> TestNode {
+    node.disk(|disk| disk.listed_at = NOW)
+}
+
+#[test]
+fn node_that_is_not_draining_has_no_check() {
+    let nodes = four_stores([]);
+    assert!(check(&"a".into(), &nodes).is_none());
+    assert!(check(&"unknown".into(), &nodes).is_none());
+}
+
+#[test]
+fn chunk_keeps_a_node_that_may_have_a_needed_copy() {
+    use ChunkClaim::{Holds, HoldsIfOwner, Released};
+    let rows: [(TestNode, CopyState, ChunkClaim); 8] = [
+        (store("a"), Stored, Holds(Hold::Stored)),
+        (store("a"), Deleting, Holds(Hold::Deleting)),
+        (store("a"), Missing, Holds(Hold::Missing)),
+        (store("a"), Fetching, Released),
+        (store("a"), Assigned, Released),
+        (basic_node("a"), Assigned, Holds(Hold::Unconfirmed)),
+        (listed(basic_node("a")), Assigned, Released),
+        (basic_node("a").empty(), Assigned, HoldsIfOwner(Hold::Unconfirmed)),
+    ];
+    for (node, state, expected) in rows {
+        let nodes = four_stores([node.clone().draining()]);
+        let row = chunk(&[("a", state), ("b", Stored)]);
+        let claim = check(&node.id, &nodes).unwrap().add_chunk(&row);
+        assert_eq!(claim, expected, "{state:?} on {node:?}");
+    }
+}
+
+#[test]
+fn rows_suffice_after_an_inventory_or_a_drain_that_cannot_refill() {
+    for (node, expected) in [
+        (store("a").draining(), false),
+        (listed(store("a").draining()), true),
+        (store("a").drained(), true),
+        (basic_node("a").drained(), false),
+        (basic_node("a").drained().silent_for(100), true),
+    ] {
+        let nodes = four_stores([node.clone()]);
+        assert_eq!(
+            check(&node.id, &nodes).unwrap().rows_suffice(),
+            expected,
+            "{node:?}"
+        );
+    }
+}
+
+#[test]
+fn reported_chunks_that_no_row_explains_are_an_obstacle() {
+    let inventory = |was_asked| Some(Obstacle::Inventory { was_asked });
+    let unlisted = |known| Some(Obstacle::Unlisted { reported: 10, known });
+    // Each node reports ten chunks.
+    for (node, rows, has_inventories, expected) in [
+        (store("a"), 10, true, inventory(false)),
+        (
+            store("a").disk(|disk| disk.needs_inventory = true),
+            10,
+            true,
+            inventory(true),
+        ),
+        (
+            store("a").disk(|disk| disk.since = NOW),
+            10,
+            true,
+            inventory(true),
+        ),
+        (store("a"), 9, false, unlisted(9)),
+        (store("a").silent_for(100), 0, true, None),
+        (old_store("a"), 10, true, None),
+        (old_store("a"), 9, true, inventory(false)),
+        (basic_node("a"), 10, true, None),
+        (basic_node("a"), 9, true, unlisted(9)),
+    ] {
+        let nodes = four_stores([node.clone().draining()]);
+        let mut check = check(&node.id, &nodes).unwrap();
+        for _ in 0..rows {
+            check.add_chunk(&chunk(&[("a", Assigned)]));
+        }
+        assert_eq!(
+            check.unexplained_chunks(has_inventories),
+            expected,
+            "{rows} rows of {node:?}"
+        );
+    }
+}
+
+#[test]
+fn no_drain_proceeds_while_repair_is_stopped_or_all_verifiers_are_down() {
+    let silent = |id| store(id).silent_for(100);
+    for (nodes, is_paused, expected) in [
+        (four_stores([]), false, None),
+        (four_stores([]), true, Some(Obstacle::Stopped)),
+        (
+            four_stores(["a", "b", "c"].map(silent)),
+            false,
+            Some(Obstacle::Stopped),
+        ),
+        (
+            node_map([silent("a"), old_store("b")]),
+            false,
+            Some(Obstacle::NoVerifier),
+        ),
+        (node_map([silent("a"), store("b")]), false, None),
+        (node_map([old_store("a")]), false, None),
+    ] {
+        let mut cluster = ClusterRow::default();
+        cluster.repair.is_paused = is_paused;
+        assert_eq!(repair_obstacle(&nodes, Some(&cluster)), expected);
+    }
+}
