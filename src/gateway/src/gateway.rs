@@ -14,7 +14,7 @@ use zephyrfs_tls::ClientInfo;
 
 use crate::args::Args;
 use crate::failure::{Code, Result};
-use crate::files::{Budgets, Files, LargeFiles, text};
+use crate::files::{Budgets, CallerFiles, LargeFiles, text};
 use crate::probes::Metrics;
 use crate::secrets::Secrets;
 use crate::server::StartError;
@@ -92,7 +92,7 @@ impl Gateway {
     }
 
     /// Returns the files as the sender of a request may use them.
-    pub(crate) fn files(self: &Arc<Self>, token: Option<Token>, request: &Parts) -> Result<Files> {
+    pub(crate) fn files(self: &Arc<Self>, token: Option<Token>, request: &Parts) -> Result<CallerFiles> {
         // A web page can reach a loopback address by pointing its own name at it.
         if token.is_none()
             && let Some(allowed) = &self.hosts
@@ -115,7 +115,7 @@ impl Gateway {
             .extensions
             .get::<ClientInfo>()
             .and_then(|client| client.address);
-        Ok(Files {
+        Ok(CallerFiles {
             caller: self.relay.caller(token, address.map(|address| address.ip())),
             gateway: Arc::clone(self),
         })

@@ -9,7 +9,7 @@ use ring::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY, SHA256};
 use zephyrfs_cipher::{EncryptionKey, key_id_of};
 use zephyrfs_proto::coordinator::FileSummary;
 
-use super::Files;
+use super::CallerFiles;
 use crate::failure::{Code, Failure, Result};
 
 /// Name in the metadata. Lists return this value too.
@@ -234,7 +234,7 @@ impl Digests {
     }
 }
 
-impl Files {
+impl CallerFiles {
     pub(crate) fn digests_of(&self, file: &FileSummary) -> Digests {
         self.digests(&file.digests, &file.file_hash, file.file_size)
     }

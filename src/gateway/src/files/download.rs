@@ -12,7 +12,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use zephyrfs_client::relay::Spool;
 
 use super::description::headers_of;
-use super::{ByteStream, Conditions, Files, Object, ranges, set};
+use super::{ByteStream, CallerFiles, Conditions, Object, ranges, set};
 use crate::failure::{Failure, Result};
 
 /// Stored pages get an origin of their own and no scripts, so they cannot act as the file manager. Their address may be a secret.
@@ -22,7 +22,7 @@ const PROTECTION: [(&str, &str); 3] = [
     ("referrer-policy", "no-referrer"),
 ];
 
-impl Files {
+impl CallerFiles {
     /// Answers `GET` or `HEAD`. A `part` takes the place of a requested range.
     pub(crate) async fn respond(
         &self,

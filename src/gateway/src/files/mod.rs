@@ -64,12 +64,12 @@ pub(crate) fn query_of(uri: &Uri) -> HashMap<String, String> {
 
 /// The files, with the rights of one caller.
 #[derive(Clone)]
-pub(crate) struct Files {
+pub(crate) struct CallerFiles {
     pub(crate) gateway: Arc<Gateway>,
     pub(crate) caller: Caller,
 }
 
-impl Files {
+impl CallerFiles {
     /// Returns the client of the coordinator. Reads should go through [`Self::look_up`].
     pub(crate) fn api(&self) -> Api {
         self.caller.api()

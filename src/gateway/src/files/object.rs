@@ -10,7 +10,7 @@ use zephyrfs_client::api::{ApiCall, FileVersion};
 use zephyrfs_client::relay::Layout;
 use zephyrfs_proto::coordinator::{FileRecord, GetFileInfoResponse};
 
-use super::{DIGESTS, Digests, Files};
+use super::{CallerFiles, DIGESTS, Digests};
 use crate::failure::{Code, Result};
 
 /// A file with more chunks is large.
@@ -51,7 +51,7 @@ impl LargeFiles {
     }
 }
 
-impl Files {
+impl CallerFiles {
     pub(crate) async fn open(&self, id: &str, revision: Revision<'_>) -> Result<Arc<Object>> {
         let api = self.api();
         let lookup = match revision {

@@ -6,7 +6,7 @@ use zephyrfs_client::relay::{
 use zephyrfs_client::{EncryptionKey, Outcome};
 use zephyrfs_runtime::panics::isolate;
 
-use super::{DIGESTS, Digests, Files, Incoming};
+use super::{CallerFiles, DIGESTS, Digests, Incoming};
 use crate::failure::{Code, Failure, Result};
 
 /// The file or part that a body becomes.
@@ -81,7 +81,7 @@ impl StreamSource for BodySource {
     }
 }
 
-impl Files {
+impl CallerFiles {
     /// Stores a file or a part. An empty file whose id ends with a slash is a folder.
     pub(crate) async fn store(&self, target: WriteTarget, incoming: Incoming) -> Result<StoredBody> {
         let budget = &self.gateway.budgets.content;

@@ -18,7 +18,7 @@ use super::chunked::{self, Trailer};
 use super::signature::{Claim, SignatureChain, UNSIGNED};
 use super::xml::{self, Xml};
 use crate::failure::{Code, Result};
-use crate::files::{Algorithm, Checksum, Expected, Files, Incoming, query_of, set, stream_of, text};
+use crate::files::{Algorithm, CallerFiles, Checksum, Expected, Incoming, query_of, set, stream_of, text};
 use crate::gateway::Gateway;
 
 /// Id and secret of the key for networks without authentication.
@@ -37,7 +37,7 @@ const SIGNED_FRAMES_AND_TRAILER: &str = "STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAI
 
 /// A request without its body. Read the body only through [`Call::content`] or [`Call::document`], which check it.
 pub(super) struct Call {
-    pub(super) files: Files,
+    pub(super) files: CallerFiles,
     pub(super) request: Parts,
     pub(super) query: HashMap<String, String>,
     pub(super) bucket: String,

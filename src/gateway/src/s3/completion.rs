@@ -18,7 +18,7 @@ use zephyrfs_proto::coordinator::{ComposeFileRequest, FileSource};
 use zephyrfs_runtime::panics::isolate;
 
 use super::call::Call;
-use super::multipart::{CHECKSUM, CHECKSUM_TYPE, MAX_PARTS, Upload, algorithm_of};
+use super::multipart::{CHECKSUM, CHECKSUM_TYPE, MAX_PARTS, MultipartUpload, algorithm_of};
 use super::objects::CALLS;
 use crate::failure::{Code, Failure, Result, found};
 use crate::files::{Algorithm, DIGESTS, Digests, Object, Revision};
@@ -176,7 +176,7 @@ impl Call {
         .await
     }
 
-    async fn complete(&self, upload: &Upload, named: &[NamedPart], etag: String) -> Result<Digests> {
+    async fn complete(&self, upload: &MultipartUpload, named: &[NamedPart], etag: String) -> Result<Digests> {
         let session = upload.resume().await?;
         let key = self.files.gateway.encryption.first();
         let parts = upload.select(named, key).await?;
@@ -253,7 +253,7 @@ impl Call {
     }
 }
 
-impl Upload {
+impl MultipartUpload {
     async fn select(&self, named: &[NamedPart], key: Option<&EncryptionKey>) -> Result<Vec<StoredPart>> {
         let mut stored = self.parts().await?;
         let mut parts = Vec::<StoredPart>::new();

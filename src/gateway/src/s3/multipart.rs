@@ -18,7 +18,7 @@ use super::objects::{CALLS, COPY_SOURCE, headers_of};
 use super::xml::Xml;
 use crate::failure::{Code, Failure, Result, found};
 use crate::files::{
-    Algorithm, Expected, Files, Incoming, Object, Revision, WriteTarget, describe, ranges, set,
+    Algorithm, CallerFiles, Expected, Incoming, Object, Revision, WriteTarget, describe, ranges, set,
 };
 
 /// The coordinator puts the first text before the name of a part, and the gateway the second one before the id of a session.
@@ -51,7 +51,7 @@ pub(super) fn algorithm_of(session: &Object) -> Result<Option<Algorithm>> {
 
 /// Passes the uploads below a prefix to `visit`, by file, until it returns false.
 async fn visit_uploads(
-    files: &Files,
+    files: &CallerFiles,
     prefix: &str,
     mut visit: impl FnMut(&str, FileSummary) -> bool,
 ) -> Result<()> {
@@ -75,13 +75,13 @@ struct ListedUpload {
 }
 
 /// The parts of one multipart upload, by their names.
-pub(super) struct Upload {
-    pub(super) files: Files,
+pub(super) struct MultipartUpload {
+    pub(super) files: CallerFiles,
     pub(super) file_id: String,
     pub(super) session: String,
 }
 
-impl Upload {
+impl MultipartUpload {
     pub(super) fn name_of(&self, number: usize) -> String {
         format!("{}-{number:05}", self.session)
     }
@@ -183,12 +183,12 @@ impl Upload {
 }
 
 impl Call {
-    pub(super) fn upload(&self) -> Result<Upload> {
+    pub(super) fn upload(&self) -> Result<MultipartUpload> {
         let id = self
             .parameter("uploadId")
             .filter(|id| is_session_id(id))
             .ok_or_else(no_upload)?;
-        Ok(Upload {
+        Ok(MultipartUpload {
             files: self.files.clone(),
             file_id: self.id(),
             session: format!("{SESSION}{id}"),

@@ -70,7 +70,7 @@ impl Call {
         opened
     }
 
-    /// Checks the target and the conditions of a write; see [`crate::files::Files::write_condition`].
+    /// Checks the target and the conditions of a write; see [`crate::files::CallerFiles::write_condition`].
     pub(super) async fn check_write(&self) -> Result<Condition> {
         self.files.check_target(&self.id(), NameRules::S3).await?;
         let conditions = Conditions::of(&self.request.headers, "");

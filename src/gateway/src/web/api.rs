@@ -20,7 +20,7 @@ use zephyrfs_runtime::duration;
 
 use super::token_of;
 use crate::failure::{Code, Failure, Result};
-use crate::files::{COMPONENT, Expected, Files, Incoming, PATH, Revision, query_of, stream_of, text};
+use crate::files::{COMPONENT, CallerFiles, Expected, Incoming, PATH, Revision, query_of, stream_of, text};
 use crate::gateway::Gateway;
 use crate::secrets::{Grant, MAX_LINK_SECONDS};
 
@@ -82,7 +82,7 @@ async fn receive<T: DeserializeOwned>(
     gateway: &Arc<Gateway>,
     request: &Parts,
     body: Body,
-) -> Result<(Files, T)> {
+) -> Result<(CallerFiles, T)> {
     // Other sites can send forms without permission, but not this type.
     if !text(&request.headers, "content-type").is_some_and(|kind| kind.starts_with("application/json")) {
         return Code::InvalidArgument.fail("expected the header `Content-Type: application/json`");

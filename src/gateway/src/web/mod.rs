@@ -20,7 +20,7 @@ use zephyrfs_client::{Outcome, Token};
 
 use crate::failure::{Code, Result, found};
 use crate::files::{
-    COMPONENT, Conditions, Expected, Files, Incoming, Revision, WriteTarget, describe, query_of, set,
+    COMPONENT, CallerFiles, Conditions, Expected, Incoming, Revision, WriteTarget, describe, query_of, set,
     stream_of, text,
 };
 use crate::gateway::Gateway;
@@ -117,7 +117,7 @@ async fn file(
     Ok(response)
 }
 
-async fn put(files: &Files, id: String, request: &Parts, body: Body) -> Result<Response> {
+async fn put(files: &CallerFiles, id: String, request: &Parts, body: Body) -> Result<Response> {
     let mut ending = describe(&request.headers)?;
     let expected = Expected {
         size: body.size_hint().exact(),
