@@ -36,14 +36,21 @@ pub struct BudgetSizes {
     pub spool_memory: u64,
     /// Space in temporary files for the blocks that do not fit in memory.
     pub spool_disk: u64,
-    /// Memory for content on its way to or from the nodes.
-    pub transit: u32,
-    /// The same for small transfers. They have a lane of their own, so that they never queue behind large ones.
-    pub small_transit: u32,
+    /// Memory for content on its way to or from the nodes; `None` for a single stream, which needs no such limit.
+    pub transit: Option<TransitSizes>,
     /// Number of chunks that a stream reads at the same time.
     pub chunks_ahead: usize,
     /// A stream reads fewer chunks at the same time if they are larger than this together.
     pub bytes_ahead: u64,
+}
+
+/// Bytes in transit. Small transfers have a lane of their own, so that they never queue behind large ones.
+#[derive(Debug, Clone, Copy)]
+pub struct TransitSizes {
+    /// The lane for large transfers.
+    pub large: u32,
+    /// The lane for small ones.
+    pub small: u32,
 }
 
 impl BudgetSizes {
@@ -53,9 +60,7 @@ impl BudgetSizes {
         block: 2 << 20,
         spool_memory: 0,
         spool_disk: u64::MAX,
-        // The number of segments or chunks in transit is the only limit.
-        transit: 1 << 28,
-        small_transit: 1 << 28,
+        transit: None,
         chunks_ahead: 16,
         bytes_ahead: 16 << 20,
     };
@@ -84,9 +89,28 @@ struct Pools {
     /// In spool units.
     spool_memory: Arc<Semaphore>,
     spool_disk: Arc<Semaphore>,
-    /// In bytes.
-    transit: Semaphore,
-    small_transit: Semaphore,
+    transit: Option<TransitLanes>,
+}
+
+#[derive(Debug)]
+struct TransitLanes {
+    large: TransitLane,
+    small: TransitLane,
+}
+
+#[derive(Debug)]
+struct TransitLane {
+    size: u32,
+    free_bytes: Semaphore,
+}
+
+impl TransitLane {
+    fn new(size: u32) -> Self {
+        Self {
+            size,
+            free_bytes: Semaphore::new(size as usize),
+        }
+    }
 }
 
 impl Budget {
@@ -96,8 +120,10 @@ impl Budget {
             sizes,
             spool_memory: Arc::new(Semaphore::new(units(sizes.spool_memory))),
             spool_disk: Arc::new(Semaphore::new(units(sizes.spool_disk))),
-            transit: Semaphore::new(sizes.transit as usize),
-            small_transit: Semaphore::new(sizes.small_transit as usize),
+            transit: sizes.transit.map(|transit| TransitLanes {
+                large: TransitLane::new(transit.large),
+                small: TransitLane::new(transit.small),
+            }),
         }))
     }
 
@@ -111,16 +137,19 @@ impl Budget {
     ///
     /// # Errors
     /// None while the budget exists.
-    pub async fn transit(&self, bytes: u64) -> Result<SemaphorePermit<'_>, TransferError> {
-        let lane = if bytes <= SMALL_TRANSFER {
-            &self.0.small_transit
-        } else {
-            &self.0.transit
+    pub async fn transit(&self, bytes: u64) -> Result<Option<SemaphorePermit<'_>>, TransferError> {
+        let Some(lanes) = &self.0.transit else {
+            return Ok(None);
         };
-        // Content that is larger than the whole budget travels alone.
-        let wanted = bytes.max(MIN_TRANSFER).min(self.0.sizes.transit.into());
-        let permit = lane.acquire_many(wanted as u32).await;
-        permit.map_err(|_closed| TransferError::Aborted)
+        let lane = if bytes <= SMALL_TRANSFER {
+            &lanes.small
+        } else {
+            &lanes.large
+        };
+        // Content that is larger than its whole lane travels alone.
+        let wanted = bytes.max(MIN_TRANSFER).min(lane.size.into());
+        let permit = lane.free_bytes.acquire_many(wanted as u32).await;
+        permit.map(Some).map_err(|_closed| TransferError::Aborted)
     }
 
     /// Returns the number of chunks that a stream reads at the same time.
@@ -165,7 +194,7 @@ fn reserve(space: &Arc<Semaphore>, bytes: usize) -> Option<OwnedSemaphorePermit>
 mod tests {
     use futures::FutureExt as _;
 
-    use super::{Budget, BudgetSizes};
+    use super::{Budget, BudgetSizes, TransitSizes};
 
     #[test]
     fn pipe_reads_fewer_chunks_ahead_if_they_are_large() {
@@ -178,7 +207,10 @@ mod tests {
     #[test]
     fn small_transfer_does_not_queue_behind_large_ones() {
         let budget = Budget::new(BudgetSizes {
-            transit: 32 << 20,
+            transit: Some(TransitSizes {
+                large: 32 << 20,
+                small: 4 << 20,
+            }),
             ..BudgetSizes::COMMAND
         });
         let oversized = budget.transit(1 << 30).now_or_never().unwrap().unwrap();

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use reqwest::header::{AUTHORIZATION, HeaderMap};
 use zephyrfs_proto::coordinator::FileRecord;
 
-pub use super::budget::{Budget, BudgetSizes, SPOOL_UNIT};
+pub use super::budget::{Budget, BudgetSizes, SPOOL_UNIT, TransitSizes};
 pub use super::error::DetailedError;
 use super::get::{ChunkOwner, Reader};
 pub use super::get::{IdCheck, Layout, VerifiedBytes};

@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 use std::fmt;
 use std::fs::File;
-use std::io::{self, Read, Write};
+use std::io::{self, BufReader, Read, Write};
 use std::os::unix::fs::FileExt as _;
 use std::sync::{Arc, OnceLock};
 
@@ -258,10 +258,13 @@ impl Spool {
 
     /// Returns a reader of the content. Its reads may block.
     pub(super) fn reader(&self) -> impl Read + '_ {
-        SpoolReader {
+        let reader = SpoolReader {
             spool: self,
             position: 0,
-        }
+        };
+        // Without a buffer, each short read would decrypt a whole frame. Content in memory needs none.
+        let buffer_size = if self.file.is_some() { FRAME_CONTENT } else { 0 };
+        BufReader::with_capacity(buffer_size, reader)
     }
 
     /// Removes the first block, and returns its memory to the budget.

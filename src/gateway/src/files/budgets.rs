@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
-use zephyrfs_client::relay::{Budget, BudgetSizes, SPOOL_UNIT};
+use zephyrfs_client::relay::{Budget, BudgetSizes, SPOOL_UNIT, TransitSizes};
 
 use crate::failure::{Code, Failure, Result};
 
@@ -28,8 +28,10 @@ impl Budgets {
             block: SPOOL_UNIT,
             spool_memory: 40 << 20,
             spool_disk: spool_size,
-            transit: 32 << 20,
-            small_transit: 4 << 20,
+            transit: Some(TransitSizes {
+                large: 32 << 20,
+                small: 4 << 20,
+            }),
             chunks_ahead: 3,
             // The memory for transit limits large chunks already.
             bytes_ahead: u64::MAX,

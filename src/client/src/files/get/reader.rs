@@ -83,10 +83,70 @@ impl Reader {
     }
 }
 
-/// Runs a read in a task of its own. So it finishes, and returns its share of the budget, even while the consumer pauses.
-async fn in_task<T: Send + 'static>(
+/// Starts a read in a task of its own. So it finishes, and returns its share of the budget, even while the consumer pauses.
+///
+/// This is no `async fn`, because that would start only when the consumer comes back for it.
+fn in_task<T: Send + 'static>(
     read: impl Future<Output = Result<T, DetailedError>> + Send + 'static,
-) -> Result<T, DetailedError> {
+) -> impl Future<Output = Result<T, DetailedError>> {
     let task = AbortOnDropHandle::new(tokio::spawn(isolate(read)));
-    task.await.map_err(|_cancelled| TransferError::Aborted)??
+    async { task.await.map_err(|_cancelled| TransferError::Aborted)?? }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicU64, Ordering};
+    use std::time::Duration;
+
+    use futures::TryStreamExt as _;
+    use zephyrfs_proto::coordinator::{ChunkRecord, FileRecord};
+
+    use super::{ChunkOwner, DetailedError, Files, Layout, Pace, Piece, Reader, Sink};
+    use crate::{Client, ClientFiles, NodeClient};
+
+    /// Counts the pieces that it is given, and returns their indexes.
+    struct CountingSink(Arc<AtomicU64>);
+
+    impl Sink for CountingSink {
+        type Output = u64;
+
+        fn pace(&self, _largest_chunk: u64) -> Pace {
+            Pace::InOrder(3)
+        }
+
+        async fn take(&self, _reader: &Reader, piece: Piece) -> Result<u64, DetailedError> {
+            self.0.fetch_add(1, Ordering::Relaxed);
+            Ok(piece.chunk().index)
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn reader_stays_the_same_distance_ahead_of_a_slow_consumer() {
+        let client = Client::new("http://unused.invalid".parse().unwrap(), "test");
+        let nodes = NodeClient::new("test", &ClientFiles::default(), None).unwrap();
+        let files = Files::new(Arc::new(client), nodes);
+        let chunks = (0..8).map(|index| ChunkRecord {
+            index,
+            size: 1,
+            hash: "0".repeat(64),
+            ..ChunkRecord::default()
+        });
+        let record = FileRecord {
+            file_size: 8,
+            chunks: chunks.collect(),
+            ..FileRecord::default()
+        };
+        let layout = Arc::new(Layout::of(record, false, &files.keys).unwrap());
+
+        let started = Arc::new(AtomicU64::new(0));
+        let reader = Reader::new(&files, ChunkOwner::CurrentFile);
+        let mut results = reader.read(layout, 0..8, CountingSink(Arc::clone(&started)));
+        for index in 0..8 {
+            assert_eq!(results.try_next().await.unwrap(), Some(index));
+            // The paused clock advances only after every task has run.
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            assert_eq!(started.load(Ordering::Relaxed), (index + 3).min(8));
+        }
+    }
 }

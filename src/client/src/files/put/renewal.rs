@@ -32,7 +32,7 @@ impl Renewal {
 
     /// Waits for `work`, and calls `renew` whenever that is due. Fails as soon as a renewal does.
     ///
-    /// A renewal that has begun is always completed. Otherwise, a series of short pieces of work could cancel every one.
+    /// It completes a renewal that has begun before it returns. Otherwise, a series of short pieces of work could cancel every one.
     pub(super) async fn during<T, E, R>(
         &mut self,
         work: impl Future<Output = T>,

@@ -246,7 +246,7 @@ impl StreamWriter {
         let attributes = self.attributes.clone();
         // Encryption needs a frame of content and its encrypted copy.
         let _memory = match key {
-            Some(_) => Some(self.budget.transit(2 * content.size().min(FRAME as u64)).await?),
+            Some(_) => self.budget.transit(2 * content.size().min(FRAME as u64)).await?,
             None => None,
         };
         blocking(move || {

@@ -1,9 +1,10 @@
 //! The life of one upload: it is begun, sent, renewed meanwhile, and then committed or aborted.
 //!
-//! An upload is a whole local file, or one segment of a stream. Only this module asks which protocol the cluster speaks.
+//! An upload is a whole local file, or one segment of a stream. Its steps are the same for both protocols of a cluster.
 
 use std::collections::{BTreeSet, HashSet};
 use std::convert::Infallible;
+use std::future::pending;
 
 use tokio::time::{Instant, sleep};
 use zephyrfs_proto::coordinator::{NewUpload, UploadCommit};
@@ -219,10 +220,14 @@ impl<'w> Upload<'w> {
             failed_nodes,
             is_last_resort,
         };
-        // Each round follows a new plan, which has renewed the upload.
+        // Each round follows a new plan, which has renewed the upload. So the end of a round may cancel a renewal.
         let mut renewal = Renewal::new(&self.writer.limits);
-        let Ok(result) = renewal.during(round.run(lacking), || self.renew()).await;
-        result
+        let renewing = renewal.during(pending::<Infallible>(), || self.renew());
+        tokio::select! {
+            biased;
+            result = round.run(lacking) => result,
+            Ok(never) = renewing => match never {},
+        }
     }
 
     /// A caller with a prefix gets tickets only while its upload exists. An abort ends that, and so does another command that
