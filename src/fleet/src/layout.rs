@@ -7,6 +7,7 @@ use std::collections::HashMap;
 use bytesize::ByteSize;
 use rand::rngs::SmallRng;
 use rand::{RngExt as _, SeedableRng as _};
+use zephyrfs_proto::capability::{HOST, RACK, ZONE};
 use zephyrfs_proto::coordinator::RegisterNodeRequest;
 
 use crate::address::{AddressTemplate, Position, default_address};
@@ -55,7 +56,7 @@ impl NodeProfile {
     /// Returns the request that registers the node.
     #[must_use]
     pub fn registration(&self) -> RegisterNodeRequest {
-        let domains = [("zone", &self.zone), ("rack", &self.rack), ("host", &self.id)];
+        let domains = [(ZONE, &self.zone), (RACK, &self.rack), (HOST, &self.id)];
         RegisterNodeRequest {
             node_id: self.id.clone(),
             addresses: vec![self.address.clone()],

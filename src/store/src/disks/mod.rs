@@ -12,6 +12,7 @@ use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 use tokio::sync::watch;
 use zephyrfs_client::agent::SeenState;
+use zephyrfs_proto::capability::DiskFault;
 use zephyrfs_runtime::Random;
 use zephyrfs_runtime::direct::Block;
 use zephyrfs_runtime::files::OpenFile;
@@ -194,25 +195,31 @@ impl Disks {
     }
 
     /// Returns the reason why inventories leave out a disk or cannot be trusted, as of its last check.
-    pub(crate) fn fault(&self) -> Option<&'static str> {
+    pub(crate) fn fault(&self) -> Option<DiskFault> {
         if self.directories.iter().any(|directory| directory.has_hung()) {
-            return Some("hung");
+            return Some(DiskFault::Hung);
         }
         let unusable = self.directories.iter().filter(|directory| !directory.is_usable());
         unusable
             .map(|directory| directory.volume.may_be_read())
             .max()
-            .map(|may_be_read| if may_be_read { "read-only" } else { "missing" })
+            .map(|may_be_read| {
+                if may_be_read {
+                    DiskFault::ReadOnly
+                } else {
+                    DiskFault::Missing
+                }
+            })
             // Inventories leave these chunks out too, and they may be the last good copies.
             .or_else(|| {
                 self.directories
                     .iter()
                     .any(|directory| directory.has_hidden_chunks())
-                    .then_some("missing")
+                    .then_some(DiskFault::Missing)
             })
             .or_else(|| {
                 let is_rotting = self.directories.iter().any(|directory| directory.is_rotting());
-                is_rotting.then_some("damaged")
+                is_rotting.then_some(DiskFault::Damaged)
             })
     }
 

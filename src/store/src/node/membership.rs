@@ -10,6 +10,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
 use zephyrfs_client::agent::{self, Agent, Heartbeat, Storage as _, send_inventories, until_accepted};
+use zephyrfs_proto::capability::{self, DiskFault};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::task::Task;
 use zephyrfs_runtime::Throttle;
@@ -64,7 +65,7 @@ struct Offer {
     /// In bytes. With 0, the coordinator goes by the heartbeats.
     capacity: u64,
     mounts: Mounts,
-    disk_fault: Option<&'static str>,
+    disk_fault: Option<DiskFault>,
     /// Number of offers so far.
     number: u64,
 }
@@ -183,7 +184,7 @@ impl Member {
             let page = page.await?;
             for known in page.items.iter().filter(|known| !known.removed) {
                 if known.addresses.contains(address)
-                    || known.capabilities.get("host") == capabilities.get("host")
+                    || known.capabilities.get(capability::HOST) == capabilities.get(capability::HOST)
                 {
                     offer.mounts.read(&known.capabilities);
                 }
@@ -200,16 +201,19 @@ impl Member {
         let (node, registration) = (&self.node, &offer.profile);
         let mut capabilities = registration.capabilities.clone();
         capabilities.extend(offer.mounts.capabilities());
-        capabilities.insert("registration".to_owned(), offer.number.to_string());
-        capabilities.insert("verifies".to_owned(), "1".to_owned());
-        capabilities.insert("incarnation".to_owned(), node.process.incarnation().to_string());
+        capabilities.insert(capability::REGISTRATION.to_owned(), offer.number.to_string());
+        capabilities.insert(capability::VERIFIES.to_owned(), "1".to_owned());
+        capabilities.insert(
+            capability::INCARNATION.to_owned(),
+            node.process.incarnation().to_string(),
+        );
         capabilities.extend(
             offer
                 .disk_fault
-                .map(|fault| ("disk-fault".to_owned(), fault.to_owned())),
+                .map(|fault| (capability::DISK_FAULT.to_owned(), fault.as_str().to_owned())),
         );
         if !cluster_id.is_empty() {
-            capabilities.insert("cluster_id".to_owned(), cluster_id.to_owned());
+            capabilities.insert(capability::CLUSTER_ID.to_owned(), cluster_id.to_owned());
         }
         let request = wire::RegisterNodeRequest {
             node_id: node.id(),

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::net::SocketAddr;
 
+use zephyrfs_proto::capability;
 use zephyrfs_server::http::ServerOptions;
 use zephyrfs_tls::{Acceptor, Certificates, Port, TICKET_SIZES_CAPABILITY, TICKETS_CAPABILITY};
 
@@ -66,11 +67,11 @@ pub(super) fn own_url(args: &Args, listening: SocketAddr, is_encrypted: bool) ->
 fn capabilities(args: &Args) -> HashMap<String, String> {
     let host = args.host.clone().unwrap_or_else(host_name);
     let domains = [
-        ("region", args.region.clone()),
-        ("zone", args.zone.clone()),
-        ("rack", args.rack.clone()),
-        ("host", Some(host)),
-        ("chunks-http", Some("1".to_owned())),
+        (capability::REGION, args.region.clone()),
+        (capability::ZONE, args.zone.clone()),
+        (capability::RACK, args.rack.clone()),
+        (capability::HOST, Some(host)),
+        (capability::CHUNKS_HTTP, Some("1".to_owned())),
         (TICKETS_CAPABILITY, Some("1".to_owned())),
         (TICKET_SIZES_CAPABILITY, Some("1".to_owned())),
     ];

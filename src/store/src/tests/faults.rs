@@ -1,6 +1,7 @@
 //! Disks that are full, read-only or damaged.
 
 use rustix::io::Errno;
+use zephyrfs_proto::capability::DiskFault;
 use zephyrfs_testkit::disks::{Machine, SIZE};
 
 use super::{check, content, id_of, open, scan, start, store, try_store};
@@ -176,7 +177,7 @@ fn chunk_counts_again_at_the_next_check_after_its_permissions_are_corrected() {
     );
     assert_eq!(
         (disks.take_news(), scan(&disks), disks.fault()),
-        (true, 0, Some("missing"))
+        (true, 0, Some(DiskFault::Missing))
     );
     machine.disk(0).state().read_error = None;
     disks.take_news();
@@ -206,7 +207,7 @@ fn directory_that_cannot_be_listed_is_a_fault_until_it_can() {
         let disks = start(&machine);
         store(&disks, b"hello");
         machine.disk(0).state().list_error = Some(error);
-        assert_eq!((scan(&disks), disks.fault()), (0, Some("missing")));
+        assert_eq!((scan(&disks), disks.fault()), (0, Some(DiskFault::Missing)));
         machine.disk(0).state().list_error = None;
         disks.take_news();
         disks.directories()[0].patrol().unwrap();
@@ -222,10 +223,10 @@ fn forbidden_chunks_are_found_without_a_read_and_stay_a_fault_until_all_are_repl
         store(&disks, &[number]);
     }
     machine.disk(0).state().read_error = Some(Errno::ACCESS);
-    assert_eq!((scan(&disks), disks.fault()), (0, Some("missing")));
+    assert_eq!((scan(&disks), disks.fault()), (0, Some(DiskFault::Missing)));
     machine.disk(0).state().read_error = None;
     for number in 0..5 {
-        assert_eq!(disks.fault(), Some("missing"));
+        assert_eq!(disks.fault(), Some(DiskFault::Missing));
         store(&disks, &[number]);
     }
     assert_eq!((scan(&disks), disks.fault()), (5, None));
@@ -288,7 +289,7 @@ fn file_in_place_of_a_damaged_chunk_counts_if_it_is_good() {
 fn series_of_damaged_chunks_is_a_fault_of_the_disk() {
     let machine = Machine::new(1);
     let disks = start(&machine);
-    for (content, fault) in [(b"one", None), (b"two", Some("damaged"))] {
+    for (content, fault) in [(b"one", None), (b"two", Some(DiskFault::Damaged))] {
         let id = store(&disks, content);
         machine.disk(0).set_chunk(&id.to_string(), Some(b"bad".into()));
         assert_eq!(disks.verify(id).unwrap(), [Finding::Damaged]);
@@ -297,7 +298,11 @@ fn series_of_damaged_chunks_is_a_fault_of_the_disk() {
     disks.directories()[0].save_scrub_position(0xabcd).unwrap();
     drop(disks);
     let restarted = start(&machine);
-    assert_eq!(restarted.fault(), Some("damaged"), "only a sample ends it");
+    assert_eq!(
+        restarted.fault(),
+        Some(DiskFault::Damaged),
+        "only a sample ends it"
+    );
     restarted.directories()[0].pass_sample(2);
     drop(restarted);
     let restarted = start(&machine);

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use tempfile::TempDir;
+use zephyrfs_proto::capability::DiskFault;
 
 use super::{check, content, id_of, scan, store};
 use crate::chunk_id::ChunkId;
@@ -239,7 +240,7 @@ fn links_to_the_files_of_another_node_are_no_copies() {
         assert!(matches!(other.read(id), Err(DiskError::Link { .. })));
         assert_eq!(scan(&other), 0);
         assert_eq!(other.verify(id).unwrap(), [Finding::Absent]);
-        assert_eq!(other.fault(), Some("missing"));
+        assert_eq!(other.fault(), Some(DiskFault::Missing));
         assert_eq!(super::try_store(&other, b"hello").is_err(), is_directory);
         assert_eq!(other.delete(id).is_err(), is_directory);
         assert_eq!(content(&owner, id).unwrap(), b"hello");

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::thread;
 
+use zephyrfs_proto::capability::DiskFault;
 use zephyrfs_runtime::Random;
 use zephyrfs_testkit::disks::Machine;
 
@@ -36,7 +37,10 @@ fn hung_disk_fails_alone_and_its_stuck_deletion_has_no_effect() {
         tokio::join!(biased; disks.unless_hung(std::future::pending::<()>()), ticks).0
     });
     assert!(matches!(waited, Err(DiskError::Hung)));
-    assert_eq!((disks.fault(), check(&disks)), (Some("hung"), vec![false, true]));
+    assert_eq!(
+        (disks.fault(), check(&disks)),
+        (Some(DiskFault::Hung), vec![false, true])
+    );
     store(&disks, b"new");
     assert_eq!(disks.usage().unwrap().chunks, 2);
 

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use zephyrfs_proto::capability::DiskFault;
 use zephyrfs_testkit::disks::{Disk, Machine};
 
 use super::{check, content, open, scan, start, start_after, store, try_store};
@@ -90,7 +91,7 @@ fn inventory_notices_a_disk_that_disappeared_since_its_check() {
     let disks = start(&machine);
     store(&disks, b"hello");
     let disk = machine.mount(0, None);
-    assert_eq!((scan(&disks), disks.fault()), (0, Some("missing")));
+    assert_eq!((scan(&disks), disks.fault()), (0, Some(DiskFault::Missing)));
     machine.mount(0, disk);
     assert_eq!(
         (check(&disks), scan(&disks), disks.fault()),
@@ -107,14 +108,17 @@ fn disk_that_disappears_at_any_step_of_its_check_is_missing() {
         let checked = disks.check(&disks.directories()[0]);
         assert_eq!(
             disks.fault(),
-            checked.is_err().then_some("missing"),
+            checked.is_err().then_some(DiskFault::Missing),
             "after {accesses} accesses: {checked:?}"
         );
         if machine.mount(0, None).is_some() {
             assert!(accesses > 0);
             break;
         }
-        assert_eq!((check(&disks), disks.fault()), (vec![false], Some("missing")));
+        assert_eq!(
+            (check(&disks), disks.fault()),
+            (vec![false], Some(DiskFault::Missing))
+        );
         assert_eq!(machine.disk(0).state().changes, 0, "after {accesses} accesses");
     }
 }
