@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueEnum};
 use zephyrfs_client::api::{ApiCall, Json};
+use zephyrfs_proto::capability::ZONE;
 use zephyrfs_proto::coordinator::NodeStats;
 use zephyrfs_proto::rest::{CheckStopResponse, NodeRecord, NodeStateResponse, Success};
 
@@ -312,7 +313,7 @@ fn render_list(nodes: Vec<NodeRecord>) -> String {
     ];
     let row = |node: NodeRecord| {
         let number = |number: fn(&NodeStats) -> String| current_stats(&node).map_or(EMPTY.to_owned(), number);
-        let zone = node.capabilities.get("zone").map_or("", String::as_str);
+        let zone = node.capabilities.get(ZONE).map_or("", String::as_str);
         let address = match node.addresses.as_slice() {
             [] => EMPTY.to_owned(),
             [only] => display::text(only),

@@ -21,6 +21,7 @@ pub use nodes::is_nearly_full;
 pub use problem::{Details, ExpiringCertificate, Problem, ProblemKind, Severity};
 pub use replicas::{ReplicaFacts, ReplicaProblem, replica_problems};
 pub use text::describe_links;
+pub use text::first_names;
 pub use uploads::{CanStore, Prospect, Space};
 
 use crate::units::Millis;

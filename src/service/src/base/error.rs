@@ -227,14 +227,3 @@ impl ServiceError {
         }
     }
 }
-
-/// Joins the first names, and counts the others.
-pub(crate) fn first_names(names: &[impl ToString]) -> String {
-    const SHOWN: usize = 5;
-    let mut shown: Vec<_> = names.iter().take(SHOWN).map(ToString::to_string).collect();
-    shown.sort();
-    match names.len() - shown.len() {
-        0 => shown.join(", "),
-        more => format!("{} and {more} more", shown.join(", ")),
-    }
-}

@@ -44,7 +44,7 @@ pub use settings::Settings;
 pub(crate) use deadline::{has_passed, missed_before_write, time_left, wait_until, with_margin};
 pub(crate) use engine::{local, local_at, rules_context};
 pub(crate) use engine_error::{inconsistent_state, translate, translate_cluster, unexpected_response};
-pub(crate) use error::first_names;
+
 pub(crate) use fingerprint::Fingerprinter;
 pub(crate) use jobs::{Pause, SCAN_INTERVAL};
 pub(crate) use page::{decode_token, decode_token_pair, encode_token, encode_token_pair};

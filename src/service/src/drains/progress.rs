@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use zephyrfs_core::engine::{At, Freshness};
+use zephyrfs_core::health::first_names;
 use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::repair::{DrainProgress, NodeLookup as _, assess, check_room, is_missing_copy, progress};
 use zephyrfs_core::row::{AfterDrain, ChunkRow, CopyState, DesiredState, Drain, NodeRow, NodeStatus, Usage};
@@ -11,8 +12,7 @@ use zephyrfs_core::{NodeMap, ReadSet, Rejection, View};
 
 use super::Drains;
 use crate::base::{
-    InvalidField, RequestContext, ServiceError, first_names, local, local_at, validate, wait_until,
-    with_margin,
+    InvalidField, RequestContext, ServiceError, local, local_at, validate, wait_until, with_margin,
 };
 use crate::repair::Wait;
 

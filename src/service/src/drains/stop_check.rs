@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use zephyrfs_core::engine::At;
+use zephyrfs_core::health::first_names;
 use zephyrfs_core::id::{ChunkId, FileId, NodeId};
 use zephyrfs_core::repair::{NodeLookup, Outage, UNLISTED_SINCE_RESTORE, blind_spot, explains_report};
 use zephyrfs_core::row::capability::ZONE;
@@ -11,9 +12,7 @@ use zephyrfs_core::{NodeMap, Rejection};
 use zephyrfs_runtime::clock;
 
 use super::Drains;
-use crate::base::{
-    InvalidField, RequestContext, ServiceError, first_names, time_left, validate, wait_until, with_margin,
-};
+use crate::base::{InvalidField, RequestContext, ServiceError, time_left, validate, wait_until, with_margin};
 
 /// The search ends after this number of files or chunks at risk: the answer is certain by then.
 const MAX_FILES: usize = 1_000;

@@ -2,6 +2,7 @@
 
 use std::time::Instant;
 
+use zephyrfs_core::health::first_names;
 use zephyrfs_core::id::ChunkId;
 use zephyrfs_core::placement::{Purpose, explain};
 use zephyrfs_core::repair::{Brake, ChunkHealth, Condition};
@@ -10,7 +11,7 @@ use zephyrfs_core::units::Timestamp;
 use zephyrfs_core::{NodeMap, ReadSet};
 
 use super::Repairer;
-use crate::base::{ServiceError, first_names, local};
+use crate::base::{ServiceError, local};
 
 /// Reason why a chunk is not where it should be.
 pub(crate) enum Wait {

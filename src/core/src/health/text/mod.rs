@@ -13,7 +13,7 @@ fn counted(count: u64, noun: &str) -> String {
 }
 
 /// Joins the first names, and counts the others.
-fn first_names(names: &[impl ToString]) -> String {
+pub fn first_names(names: &[impl ToString]) -> String {
     const SHOWN: usize = 5;
     let mut shown: Vec<String> = names.iter().take(SHOWN).map(ToString::to_string).collect();
     shown.sort();
