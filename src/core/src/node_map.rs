@@ -7,7 +7,7 @@ use crate::engine::NodeWithHeartbeat;
 use crate::id::{NodeId, NodePositions};
 use crate::placement::{Candidate, Exclusion, Topology};
 use crate::repair::{Brake, BrakePolicy, NodeLiveness, NodeLookup, Sieve, Successors, Witnesses, brake};
-use crate::row::{HeartbeatRow, NodeRow, Usage};
+use crate::row::{ClusterRow, HeartbeatRow, NodeRow, Usage};
 use crate::units::{ByteSize, Millis, Timestamp};
 
 /// Maximum number of bootstrap peers.
@@ -89,6 +89,11 @@ impl NodeMap {
         });
         map.brake = brake(with_usage, now, &input.brake);
         map
+    }
+
+    /// Returns true if nothing may be copied or deleted, because of a mass failure or because an operator has paused repair.
+    pub fn is_repair_stopped(&self, cluster: Option<&ClusterRow>) -> bool {
+        self.brake.is_some() || cluster.is_some_and(|cluster| cluster.repair.is_paused)
     }
 
     /// Returns true if the brake needs the usage of a silent node: chunks may have arrived after its last heartbeat, which showed none.

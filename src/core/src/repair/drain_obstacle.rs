@@ -38,7 +38,7 @@ pub enum Obstacle {
 
 /// Returns the reason why no drain makes progress.
 pub fn repair_obstacle(nodes: &NodeMap, cluster: Option<&ClusterRow>) -> Option<Obstacle> {
-    if nodes.brake.is_some() || cluster.is_some_and(|cluster| cluster.repair.is_paused) {
+    if nodes.is_repair_stopped(cluster) {
         return Some(Obstacle::Stopped);
     }
     let verifiers = nodes.verifiers();

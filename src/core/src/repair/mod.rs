@@ -12,7 +12,8 @@
 //! - Copies move from full nodes to emptier ones only while no missing ones are being made ([`Imbalance`]).
 //!
 //! The leader's other decisions are here too: which chunks the planner sees ([`Backlog`]), which tasks are renewed or end
-//! ([`OpenTasks`]), which nodes are audited ([`AuditSchedule`]), and when a drain may end ([`DrainCheck`]).
+//! ([`OpenTasks`]), which nodes are audited ([`AuditSchedule`]), which garbage is deleted ([`GarbageCheck`]), when an outage is
+//! over ([`ReplacementChecks`]), and when a drain may end ([`DrainCheck`]).
 
 mod assess;
 mod audit;
@@ -39,6 +40,7 @@ mod pace;
 mod plan;
 mod read_backs;
 mod rebalance;
+mod replacement;
 mod sieve;
 mod standing;
 mod successors;
@@ -61,13 +63,13 @@ pub use chunk_counts::{ChunkCounts, ChunkSummary, PendingWork};
 pub use class::TaskClass;
 pub use condition::Condition;
 pub use copy_count::CopyCount;
-pub use disk_doubt::DiskDoubt;
+pub use disk_doubt::{DiskDoubt, DiskNews};
 pub use drain::{
     DrainProgress, HiddenCopies, Hold, Shortfall, check_room, hidden_copies, hold, is_missing_copy, progress,
 };
 pub use drain_obstacle::{ChunkClaim, DrainCheck, Obstacle, repair_obstacle};
 pub use forecast::Forecast;
-pub use garbage::deletable;
+pub use garbage::{DueCopies, GarbageCheck, is_kept_copy};
 pub use health_counts::HealthCounts;
 pub use memory::RepairMemory;
 pub use missing_disk::{Listed, is_listed_loss, missing_disk};
@@ -78,6 +80,7 @@ pub use pace::CongestionWindow;
 pub use plan::{Finding, RepairPlan, RepairRound, awaits_upload, has_lost_disk, plan};
 pub use read_backs::ReadBacks;
 pub use rebalance::Imbalance;
+pub use replacement::{PageVerdict, ReplacementCheck, ReplacementChecks};
 pub use sieve::Sieve;
 pub use standing::{Access, Reason, Standing, readable_on};
 pub use successors::{Successors, earlier_ids};

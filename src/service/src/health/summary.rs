@@ -91,7 +91,7 @@ impl Health {
         } = cluster;
         let statistics = self.repair.statistics();
         let control = cluster.as_ref().map(|cluster| cluster.repair).unwrap_or_default();
-        let is_repairing = node_map.brake.is_none() && !control.is_paused;
+        let is_repairing = !node_map.is_repair_stopped(cluster.as_ref());
         let Diagnosis { problems, answers } =
             self.diagnosis(&node_map, cluster.as_ref(), statistics.as_ref());
         let value = RepairStatus {

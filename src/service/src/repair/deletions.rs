@@ -5,8 +5,8 @@ use std::time::Duration;
 use zephyrfs_core::command::{DeleteCopies, PAGE};
 use zephyrfs_core::engine::Page;
 use zephyrfs_core::id::{ChunkId, NodeId};
-use zephyrfs_core::repair::{NodeLookup as _, OpenTasks, SlowNodes, TaskLimits, deletable};
-use zephyrfs_core::row::{ChunkRow, ClusterRow, DesiredState, NodeRow};
+use zephyrfs_core::repair::{DueCopies, GarbageCheck, OpenTasks, SlowNodes, TaskLimits, is_kept_copy};
+use zephyrfs_core::row::{ChunkRow, ClusterRow};
 use zephyrfs_core::units::Timestamp;
 use zephyrfs_core::{Command, NodeMap, ReadSet, Response, Usage};
 use zephyrfs_runtime::clock;
@@ -92,13 +92,7 @@ impl Repairer {
     /// repair is stopped because very many nodes fell silent together.
     pub(crate) async fn delete_all_unreferenced(&self) -> Result<Option<DeletionCounts>, ServiceError> {
         let node_map = self.placement.cached_node_map(None).await?;
-        if node_map.brake.is_some()
-            || self
-                .base
-                .cluster_state
-                .get()
-                .is_some_and(|cluster| cluster.repair.is_paused)
-        {
+        if node_map.is_repair_stopped(self.base.cluster_state.get().as_ref()) {
             return Ok(None);
         }
         let mut open = self
@@ -107,8 +101,8 @@ impl Repairer {
         let mut deleted = DeletionCounts::default();
         let mut scan = self.base.scan_unreferenced(None);
         while let Some(items) = scan.next_page().await? {
-            let due = self.due_for_deletion(items, &node_map, &mut open).0;
-            let due = self.without_kept(due).await?;
+            let due = self.due_copies(&items, &node_map, &mut open);
+            let due = self.without_kept(due.copies).await?;
             let page = self.delete_copies(due).await?;
             deleted.started += page.started;
             deleted.forgotten += page.forgotten;
@@ -131,8 +125,8 @@ impl Repairer {
         node_map: &NodeMap,
         open: &mut OpenTasks,
     ) -> Result<bool, ServiceError> {
-        let (due, is_all) = self.due_for_deletion(page, node_map, open);
-        let due = self.without_kept(due).await?;
+        let DueCopies { copies, is_all } = self.due_copies(&page, node_map, open);
+        let due = self.without_kept(copies).await?;
         let DeletionCounts { started, forgotten } = self.delete_copies(due).await?;
         if started + forgotten > 0 {
             tracing::info!(started, forgotten, "Deleting unreferenced chunks");
@@ -140,11 +134,10 @@ impl Repairer {
         Ok(is_all)
     }
 
-    /// Removes copies of previous content that are kept as long as the chunk exists: their nodes are unregistered, and must not
-    /// confirm the current content with them when they return.
+    /// Leaves out the copies of previous content that must be remembered.
     async fn without_kept(
         &self,
-        due: Vec<(ChunkId, NodeId)>,
+        mut due: Vec<(ChunkId, NodeId)>,
     ) -> Result<Vec<(ChunkId, NodeId)>, ServiceError> {
         let previous = || due.iter().map(|(id, _)| id).filter(|id| id.is_previous());
         if previous().next().is_none() {
@@ -160,53 +153,21 @@ impl Repairer {
             .view("the replaced chunks", reads, local(), None)
             .await?
             .value;
-        let is_reachable = |node: &NodeId| view.nodes.get(node).is_some_and(|node| node.serves_reads());
-        let is_due = |(id, node): &(ChunkId, NodeId)| {
-            !id.is_previous() || is_reachable(node) || DeleteCopies::can_forget(id, node, &view)
-        };
-        Ok(due.into_iter().filter(is_due).collect())
+        due.retain(|(chunk, node)| !is_kept_copy(chunk, node, &view));
+        Ok(due)
     }
 
-    /// Returns the copies of a page that can be deleted now, and whether these are all that are due.
-    fn due_for_deletion(
-        &self,
-        page: Vec<(ChunkId, ChunkRow)>,
-        node_map: &NodeMap,
-        open: &mut OpenTasks,
-    ) -> (Vec<(ChunkId, NodeId)>, bool) {
-        let unreferenced_since = self.unreferenced_since();
+    fn due_copies(&self, page: &[(ChunkId, ChunkRow)], nodes: &NodeMap, open: &mut OpenTasks) -> DueCopies {
         let cluster = self.base.cluster_state.get();
-        let is_supervised = cluster
-            .as_ref()
-            .is_none_or(|cluster| cluster.is_supervised_since_before(unreferenced_since, self.base.now()));
-        // A decommissioned node that still runs registers again. Forgotten garbage would then look like unknown chunks.
-        let stopped_before = self
-            .base
-            .now()
-            .minus(self.base.settings().node_inactive_after.into());
-        let may_return = |row: &NodeRow| {
-            row.is_decommissioned()
-                && matches!(row.desired, DesiredState::Removed { at, .. } if at > stopped_before)
+        let settings = self.base.settings();
+        let check = GarbageCheck {
+            nodes,
+            cluster: cluster.as_ref(),
+            now: self.base.now(),
+            grace: settings.gc_grace.into(),
+            inactive_after: settings.node_inactive_after.into(),
         };
-        let mut due = Vec::new();
-        let mut is_all = true;
-        for (id, row) in page {
-            let is_kept = match &cluster {
-                Some(cluster) => !cluster.may_delete(&row),
-                None => row.is_unknown(),
-            };
-            if !is_supervised || is_kept || !row.is_unreferenced_since_before(unreferenced_since) {
-                continue;
-            }
-            for (node, needs_task) in deletable(&row, node_map) {
-                if node_map.node(node).is_some_and(may_return) || needs_task && !open.add_deletion(node) {
-                    is_all = false;
-                    continue;
-                }
-                due.push((id.clone(), node.clone()));
-            }
-        }
-        (due, is_all)
+        check.due_copies(page, open)
     }
 
     async fn delete_copies(&self, copies: Vec<(ChunkId, NodeId)>) -> Result<DeletionCounts, ServiceError> {

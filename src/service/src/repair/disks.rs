@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use zephyrfs_core::command::{PAGE, RecordInventory, ReviewDisks};
 use zephyrfs_core::id::{ChunkId, NodeId};
-use zephyrfs_core::repair::{CopyCount, DiskDoubt, NodeLookup, has_lost_disk, is_listed_loss};
+use zephyrfs_core::repair::{CopyCount, DiskDoubt, DiskNews, NodeLookup, has_lost_disk};
 use zephyrfs_core::row::{DiskEvidence, DiskState, TaskKind};
 use zephyrfs_core::units::Timestamp;
 use zephyrfs_core::{Command, NodeMap, ReadSet, Response, View};
@@ -65,29 +65,25 @@ impl Repairer {
                 .view("the usage of restarted nodes", reads, local(), None)
                 .await?
                 .value;
-            let (mut changed, mut doubts) = (Vec::new(), Vec::new());
+            let mut changed = Vec::new();
+            let mut doubts = Vec::new();
             for id in nodes {
                 let Some((node, beat)) = view.nodes.get(id).zip(view.beats.get(id)) else {
                     continue;
                 };
                 let copies = view.usage.get(id).copied().unwrap_or_default().copies;
-                let (now, timeout) = (self.base.now(), self.base.settings().node_timeout.into());
+                let now = self.base.now();
+                let timeout = self.base.settings().node_timeout.into();
                 let doubt = DiskDoubt::after(reviewed.doubts.get(id), beat.at, (now, copies), timeout);
                 let context = self.base.rules_context();
-                let has_news = match node
-                    .disk
-                    .reviewed_in(&context, beat.stats.chunks_stored, copies)
-                    .evidence
-                {
-                    evidence if evidence == node.disk.evidence => false,
-                    DiskEvidence::Lost => doubt.shows_loss(&node.disk, beat, copies, timeout, &context),
-                    DiskEvidence::Missing => {
-                        !is_listed_loss(node) && !self.has_only_new_chunks(id, &view).await?
-                    }
-                    // The usage lacks copies that are being deleted, so it does not prove that none was lost.
-                    DiskEvidence::Confirmed | DiskEvidence::Restored => false,
+                let has_news = match doubt.news(node, beat, copies, timeout, &context) {
+                    DiskNews::None => false,
+                    DiskNews::Lost => true,
+                    DiskNews::MissingUnlessChunksAreNew => !self.has_only_new_chunks(id, &view).await?,
                 };
-                changed.extend(has_news.then(|| id.clone()));
+                if has_news {
+                    changed.push(id.clone());
+                }
                 doubts.push((id.clone(), doubt));
             }
             if !changed.is_empty() {

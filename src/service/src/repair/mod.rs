@@ -136,13 +136,9 @@ impl Repairer {
             repair.policies_read_at = Some(clock::now());
         }
         self.review_disks(&node_map, &mut repair.reviewed).await?;
-        let control = self
-            .base
-            .cluster_state
-            .get()
-            .map(|row| row.repair)
-            .unwrap_or_default();
-        let is_stopped = node_map.brake.is_some() || control.is_paused;
+        let cluster = self.base.cluster_state.get();
+        let is_stopped = node_map.is_repair_stopped(cluster.as_ref());
+        let control = cluster.map(|row| row.repair).unwrap_or_default();
         let rate = control.rate.or(self.base.settings().repair_rates().overall);
         repair.memory.budget.set_overall_rate(rate);
         let work = self

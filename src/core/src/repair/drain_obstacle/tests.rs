@@ -2,9 +2,11 @@ use super::{ChunkClaim, DrainCheck, Obstacle, repair_obstacle};
 use crate::NodeMap;
 use crate::id::NodeId;
 use crate::repair::Hold;
+use crate::row::ClusterRow;
 use crate::row::CopyState::{Assigned, Deleting, Fetching, Missing, Stored};
-use crate::row::{ClusterRow, CopyState};
-use crate::test_nodes::{NOW, TestNode, basic_node, chunk, four_stores, node_map, old_store, store};
+use crate::test_nodes::{
+    NOW, TestNode, basic_node, chunk, four_stores, node_map, old_store, seconds_ago, store,
+};
 
 fn check<'a>(id: &'a NodeId, nodes: &'a NodeMap) -> Option<DrainCheck<'a>> {
     DrainCheck::new(id, nodes, None, 3)
@@ -24,7 +26,7 @@ fn node_that_is_not_draining_has_no_check() {
 #[test]
 fn chunk_keeps_a_node_that_may_have_a_needed_copy() {
     use ChunkClaim::{Holds, HoldsIfOwner, Released};
-    let rows: [(TestNode, CopyState, ChunkClaim); 8] = [
+    let rows = [
         (store("a"), Stored, Holds(Hold::Stored)),
         (store("a"), Deleting, Holds(Hold::Deleting)),
         (store("a"), Missing, Holds(Hold::Missing)),
@@ -33,6 +35,12 @@ fn chunk_keeps_a_node_that_may_have_a_needed_copy() {
         (basic_node("a"), Assigned, Holds(Hold::Unconfirmed)),
         (listed(basic_node("a")), Assigned, Released),
         (basic_node("a").empty(), Assigned, HoldsIfOwner(Hold::Unconfirmed)),
+        // This heartbeat is from before the drain.
+        (
+            basic_node("a").empty().quiet_for(1_001),
+            Assigned,
+            Holds(Hold::Unconfirmed),
+        ),
     ];
     for (node, state, expected) in rows {
         let nodes = four_stores([node.clone().draining()]);
@@ -44,9 +52,14 @@ fn chunk_keeps_a_node_that_may_have_a_needed_copy() {
 
 #[test]
 fn rows_suffice_after_an_inventory_or_a_drain_that_cannot_refill() {
+    let restarted_after_inventory = store("a").draining().disk(|disk| {
+        disk.listed_at = seconds_ago(20);
+        disk.since = seconds_ago(10);
+    });
     for (node, expected) in [
         (store("a").draining(), false),
         (listed(store("a").draining()), true),
+        (restarted_after_inventory, false),
         (store("a").drained(), true),
         (basic_node("a").drained(), false),
         (basic_node("a").drained().silent_for(100), true),

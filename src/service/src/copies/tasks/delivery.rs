@@ -200,13 +200,7 @@ impl Delivery {
     /// Returns true unless the task is a deletion that a restored state does not justify, or whose verification is too old.
     /// A pause or the brake holds back all but audits.
     fn may_tell(&self, node: &NodeId, chunk: &ChunkId, task: &TaskRow) -> bool {
-        if self
-            .view
-            .cluster
-            .as_ref()
-            .is_some_and(|cluster| cluster.repair.is_paused)
-            || self.node_map.brake.is_some()
-        {
+        if self.node_map.is_repair_stopped(self.view.cluster.as_ref()) {
             return task.kind == TaskKind::Verify && task.source.is_none();
         }
         let is_blind = |node: &Arc<NodeRow>| task.may_delete_unknown_content(chunk, node);
