@@ -91,7 +91,8 @@ function olderReplica() {
     {
       level: "notice",
       title: "An older replica has answered",
-      advice: "It does not report problems of replicas or nearly full nodes. Check their tables, and finish the upgrade.",
+      advice:
+        "It does not report problems of replicas or nearly full nodes. Check their tables, and finish the upgrade.",
       link: "#replicas",
     },
   ];
