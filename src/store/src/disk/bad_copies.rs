@@ -67,7 +67,7 @@ impl BadCopies {
         self.state.lock().unreadable.contains_key(&id)
     }
 
-    /// Returns true if so many chunks are unreadable that the disk has failed.
+    /// Returns true if the number of unreadable chunks shows that the disk has failed.
     pub(super) fn are_too_many(&self) -> bool {
         self.state.lock().unreadable.len() >= MAX_UNREADABLE
     }
