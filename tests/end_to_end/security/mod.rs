@@ -5,6 +5,7 @@ mod changing_tls;
 mod dishonest;
 mod missed_revocations;
 mod network;
+mod policies;
 mod provider;
 mod roles;
 mod storage_nodes;

@@ -24,6 +24,9 @@ pub(crate) struct CopyArgs {
     /// Replace existing files; they can be restored for a while
     #[arg(long)]
     overwrite: bool,
+    /// First give the target the policies of the source, including the protection that it inherits; for operators
+    #[arg(long)]
+    with_policies: bool,
     /// Change nothing, and show what would happen
     #[arg(long)]
     dry_run: bool,
@@ -34,6 +37,7 @@ pub(super) async fn run(args: CopyArgs, moves: bool, session: &mut Session<'_>) 
     let mut options = CopyOptions::default();
     options.recursive = args.recursive;
     options.overwrite = args.overwrite;
+    options.with_policies = args.with_policies;
     options.dry_run = args.dry_run;
     let mut target = args.target.clone();
     // An id that is stored with a leading slash can keep one.

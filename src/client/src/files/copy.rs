@@ -1,12 +1,13 @@
 //! Copies and moves files without transferring their content.
 
 use futures::{StreamExt as _, stream};
+use zephyrfs_cipher::key_id_of;
 use zephyrfs_proto::coordinator::ComposeFileRequest;
 
 use super::attributes::Kind;
 use super::folders::{REQUESTS, prefix_of};
 use super::listing::{Version, Versions, When};
-use super::rules::{MoveRules, Placement, Taken};
+use super::rules::{MoveRules, Placement, PolicyComparison, Taken};
 use super::{Files, Outcome, Report, Transfer, TransferError, put};
 use crate::ClientError;
 
@@ -20,6 +21,9 @@ pub struct CopyOptions {
     pub overwrite: bool,
     /// Change nothing, and report what would happen.
     pub dry_run: bool,
+    /// First give the target the source's policies, and the protection that it inherits. This needs an operator. The source keeps
+    /// its policies, because they govern its history.
+    pub with_policies: bool,
 }
 
 /// One call.
@@ -36,8 +40,10 @@ struct Copying<'c> {
 }
 
 impl Files {
-    /// Copies a file or a folder. `target` is its new id, or its new parent if that is empty or only `target` ends with a slash.
-    /// Each file appears atomically, and repeating the call completes a folder.
+    /// Copies a file or a folder. `target` is its new id, or its new parent if only `target` ends with a slash. An empty
+    /// target is the top folder. Each file appears atomically, and repeating the call completes a folder.
+    ///
+    /// The files follow the policies of their new ids. The notices of the report name the settings that they lose.
     ///
     /// # Errors
     /// `NotFound`, `Invalid`, `Rejected` or `Client`. The report has the failures of single files.
@@ -106,7 +112,13 @@ impl Files {
             existing,
             taken,
         };
-        Ok(copying.run(files).await)
+        let notices = Box::pin(copying.settle_policies(&files)).await?;
+        let mut report = copying.run(files).await;
+        // Nothing is lost if nothing has arrived, but policies that were set stay.
+        if options.with_policies || report.failures.is_empty() || !report.changes.is_empty() {
+            report.notices = notices;
+        }
+        Ok(report)
     }
 }
 
@@ -114,7 +126,7 @@ impl Files {
 fn ids(source: &str, target: &str, is_folder: bool) -> Result<(String, String), TransferError> {
     let name = source.trim_end_matches('/').rsplit('/').next().unwrap_or(source);
     // With a slash after both, as a shell completes them, the content of one folder goes into the other.
-    let keeps_name = target.is_empty() || target.ends_with('/') && !source.ends_with('/');
+    let keeps_name = (target.is_empty() || target.ends_with('/')) && !source.ends_with('/');
     let target = if keeps_name {
         format!("{target}{name}")
     } else {
@@ -124,7 +136,16 @@ fn ids(source: &str, target: &str, is_folder: bool) -> Result<(String, String), 
         return Ok((source.to_owned(), target));
     }
     let source = prefix_of(source);
-    let target = prefix_of(&target);
+    let target = if target.is_empty() {
+        target
+    } else {
+        prefix_of(&target)
+    };
+    if keeps_name && source == target {
+        return Err(TransferError::Invalid(format!(
+            "{name} is already in that folder; to name its content instead, write {source}"
+        )));
+    }
     if source != target && target.starts_with(&source) {
         return Err(TransferError::Invalid(format!(
             "{target} is inside {source}; choose a target outside of it"
@@ -134,6 +155,83 @@ fn ids(source: &str, target: &str, is_folder: bool) -> Result<(String, String), 
 }
 
 impl Copying<'_> {
+    fn new_id(&self, id: &str) -> String {
+        id.replacen(&self.source, &self.target, 1)
+    }
+
+    /// Takes the policies along if the options say so. Returns notices about that, and about the settings that are lost.
+    async fn settle_policies(&self, entries: &Versions) -> Result<Vec<String>, TransferError> {
+        if self.source == self.target {
+            return Ok(vec![
+                "the source and the target are the same, so nothing was changed".to_owned(),
+            ]);
+        }
+        let ids: Vec<&str> = entries.keys().map(String::as_str).collect();
+        let mut policies = PolicyComparison::read(&self.transfer.api, &self.source, &self.target).await?;
+        let mut notices = Vec::new();
+        if self.options.with_policies {
+            notices = self.set_policies(&mut policies, entries, &ids).await?;
+        }
+        let changes = policies.changes(&ids);
+        notices.extend(changes.iter().map(ToString::to_string));
+        if !changes.is_empty() && !self.options.with_policies {
+            let advice = "policies stay with their prefix; an operator can take them along with --with-policies, \
+                          or set them afterwards with `coordinator policy set`";
+            notices.push(advice.to_owned());
+        }
+        if self.options.with_policies && self.moves && policies.source_has_policy() {
+            notices.push(format!(
+                "the policies of {} stay too, because they govern its history; `coordinator policy remove` removes them",
+                self.source
+            ));
+        }
+        Ok(notices)
+    }
+
+    /// Gives the target the policies of the source. All checks come before the first change.
+    async fn set_policies(
+        &self,
+        policies: &mut PolicyComparison,
+        entries: &Versions,
+        ids: &[&str],
+    ) -> Result<Vec<String>, TransferError> {
+        let api = &self.transfer.api;
+        let planned = policies.plan(ids)?;
+        for (id, version) in entries {
+            let is_plain = version.kind == Kind::File && key_id_of(&version.hash).is_none();
+            if is_plain && policies.requires_encryption(&self.new_id(id)) {
+                return Err(TransferError::Rejected(format!(
+                    "{id} is not encrypted, so the policy would refuse it at the target, and nothing was changed; \
+                     encrypt it first with `coordinator key rotate --include-plain`"
+                )));
+            }
+        }
+        for policy in &planned {
+            let prefix = &policy.prefix;
+            let reason = if prefix.is_empty() {
+                "cover all files"
+            } else if policy.weakens_target
+                && (api.entries(prefix).has_items().await? || api.deleted_files(prefix).has_items().await?)
+            {
+                "reduce the protection of the files or versions that are already there"
+            } else {
+                continue;
+            };
+            return Err(TransferError::Rejected(format!(
+                "the policy for the target ({policy}) would {reason}, so nothing was changed; \
+                 set it with `coordinator policy set` if that is intended, or choose another target"
+            )));
+        }
+
+        let verb = if self.options.dry_run { "would set" } else { "set" };
+        let mut notices = Vec::new();
+        for policy in &planned {
+            api.set_policy(&policy.request(self.options.dry_run)).await?;
+            notices.push(format!("{verb} the policy of {policy}"));
+        }
+        Ok(notices)
+    }
+
     async fn run(&self, entries: Versions) -> Report {
         let mut report = Report::default();
         // Folders come last, so that an interrupted call leaves the source with all its attributes.
@@ -145,7 +243,7 @@ impl Copying<'_> {
                 break;
             }
             let place = |(id, version): (String, Version)| async move {
-                let target = id.replacen(&self.source, &self.target, 1);
+                let target = self.new_id(&id);
                 let result = self.place(&id, &target, &version).await;
                 (id, version.entry(target), result)
             };
@@ -168,6 +266,9 @@ impl Copying<'_> {
         let exists = || TransferError::Rejected(format!("{target} exists; add --overwrite to replace it"));
         if id == target {
             return Ok(Outcome::Unchanged);
+        }
+        if target.is_empty() {
+            return self.drop_folder_entry(id, version).await;
         }
         if self.is_folder && target.starts_with(&self.source) {
             return Err(TransferError::Invalid(format!(
@@ -205,6 +306,19 @@ impl Copying<'_> {
         }
         placement.carry_out(&self.transfer.api).await?.ok_or_else(exists)
     }
+
+    /// Handles the entry of a folder whose content goes to the top. The top folder has no entry that it could become.
+    async fn drop_folder_entry(&self, id: &str, version: &Version) -> Result<Outcome, TransferError> {
+        if version.size > 0 {
+            return Err(TransferError::Rejected(format!(
+                "{id} itself has content, which the top folder cannot take; choose another target"
+            )));
+        }
+        if self.moves && !self.options.dry_run {
+            self.transfer.api.delete_file(id).optional().await?;
+        }
+        Ok(Outcome::Skipped)
+    }
 }
 
 impl Transfer {
@@ -227,12 +341,25 @@ mod tests {
             ("a/d", "b", true, ["a/d/", "b/"]),
             ("a/d", "b/", true, ["a/d/", "b/d/"]),
             ("a/d/", "b/", true, ["a/d/", "b/"]),
-            ("a/d/", "", true, ["a/d/", "d/"]),
+            ("a/d", "", true, ["a/d/", "d/"]),
+            ("a/d/", "", true, ["a/d/", ""]),
+            ("d/", "", true, ["d/", ""]),
             ("d", "d", true, ["d/", "d/"]),
             ("d", "d2", true, ["d/", "d2/"]),
         ] {
             let (old, new) = ids(source, target, is_folder).unwrap();
             assert_eq!([old, new], expected, "{source} to {target}");
+        }
+    }
+
+    #[test]
+    fn folder_cannot_move_into_its_own_parent() {
+        for (source, target) in [("d", ""), ("a/d", "a/")] {
+            let error = ids(source, target, true).unwrap_err();
+            assert!(
+                error.to_string().contains("d is already in that folder"),
+                "{error}"
+            );
         }
     }
 

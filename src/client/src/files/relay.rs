@@ -22,7 +22,9 @@ pub use super::put::{
     Condition, Ending, MAX_BODY_FILE, Product, Schedule, Segment, StoredStream, StreamSource, StreamWriter,
     renewal_interval,
 };
-pub use super::rules::{Clash, MoveRules, NameRules, Placement, is_encrypted};
+pub use super::rules::{
+    Clash, MoveRules, NameRules, Placement, PolicyChange, PolicyComparison, is_encrypted,
+};
 pub use super::spool::{Spool, SpoolError};
 use super::suspects::Suspects;
 use crate::{

@@ -12,9 +12,11 @@
 mod encryption;
 mod moves;
 mod names;
+mod policies;
 
 pub use encryption::is_encrypted;
 pub(super) use encryption::require_plain;
 pub use moves::{MoveRules, Placement};
 pub(super) use names::Taken;
 pub use names::{Clash, NameRules};
+pub use policies::{PolicyChange, PolicyComparison};

@@ -17,7 +17,9 @@ use zephyrfs_runtime::clock;
 
 use super::stages::batches;
 use super::{Files, validate};
-use crate::base::{Fingerprinter, RequestContext, ServiceError, has_passed, local, local_at, time_left};
+use crate::base::{
+    Fingerprinter, RequestContext, Scope, ServiceError, has_passed, local, local_at, time_left,
+};
 
 pub use effect::PolicyEffect;
 
@@ -58,6 +60,30 @@ fn details(policies: &Policies, prefix: &str) -> Option<PolicyDetails> {
     })
 }
 
+/// Returns the part of a policy that a caller may see.
+///
+/// A policy around the caller's prefixes governs the caller's own files, so its settings are visible: a client needs them to warn
+/// before a move. Its quota and usage concern the files of others too, and stay hidden.
+fn visible_to(scope: &Scope, policy: PolicyDetails) -> Option<PolicyDetails> {
+    if scope.shows(&policy.prefix) {
+        return Some(policy);
+    }
+    let spellings = Policies::spellings(&policy.prefix);
+    let is_covered = |own: &String| spellings.iter().any(|prefix| own.starts_with(prefix));
+    let settings = PolicySettings {
+        quota: None,
+        ..policy.settings
+    };
+    if !scope.prefixes()?.iter().any(is_covered) || settings == PolicySettings::default() {
+        return None;
+    }
+    Some(PolicyDetails {
+        settings,
+        usage: (0, ByteSize::ZERO),
+        ..policy
+    })
+}
+
 /// Returns where the files of a policy are.
 fn places(prefix: &str) -> Vec<(Stage, String)> {
     Policies::spellings(prefix)
@@ -67,7 +93,7 @@ fn places(prefix: &str) -> Vec<(Stage, String)> {
 }
 
 impl Files {
-    /// Returns all policies, ordered by prefix.
+    /// Returns the policies that the caller may see, ordered by prefix.
     ///
     /// # Errors
     /// [`ServiceError`].
@@ -82,8 +108,8 @@ impl Files {
         let value = policies
             .0
             .keys()
-            .filter(|prefix| context.scope.shows(prefix))
             .filter_map(|prefix| details(&policies, prefix))
+            .filter_map(|policy| visible_to(&context.scope, policy))
             .collect();
         Ok(At { index, value })
     }
