@@ -44,7 +44,7 @@ use exit::CliError;
 use file::FileCommand;
 use fsck::FsckCommand;
 use node::NodeCommand;
-use output::{Output, Streams};
+use output::Streams;
 use policy::PolicyCommand;
 use repair::RepairCommand;
 use session::Session;
@@ -81,7 +81,11 @@ impl Command {
     /// Runs the command and returns its exit code.
     pub fn run(self, streams: Streams<'_>) -> u8 {
         // Other commands have too little to do for several threads.
-        let is_transfer = matches!(&self, Self::File(command) if command.action.is_transfer());
+        let is_transfer = match &self {
+            Self::File(command) => command.action.is_transfer(),
+            Self::Key(command) => command.is_transfer(),
+            _ => false,
+        };
         let invalid_setting = if is_transfer {
             zephyrfs_runtime::threads::chosen_workers().err()
         } else {
@@ -180,7 +184,7 @@ async fn execute(command: Command, streams: Streams<'_>) -> Result<(), CliError>
             let mut session = Session::new(&command.client, streams)?;
             command.run(&mut session).await
         }
-        Command::Key(command) => key::run(command, &mut Output::new(streams, None)),
+        Command::Key(command) => command.run(streams).await,
         Command::Cert(command) => cert::run(command, streams).await,
     }
 }

@@ -45,6 +45,7 @@ pub use files::{
     MAX_CHUNK, Moment, Outcome, PutOptions, ReadFiles, Report, RestoreOptions, StoreOptions, StoredFile,
     StoredFiles, TransferError, chunking, escape, read_key, relay,
 };
+pub use files::{KeyUse, RotateOptions};
 pub use nodes::{Download, NodeClient, NodeError, RECEIPT, RECEIVED_BYTES};
 pub use request::{IdempotencyKey, InvalidKey, Request, RetrySafety};
 pub use reqwest::{StatusCode, Url};

@@ -7,6 +7,7 @@ mod downloads;
 mod encryption;
 mod history;
 mod nodes;
+mod protection;
 mod released_client;
 mod released_servers;
 mod slow_networks;

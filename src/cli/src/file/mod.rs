@@ -4,6 +4,7 @@ mod add;
 mod copy;
 mod list;
 pub(crate) mod report;
+pub(crate) mod rotate;
 mod transfer;
 
 use std::collections::BTreeMap;

@@ -41,6 +41,10 @@ impl Keys {
         self.all.first()
     }
 
+    pub(super) fn with_id(&self, id: &str) -> Option<&EncryptionKey> {
+        self.all.iter().find(|key| key.id() == id)
+    }
+
     /// Returns the key of a file with this hash; `None` if it needs none.
     pub(super) fn for_reading(&self, file_hash: &str) -> Result<Option<&EncryptionKey>, TransferError> {
         let Some(id) = key_id_of(file_hash) else {
@@ -49,7 +53,7 @@ impl Keys {
             }
             return Err(TransferError::Unsupported(NOT_ENCRYPTED.to_owned()));
         };
-        match self.all.iter().find(|key| key.id() == id) {
+        match self.with_id(id) {
             Some(key) => Ok(Some(key)),
             None => Err(TransferError::Unsupported(format!(
                 "the file is encrypted; --encryption-key must name the file whose key starts with zfk1_{id}"

@@ -12,6 +12,7 @@ mod registration;
 mod renewal;
 mod requests;
 mod retry;
+mod rotation;
 mod sender;
 mod stream;
 mod upload;
@@ -34,6 +35,7 @@ pub use local_files::LocalFiles;
 use local_files::LocalFolder;
 use mirror::Comparison;
 pub use renewal::renewal_interval;
+pub use rotation::RotateOptions;
 pub use stream::{Condition, Ending, Product, Segment, StoredStream, StreamSource, StreamWriter};
 use writer::Writer;
 pub(super) use writer::{limits, require_compositions};
@@ -90,7 +92,8 @@ pub struct StoreOptions {
     pub max_delete: Option<usize>,
     /// Let the nodes read their copies of unchanged files in a folder, even if the coordinator lists them as healthy.
     pub verify: bool,
-    /// Without a key, change nothing if an encrypted file would be replaced.
+    /// Without a key, change nothing if an encrypted file would be replaced, or if a mirror would exchange it for plain ones.
+    /// Also report a notice if new files join encrypted ones whose key is missing.
     pub keep_encrypted: bool,
     /// Media type of the files.
     pub content_type: Option<String>,
@@ -165,9 +168,15 @@ impl Files {
     ) -> Result<Report, TransferError> {
         let writer = Writer::new(self, options, None).await?;
         let transfer = &writer.transfer;
-        let Comparison { extra, healthy } = mirror::compare(transfer, &mut local, &writer.options).await?;
+        let Comparison {
+            extra,
+            healthy,
+            clashes,
+            notices,
+        } = mirror::compare(&writer, &mut local).await?;
         let mut report = Report {
             failures: std::mem::take(&mut local.failures),
+            notices,
             ..Report::default()
         };
         check_deletions(count_files(&extra), options, &mut report)?;
@@ -189,6 +198,8 @@ impl Files {
             let notice = "nothing was deleted, because some files failed";
             report.notices.push(notice.to_owned());
         }
+        // These say nothing about the local files, so they do not prevent the deletions.
+        report.failures.extend(clashes);
         Ok(report.sorted())
     }
 }

@@ -23,6 +23,8 @@ pub(super) enum Protocol {
 pub(super) struct Writer {
     pub(super) transfer: Transfer,
     pub(super) options: StoreOptions,
+    /// The user gets a notice if the folder's files need a key that this writer lacks.
+    pub(super) compares_keys: bool,
     pub(super) protocol: Protocol,
     pub(super) limits: UploadLimits,
     /// Bytes that storage nodes have accepted.
@@ -52,7 +54,8 @@ impl Writer {
 
         let mut options = options.clone();
         // A cluster without compositions has no encrypted files to protect.
-        options.keep_encrypted &= key.is_none() && limits.is_some_and(|limits| limits.can_compose);
+        let compares_keys = options.keep_encrypted && limits.is_some_and(|limits| limits.can_compose);
+        options.keep_encrypted = compares_keys && key.is_none();
         if let Some(chunk_size) = &mut options.chunk_size {
             *chunk_size = content_size(key, MAX_CHUNK).min(*chunk_size);
         }
@@ -63,6 +66,7 @@ impl Writer {
         Ok(Self {
             transfer,
             options,
+            compares_keys,
             protocol,
             limits: limits.unwrap_or(registration::LIMITS),
             sent: AtomicU64::new(0),

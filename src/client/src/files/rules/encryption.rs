@@ -1,10 +1,14 @@
-//! A writer without a key does not replace an encrypted file, because the key was probably forgotten.
+//! A writer without a key does not replace an encrypted file, or exchange it for plain ones, because the key was probably forgotten.
+//! A writer that only adds files beside encrypted ones, or that has another key, gets a notice.
 
 use zephyrfs_cipher::key_id_of;
 use zephyrfs_proto::coordinator::FileSummary;
 
 use crate::files::Transfer;
-use crate::{StatusCode, TransferError};
+use crate::{ApiError, StatusCode, TransferError};
+
+/// Number of files that show whether a folder is encrypted. A single `put` must not read a large folder.
+const SAMPLE: usize = 32;
 
 /// Returns true if a writer without a key must leave this file alone.
 pub fn is_encrypted(file: &FileSummary) -> bool {
@@ -22,6 +26,19 @@ pub(in crate::files) fn require_plain(file: &FileSummary) -> Result<(), Transfer
     Ok(())
 }
 
+/// Returns the refusal of a mirror that would delete this encrypted file, and store plain ones.
+pub(in crate::files) fn refuse_exchange(id: &str) -> TransferError {
+    TransferError::Rejected(format!(
+        "the mirror has no key, and would exchange encrypted files such as {id} for plain ones, so nothing was changed; \
+         add --encryption-key, or --allow-unencrypted to store plain content"
+    ))
+}
+
+/// The upload explains what is wrong with its id, and a caller may write an id without the right to list its folder.
+fn is_refused_lookup(error: &ApiError) -> bool {
+    error.is_forbidden() || error.status() == Some(StatusCode::BAD_REQUEST)
+}
+
 impl Transfer {
     /// Refuses to replace the file with this id if it is encrypted.
     pub(in crate::files) async fn require_plain(&self, id: &str) -> Result<(), TransferError> {
@@ -29,9 +46,48 @@ impl Transfer {
         match self.api.entries(id).first().await {
             Ok(Some(file)) if file.file_id == id => require_plain(&file),
             Ok(_) => Ok(()),
-            // The upload explains what is wrong with the id.
-            Err(error) if error.is_forbidden() || error.status() == Some(StatusCode::BAD_REQUEST) => Ok(()),
+            Err(error) if is_refused_lookup(&error) => Ok(()),
             Err(error) => Err(error.into()),
         }
     }
+
+    /// Returns a notice for the writer of new files in this file's folder, if the file needs a key that the writer lacks.
+    pub(in crate::files) fn key_notice(&self, file: &FileSummary) -> Option<String> {
+        let needed = key_id_of(&file.file_hash)?;
+        let keys = &self.files.keys;
+        if keys.with_id(needed).is_some() {
+            return None;
+        }
+        let id = &file.file_id;
+        Some(match keys.for_writing() {
+            None => format!(
+                "the new files are not encrypted, unlike {id}; add --encryption-key, or --allow-unencrypted if that is intended"
+            ),
+            Some(key) => format!(
+                "this command encrypts with the key {}, but {id} was stored with the key {needed}; \
+                 check --encryption-key, and see `coordinator key files`",
+                key.id()
+            ),
+        })
+    }
+
+    /// Returns the [notice](Self::key_notice) for a new entry in a folder, judging by the folder's first files.
+    pub(in crate::files) async fn key_notice_for(&self, prefix: &str) -> Result<Option<String>, ApiError> {
+        let sample = match self.api.files(prefix).with_page_size(SAMPLE).next_page().await {
+            Ok(page) => page.map(|page| page.items).unwrap_or_default(),
+            Err(error) if is_refused_lookup(&error) => return Ok(None),
+            Err(error) => return Err(error),
+        };
+        // One encrypted subfolder among plain files says nothing about the folder itself.
+        let is_all_encrypted = sample.iter().all(is_encrypted);
+        let is_direct = |file: &FileSummary| folder_of(&file.file_id) == Some(prefix);
+        let mut telling = sample.iter().filter(|file| is_all_encrypted || is_direct(file));
+        Ok(telling.find_map(|file| self.key_notice(file)))
+    }
+}
+
+/// Returns the prefix of the folder that an entry is in; `None` for the top folder.
+pub(in crate::files) fn folder_of(id: &str) -> Option<&str> {
+    let slash = id.trim_end_matches('/').rfind('/')?;
+    Some(&id[..=slash])
 }

@@ -8,6 +8,7 @@
 //! | a move replaces a file | with `--overwrite` | never | has no moves |
 //! | a move replaces the entry of a folder | always | if the entry has no content | has no moves |
 //! | plain content replaces an encrypted file | with `--allow-unencrypted` | the same | the same |
+//! | a mirror exchanges encrypted files for plain ones | with `--allow-unencrypted` | has no mirrors | has no mirrors |
 
 mod encryption;
 mod moves;
@@ -15,7 +16,7 @@ mod names;
 mod policies;
 
 pub use encryption::is_encrypted;
-pub(super) use encryption::require_plain;
+pub(super) use encryption::{folder_of, refuse_exchange, require_plain};
 pub use moves::{MoveRules, Placement};
 pub(super) use names::Taken;
 pub use names::{Clash, NameRules};

@@ -1,0 +1,377 @@
+//! Moves, mirrors and new keys do not drop the protection of files silently.
+
+use std::fs;
+use std::os::unix::fs::{PermissionsExt as _, symlink};
+use std::sync::Arc;
+
+use serde_json::{Value, json};
+use tokio::sync::Notify;
+use zephyrfs_client::{Client, ClientFiles, Files, NodeClient, PutOptions, RotateOptions, read_key};
+use zephyrfs_tests::{TestGateway, binary};
+
+use super::{StorageNetwork, random};
+
+impl StorageNetwork {
+    /// Runs a command, and checks its exit code and parts of its messages.
+    async fn assert_says(&self, command: &str, code: i32, parts: &[&str]) {
+        let ended = self.try_command(command).await;
+        assert_eq!(ended.code, Some(code), "{command}: {ended:?}");
+        for part in parts {
+            assert!(ended.stderr.contains(part), "{command}: no {part:?} in {ended:?}");
+        }
+    }
+
+    async fn assert_silent(&self, command: &str) {
+        let ended = self.try_command(command).await;
+        assert!(
+            ended.code == Some(0) && ended.stderr.is_empty(),
+            "{command}: {ended:?}"
+        );
+    }
+
+    /// Creates small local files with their folders.
+    fn create_all(&self, names: &[&str]) {
+        for name in names {
+            fs::create_dir_all(self.path(name).parent().unwrap()).unwrap();
+            self.create(name, 10);
+        }
+    }
+
+    /// Returns the settings of a policy; null if there is none.
+    async fn settings_of(&self, prefix: &str) -> Value {
+        let policies = self.ask("policy list").await;
+        let mut all = policies["items"].as_array().unwrap().iter();
+        let Some(policy) = all.find(|policy| policy["prefix"] == prefix) else {
+            return Value::Null;
+        };
+        let names = ["keep_deleted", "encryption", "copies", "quota", "expire_after"];
+        json!(names.map(|name| &policy[name]))
+    }
+
+    /// Returns everything about a file that a new key must not change.
+    async fn details_of(&self, id: &str) -> Value {
+        let file = self.ask(&format!("file show {id}")).await;
+        let names = ["file_name", "file_size", "attributes", "content_type", "metadata"];
+        json!(names.map(|name| &file["file_info"][name]))
+    }
+
+    fn client_with_keys(&self, names: &[&str]) -> Files {
+        let client = Client::new(self.rest().base().parse().unwrap(), "test");
+        let nodes = NodeClient::new("test", &ClientFiles::default(), None).unwrap();
+        let keys = names.iter().map(|name| read_key(&self.path(name)).unwrap());
+        Files::new(Arc::new(client), nodes).with_encryption(keys.collect())
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn move_names_lost_policies_or_takes_them_along() {
+    let network = StorageNetwork::start(2).await;
+    network.create_key("key").await;
+    network.create_all(&["d/a", "d/raw/b"]);
+    for command in [
+        "file put @d --to home/ --encryption-key @key",
+        "file put @d/a --id home/d/plain",
+        "file put @d/a --id used/a",
+        "policy set home/ --keep-deleted 365d",
+        "policy set home/d/ --encryption required --quota 1MB",
+        "policy set home/d/raw/ --copies 4 --expire-after 900d",
+        "policy set scratch/ --expire-after 7d",
+        "policy set other/ --keep-deleted 2d",
+        "file put @d/a --id used/raw/a",
+    ] {
+        network.ask(command).await;
+    }
+    let losses = [
+        "is 0s instead of 365d",
+        "encryption is optional instead of required",
+        "the expiry of files is 7d instead of never",
+        "scratch/d/raw/ has another policy than home/d/raw/: the number of copies is 3 instead of 4",
+        "--with-policies",
+    ];
+    network
+        .assert_says("file move -r home/d scratch/ --dry-run", 0, &losses)
+        .await;
+    network
+        .assert_says("file copy home/d/a copy", 0, &losses[..2])
+        .await;
+    network.assert_silent("file move home/d/a home/d/c").await;
+    network.assert_silent("file copy used/a home/a").await;
+
+    let command = "file move -r home/d scratch/ --with-policies";
+    network
+        .assert_says(command, 2, &["home/d/plain is not encrypted"])
+        .await;
+    network
+        .ask("key rotate home/d --include-plain --encryption-key @key")
+        .await;
+    for (target, reason) in [
+        ("other/", "already has a policy"),
+        ("used/", "reduce the protection"),
+        ("/", "cover all files"),
+    ] {
+        let refused = format!("file move -r home/d/ {target} --with-policies");
+        network.assert_says(&refused, 2, &[reason]).await;
+    }
+    network
+        .assert_says(&format!("{command} --dry-run"), 0, &["would set"])
+        .await;
+    for untouched in ["", "used/", "scratch/d/"] {
+        assert_eq!(network.settings_of(untouched).await, Value::Null);
+    }
+
+    // A file in the way interrupts the move.
+    network.ask("file put @d/a --id scratch/d/c").await;
+    network
+        .assert_says(command, 2, &["set the policy of scratch/d/:", "exists"])
+        .await;
+    network.ask("file delete scratch/d/c").await;
+    network.assert_says(command, 0, &["govern its history"]).await;
+    let settings = network.settings_of("scratch/d/").await;
+    assert_eq!(settings[0], network.settings_of("home/").await[0]);
+    assert_eq!(
+        (&settings[1], &settings[3]),
+        (&json!("required"), &json!(1_000_000))
+    );
+    assert_eq!(
+        network.settings_of("scratch/d/raw/").await,
+        network.settings_of("home/d/raw/").await
+    );
+    let entries = network.rest().get("/api/v1/folder?prefix=scratch/d/c").await.body;
+    let expiry = entries["items"][0]["expires_at"].as_i64().unwrap();
+    assert!(expiry > 4_000_000_000, "{entries}");
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn content_of_a_folder_moves_to_the_top() {
+    let network = StorageNetwork::start(2).await;
+    network.create_all(&["top/a", "top/sub/b"]);
+    network.ask("file put @top").await;
+    network
+        .assert_says("file move -r top /", 1, &["write top/"])
+        .await;
+    assert_eq!(network.ask("file move -r top/ / --dry-run").await["new"], 2);
+    assert_eq!(network.ids().await, ["top/a", "top/sub/b"]);
+    assert_eq!(network.ask("file move -r top/ /").await["new"], 2);
+    assert_eq!(network.ids().await, ["a", "sub/b"]);
+    network
+        .assert_says("file move -r top/ /", 3, &["there is no file or folder"])
+        .await;
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mirror_without_its_key_keeps_the_encrypted_files() {
+    let network = StorageNetwork::start(2).await;
+    network.create_key("key").await;
+    network.create_key("other").await;
+    network.create_all(&["d/monday", "sub/f"]);
+    network
+        .assert_silent("file put @d --delete --encryption-key @key")
+        .await;
+    let with_other_key = "file put @d --delete --dry-run --encryption-key @other";
+    network
+        .assert_says(with_other_key, 0, &["d/monday was stored with the key"])
+        .await;
+
+    fs::rename(network.path("d/monday"), network.path("d/tuesday")).unwrap();
+    for command in ["file put @d --delete", "file put @d --delete --dry-run"] {
+        network
+            .assert_says(command, 2, &["d/monday", "--allow-unencrypted"])
+            .await;
+    }
+    for paths in ["@d", "@d/tuesday --to d/", "@d/tuesday --id d/x", "@sub --to d/"] {
+        let command = format!("file put {paths} --dry-run");
+        network
+            .assert_says(&command, 0, &["not encrypted, unlike d/monday"])
+            .await;
+        network
+            .assert_silent(&format!("{command} --allow-unencrypted"))
+            .await;
+    }
+    assert_eq!(network.ids().await, ["d/monday"]);
+    network.ask("file put @d --delete --allow-unencrypted").await;
+    assert_eq!(network.ids().await, ["d/tuesday"]);
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mirror_keeps_a_file_and_a_folder_of_one_name_and_does_the_rest() {
+    let network = StorageNetwork::start(2).await;
+    network.create_all(&["d/file", "d/folder/old", "d/old"]);
+    network.ask("file put @d").await;
+    for id in ["d", "d/file/below", "d/folder"] {
+        network.ask(&format!("file put @d/old --id {id}")).await;
+    }
+    for folder in ["d", "d/folder"] {
+        fs::rename(network.path(folder).join("old"), network.path(folder).join("new")).unwrap();
+    }
+    let advice = [
+        "d is stored as both",
+        "d/file is stored as both",
+        "d/folder is stored as both",
+        "file move",
+    ];
+    network.assert_says("file put @d", 2, &advice).await;
+    assert_eq!(network.ids().await.len(), 8);
+    network.assert_says("file put @d --delete", 2, &advice).await;
+    assert_eq!(
+        network.ids().await,
+        ["d", "d/file", "d/file/below", "d/folder", "d/folder/new", "d/new"]
+    );
+
+    for command in ["file move d e", "file delete -r d/file/", "file delete d/folder"] {
+        network.ask(command).await;
+    }
+    assert_eq!(network.ask("file put @d --delete").await["unchanged"], 3);
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rotation_gives_current_files_the_new_key_and_keeps_their_details() {
+    let network = StorageNetwork::start(2).await;
+    for key in ["old", "new", "lost"] {
+        network.create_key(key).await;
+    }
+    network.create_all(&["d/small", "source"]);
+    network.create("d/empty", 0);
+    network.create("d/long", 20_000);
+    symlink("small", network.path("d/link")).unwrap();
+    fs::set_permissions(network.path("d/long"), fs::Permissions::from_mode(0o640)).unwrap();
+    let put = "file put @d --chunk-size 1KiB --content-type text/plain --metadata a=b --encryption-key";
+    for command in [
+        &format!("{put} @old"),
+        "file put @source --id d/named --encryption-key @old",
+        "file put @source --id d/plain",
+        "file put @source --id d2/lost --encryption-key @lost",
+        "file put @source --encryption-key @old",
+        "policy set d/ --keep-deleted 1d --quota 1",
+    ] {
+        network.ask(command).await;
+    }
+    let ids = ["d/empty", "d/long", "d/named", "d/small"];
+    let mut before = Vec::new();
+    for id in ids {
+        before.push(network.details_of(id).await);
+    }
+
+    let keys = "--encryption-key @new --encryption-key @old";
+    for option in [" --dry-run", ""] {
+        let rotated = network.ask(&format!("key rotate d {keys}{option}")).await;
+        assert_eq!([&rotated["files"], &rotated["skipped"]], [4, 1], "{rotated}");
+    }
+    assert_eq!(network.ask(&format!("key rotate d {keys}")).await["unchanged"], 4);
+    for (id, details) in ids.iter().zip(before) {
+        assert_eq!(network.details_of(id).await, details, "{id}");
+    }
+    assert_eq!(network.ask(&format!("{put} @new")).await["unchanged"], 4);
+    network
+        .ask("file get d/long --to @copy --encryption-key @new")
+        .await;
+    assert!(network.read("copy") == network.read("d/long"));
+
+    let usage = network.ask(&format!("key files d {keys}")).await;
+    let old_key = read_key(&network.path("old")).unwrap();
+    let mut summaries = usage["keys"].as_array().unwrap().iter();
+    let old = summaries.find(|key| key["key_id"] == old_key.id()).unwrap();
+    assert_eq!([&old["files"], &old["versions"]], [0, 4], "{usage}");
+    let items = usage["items"].as_array().unwrap();
+    assert_eq!(Vec::from_iter(items.iter().map(|item| &item["id"])), ids);
+    let last_expiry = items
+        .iter()
+        .map(|item| item["expires_at"].as_i64().unwrap())
+        .max();
+    assert_eq!(old["last_version_expires_at"].as_i64(), last_expiry);
+
+    let reasons = ["d2/lost", "must name the file whose key", "give the file a name"];
+    network
+        .assert_says(&format!("key rotate {keys}"), 2, &reasons)
+        .await;
+    network.assert_says("key rotate", 1, &["there is no key"]).await;
+    network
+        .assert_says("key files typo", 3, &["there are no files"])
+        .await;
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rotation_keeps_a_concurrent_write_and_can_be_repeated() {
+    let network = StorageNetwork::start(2).await;
+    network.create_key("old").await;
+    network.create_key("new").await;
+    let writer = network.client_with_keys(&["old"]);
+    let small_chunks = PutOptions {
+        chunk_size: Some(1_024),
+        ..PutOptions::default()
+    };
+    writer
+        .put_bytes("f", random(20_000).into(), &small_chunks)
+        .await
+        .unwrap();
+
+    let has_begun = Arc::new(Notify::new());
+    let notifier = Arc::clone(&has_begun);
+    let rotator = network
+        .client_with_keys(&["new", "old"])
+        .with_progress(move |done, _| {
+            if done > 0 {
+                notifier.notify_one();
+            }
+        });
+    let options = RotateOptions::default();
+    let mut rotation = Box::pin(rotator.rotate_key("f", &options));
+    tokio::select! {
+        biased;
+        () = has_begun.notified() => {}
+        report = &mut rotation => panic!("the rotation was not paused: {report:?}"),
+    }
+    writer
+        .put_bytes("f", "newer".into(), &small_chunks)
+        .await
+        .unwrap();
+    let report = rotation.await.unwrap();
+    assert!(
+        report.failures[0].1.to_string().contains("meanwhile"),
+        "{report:?}"
+    );
+
+    assert!(
+        rotator
+            .rotate_key("f", &options)
+            .await
+            .unwrap()
+            .failures
+            .is_empty()
+    );
+    let reader = network.client_with_keys(&["new"]);
+    assert_eq!(reader.get_bytes("f").await.unwrap(), b"newer");
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rotation_keeps_the_etag_that_a_gateway_has_stored() {
+    let network = StorageNetwork::start(2).await;
+    network.create_key("old").await;
+    network.create_key("new").await;
+    let start_gateway = async |key: &str| {
+        let option = format!("--encryption-key={}", network.path(key).display());
+        TestGateway::start(&binary("gateway"), network.rest().base(), &[&option]).await
+    };
+    let mut gateway = start_gateway("old").await;
+    let url = format!("{}/files/d/f", gateway.http());
+    let stored = network.http().put(&url).body("content").send().await.unwrap();
+    assert!(stored.status().is_success(), "{stored:?}");
+    let before = network.http().get(&url).send().await.unwrap().headers()["etag"].clone();
+    gateway.stop().await;
+
+    network
+        .ask("key rotate --encryption-key @new --encryption-key @old")
+        .await;
+    let mut gateway = start_gateway("new").await;
+    let url = format!("{}/files/d/f", gateway.http());
+    let after = network.http().get(&url).send().await.unwrap();
+    assert_eq!(after.headers()["etag"], before);
+    assert_eq!(after.text().await.unwrap(), "content");
+    gateway.stop().await;
+    network.end().await;
+}
