@@ -50,8 +50,16 @@ pub fn usage(used: i64, total: i64) -> String {
 /// Formats a duration in whole seconds: `1h 5m`.
 pub fn duration(seconds: i64) -> String {
     match u64::try_from(seconds) {
-        Ok(seconds) => humantime::format_duration(Duration::from_secs(seconds)).to_string(),
+        Ok(seconds) => zephyrfs_runtime::duration::display(Duration::from_secs(seconds)),
         Err(_) => format!("{seconds}s"),
+    }
+}
+
+/// Formats a duration that the API has sent as text. The API counts in months of 30.44 days, which people would misread.
+pub fn duration_text(sent: &str) -> String {
+    match humantime::parse_duration(sent) {
+        Ok(duration) => zephyrfs_runtime::duration::display(duration),
+        Err(_) => text(sent),
     }
 }
 
@@ -95,7 +103,7 @@ pub fn escaped(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{duration, escaped, size, text, time, usage};
+    use super::{duration, duration_text, escaped, size, text, time, usage};
 
     #[test]
     fn both_time_formats_are_printed_as_rfc_3339() {
@@ -121,6 +129,9 @@ mod tests {
     fn durations_are_printed_in_whole_seconds() {
         assert_eq!(duration(3900), "1h 5m");
         assert_eq!(duration(0), "0s");
+        assert_eq!(duration(90 * 86_400), "90 days");
+        assert_eq!(duration_text("2months29days2h52m48s"), "90 days");
+        assert_eq!(duration_text(""), "-");
     }
 
     #[test]

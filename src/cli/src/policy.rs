@@ -249,12 +249,12 @@ fn render_list(policies: Vec<FilePolicy>) -> String {
                 &policy.prefix
             }),
             copies,
-            display::text(&policy.keep_deleted),
+            display::duration_text(&policy.keep_deleted),
             quota,
             display::size(policy.used_bytes),
             policy.files.to_string(),
             state(&policy).to_owned(),
-            display::text(&policy.expire_after),
+            display::duration_text(&policy.expire_after),
             display::text(&policy.encryption),
         ]
     };

@@ -6,6 +6,8 @@ use std::time::Duration;
 /// parser does not always check.
 const MAX_DIGITS: usize = 14;
 
+const SECONDS_PER_DAY: u64 = 24 * 60 * 60;
+
 /// Parses `text`. Returns `None` if it is not a duration; a number needs a unit, except `0`.
 pub fn parse(text: &str) -> Option<Duration> {
     let digits = text.bytes().filter(u8::is_ascii_digit).count();
@@ -15,7 +17,23 @@ pub fn parse(text: &str) -> Option<Duration> {
     humantime::parse_duration(text.trim()).ok()
 }
 
-/// Formats `duration` so that `parse` returns the same value.
+/// Formats a duration for people: `90 days`, `1 day 2h 5m`. Days are the largest unit, because months and years have no fixed
+/// length.
+pub fn display(duration: Duration) -> String {
+    let days = duration.as_secs() / SECONDS_PER_DAY;
+    let rest = duration - Duration::from_secs(days * SECONDS_PER_DAY);
+    let rest_text = humantime::format_duration(rest);
+    let unit = if days == 1 { "day" } else { "days" };
+    if days == 0 {
+        rest_text.to_string()
+    } else if rest.is_zero() {
+        format!("{days} {unit}")
+    } else {
+        format!("{days} {unit} {rest_text}")
+    }
+}
+
+/// Formats `duration` for programs, so that `parse` returns the same value.
 pub fn to_text(duration: Duration) -> String {
     humantime::format_duration(duration).to_string().replace(' ', "")
 }
@@ -26,7 +44,7 @@ mod tests {
 
     use proptest::prelude::{ProptestConfig, prop_assert_eq, proptest};
 
-    use super::{parse, to_text};
+    use super::{display, parse, to_text};
 
     #[test]
     fn common_formats_are_parsed() {
@@ -43,6 +61,21 @@ mod tests {
         assert_eq!(parse("250ms"), Some(Duration::from_millis(250)));
         assert_eq!(parse("1.5h"), Some(Duration::from_secs(5400)));
         assert_eq!(parse("0s"), Some(Duration::ZERO));
+    }
+
+    #[test]
+    fn long_durations_are_displayed_in_days() {
+        for (text, shown) in [
+            ("90d", "90 days"),
+            ("2months29days2h52m48s", "90 days"),
+            ("3650d", "3650 days"),
+            ("26h5m", "1 day 2h 5m"),
+            ("250ms", "250ms"),
+            ("0s", "0s"),
+        ] {
+            assert_eq!(display(parse(text).unwrap()), shown);
+            assert_eq!(parse(shown), parse(text));
+        }
     }
 
     #[test]
