@@ -9,8 +9,15 @@ use zephyrfs_tests::{TestNode, binary, send_signal, until};
 /// Starts a coordinator command as process 1 of its own process namespace. Returns the program that waits for it, and its
 /// process id outside.
 async fn start_first(arguments: &[&str], environment: &[(&str, &str)]) -> (Child, u32) {
-    let waiting = Command::new("unshare")
-        .args(["--pid", "--fork", "--kill-child"])
+    // The tests may run under `nohup`.
+    let waiting = Command::new("env")
+        .args([
+            "--default-signal=HUP",
+            "unshare",
+            "--pid",
+            "--fork",
+            "--kill-child",
+        ])
         .arg(binary("coordinator"))
         .args(arguments)
         .envs(environment.iter().copied())
@@ -99,4 +106,12 @@ async fn commands_end_as_process_one() {
         let ended = waiting.wait().await.unwrap().code();
         assert!(ended == Some(0) || ended == Some(code), "{ended:?}");
     }
+    let (mut waiting, first) = start_first(&watch, &[]).await;
+    until("SIGHUP has ended the command", async || {
+        // It is ignored until the command has installed its handler.
+        send_signal("HUP", first);
+        waiting.try_wait().unwrap()
+    })
+    .await;
+    assert_eq!(waiting.wait().await.unwrap().code(), Some(129));
 }

@@ -7,6 +7,7 @@ use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 use tokio::time::sleep;
 use zephyrfs_proto::rest::DrainRecord;
+use zephyrfs_server::{CommandSignals, StopSignal};
 
 use crate::display::{self, EMPTY};
 use crate::exit::CliError;
@@ -79,7 +80,13 @@ pub(crate) async fn show(session: &mut Session<'_>, id: &str, chunks: u32) -> Re
 /// # Errors `Rejected` if the drain was cancelled; `NotFound` if the node was unregistered before the drain was
 /// complete; `Local` if the command was interrupted; any other [`CliError`] except `Unavailable`.
 pub(crate) async fn wait(session: &mut Session<'_>, id: &str, interval: Duration) -> Result<(), CliError> {
-    wait_until_interrupted(session, id, interval, tokio::signal::ctrl_c()).await
+    let interrupted = async {
+        match CommandSignals::defer()?.requested().await {
+            StopSignal::Interrupt => Ok(()),
+            other => other.end_process(),
+        }
+    };
+    wait_until_interrupted(session, id, interval, interrupted).await
 }
 
 /// Like [`wait`], but stops when `interrupted` completes.

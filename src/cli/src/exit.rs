@@ -15,6 +15,17 @@ pub enum CliError {
     /// The result cannot be written.
     #[error("cannot write the result: {0}")]
     Output(#[from] io::Error),
+    /// The signal handlers cannot be set up.
+    #[error("cannot handle signals: {0}")]
+    Signals(io::Error),
+    /// Some files of a command have failed. Their errors are already printed.
+    #[error("{summary}")]
+    Incomplete {
+        /// Number of these files, and the next step.
+        summary: String,
+        /// Exit code of the first error.
+        code: u8,
+    },
     /// The replica is unhealthy, or its health endpoint did not respond.
     #[error("{0}")]
     Unhealthy(String),
@@ -111,7 +122,8 @@ impl CliError {
     pub fn code(&self) -> u8 {
         match self {
             Self::Output(_) if self.is_closed_pipe() => 0,
-            Self::Local(_) | Self::Output(_) | Self::Unhealthy(_) => 1,
+            Self::Incomplete { code, .. } => *code,
+            Self::Local(_) | Self::Output(_) | Self::Signals(_) | Self::Unhealthy(_) => 1,
             Self::Rejected(_) | Self::InvalidResponse { .. } => 2,
             Self::NotFound(_) => 3,
             Self::Unavailable { .. } => 4,

@@ -35,6 +35,7 @@ mod why;
 
 use clap::Subcommand;
 use tokio::runtime::Builder;
+use zephyrfs_server::CommandSignals;
 
 use cert::CertCommand;
 use chunk::ChunkCommand;
@@ -124,7 +125,10 @@ pub fn run(
     zephyrfs_runtime::files::raise_descriptor_limit();
     let result = match runtime.enable_all().build() {
         Ok(runtime) => {
-            let result = runtime.block_on(command(reborrowed));
+            let result = runtime.block_on(async {
+                CommandSignals::install().map_err(CliError::Signals)?;
+                command(reborrowed).await
+            });
             // Do not wait for a pending DNS lookup.
             runtime.shutdown_background();
             result

@@ -17,6 +17,6 @@ mod tasks;
 pub use certificates::CertificateReloader;
 pub use listen::listen;
 pub use service_manager::report_started;
-pub use signals::{SignalThread, StopSignal, StopSignals};
+pub use signals::{CommandSignals, DeferredStop, SignalThread, StopSignal, StopSignals};
 pub use tasks::Tasks;
 pub use zephyrfs_runtime::{Throttle, panics};

@@ -12,6 +12,7 @@ mod released_client;
 mod released_servers;
 mod slow_networks;
 mod stories;
+mod streams;
 mod summary;
 mod transfers;
 mod trees;

@@ -2,7 +2,10 @@
 
 mod add;
 mod copy;
+mod exclude_file;
+mod input;
 mod list;
+mod producer;
 pub(crate) mod report;
 pub(crate) mod rotate;
 mod transfer;

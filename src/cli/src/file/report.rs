@@ -114,7 +114,7 @@ pub(super) fn print_failures(
     }
 }
 
-/// Prints a report about a file or folder. Returns its first failure.
+/// Prints a report about a file or folder. Fails as [`fail`] does.
 pub(super) fn print(
     session: &mut Session<'_>,
     wording: Wording,
@@ -213,7 +213,7 @@ pub(super) fn sum_up(name: &str, files: usize, bytes: u64) -> String {
     format!("{}: {files} file{plural}, {}", display::text(name), size(bytes))
 }
 
-/// Lists the failures among `total` files, and returns the first one.
+/// Prints the failures among `total` files, and returns their summary. The error of a single file is only returned.
 pub(crate) fn fail(
     session: &mut Session<'_>,
     mut failures: Vec<(String, TransferError)>,
@@ -226,25 +226,48 @@ pub(crate) fn fail(
     failures.sort_by_key(|(_, error)| !is_unknown(error));
     let unknown = failures.partition_point(|(_, error)| is_unknown(error));
     let failed = failures.len();
-    let mut first = None;
+    let total = total.max(failed);
+    let mut first_code = None;
     for (name, error) in failures.into_iter().take(MAX_SHOWN) {
         let error = CliError::from(error);
-        // The caller prints the first one.
-        if first.is_some() || total > 1 && !error.to_string().contains(&display::escaped(&name)) {
-            session.output.note(&format!("{}: {error}", display::text(&name)));
+        if total == 1 {
+            return Err(error);
         }
-        first.get_or_insert(error);
+        first_code.get_or_insert(error.code());
+        let name = display::text(&name);
+        let message = error.to_string();
+        if mentions(&message, &name) {
+            session.output.note(&message);
+        } else {
+            session.output.note(&format!("{name}: {message}"));
+        }
     }
-    let missing = failed - unknown;
-    if missing > 0 && total > 1 {
-        session
-            .output
-            .note(&format!("{missing} of {total} files were not {missed}"));
+    let Some(code) = first_code else {
+        return Ok(());
+    };
+    if failed > MAX_SHOWN {
+        let hidden = failed - MAX_SHOWN;
+        session.output.note(&format!(
+            "{hidden} more failed; the JSON output (-o json) lists all failures"
+        ));
     }
-    if unknown > 0 && total > 1 {
-        session
-            .output
-            .note(&format!("{unknown} of {total} files may or may not have changed"));
+    let mut counts = Vec::new();
+    if unknown > 0 {
+        counts.push(format!("{unknown} of {total} files may or may not have changed"));
     }
-    first.map_or(Ok(()), Err)
+    if failed > unknown {
+        counts.push(format!("{} of {total} files were not {missed}", failed - unknown));
+    }
+    Err(CliError::Incomplete {
+        summary: counts.join(", and "),
+        code,
+    })
+}
+
+/// Returns true if a message is about this file, and not merely contains its name, as "a" in "not a folder" or in "data".
+fn mentions(message: &str, name: &str) -> bool {
+    let is_first_word = message
+        .strip_prefix(name)
+        .is_some_and(|rest| rest.starts_with([' ', ':']));
+    is_first_word || message.contains(&format!(" {name}: "))
 }

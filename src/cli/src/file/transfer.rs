@@ -1,7 +1,6 @@
 //! `coordinator file put` and `file get`.
 
 use std::io::{self, IsTerminal as _, Write as _};
-use std::os::fd::AsFd as _;
 use std::path::{Path, PathBuf};
 
 use bytesize::ByteSize;
@@ -9,25 +8,32 @@ use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 use serde::Serialize;
 use zephyrfs_client::{
-    ClientError, Exclusions, Files, GetOptions, LocalFiles, MAX_CHUNK, Moment, Outcome, RetrySafety,
+    ClientError, Exclusions, Files, GetOptions, LocalFiles, MAX_CHUNK, Moment, Outcome, Report, RetrySafety,
     StoreOptions, TransferError, escape,
 };
 
-use super::report;
+use super::input::Input;
+use super::{exclude_file, report};
 use crate::exit::CliError;
 use crate::key::KeyArgs;
 use crate::session::Session;
 use crate::{display, values};
 
 /// Path that stands for the standard input or output.
-const STANDARD: &str = "-";
+pub(super) const STANDARD: &str = "-";
+
+/// Maximum number of patterns that are reported as matching nothing.
+const MAX_UNUSED_SHOWN: usize = 10;
 
 /// Options of `file put`.
 #[derive(Debug, Args)]
 pub(crate) struct PutArgs {
-    /// Local files or folders; - for standard input
+    /// Local files or folders; - for standard input. With --run, a program and its arguments
     #[arg(required = true, value_name = "PATH")]
     paths: Vec<PathBuf>,
+    /// Run the command after --, and store its output only if it succeeds: --id db.sql --run -- pg_dump mydb
+    #[arg(long, conflicts_with_all = ["exclude", "exclude_from", "delete"])]
+    run: bool,
     /// File id [default: BLAKE3 hash of the content]; for a folder, the id prefix of its files [default: its name]
     #[arg(long, value_parser = values::id)]
     id: Option<String>,
@@ -37,6 +43,9 @@ pub(crate) struct PutArgs {
     /// Exclude paths that match a pattern, such as '*.tmp', cache/ or /notes.txt; can be repeated
     #[arg(long, value_name = "PATTERN")]
     exclude: Vec<String>,
+    /// Read patterns for --exclude from a file, one on each line; # starts a comment line. Can be repeated
+    #[arg(long, value_name = "FILE")]
+    exclude_from: Vec<PathBuf>,
     /// Mirror folders: delete stored files that are not in them. Never deletes excluded files, and deletes nothing after a failure
     #[arg(long)]
     delete: bool,
@@ -69,6 +78,57 @@ pub(crate) struct PutArgs {
     chunk_size: Option<ByteSize>,
 }
 
+impl PutArgs {
+    /// Returns the origin of the content, if that is a single stream.
+    fn input(&self) -> Option<Input<'_>> {
+        if self.run {
+            Some(Input::Command(&self.paths))
+        } else if self.paths == [Path::new(STANDARD)] {
+            Some(Input::Standard)
+        } else {
+            None
+        }
+    }
+
+    /// Returns the value of --id or --to.
+    fn target(&self) -> Option<&str> {
+        self.id.as_deref().or(self.to.as_deref())
+    }
+
+    fn exclusions(&self, session: &mut Session<'_>) -> Result<Exclusions, CliError> {
+        let standard = PathBuf::from(STANDARD);
+        if self.paths.contains(&standard) && self.exclude_from.contains(&standard) {
+            return Err(CliError::Local(
+                "standard input cannot have both the content and the patterns of --exclude-from".to_owned(),
+            ));
+        }
+        let mut patterns = self.exclude.clone();
+        for file in &self.exclude_from {
+            let found = exclude_file::read(file)?;
+            if found.is_empty() {
+                let notice = format!("--exclude-from {} has no patterns", file.display());
+                session.output.note(&display::escaped(&notice));
+            }
+            patterns.extend(found);
+        }
+        Ok(Exclusions::new(patterns)?)
+    }
+
+    fn store_options(&self) -> StoreOptions {
+        let mut options = StoreOptions::default();
+        options.durability = self.durability.map(usize::from);
+        options.chunk_size = self.chunk_size.map(|size| size.as_u64());
+        options.mirror = self.delete;
+        options.dry_run = self.dry_run;
+        options.keep_encrypted = !self.allow_unencrypted;
+        options.max_delete = self.max_delete;
+        options.verify = self.verify;
+        options.content_type.clone_from(&self.content_type);
+        options.metadata = self.metadata.iter().cloned().collect();
+        options
+    }
+}
+
 /// Parses a path that `get` can restore as part of a folder. A slash alone is the top folder.
 pub(super) fn stored_path(text: &str) -> Result<String, String> {
     let path = text.strip_prefix('/').unwrap_or(text);
@@ -97,7 +157,7 @@ pub(crate) struct GetArgs {
     /// File id, or the id prefix of a folder
     #[arg(value_parser = values::id)]
     pub(super) id: String,
-    /// Read the files of this moment: an age such as 10m, a local time such as '2030-01-31 14:30', or RFC 3339
+    /// Read the files of this moment: an age such as 10m, a local time such as 14:30, 'yesterday 14:30' or '2030-01-31 14:30', or RFC 3339. A day alone means its start
     #[arg(long, value_name = "TIME", value_parser = values::moment)]
     at: Option<Moment>,
     /// Read this version, from `file list --deleted`, without restoring it
@@ -138,69 +198,10 @@ pub(super) async fn put(mut args: PutArgs, session: &mut Session<'_>) -> Result<
         session.has_twin(id, id).await?;
     }
 
-    let exclusions = Exclusions::new(&args.exclude)?;
-    let streamed = args
-        .id
-        .as_deref()
-        .or(args.to.as_deref())
-        .filter(|id| args.paths == [Path::new(STANDARD)] && !id.is_empty() && !id.ends_with('/'));
-    let local = if streamed.is_some() {
-        LocalFiles::default()
-    } else {
-        find(&args, &exclusions)?
-    };
-    for pattern in exclusions.unused() {
-        session.output.note(&format!(
-            "--exclude {} matches nothing; write paths as they are below the stored folder",
-            display::escaped(pattern)
-        ));
-    }
-    let folders: Vec<String> = local.folders().map(str::to_owned).collect();
-    if args.delete && folders.is_empty() {
-        return Err(CliError::Local(
-            "--delete mirrors folders, but none of the paths is one".to_owned(),
-        ));
-    }
-    let mut options = StoreOptions::default();
-    options.durability = args.durability.map(usize::from);
-    options.chunk_size = args.chunk_size.map(|size| size.as_u64());
-    options.mirror = args.delete;
-    options.dry_run = args.dry_run;
-    options.keep_encrypted = !args.allow_unencrypted;
-    options.max_delete = args.max_delete;
-    options.verify = args.verify;
-    options.content_type = args.content_type;
-    options.metadata = args.metadata.into_iter().collect();
-    let store = async |files: Files| {
-        let Some(id) = streamed else {
-            return files
-                .with_confirmation(confirm_deletion)
-                .store(local, &options)
-                .await;
-        };
-        if args.id.is_none() {
-            files.check_name(id).await?;
-        }
-        let input = io::stdin()
-            .as_fd()
-            .try_clone_to_owned()
-            .map_err(|source| TransferError::Io {
-                action: "read the input".to_owned(),
-                source,
-            })?;
-        files
-            .put_stream(id, tokio::fs::File::from_std(input.into()), &options)
-            .await
-    };
-    let mut report = with_bar(session, &args.keys, store).await??;
-    let id = match (&args.paths[..], &folders[..], &report.changes[..]) {
-        ([_], [folder], _) => folder.clone(),
-        ([_], [], [file]) => file.id.clone(),
-        _ => args
-            .to
-            .clone()
-            .or(args.id.clone())
-            .unwrap_or_else(|| format!("{} paths", args.paths.len())),
+    let exclusions = args.exclusions(session)?;
+    let (id, mut report) = match args.input() {
+        Some(input) => put_input(input, &args, session).await?,
+        None => put_paths(&args, &exclusions, session).await?,
     };
     if report.has_misleading_id {
         report.notices.push(
@@ -233,6 +234,118 @@ pub(super) async fn put(mut args: PutArgs, session: &mut Session<'_>) -> Result<
     report::print(session, wording, &id, args.dry_run, report)
 }
 
+/// Stores standard input or the output of a command. Returns the id for the summary, and the report.
+async fn put_input(
+    input: Input<'_>,
+    args: &PutArgs,
+    session: &Session<'_>,
+) -> Result<(String, Report), CliError> {
+    if args.target().is_some_and(|id| id.is_empty() || id.ends_with('/')) {
+        return Err(unnamed_input().into());
+    }
+    if args.delete {
+        return Err(nothing_to_mirror());
+    }
+    let options = args.store_options();
+    let store = async |files: Files| -> Result<Report, CliError> {
+        let Some(id) = args.target() else {
+            let local = spool(input).await?;
+            return Ok(files.store(local, &options).await?);
+        };
+        if args.id.is_some() {
+            refuse_name_of_folder(&files, id, session).await?;
+        } else {
+            files.check_name(id).await?;
+        }
+        let storing = input.read(async |content| Box::pin(files.put_stream(id, content, &options)).await);
+        Ok(storing.await??)
+    };
+    let report = Box::pin(with_bar(session, &args.keys, store)).await??;
+    let stored_id = report.changes.first().map(|file| file.id.as_str());
+    let id = stored_id.or(args.target()).unwrap_or(STANDARD);
+    Ok((id.to_owned(), report))
+}
+
+/// Stores local files and folders. Returns the id for the summary, and the report.
+async fn put_paths(
+    args: &PutArgs,
+    exclusions: &Exclusions,
+    session: &mut Session<'_>,
+) -> Result<(String, Report), CliError> {
+    let local = find(args, exclusions).await?;
+    note_unused(exclusions, session);
+    let folders: Vec<String> = local.folders().map(str::to_owned).collect();
+    if args.delete && folders.is_empty() {
+        return Err(nothing_to_mirror());
+    }
+    let store = async |files: Files| {
+        if let Some(id) = &args.id
+            && folders.is_empty()
+            && !id.ends_with('/')
+        {
+            refuse_name_of_folder(&files, id, session).await?;
+        }
+        let files = files.with_confirmation(confirm_deletion);
+        files.store(local, &args.store_options()).await
+    };
+    let report = with_bar(session, &args.keys, store).await??;
+    let id = match (&args.paths[..], &folders[..], &report.changes[..]) {
+        ([_], [folder], _) => folder.clone(),
+        ([_], [], [file]) => file.id.clone(),
+        _ => args
+            .target()
+            .map_or_else(|| format!("{} paths", args.paths.len()), str::to_owned),
+    };
+    Ok((id, report))
+}
+
+fn unnamed_input() -> TransferError {
+    TransferError::Invalid(
+        "standard input and the output of --run have no name; specify the full id".to_owned(),
+    )
+}
+
+fn nothing_to_mirror() -> CliError {
+    CliError::Local("--delete mirrors folders, but none of the paths is one".to_owned())
+}
+
+/// Reads all input into a temporary file.
+async fn spool(input: Input<'_>) -> Result<LocalFiles, CliError> {
+    let spooling = input.read(async |content| LocalFiles::from_async_reader(content, None).await);
+    Ok(spooling.await??)
+}
+
+/// Refuses an explicit id that a stored folder has. A file that already shares the name may be replaced.
+async fn refuse_name_of_folder(files: &Files, id: &str, session: &Session<'_>) -> Result<(), TransferError> {
+    let is_folder = match files.exists(&format!("{id}/")).await {
+        // These credentials may only write.
+        Err(TransferError::Client(error)) if error.is_forbidden() => false,
+        exists => exists?,
+    };
+    if !is_folder || session.api().file_summary(id).await?.is_some() {
+        return Ok(());
+    }
+    Err(TransferError::Rejected(format!(
+        "{id}/ is a stored folder, so a file cannot have its name; use another name, such as {id}/NAME, or delete it first"
+    )))
+}
+
+fn note_unused(exclusions: &Exclusions, session: &mut Session<'_>) {
+    let mut unused = exclusions.unused();
+    for pattern in unused.by_ref().take(MAX_UNUSED_SHOWN) {
+        session.output.note(&format!(
+            "--exclude {} matches nothing; write paths as they are below the stored folder",
+            display::escaped(pattern)
+        ));
+    }
+    let hidden = unused.count();
+    if hidden > 0 {
+        session
+            .output
+            .note(&format!("{hidden} more patterns match nothing"));
+    }
+}
+
 /// Asks on a terminal. Scripts go ahead, unless they set a limit.
 pub(super) fn confirm_deletion(folder: &str, doomed: usize, stored: usize) -> bool {
     if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
@@ -249,7 +362,7 @@ pub(super) fn confirm_deletion(folder: &str, doomed: usize, stored: usize) -> bo
 }
 
 /// Finds the local files, and gives them their ids.
-fn find(args: &PutArgs, exclusions: &Exclusions) -> Result<LocalFiles, CliError> {
+async fn find(args: &PutArgs, exclusions: &Exclusions) -> Result<LocalFiles, CliError> {
     let is_single = args.paths.len() == 1;
     if args.id.is_some() && !is_single {
         return Err(CliError::Local(
@@ -263,14 +376,10 @@ fn find(args: &PutArgs, exclusions: &Exclusions) -> Result<LocalFiles, CliError>
             (_, Some(to)) if !is_single => Some(format!("{to}/")),
             _ => None,
         };
-        let id = args.id.as_deref().or(args.to.as_deref());
-        match (path == Path::new(STANDARD), folder) {
-            (true, Some(_)) => Err(TransferError::Invalid(
-                "standard input has no name; specify its full id".to_owned(),
-            )),
-            (true, None) => LocalFiles::from_reader(io::stdin().lock(), id),
-            (false, Some(folder)) => LocalFiles::find_for(path, &folder, exclusions),
-            (false, None) => LocalFiles::find_except(path, id, exclusions),
+        match folder {
+            Some(_) if path == Path::new(STANDARD) => Err(unnamed_input()),
+            Some(folder) => LocalFiles::find_for(path, &folder, exclusions),
+            None => LocalFiles::find_except(path, args.target(), exclusions),
         }
     };
     if let [path] = &args.paths[..] {
@@ -290,12 +399,16 @@ fn find(args: &PutArgs, exclusions: &Exclusions) -> Result<LocalFiles, CliError>
             name
         })
     };
-    Ok(LocalFiles::combine(
-        args.paths
-            .iter()
-            .filter(is_included)
-            .map(|path| (path.clone(), find_one(path))),
-    )?)
+    let mut all = Vec::new();
+    for path in args.paths.iter().filter(is_included) {
+        let found = if path == Path::new(STANDARD) && args.target().is_none() {
+            Ok(spool(Input::Standard).await?)
+        } else {
+            find_one(path)
+        };
+        all.push((path.clone(), found));
+    }
+    Ok(LocalFiles::combine(all)?)
 }
 
 /// Quotes a name for a shell.

@@ -190,3 +190,31 @@ async fn file_with_unknown_outcome_decides_the_exit_code_and_is_not_called_missi
     );
     assert!(!text.contains("nothing was changed"), "{text}");
 }
+
+#[test]
+fn each_failure_is_printed_once_with_its_name() {
+    let server = FakeServer::start([]);
+    let mut results = Vec::new();
+    let mut messages = Vec::new();
+    let mut session = session_with(&server, &mut results, &mut messages);
+    let failures = vec![
+        (
+            "a".to_owned(),
+            TransferError::NotFound("not a version".to_owned()),
+        ),
+        ("b".to_owned(), TransferError::Exists("b".into())),
+        ("c".to_owned(), TransferError::Rejected("over quota".to_owned())),
+    ];
+    let error = fail(&mut session, failures, 4, "written").unwrap_err();
+    drop(session);
+    assert_eq!(
+        (error.code(), error.to_string().as_str()),
+        (3, "3 of 4 files were not written")
+    );
+    assert_eq!(
+        String::from_utf8(messages).unwrap(),
+        "coordinator: a: not a version\n\
+         coordinator: cannot write b: it exists with different content; add --overwrite to replace it\n\
+         coordinator: c: over quota\n"
+    );
+}

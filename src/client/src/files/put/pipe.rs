@@ -50,6 +50,26 @@ impl<R: AsyncRead + Unpin> StreamSource for Pipe<R> {
     }
 }
 
+impl LocalFiles {
+    /// Like [`Self::from_reader`], without blocking.
+    ///
+    /// # Errors
+    /// `Io`.
+    pub async fn from_async_reader(
+        reader: impl AsyncRead + Unpin,
+        id: Option<&str>,
+    ) -> Result<Self, TransferError> {
+        let mut pipe = Pipe {
+            reader,
+            budget: Budget::new(BudgetSizes::COMMAND),
+            size: 0,
+            max_size: u64::MAX,
+        };
+        let whole = pipe.next_segment(u64::MAX).await?;
+        Ok(Self::spooled(whole.content, id))
+    }
+}
+
 impl Files {
     /// Stores all that a reader yields. The file appears only once the reader has ended without an error.
     ///

@@ -1,11 +1,13 @@
 //! Parsers for the values of options and arguments. Each error names the valid form.
 
+mod moment;
+
 use std::time::Duration;
 
 use bytesize::ByteSize;
-use chrono::{DateTime, FixedOffset, Local, NaiveDateTime};
-use zephyrfs_client::Moment;
 use zephyrfs_runtime::duration;
+
+pub use moment::moment;
 
 /// The highest limit that a server can be configured with (`limits.max_id_length`).
 const MAX_ID_BYTES: usize = 4096;
@@ -105,32 +107,6 @@ pub fn with_unit(text: &str) -> Result<Duration, String> {
     duration::parse(text).ok_or_else(hint)
 }
 
-/// Parses a time in RFC 3339, a local date with an optional time, or an age.
-pub fn moment(text: &str) -> Result<Moment, String> {
-    let text = text.trim();
-    if let Some(age) = duration::parse(text.trim_end_matches("ago")) {
-        return Ok(Moment::Ago(age));
-    }
-    let text = text.replacen('T', " ", usize::from(text.find('T') == Some(10)));
-    if let Ok(time) = text
-        .parse::<DateTime<FixedOffset>>()
-        .or_else(|_| DateTime::parse_from_str(&text, "%F %R%#z"))
-    {
-        return Ok(Moment::Time(time.into()));
-    }
-    let local = ["", ":00", " 00:00:00"]
-        .iter()
-        .find_map(|rest| NaiveDateTime::parse_from_str(&format!("{text}{rest}"), "%F %T%.f").ok());
-    let local = local.ok_or(
-        "write an age such as 10m, a local time such as '2030-01-31 14:30', or 2030-01-31T13:30:00Z",
-    )?;
-    let time = local
-        .and_local_timezone(Local)
-        .single()
-        .ok_or("the clocks were changed at this local time; add its offset, such as +01:00")?;
-    Ok(Moment::Time(time.into()))
-}
-
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
@@ -169,29 +145,6 @@ mod tests {
         }
         for text in ["0s", "1500ms", "2years", "soon"] {
             assert!(maintenance_duration(text).is_err(), "{text:?}");
-        }
-    }
-
-    #[test]
-    fn moment_is_an_age_or_a_time() {
-        use super::{Moment, moment};
-        assert_eq!(moment(" 10m ago"), Ok(Moment::Ago(Duration::from_mins(10))));
-        for text in [
-            "1970-01-02T00:00:00Z",
-            "1970-01-02 01:00:00+01:00",
-            "1970-01-02T00:00Z",
-        ] {
-            assert_eq!(
-                moment(text),
-                Ok(Moment::Time(std::time::UNIX_EPOCH + Duration::from_hours(24))),
-                "{text}"
-            );
-        }
-        for text in ["2030-01-31 00:00", "2030-01-31T00:00:00.0"] {
-            assert_eq!(moment(text).unwrap(), moment("2030-01-31").unwrap());
-        }
-        for text in ["", "10", "yesterday", "2030-02-30", "-5m"] {
-            assert!(moment(text).is_err(), "{text}");
         }
     }
 }
