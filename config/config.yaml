@@ -51,6 +51,9 @@ http:
   # listen_address: 127.0.0.1
   # Origins of web pages that may call the REST API. "*" allows all, an empty list none.
   cors_origins: ["*"]
+  # Without authentication, the REST API and the health port answer only under these host names, localhost and IP addresses
+  # (HTTP_ALLOWED_HOSTS). This keeps out foreign web pages. Default: all names.
+  # allowed_hosts: [coordinator.example]
   # Proxies whose X-Forwarded-For header identifies the client in the audit log.
   # trusted_proxies: [10.0.0.1]
 

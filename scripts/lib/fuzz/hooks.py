@@ -31,6 +31,7 @@ def before_call(context: Any, case: Any, kwargs: dict[str, Any]) -> None:
         make_chunks_unique(case.body)
     if case.operation.path.endswith("/policies"):
         # A change needs a setting, and the limits of these are not in the schema.
+        case.body.setdefault("prefix", "")
         case.body["copies"] = (case.body.get("copies") or 0) % 4
         case.body["encryption"] = "optional" if case.body.get("encryption") else ""
         for lifetime in ["keep_deleted", "expire_after"]:

@@ -8,6 +8,7 @@ mod batched_writes;
 pub mod connections;
 mod convert;
 pub mod error;
+pub mod foreign_hosts;
 pub mod freshness;
 pub mod grpc;
 pub mod health;

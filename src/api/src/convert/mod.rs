@@ -60,7 +60,7 @@ mod why;
 mod windows;
 
 pub(crate) use cluster::cluster_status;
-pub(crate) use policies::policy_removal;
+pub(crate) use policies::{check_expiry_has_prefix, policy_removal};
 pub(crate) use windows::acknowledgement;
 
 /// Like `From`, which this crate cannot implement for two types of other crates.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use zephyrfs_core::units::Millis;
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::duration;
-use zephyrfs_service::{ChangedPolicy, PolicyDetails, PolicyEffect};
+use zephyrfs_service::{ChangedPolicy, InvalidField, PolicyDetails, PolicyEffect, ServiceError};
 
 use crate::convert::Convert;
 
@@ -98,4 +98,14 @@ pub(crate) const fn policy_removal(prefix: String, dry_run: bool) -> wire::SetPo
         expire_after: Some(String::new()),
         dry_run,
     }
+}
+
+/// Checks a change that has arrived over gRPC, where a forgotten prefix looks like an empty one.
+pub(crate) fn check_expiry_has_prefix(change: &wire::SetPolicyRequest) -> Result<(), ServiceError> {
+    let sets_expiry = change.expire_after.as_ref().is_some_and(|age| !age.is_empty());
+    if sets_expiry && change.prefix.is_empty() {
+        let problem = "is required with expire_after; send \"/\" to let all files expire";
+        return Err(InvalidField::new("prefix", problem).into());
+    }
+    Ok(())
 }

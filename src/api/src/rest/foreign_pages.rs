@@ -1,4 +1,4 @@
-//! Refuses writes from web pages of foreign origins.
+//! Refuses requests from web pages of foreign origins.
 //!
 //! CORS only hides responses from such pages. A form or a simple request still arrives, with the network access of the
 //! person who has the page open.
@@ -9,6 +9,7 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use zephyrfs_server::http::AllowedHosts;
 
 use super::api_error::ApiError;
 use super::cors::allows_all;
@@ -16,9 +17,39 @@ use super::cors::allows_all;
 /// Set by browsers, but only for HTTPS and localhost. Pages cannot change it.
 const FETCH_SITE: &str = "sec-fetch-site";
 
+/// The web pages that may use the API.
+#[derive(Clone, Debug)]
+pub(super) struct Pages {
+    writers: Writers,
+    /// Narrows the origin `*`. Otherwise a foreign page would need no host name: it could call 127.0.0.1 directly.
+    hosts: AllowedHosts,
+}
+
+impl Pages {
+    pub(super) fn new(origins: &[String], need_credentials: bool, hosts: AllowedHosts) -> Self {
+        Self {
+            writers: Writers::new(origins, need_credentials),
+            hosts: if allows_all(origins) {
+                hosts
+            } else {
+                AllowedHosts::default()
+            },
+        }
+    }
+
+    /// Returns true if a page must neither read nor write.
+    fn exclude(&self, headers: &HeaderMap) -> bool {
+        let Some(origin) = headers.get(header::ORIGIN) else {
+            return false;
+        };
+        let origin = origin.to_str().unwrap_or_default();
+        !self.hosts.includes_origin(origin) && is_from_other_origin(headers)
+    }
+}
+
 /// Origins whose pages may write.
 #[derive(Clone, Debug)]
-pub(super) enum Writers {
+enum Writers {
     All,
     /// These, and pages of this server.
     Only(Arc<[String]>),
@@ -27,7 +58,7 @@ pub(super) enum Writers {
 impl Writers {
     /// `["*"]` stands for all origins, but not if clients need credentials: browsers would add them to requests of every
     /// page.
-    pub(super) fn new(origins: &[String], need_credentials: bool) -> Self {
+    fn new(origins: &[String], need_credentials: bool) -> Self {
         match (allows_all(origins), need_credentials) {
             (true, false) => Self::All,
             (true, true) => Self::Only(Arc::default()),
@@ -40,40 +71,47 @@ impl Writers {
         let Self::Only(origins) = self else {
             return false;
         };
-        // Text that is no ASCII equals nothing below.
-        let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or_default());
-        let origin = text(header::ORIGIN.as_str());
-        if origin.is_some_and(|origin| origins.iter().any(|allowed| allowed == origin)) {
-            return false;
-        }
-        if let Some(site) = text(FETCH_SITE) {
-            return !matches!(site, "same-origin" | "none");
-        }
-        let host = text(header::HOST.as_str()).unwrap_or_default();
-        let is_own = |origin: &str| {
-            let origin_host = origin.split_once("://").map(|(_, host)| host);
-            origin_host.is_some_and(|origin_host| origin_host.eq_ignore_ascii_case(host))
-        };
-        origin.is_some_and(|origin| !is_own(origin))
+        let origin = headers.get(header::ORIGIN);
+        let is_listed = origin.is_some_and(|origin| origins.iter().any(|allowed| origin == allowed));
+        !is_listed && is_from_other_origin(headers)
     }
 }
 
-/// Middleware that refuses writes from pages of foreign origins.
+/// Returns true if a request comes from a page that this server has not served.
+fn is_from_other_origin(headers: &HeaderMap) -> bool {
+    // Text that is no ASCII equals nothing below.
+    let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or_default());
+    if let Some(site) = text(FETCH_SITE) {
+        return !matches!(site, "same-origin" | "none");
+    }
+    let host = text(header::HOST.as_str()).unwrap_or_default();
+    let is_own = |origin: &str| {
+        let origin_host = origin.split_once("://").map(|(_, host)| host);
+        origin_host.is_some_and(|origin_host| origin_host.eq_ignore_ascii_case(host))
+    };
+    text(header::ORIGIN.as_str()).is_some_and(|origin| !is_own(origin))
+}
+
+/// Middleware that refuses requests from pages of foreign origins.
 pub(super) async fn refuse_foreign_pages(
-    State(writers): State<Writers>,
+    State(pages): State<Pages>,
     request: Request,
     next: Next,
 ) -> Response {
     let is_read = matches!(*request.method(), Method::GET | Method::HEAD | Method::OPTIONS);
-    if is_read || !writers.exclude(request.headers()) {
+    let forbidden = if pages.exclude(request.headers()) {
+        "use this coordinator, because http.allowed_hosts does not list their name"
+    } else if !is_read && pages.writers.exclude(request.headers()) {
+        "change data"
+    } else {
         return next.run(request).await;
-    }
+    };
     let origin = request.headers().get(header::ORIGIN);
     let origin = origin.map_or("another site".into(), |origin| {
         String::from_utf8_lossy(origin.as_bytes())
     });
     let details = format!(
-        "web pages of {origin} must not change data; to allow it, add the origin to http.cors_origins"
+        "web pages of {origin} must not {forbidden}; to allow it, add the origin to http.cors_origins"
     );
     ApiError::new(StatusCode::FORBIDDEN, "foreign origin", details).into_response()
 }

@@ -12,15 +12,15 @@ use tokio_util::sync::CancellationToken;
 use tower::Layer as _;
 use utoipa::openapi::OpenApi;
 use utoipa_axum::router::OpenApiRouter;
-use zephyrfs_server::http::{self, ServerOptions};
+use zephyrfs_server::http::{self, AllowedHosts, ServerOptions};
 use zephyrfs_service::Service;
 
 use super::access::{RouteAccess, check_access};
 use super::cors::{self, OriginError};
 use super::fallback::{reject_long_targets, unknown_method, unknown_route};
-use super::foreign_pages::{Writers, refuse_foreign_pages};
+use super::foreign_pages::{Pages, refuse_foreign_pages};
 use super::memory::count_memory;
-use super::request::{receive, set_deadline};
+use super::request::{declared_routes, receive, set_deadline};
 use super::response::add_leader_header;
 use super::routes::{
     admin, checks, chunks, cluster, deletions, files, folders, network, node_states, nodes, policies, repair,
@@ -30,6 +30,7 @@ use super::slow::follow_request;
 use super::state::RestState;
 use super::{openapi, page};
 use crate::auth::Gate;
+use crate::foreign_hosts::refuse_foreign_hosts;
 use crate::health::HealthChecks;
 use crate::memory::BodyMemory;
 use crate::metrics::{Metrics, count_rest_request};
@@ -67,6 +68,7 @@ impl Rest {
             body_memory,
             request_timeout,
             cors_origins,
+            allowed_hosts,
         } = options;
         let cors = cors::layer(&cors_origins)?;
         let (router, mut description) = described_routes();
@@ -74,6 +76,7 @@ impl Rest {
         let access = RouteAccess::new(gate.clone(), &description);
         let state = RestState {
             service,
+            routes: Arc::new(declared_routes(&description)),
             health,
             max_body_size,
             request_timeout,
@@ -94,10 +97,11 @@ impl Rest {
             .layer(from_fn(reject_long_targets))
             .layer(from_fn_with_state(state, add_leader_header))
             .layer(from_fn_with_state(
-                Writers::new(&cors_origins, gate.is_enforced()),
+                Pages::new(&cors_origins, gate.is_enforced(), allowed_hosts.clone()),
                 refuse_foreign_pages,
             ))
             .layer(cors)
+            .layer(from_fn_with_state(allowed_hosts, refuse_foreign_hosts))
             .layer(from_fn(follow_request))
             .layer(from_fn_with_state(metrics, count_rest_request));
         // Routes are found before the layers of a router run, so this is a router around it.
@@ -177,6 +181,8 @@ pub struct RestOptions {
     pub request_timeout: Duration,
     /// Origins whose pages may call the API. `["*"]` allows all origins, an empty list none.
     pub cors_origins: Vec<String>,
+    /// Host names under which the API answers.
+    pub allowed_hosts: AllowedHosts,
 }
 
 impl Default for RestOptions {
@@ -189,6 +195,7 @@ impl Default for RestOptions {
             body_memory: BodyMemory::default(),
             request_timeout: Duration::from_secs(30),
             cors_origins: vec!["*".to_owned()],
+            allowed_hosts: AllowedHosts::default(),
         }
     }
 }

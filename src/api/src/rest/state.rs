@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use zephyrfs_server::parameters::Routes;
 use zephyrfs_service::Service;
 
 use crate::auth::Gate;
@@ -12,6 +13,8 @@ use crate::health::HealthChecks;
 #[derive(Clone)]
 pub(super) struct RestState {
     pub(super) service: Arc<Service>,
+    /// The parameters that each route reads.
+    pub(super) routes: Arc<Routes>,
     /// Health checks for `/health`.
     pub(super) health: HealthChecks,
     /// Maximum size of a request body in bytes.

@@ -3,11 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::middleware::from_fn_with_state;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use zephyrfs_api::BodyMemory;
 use zephyrfs_api::auth::Gate;
 use zephyrfs_api::connections::incoming;
+use zephyrfs_api::foreign_hosts::refuse_foreign_hosts;
 use zephyrfs_api::grpc::{self, ServeError};
 use zephyrfs_api::health::{self, HealthChecks, Lifecycle, Watchdog};
 use zephyrfs_api::metrics::{CertificateMetrics, DiskMetrics, GrpcRequestsLayer, Metrics, Stalls};
@@ -83,7 +85,9 @@ impl<'c> Parts<'c> {
         } else {
             None
         };
-        let app = health::router(self.checks.clone(), metrics, self.gate.clone());
+        let hosts = settings::allowed_hosts(self.config, &self.gate);
+        let app = health::router(self.checks.clone(), metrics, self.gate.clone())
+            .layer(from_fn_with_state(hosts, refuse_foreign_hosts));
         let options = settings::health_options(self.config, self.connections.probes, &self.tls);
         let stop = self.tasks.after_apis.stop_token();
         self.tasks

@@ -13,7 +13,7 @@ use zephyrfs_postgres::PasswordFile;
 use zephyrfs_raft::{
     Clock, Files, Formation, Grpc, NoTransport, Options, Peer, StartError, Threads, Timing, Transport,
 };
-use zephyrfs_server::http::ServerOptions;
+use zephyrfs_server::http::{AllowedHosts, ServerOptions};
 use zephyrfs_service::{Limits, Settings};
 use zephyrfs_tls::{Acceptor, Port};
 
@@ -237,6 +237,7 @@ pub(super) fn rest_options(
     body_memory: BodyMemory,
 ) -> rest::RestOptions {
     rest::RestOptions {
+        allowed_hosts: allowed_hosts(config, &gate),
         gate,
         open_addresses,
         server: server_options(config, "rest", max_connections, tls.acceptor(Port::Http)),
@@ -245,6 +246,18 @@ pub(super) fn rest_options(
         request_timeout: config.limits.request_timeout,
         cors_origins: config.http.cors_origins.clone(),
     }
+}
+
+/// Returns the host names under which the HTTP ports answer.
+///
+/// Unlike a gateway, a coordinator on a loopback address allows all names by default, because proxies pass on their own.
+pub(super) fn allowed_hosts(config: &Config, gate: &Gate) -> AllowedHosts {
+    let names = &config.http.allowed_hosts;
+    // A foreign page has no credentials.
+    if names.is_empty() || gate.is_enforced() {
+        return AllowedHosts::default();
+    }
+    AllowedHosts::only(names)
 }
 
 /// Returns the options of the health server.

@@ -20,7 +20,10 @@ pub(crate) fn is_secret(kind: &Kind) -> bool {
 
 /// Returns true for lists, whose value can be empty.
 pub(crate) fn is_list(kind: &Kind) -> bool {
-    matches!(kind, Kind::Addresses | Kind::CorsOrigins | Kind::IpAddresses)
+    matches!(
+        kind,
+        Kind::Addresses | Kind::CorsOrigins | Kind::IpAddresses | Kind::HostNames
+    )
 }
 
 /// Parses a YAML value. Returns `None` if it is invalid.
@@ -82,7 +85,9 @@ pub(crate) fn parse(kind: &Kind, text: &str) -> Option<Value> {
             .parse::<HostPort>()
             .ok()
             .map(|address| Value::Text(address.to_string())),
-        Kind::Addresses | Kind::CorsOrigins | Kind::IpAddresses => list(kind, text.split(',')),
+        Kind::Addresses | Kind::CorsOrigins | Kind::IpAddresses | Kind::HostNames => {
+            list(kind, text.split(','))
+        }
     }
 }
 
@@ -117,6 +122,7 @@ pub(crate) fn expected(kind: &Kind) -> String {
             Kind::BackupLocation => "a directory, or a bucket such as s3://bucket/folder".to_owned(),
             Kind::Word => "a word without spaces".to_owned(),
             Kind::IpAddresses => "IP addresses such as 10.0.0.1,10.0.0.2".to_owned(),
+            Kind::HostNames => "`*`, or host names without a port, such as localhost,files.example.org".to_owned(),
             Kind::CorsOrigins => "only `*`, or origins such as https://console.example.org".to_owned(),
         }
 }
@@ -128,7 +134,7 @@ fn integer_limits(kind: &Kind) -> Option<RangeInclusive<u64>> {
         Kind::Boolean | Kind::Ratio { .. } | Kind::Duration { .. } | Kind::Path | Kind::Name => None,
         Kind::DatabaseUrl | Kind::Password | Kind::Choice(_) | Kind::Address | Kind::Addresses => None,
         Kind::IpAddress | Kind::IpAddresses | Kind::CorsOrigins | Kind::Issuer | Kind::Word => None,
-        Kind::BackupLocation | Kind::ServerUrl => None,
+        Kind::BackupLocation | Kind::ServerUrl | Kind::HostNames => None,
     }
 }
 
@@ -145,6 +151,7 @@ fn list<'t>(kind: &Kind, items: impl Iterator<Item = &'t str>) -> Option<Value> 
     let valid = match kind {
         Kind::Addresses => items.iter().all(|item| item.parse::<HostPort>().is_ok()),
         Kind::IpAddresses => items.iter().all(|item| item.parse::<IpAddr>().is_ok()),
+        Kind::HostNames => items.iter().all(|item| item == "*" || is_host_name(item)),
         Kind::CorsOrigins => items == ["*"] || items.iter().all(|item| is_cors_origin(item)),
         Kind::Boolean | Kind::Port | Kind::Count { .. } | Kind::Bytes { .. } | Kind::Ratio { .. } => false,
         Kind::Duration { .. } | Kind::Path | Kind::Name | Kind::Issuer | Kind::Word => false,

@@ -156,6 +156,8 @@ section! {
         listen_address: Option<IpAddr> = optional(Kind::IpAddress).derived("all addresses"),
         /// origins whose web pages may call the REST API; `*` allows all, an empty list none
         cors_origins: Vec<String> = default("*", Kind::CorsOrigins),
+        /// host names under which the REST API and the health port answer unless `auth.mode` is `enforce`, besides `localhost` and IP addresses; empty or `*` allows all
+        allowed_hosts: Vec<String> = optional(Kind::HostNames).env("HTTP_ALLOWED_HOSTS"),
         /// IP addresses of proxies whose `X-Forwarded-For` header identifies the client in the audit log
         trusted_proxies: Vec<IpAddr> = optional(Kind::IpAddresses),
     }

@@ -208,7 +208,12 @@ impl Policies {
 
     /// Returns a prefix as its policy spells it, if it has one.
     pub fn spelling_of(&self, prefix: &str) -> String {
-        let mut all = [prefix.to_owned()].into_iter().chain(Self::spellings(prefix));
+        let spellings = match prefix {
+            // Both stand for all files.
+            "" | "/" => vec![String::new(), "/".to_owned()],
+            _ => Self::spellings(prefix),
+        };
+        let mut all = [prefix.to_owned()].into_iter().chain(spellings);
         all.find(|spelling| self.0.contains_key(spelling))
             .unwrap_or_else(|| prefix.to_owned())
     }

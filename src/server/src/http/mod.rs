@@ -6,10 +6,12 @@
 mod client_stream;
 mod connection;
 mod header_timer;
+mod hosts;
 mod options;
 mod serve;
 mod slots;
 mod unread_body;
 
+pub use hosts::{AllowedHosts, ForeignHost};
 pub use options::ServerOptions;
 pub use serve::serve;

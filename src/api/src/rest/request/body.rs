@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use axum::body::{Body, Bytes};
 use axum::extract::{FromRequest, Request, State};
+use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode, header};
 use http_body::Body as _;
 use http_body_util::BodyExt as _;
@@ -15,11 +16,9 @@ use zephyrfs_service::{Scope, ServiceError};
 use zephyrfs_trace::{Stage, StageTimer};
 
 use super::deadline::Deadline;
-use super::outline;
-
-use super::{json, safeguards};
+use super::json;
 use crate::auth::Operation;
-use crate::memory::{Reservation, SMALL_BODY};
+use crate::memory::{Reservation, SMALL_BODY, max_entries};
 use crate::rest::api_error::ApiError;
 use crate::rest::dto::Object;
 use crate::rest::state::RestState;
@@ -61,20 +60,24 @@ const MAX_DESCRIBED: usize = 500;
 #[derive(Clone)]
 struct Received(Bytes);
 
-/// Middleware that reads and checks the body of each write, also if its route takes none.
+/// Middleware that checks the parameters of each request, and reads and checks its body, also if its route takes none.
 pub(in crate::rest) async fn receive(
     State(state): State<RestState>,
     request: Request,
 ) -> Result<Request, ApiError> {
-    if request.method().is_safe() {
-        return Ok(request);
-    }
     let (mut parts, body) = request.into_parts();
     let operation = *parts
         .extensions
         .get::<Operation>()
         .ok_or(ServiceError::Internal)?;
-    safeguards::check_head(operation, &parts)?;
+    // The status page and the probe have no parameters, and other programs add theirs to these addresses.
+    if parts.method.is_safe() && operation.permission.is_nothing() {
+        return Ok(Request::from_parts(parts, body));
+    }
+    state.routes.check_head(&parts)?;
+    if parts.method.is_safe() && body.is_end_stream() {
+        return Ok(Request::from_parts(parts, body));
+    }
     let Deadline(deadline) = Deadline::of(&parts, &state);
     let announced = body.size_hint().exact().unwrap_or(0);
     if announced > state.max_body_size as u64 {
@@ -89,10 +92,18 @@ pub(in crate::rest) async fn receive(
     drop(receiving);
     // The parser reports a wrong encoding.
     if let Ok(text) = text::decode(&bytes) {
-        outline::walk(&text, |field| safeguards::check_field(operation, &field))?;
+        state
+            .routes
+            .check_body(&parts, &text, max_entries(text.len() as u64))?;
     }
     parts.extensions.insert(Received(bytes));
     Ok(Request::from_parts(parts, Body::empty()))
+}
+
+/// Parses the body as a second type. `None` if it is invalid, which [`JsonBody`] reports.
+pub(in crate::rest) fn peek<T: DeserializeOwned>(parts: &Parts) -> Option<T> {
+    let Received(bytes) = parts.extensions.get()?;
+    json::read(bytes).ok()
 }
 
 /// Parses the received body. `None` if it is empty.

@@ -5,14 +5,14 @@ mod condition;
 mod context;
 mod deadline;
 mod json;
-mod outline;
 mod query;
 mod safeguards;
 
-pub(super) use body::{JsonBody, OptionalJsonBody, receive};
+pub(super) use body::{JsonBody, OptionalJsonBody, peek, receive};
 pub(super) use condition::{Condition, ConditionParams};
 pub(super) use context::{
     BatchIdempotencyParams, FreshnessParams, IdempotencyParams, ReadContext, WriteContext,
 };
 pub(super) use deadline::{ClientDeadline, Deadline, set_deadline};
 pub(super) use query::{FromQuery, PathId, Query, QueryPairs};
+pub(super) use safeguards::declared_routes;

@@ -1,4 +1,4 @@
-//! Parses queries. Parameters that no handler reads are ignored.
+//! Parses queries. `safeguards` decides about the parameters that no handler reads.
 
 use std::ops::RangeInclusive;
 
@@ -10,7 +10,7 @@ use zephyrfs_service::Limits;
 use crate::rest::api_error::ApiError;
 use crate::rest::state::RestState;
 
-/// Extracts a type from the query. Unknown parameters are ignored.
+/// Extracts a type from the query.
 pub(in crate::rest) struct Query<Q>(pub(in crate::rest) Q);
 
 /// A type that can be parsed from a query.
@@ -42,7 +42,7 @@ impl<'a> QueryPairs<'a> {
     }
 
     /// Returns the names and values as they were sent.
-    pub(super) fn encoded(self) -> impl Iterator<Item = (&'a str, &'a str)> {
+    fn encoded(self) -> impl Iterator<Item = (&'a str, &'a str)> {
         let pairs = self
             .0
             .split('&')
@@ -56,18 +56,6 @@ impl<'a> QueryPairs<'a> {
             .filter(|(key, _)| decode(key).is_some_and(|key| key == name))
             .map(|(_, value)| decode(value).ok_or_else(|| ApiError::invalid(format!("{name}: is not UTF-8"))))
             .collect()
-    }
-
-    /// Rejects all parameters but these, where a misspelled one must not go unnoticed.
-    pub(in crate::rest) fn allow_only(&self, names: &[&str]) -> Result<(), ApiError> {
-        let keys = self.encoded().map(|(key, _)| key);
-        let mut others = keys.filter(|key| !decode(key).is_some_and(|key| names.contains(&key.as_str())));
-        others.next().map_or(Ok(()), |key| {
-            Err(ApiError::invalid(format!(
-                "{key}: is not a parameter; use {}",
-                names.join(", ")
-            )))
-        })
     }
 
     /// Returns the value of a parameter that may be given once.

@@ -1,136 +1,139 @@
-//! Refuses writes that ask for a safeguard which their route lacks. Ignoring it would do more than the client has asked for.
-//! Other unknown fields, parameters and headers are ignored.
+//! Tells [`zephyrfs_server::parameters`] which names each route reads. They come from the OpenAPI description, so a handler
+//! declares them only once.
 
-use axum::http::request::Parts;
+use axum::http::{Method, StatusCode};
+use utoipa::openapi::path::{Operation as Described, ParameterIn};
+use utoipa::openapi::schema::{AdditionalProperties, ArrayItems};
+use utoipa::openapi::{Object, OpenApi, RefOr, Schema};
+use zephyrfs_server::parameters::{ParameterError, Place, Route, Routes};
+use zephyrfs_tls::Permission;
 
-use super::outline::Field;
-use super::query::QueryPairs;
-use crate::auth::Operation;
+use crate::auth::{Operation, rpc_name};
 use crate::rest::api_error::ApiError;
 
-/// Names for a dry run and for conditions, in our API and in others. Case, `-` and `_` do not matter.
-const DRY_RUNS: [&str; 8] = [
-    "dryrun",
-    "dry",
-    "preview",
-    "simulate",
-    "validateonly",
-    "checkonly",
-    "whatif",
-    "noop",
-];
-const CONDITIONS: [&str; 9] = [
-    "replaces",
-    "ifmatch",
-    "ifnonematch",
-    "ifnotexists",
-    "ifunmodifiedsince",
-    "expectedhash",
-    "noclobber",
-    "nooverwrite",
-    "createonly",
+/// These refuse all unknown query parameters. Ignoring one could grant more access than the caller meant, remove another
+/// policy, or approve the stop of fewer nodes.
+const STRICT_OPERATIONS: [&str; 5] = [
+    "CreateToken",
+    "CreateInvitation",
+    "IssueTickets",
+    "RemovePolicy",
+    "CheckStop",
 ];
 
-/// Place of a name in a request.
-#[derive(Clone, Copy)]
-enum Place<'t> {
-    Header,
-    Query,
-    /// As [`Field::list`].
-    Body(&'t str),
+/// Returns the declarations of all routes.
+pub(in crate::rest) fn declared_routes(description: &OpenApi) -> Routes {
+    let mut routes = Vec::new();
+    for (path, item) in &description.paths.paths {
+        for (method, described) in [
+            (Method::GET, &item.get),
+            (Method::PUT, &item.put),
+            (Method::POST, &item.post),
+            (Method::PATCH, &item.patch),
+            (Method::DELETE, &item.delete),
+        ] {
+            if let Some(described) = described {
+                let route = with_operation(Route::new(method, path), described);
+                let route = with_parameters(route, described);
+                routes.push(with_body(route, described, description));
+            }
+        }
+    }
+    routes.into_iter().collect()
 }
 
-fn is_supported(operation: Operation, place: Place<'_>, name: &str) -> bool {
-    matches!(
-        (operation.name, place, name),
-        (
-            "RegisterFile" | "RegisterFiles" | "DeleteFile",
-            Place::Header,
-            "if-match" | "if-none-match"
-        ) | (
-            "RegisterFile" | "RestoreFile" | "ComposeFile",
-            Place::Body(""),
-            "replaces"
-        ) | ("RegisterFiles", Place::Body("files"), "replaces")
-            | (
-                "BeginUploads" | "CommitUploads",
-                Place::Body("uploads"),
-                "replaces"
-            )
-            | ("SetPolicy" | "ComposeFile", Place::Body(""), "dry_run")
-            | ("RemovePolicy", Place::Query, "dry_run")
+fn with_operation(mut route: Route, described: &Described) -> Route {
+    let id = described.operation_id.as_deref().unwrap_or_default();
+    let operation = Operation::of_rpc(&rpc_name(id));
+    if operation.is_read() {
+        route = route.into_read();
+    }
+    if operation.permission == Permission::ActForNode {
+        route = route.into_report();
+    }
+    if STRICT_OPERATIONS.contains(&operation.name) {
+        route = route.with_strict_query();
+    }
+    route
+}
+
+fn with_parameters(mut route: Route, described: &Described) -> Route {
+    for parameter in described.parameters.iter().flatten() {
+        let RefOr::T(parameter) = parameter else { continue };
+        let place = match parameter.parameter_in {
+            ParameterIn::Query => Place::Query,
+            ParameterIn::Header => Place::Header,
+            _ => continue,
+        };
+        route = route.with(place, &[&parameter.name]);
+    }
+    route
+}
+
+fn with_body(mut route: Route, described: &Described, description: &OpenApi) -> Route {
+    let Some(RefOr::T(body)) = &described.request_body else {
+        return route;
+    };
+    let schemas = body.content.values().filter_map(|content| match content {
+        RefOr::T(content) => content.schema.as_ref(),
+        RefOr::Ref(_) => None,
+    });
+    let objects = schemas.flat_map(|schema| objects_in(schema, description));
+    for (name, schema) in objects.flat_map(|object| &object.properties) {
+        route = route.with(Place::Body(""), &[name]);
+        for inner in objects_in(schema, description) {
+            if is_map(inner) {
+                route = route.with_map(name);
+            }
+            for inner_name in inner.properties.keys() {
+                route = route.with(Place::Body(name), &[inner_name]);
+            }
+        }
+    }
+    route
+}
+
+/// Returns the objects that a schema permits, directly or as the entries of a list.
+fn objects_in<'d>(schema: &'d RefOr<Schema>, description: &'d OpenApi) -> Vec<&'d Object> {
+    let parts: Vec<&RefOr<Schema>> = match schema {
+        RefOr::T(Schema::Object(object)) => return vec![object],
+        RefOr::T(Schema::Array(array)) => match &array.items {
+            ArrayItems::RefOrSchema(entry) => vec![entry],
+            ArrayItems::False => Vec::new(),
+        },
+        RefOr::T(Schema::OneOf(choice)) => choice.items.iter().collect(),
+        RefOr::T(Schema::AnyOf(choice)) => choice.items.iter().collect(),
+        RefOr::T(Schema::AllOf(all)) => all.items.iter().collect(),
+        RefOr::T(_) => Vec::new(),
+        RefOr::Ref(reference) => {
+            let name = reference.ref_location.rsplit('/').next().unwrap_or_default();
+            let components = description.components.iter();
+            components
+                .filter_map(|components| components.schemas.get(name))
+                .collect()
+        }
+    };
+    parts
+        .into_iter()
+        .flat_map(|part| objects_in(part, description))
+        .collect()
+}
+
+fn is_map(object: &Object) -> bool {
+    !matches!(
+        object.additional_properties.as_deref(),
+        None | Some(AdditionalProperties::FreeForm(false))
     )
 }
 
-/// Checks the query and the headers.
-pub(super) fn check_head(operation: Operation, head: &Parts) -> Result<(), ApiError> {
-    for (name, value) in &head.headers {
-        check(
-            operation,
-            Place::Header,
-            name.as_str(),
-            value.to_str().unwrap_or_default(),
-        )?;
-    }
-    for (name, value) in QueryPairs::new(head.uri.query().unwrap_or_default()).encoded() {
-        // It may be meant to limit the access.
-        if matches!(
-            operation.name,
-            "CreateToken" | "CreateInvitation" | "IssueTickets"
-        ) {
-            return Err(ApiError::invalid(format!(
-                "{name}: is not a parameter; send all fields in the body"
-            )));
+impl From<ParameterError> for ApiError {
+    fn from(error: ParameterError) -> Self {
+        let details = error.to_string();
+        match error {
+            ParameterError::Unsupported { .. } => Self::invalid(details),
+            ParameterError::TooManyEntries { .. } => {
+                Self::new(StatusCode::PAYLOAD_TOO_LARGE, "request too large", details)
+            }
         }
-        check(operation, Place::Query, name, value)?;
     }
-    Ok(())
-}
-
-/// Checks a field of the body.
-pub(super) fn check_field(operation: Operation, field: &Field<'_>) -> Result<(), ApiError> {
-    check(operation, Place::Body(field.list), field.name, field.value)
-}
-
-fn check(operation: Operation, place: Place<'_>, name: &str, value: &str) -> Result<(), ApiError> {
-    let is_one_of = |words: &[&str]| {
-        let letters = name
-            .trim_start_matches("x-")
-            .bytes()
-            .filter(|byte| !b"-_".contains(byte))
-            .map(|byte| byte.to_ascii_lowercase());
-        words.iter().any(|word| letters.clone().eq(word.bytes()))
-    };
-    let says = |words: &[&str]| {
-        let word = value
-            .trim_start()
-            .split([',', '&', '}', ' ', '\t', '\r', '\n'])
-            .next()
-            .unwrap_or_default();
-        words
-            .iter()
-            .any(|other| word.trim_matches('"').eq_ignore_ascii_case(other))
-    };
-    let is_deletion = operation.name == "DeleteFile" && !matches!(place, Place::Header);
-    let (is_wanted, advice) = if is_one_of(&DRY_RUNS) {
-        (
-            !says(&["false", "0", "no", "null"]),
-            "only policies and compositions have `dry_run`: in the body of POST, or in the query of DELETE",
-        )
-    } else {
-        let is_condition = is_one_of(&CONDITIONS)
-            || is_deletion && is_one_of(&["version", "versionid", "uploadid", "hash", "filehash"]);
-        let is_wanted = is_condition && !says(&["false", "null"])
-            || is_one_of(&["overwrite", "replace"]) && !says(&["true", "1", "yes", "null"]);
-        (
-            is_wanted,
-            "conditions are supported only for files: as the field `replaces` of a file, or as the header If-Match of a registration or deletion",
-        )
-    };
-    if !is_wanted || operation.is_read() || is_supported(operation, place, name) {
-        return Ok(());
-    }
-    Err(ApiError::invalid(format!(
-        "{name:.100}: is not supported here, so nothing was changed; {advice}"
-    )))
 }

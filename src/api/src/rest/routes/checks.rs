@@ -79,8 +79,6 @@ struct StopParams {
 
 impl FromQuery for StopParams {
     fn from_query(pairs: &QueryPairs<'_>, _: &Limits) -> Result<Self, ApiError> {
-        // Otherwise the answer could be a yes for fewer nodes than the caller meant.
-        pairs.allow_only(&["node_ids", "zone", "consistency", "at_least", "max_staleness"])?;
         Ok(Self {
             node_ids: pairs.all("node_ids")?,
             zone: pairs.not_empty("zone")?,

@@ -1,7 +1,12 @@
 //! Routes for policies.
 
-use axum::extract::State;
+use std::convert::Infallible;
+
+use axum::extract::{FromRequestParts, State};
 use axum::http::StatusCode;
+use axum::http::request::Parts;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
 use utoipa_axum::{router::OpenApiRouter, routes};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::coordinator::{ChangePolicyResponse, ListPoliciesResponse, SetPolicyRequest};
@@ -13,6 +18,7 @@ use crate::rest::api_error::ApiError;
 use crate::rest::dto::FilePrefix;
 use crate::rest::request::{
     FreshnessParams, FromQuery, IdempotencyParams, JsonBody, Query, QueryPairs, ReadContext, WriteContext,
+    peek,
 };
 use crate::rest::response::{ApiResult, respond, respond_or_reject};
 use crate::rest::state::RestState;
@@ -36,9 +42,26 @@ async fn list(
     )
 }
 
+/// True if the body has the field `prefix`. [`SetPolicyRequest`] cannot tell a missing one from an empty one.
+struct HasPrefix(bool);
+
+impl<S: Sync> FromRequestParts<S> for HasPrefix {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
+        #[derive(Deserialize)]
+        struct Fields {
+            prefix: Option<IgnoredAny>,
+        }
+        let fields = peek::<Fields>(parts);
+        Ok(Self(fields.is_some_and(|fields| fields.prefix.is_some())))
+    }
+}
+
 /// Create or change a policy
 ///
-/// It applies to existing files too.
+/// It applies to existing files too. `copies`, `keep_deleted` and `expire_after` can delete data, so they need a `prefix`.
+/// For all files, send `/` or an empty one.
 #[utoipa::path(
     post, path = "/api/v1/policies", operation_id = "set_policy", tag = "policies",
     params(IdempotencyParams), request_body = SetPolicyRequest,
@@ -51,8 +74,15 @@ async fn list(
 async fn set(
     State(state): State<RestState>,
     WriteContext(context): WriteContext,
+    HasPrefix(has_prefix): HasPrefix,
     JsonBody(body): JsonBody<SetPolicyRequest>,
 ) -> ApiResult<ChangePolicyResponse> {
+    let can_delete = body.copies.is_some() || body.keep_deleted.is_some() || body.expire_after.is_some();
+    if can_delete && !has_prefix {
+        return Err(ApiError::invalid(
+            "prefix: is required with copies, keep_deleted and expire_after; send \"/\" for all files",
+        ));
+    }
     let changed = state.service.files.change_policy(body, context).await;
     respond_or_reject(StatusCode::OK, changed, ChangePolicyResponse::convert)
 }
@@ -62,8 +92,6 @@ struct Removal(wire::SetPolicyRequest);
 
 impl FromQuery for Removal {
     fn from_query(pairs: &QueryPairs<'_>, _: &Limits) -> Result<Self, ApiError> {
-        // A misspelled dry run must not take effect.
-        pairs.allow_only(&["prefix", "dry_run"])?;
         let prefix = pairs
             .one("prefix")?
             .ok_or_else(|| ApiError::invalid("prefix: is required"))?;

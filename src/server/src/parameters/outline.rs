@@ -3,10 +3,7 @@
 //! Three bytes of a list can become a structure of hundreds, before any limit on that list is checked. A second parser could
 //! give up where the real one goes on, so this only looks at brackets, commas and quotes, and accepts any text.
 
-use axum::http::StatusCode;
-
-use crate::memory::max_entries;
-use crate::rest::api_error::ApiError;
+use super::ParameterError;
 
 /// More fields or levels than any request has count as entries too.
 const USUAL_SIZE: usize = 32;
@@ -25,12 +22,12 @@ enum Open {
     Object { fields: usize },
 }
 
-/// Passes the fields to `check`, and refuses a body with more list entries than its length allows.
+/// Passes the fields to `check`, and refuses a body with more than `allowed` list entries.
 pub(super) fn walk(
     text: &str,
-    mut check: impl FnMut(Field<'_>) -> Result<(), ApiError>,
-) -> Result<(), ApiError> {
-    let allowed = max_entries(text.len() as u64);
+    allowed: u64,
+    mut check: impl FnMut(Field<'_>) -> Result<(), ParameterError>,
+) -> Result<(), ParameterError> {
     let (mut open, mut entries, mut string, mut list) = (Vec::new(), 0, "", "body");
     let mut bytes = text.bytes().enumerate().peekable();
     while let Some((at, byte)) = bytes.next() {
@@ -83,8 +80,7 @@ pub(super) fn walk(
                             value,
                         })?;
                     }
-                    // Nodes choose the names of their capabilities.
-                    [Open::Object { .. }] | [Open::Object { .. }, _] if list != "capabilities" => {
+                    [Open::Object { .. }] | [Open::Object { .. }, _] => {
                         check(Field { list, name, value })?;
                     }
                     _ => {}
@@ -93,12 +89,8 @@ pub(super) fn walk(
             _ => {}
         }
         if entries > allowed {
-            let details = format!("{list:.100}: too many entries; a body of this length may have {allowed}");
-            return Err(ApiError::new(
-                StatusCode::PAYLOAD_TOO_LARGE,
-                "request too large",
-                details,
-            ));
+            let list = list.to_owned();
+            return Err(ParameterError::TooManyEntries { list, allowed });
         }
     }
     Ok(())
