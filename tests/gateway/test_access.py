@@ -33,6 +33,14 @@ def test_gateway_has_no_rights_of_its_own(network, gateway):
     assert requests.get(f"{gateway.metrics}/ready").ok
 
 
+def test_token_for_a_folder_uploads_there_under_any_host_name(network, gateway):
+    limited = session(network.token("client", "--prefix=homes/ann/"))
+    limited.headers["Host"] = "proxy.example"
+    names = ("ann/new/a", "ann/new/a/b", "bob/a")
+    assert [limited.put(f"{gateway.http}/files/homes/{name}", b"x").status_code for name in names] == [201, 409, 403]
+    assert limited.get(gateway.http).ok
+
+
 def test_example_key_ends_as_soon_as_authentication_is_logged():
     with deployed(BINARIES, "auth.mode=log", nodes=0, is_secure=True) as network, refused("InvalidAccessKeyId"):
         s3_client(network.add_gateway()).list_buckets()

@@ -149,6 +149,50 @@ def test_ids_that_could_not_be_read_back_are_refused(gateway, bucket):
     assert requests.post(f"{gateway.http}/api/move", json={"id": f"{bucket}/a", "to": "a/../b"}).status_code == 400
 
 
+def test_no_route_gives_a_file_and_a_folder_one_name(gateway, s3, bucket):
+    def put(name, content=b"x"):
+        return requests.put(f"{gateway.http}/files/{bucket}/{name}", content).status_code
+
+    def move(old, new):
+        return requests.post(f"{gateway.http}/api/move", json={"id": f"{bucket}/{old}", "to": f"{bucket}/{new}"})
+
+    def restore(name):
+        prefix = f"{bucket}/{name}"
+        version = requests.get(f"{gateway.http}/api/deleted-files", {"prefix": prefix}).json()["items"][0]["version"]
+        return requests.post(f"{gateway.http}/api/restore", json={"id": prefix, "version": version}).status_code
+
+    for name in ("was-file", "was-folder/a"):
+        assert put(name) == 201
+        assert requests.delete(f"{gateway.http}/files/{bucket}/{name}").ok
+    assert [put(name) for name in ("file", "file.txt", "folder/a", "was-file/a", "was-folder")] == [201] * 5
+    assert [put("file/a"), put("file/a/b/c"), put("file/", b""), put("folder")] == [409] * 4
+    assert [restore("was-file"), restore("was-folder/a")] == [409, 409]
+    assert [move("file.txt", name).status_code for name in ("file/a", "folder")] == [409, 409]
+    assert f"{bucket}/file is a file" in move("file.txt", "file/a").json()["details"]
+    assert move("file.txt", "file.txt/a").ok
+
+    # A clash that S3 has made blocks neither side, and can be resolved.
+    s3.put_object(Bucket=bucket, Key="file/a", Body=b"x")
+    assert [put("file", b"new"), put("file/b"), put("file/c/d")] == [204, 201, 201]
+    assert move("file", "renamed").ok
+
+
+def test_earlier_content_is_read_by_moment_but_not_through_a_link(gateway, bucket):
+    url = f"{gateway.http}/files/{bucket}/report"
+    requests.put(url, b"good")
+    moment = requests.get(f"{gateway.http}/api/folder", {"prefix": bucket, "at": "0s"}).json()["at"]
+    requests.put(url, b"garbage")
+    assert requests.get(url, {"at": moment}).content == b"good"
+    assert requests.get(url, {"at": "0s", "_": "1"}).content == b"garbage"
+    for query in ({"at": ""}, {"at": "soon"}, {"at": moment, "version": "1"}):
+        assert requests.get(url, query).status_code == 400
+    link = gateway.http + requests.post(f"{gateway.http}/api/links", json={"id": f"{bucket}/report"}).json()["path"]
+    assert requests.get(link, {"at": moment}).status_code == 403
+    assert requests.delete(url, params={"dry_run": "true"}).status_code == 400
+    assert requests.get(link).content == b"garbage"
+    assert requests.post(f"{gateway.http}/api/access-key", json={"prefix": "a/"}).status_code == 400
+
+
 def test_content_must_match_an_id_that_is_a_hash(network, gateway):
     content = os.urandom(5 * MIB)
     name = hashlib.sha256(content).hexdigest()

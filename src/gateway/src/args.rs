@@ -76,7 +76,7 @@ pub(crate) struct Args {
     /// Origin of other web pages that may use the gateway; can be repeated
     #[arg(long, env = "GATEWAY_CORS_ORIGINS", value_name = "ORIGIN", value_delimiter = ',', value_parser = origin)]
     pub(crate) cors_origin: Vec<HeaderValue>,
-    /// Host name under which callers without a token may use a loopback address, such as that of a proxy; can be repeated
+    /// Host name that works without authentication, besides `localhost` and IP addresses; can be repeated, and `*` allows all [default: none on loopback addresses, otherwise all]
     #[arg(long, env = "GATEWAY_ALLOW_HOSTS", value_name = "NAME", value_delimiter = ',')]
     pub(crate) allow_host: Vec<String>,
     /// URL of the status page, as browsers reach it [default: the first endpoint]

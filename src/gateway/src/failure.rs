@@ -5,8 +5,9 @@ use std::fmt::Display;
 use axum::http::StatusCode;
 use axum::response::{AppendHeaders, IntoResponse, Response};
 use axum::{Extension, Json};
-use zephyrfs_client::relay::{DetailedError, SpoolError};
+use zephyrfs_client::relay::{Clash, DetailedError, SpoolError};
 use zephyrfs_client::{ApiError, Cause, ClientError, TransferError};
+use zephyrfs_server::http::ForeignHost;
 
 pub(crate) type Result<T, E = Failure> = std::result::Result<T, E>;
 
@@ -125,6 +126,30 @@ pub(crate) fn found<T>(result: Result<T>) -> Result<Option<T>> {
             ..
         }) => Ok(None),
         result => result.map(Some),
+    }
+}
+
+impl From<Clash> for Failure {
+    fn from(clash: Clash) -> Self {
+        let message = match clash.stored().strip_suffix('/') {
+            Some(name) => {
+                format!("{name} is a folder; add a slash and the name of the file, or rename the folder")
+            }
+            None => format!(
+                "{} is a file, so a folder cannot have its name; choose another name, or rename the file",
+                clash.stored()
+            ),
+        };
+        Code::OperationAborted.with(message)
+    }
+}
+
+impl From<ForeignHost> for Failure {
+    fn from(ForeignHost(name): ForeignHost) -> Self {
+        Code::AccessDenied.with(format!(
+            "without authentication, the gateway does not answer under the name {name:.253}; \
+             to allow it, start the gateway with --allow-host {name:.253} (GATEWAY_ALLOW_HOSTS)"
+        ))
     }
 }
 

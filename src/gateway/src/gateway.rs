@@ -1,26 +1,29 @@
 //! What all requests share.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::http::HeaderMap;
 use axum::http::request::Parts;
-use axum::http::uri::Authority;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 use zephyrfs_client::relay::Relay;
 use zephyrfs_client::{EncryptionKey, StatusCode, Token, read_key};
+use zephyrfs_server::http::AllowedHosts;
 use zephyrfs_tls::ClientInfo;
 
 use crate::args::Args;
-use crate::failure::{Code, Result};
-use crate::files::{Budgets, CallerFiles, LargeFiles, text};
+use crate::failure::Result;
+use crate::files::{Budgets, CallerFiles, LargeFiles};
 use crate::probes::Metrics;
 use crate::secrets::Secrets;
 use crate::server::StartError;
 
 /// Time for which an answer about authentication is used, as replicas do with a token.
 const ANSWER_AGE: Duration = Duration::from_secs(1);
+
+/// Time for which the check of host names relies on authentication being on. Coordinators log each question as a refusal.
+const AUTHENTICATION_AGE: Duration = Duration::from_secs(60);
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -36,8 +39,8 @@ pub(crate) struct Gateway {
     pub(crate) large_files: LargeFiles,
     pub(crate) metrics: Metrics,
     pub(crate) status_url: String,
-    /// Further names under which callers need no token; `None` for all.
-    hosts: Option<Vec<String>>,
+    /// Names under which callers need no token.
+    hosts: AllowedHosts,
     is_open: Mutex<Option<(Instant, Result<bool>)>>,
 }
 
@@ -59,11 +62,6 @@ impl Gateway {
         if args.spool_size > 0 {
             tempfile::tempfile().map_err(StartError::Spool)?;
         }
-        let is_local = args
-            .s3_listen
-            .iter()
-            .chain([&args.listen])
-            .all(|address| address.ip().is_loopback());
         Ok(Self {
             relay: Relay::new(
                 args.endpoint.clone(),
@@ -86,30 +84,15 @@ impl Gateway {
                 .map(ToString::to_string)
                 .or_else(|| args.endpoint.urls().next())
                 .unwrap_or_default(),
-            hosts: is_local.then(|| args.allow_host.clone()),
+            hosts: allowed_hosts(args),
             is_open: Mutex::default(),
         })
     }
 
     /// Returns the files as the sender of a request may use them.
     pub(crate) fn files(self: &Arc<Self>, token: Option<Token>, request: &Parts) -> Result<CallerFiles> {
-        // A web page can reach a loopback address by pointing its own name at it.
-        if token.is_none()
-            && let Some(allowed) = &self.hosts
-            && let Some(host) = text(&request.headers, "host")
-        {
-            let host = host
-                .parse::<Authority>()
-                .map(|host| host.host().to_lowercase())
-                .unwrap_or_default();
-            if host != "localhost"
-                && host.trim_matches(['[', ']']).parse::<IpAddr>().is_err()
-                && !allowed.iter().any(|name| name.eq_ignore_ascii_case(&host))
-            {
-                return Code::AccessDenied.fail(format!(
-                    "under this name, the gateway needs a token; or start it with --allow-host {host}"
-                ));
-            }
+        if token.is_none() {
+            self.hosts.check(&request.headers)?;
         }
         let address = request
             .extensions
@@ -121,13 +104,33 @@ impl Gateway {
         })
     }
 
+    /// Refuses a foreign host name while authentication is off. Coordinators then accept any text as a token.
+    pub(crate) async fn check_host(&self, headers: &HeaderMap) -> Result<()> {
+        if let Err(foreign) = self.hosts.check(headers)
+            && self.ask_if_open(AUTHENTICATION_AGE).await?
+        {
+            return Err(foreign.into());
+        }
+        Ok(())
+    }
+
     /// Returns true if a coordinator confirms that authentication is off.
     pub(crate) async fn is_open(&self) -> Result<bool> {
+        self.ask_if_open(ANSWER_AGE).await
+    }
+
+    /// Like [`Self::is_open`]. The answer that authentication is on may have this age.
+    async fn ask_if_open(&self, max_age_if_on: Duration) -> Result<bool> {
         let mut known = self.is_open.lock().await;
-        if let Some((at, answer)) = &*known
-            && at.elapsed() < ANSWER_AGE
-        {
-            return answer.clone();
+        if let Some((at, answer)) = &*known {
+            let max_age = if matches!(answer, Ok(false)) {
+                max_age_if_on
+            } else {
+                ANSWER_AGE
+            };
+            if at.elapsed() < max_age {
+                return answer.clone();
+            }
         }
         let answer = match self.relay.caller(None, None).api().cluster_status().await {
             Ok(status) => Ok(status.auth_is_off),
@@ -147,5 +150,17 @@ impl Gateway {
     /// Checks that a coordinator answers.
     pub(crate) async fn check_coordinator(&self) -> Result<()> {
         Ok(self.relay.probe(PROBE_TIMEOUT).await?)
+    }
+}
+
+/// A gateway that other machines can reach has names that it does not know, unless its operator lists them.
+fn allowed_hosts(args: &Args) -> AllowedHosts {
+    let mut addresses = args.s3_listen.iter().chain([&args.listen]);
+    let is_local = addresses.all(|address| address.ip().is_loopback());
+    let has_names = args.allow_host.iter().any(|name| !name.is_empty());
+    if is_local || has_names {
+        AllowedHosts::only(&args.allow_host)
+    } else {
+        AllowedHosts::default()
     }
 }

@@ -84,7 +84,7 @@ async fn serve_all(args: &Args) -> Result<(), StartError> {
         stop: tasks.stop_token(),
         serving: Vec::new(),
     };
-    let http = servers.add_public("http", args.listen, web::router())?;
+    let http = servers.add_public("http", args.listen, web::router(Arc::clone(&gateway)))?;
     let s3 = match args.s3_listen {
         Some(address) => Some(servers.add_public("s3", address, s3::router())?),
         None => None,

@@ -253,6 +253,33 @@ async fn only_the_command_line_refuses_new_content_for_a_file_that_is_also_a_fol
     assert!(clash.is_some());
 }
 
+#[tokio::test]
+async fn browser_looks_for_files_only_at_the_folders_that_it_would_create() {
+    for (first_ids, expected) in [
+        // The folder exists.
+        (vec![vec!["a/b/x"]], None),
+        (vec![vec![], vec!["a/x"]], None),
+        (vec![vec!["a/b.txt"], vec!["a/b.txt"]], None),
+        (vec![vec![], vec!["a"], vec![]], Some("a")),
+        (vec![vec!["a/b"], vec![]], Some("a/b")),
+        // The clash exists already.
+        (vec![vec!["a/b"], vec!["a/b/x"]], None),
+    ] {
+        let pages: Vec<_> = first_ids.iter().map(|ids| page(ids, None)).collect();
+        let server = server(&pages);
+        let clash = NameRules::BROWSER
+            .find_clash(&api(&server), "a/b/")
+            .await
+            .unwrap();
+        assert_eq!(
+            clash.as_ref().map(|clash| clash.stored()),
+            expected,
+            "{first_ids:?}"
+        );
+        assert_eq!(server.lines().len(), pages.len(), "{first_ids:?}");
+    }
+}
+
 #[test]
 fn file_is_encrypted_if_its_hash_names_a_key() {
     let key: EncryptionKey = EncryptionKey::generate().unwrap().parse().unwrap();

@@ -23,7 +23,7 @@ use futures::stream::BoxStream;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC};
 
 use zephyrfs_client::api::FolderQuery;
-use zephyrfs_client::relay::{Caller, Condition, NameRules, is_encrypted};
+use zephyrfs_client::relay::{Caller, Clash, Condition, NameRules, is_encrypted};
 use zephyrfs_client::{Api, ApiError};
 use zephyrfs_proto::coordinator::{ComposeFileRequest, FileSummary};
 
@@ -60,6 +60,13 @@ pub(crate) fn query_of(uri: &Uri) -> HashMap<String, String> {
     form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes())
         .into_owned()
         .collect()
+}
+
+pub(crate) fn check_spelling(id: &str, rules: NameRules) -> Result<()> {
+    if !rules.permits_spelling(id) {
+        return Code::InvalidArgument.fail("the names in a path must not be empty, `.` or `..`");
+    }
+    Ok(())
 }
 
 /// The files, with the rights of one caller.
@@ -101,16 +108,20 @@ impl CallerFiles {
     }
 
     /// Refuses an id that the rules of an interface do not permit for a new entry.
-    pub(crate) async fn check_name(&self, id: &str, rules: NameRules) -> Result<()> {
-        if !rules.permits_spelling(id) {
-            return Code::InvalidArgument.fail("the names in a path must not be empty, `.` or `..`");
+    async fn check_name(&self, id: &str, rules: NameRules) -> Result<()> {
+        check_spelling(id, rules)?;
+        match self.find_clash(id, rules).await? {
+            Some(clash) => Err(clash.into()),
+            None => Ok(()),
         }
-        // The gateway's interfaces permit a file below a file, so only a folder can be in the way.
-        if rules.may_clash(id) && self.look_up(rules.find_clash(&self.api(), id)).await?.is_some() {
-            return Code::OperationAborted
-                .fail(format!("{id} is a folder; add a slash and the name of the file"));
+    }
+
+    /// Returns the stored entry that would make one name both a file and a folder.
+    pub(crate) async fn find_clash(&self, id: &str, rules: NameRules) -> Result<Option<Clash>> {
+        if !rules.may_clash(id) {
+            return Ok(None);
         }
-        Ok(())
+        self.look_up(Box::pin(rules.find_clash(&self.api(), id))).await
     }
 
     /// Checks that new content may be stored under an id: its name is permitted, and no key was forgotten.

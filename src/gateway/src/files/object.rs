@@ -23,6 +23,7 @@ const MAX_AGE: Duration = Duration::from_secs(60);
 pub(crate) enum Revision<'r> {
     Current,
     Version(&'r str),
+    At(&'r Moment),
     Upload(&'r str),
 }
 
@@ -59,6 +60,7 @@ impl CallerFiles {
             Revision::Version(version) => {
                 api.file_version(id, FileVersion::At(&Moment::Version(version.to_owned())))
             }
+            Revision::At(moment) => api.file_version(id, FileVersion::At(moment)),
             Revision::Upload(upload) => api.file_version(id, FileVersion::Upload(upload)),
         };
         self.load(lookup).await

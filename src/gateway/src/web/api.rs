@@ -2,79 +2,115 @@
 
 use std::sync::Arc;
 
+use axum::Json;
 use axum::body::Body;
-use axum::extract::{Path, State};
-use axum::http::StatusCode;
+use axum::extract::State;
 use axum::http::request::Parts;
+use axum::http::{Method, StatusCode};
 use axum::response::Response;
 use axum::routing::{get, post};
-use axum::{Json, Router};
 use percent_encoding::utf8_percent_encode;
 use serde::Deserialize;
-use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use zephyrfs_client::api::{FileList, WhyKind};
 use zephyrfs_client::relay::{MoveRules, NameRules, Placement};
 use zephyrfs_proto::coordinator::RestoreFileRequest;
 use zephyrfs_runtime::duration;
+use zephyrfs_server::parameters::{Place, Route};
 
+use super::routes::RouteTable;
 use super::token_of;
 use crate::failure::{Code, Failure, Result};
-use crate::files::{COMPONENT, CallerFiles, Expected, Incoming, PATH, Revision, query_of, stream_of, text};
+use crate::files::{
+    COMPONENT, CallerFiles, Expected, Incoming, PATH, Revision, check_spelling, query_of, stream_of, text,
+};
 use crate::gateway::Gateway;
 use crate::secrets::{Grant, MAX_LINK_SECONDS};
 
 const MAX_BODY: usize = 32 << 10;
 
-const PARAMETERS: [&str; 9] = [
-    "prefix",
-    "delimiter",
-    "start_after",
-    "at",
-    "exact",
-    "with_sizes",
-    "with_copies",
-    "limit",
-    "page_token",
-];
-
-pub(super) fn router() -> Router<Arc<Gateway>> {
-    Router::new()
-        .route("/links", post(link))
-        .route("/move", post(rename))
-        .route("/restore", post(restore))
-        .route("/access-key", post(access_key))
-        .route("/{list}", get(read))
+/// A list of the coordinator, with the parameters that the gateway passes on.
+struct List {
+    path: &'static str,
+    kind: FileList,
+    parameters: &'static [&'static str],
 }
 
-async fn read(
-    State(gateway): State<Arc<Gateway>>,
-    Path(list): Path<String>,
-    request: Parts,
-) -> Result<Response> {
+const LISTS: [List; 3] = [
+    List {
+        path: "/api/folder",
+        kind: FileList::Folder,
+        parameters: &[
+            "prefix",
+            "delimiter",
+            "start_after",
+            "at",
+            "exact",
+            "with_sizes",
+            "with_copies",
+            "with_later",
+            "limit",
+            "page_token",
+        ],
+    },
+    List {
+        path: "/api/deleted-files",
+        kind: FileList::Deleted,
+        parameters: &["prefix", "limit", "page_token"],
+    },
+    List {
+        path: "/api/fsck",
+        kind: FileList::Health,
+        parameters: &["prefix", "unhealthy", "limit", "page_token"],
+    },
+];
+
+pub(super) fn routes() -> RouteTable {
+    let call = |path, fields| Route::new(Method::POST, path).with(Place::Body(""), fields);
+    let explanation = Route::new(Method::GET, "/api/why").with(Place::Query, &["id"]);
+    let mut routes = RouteTable::default()
+        .add(call("/api/move", &["id", "to"]), post(rename))
+        .add(call("/api/restore", &["id", "version"]), post(restore))
+        // Any parameter of these two may be meant to limit the access that they grant.
+        .add(
+            call("/api/links", &["id", "method", "expires_in", "version"]).with_strict_query(),
+            post(link),
+        )
+        .add(call("/api/access-key", &[]).with_strict_query(), post(access_key))
+        .add(explanation, get(why));
+    for list in &LISTS {
+        let route = Route::new(Method::GET, list.path).with(Place::Query, list.parameters);
+        routes = routes.add(route, get(move |gateway, request| read(list, gateway, request)));
+    }
+    routes
+}
+
+async fn read(list: &List, State(gateway): State<Arc<Gateway>>, request: Parts) -> Result<Response> {
     let files = gateway.files(token_of(&request)?, &request)?;
     let query = query_of(&request.uri);
-    let list = match (list.as_str(), query.get("id")) {
-        ("why", Some(id)) => {
-            let answer = files
-                .look_up(files.api().why(WhyKind::File, id).json_quietly())
-                .await?;
-            let text = answer.into_response().body.to_string();
-            return files.document("application/json", text).await;
-        }
-        ("folder", _) => FileList::Folder,
-        ("deleted-files", _) => FileList::Deleted,
-        ("fsck", _) => FileList::Health,
-        _ => return Code::NoSuchKey.fail("the lists are folder, deleted-files, fsck and why?id=ID"),
-    };
-    let parameters = PARAMETERS
-        .into_iter()
-        .filter_map(|name| Some((name, query.get(name)?.clone())))
+    let parameters = list
+        .parameters
+        .iter()
+        .filter_map(|&name| Some((name, query.get(name)?.clone())))
         .collect();
     let text = files
-        .look_up(files.api().forward_page(list, parameters))
+        .look_up(files.api().forward_page(list.kind, parameters))
         .await?
         .to_string();
+    files.document("application/json", text).await
+}
+
+async fn why(State(gateway): State<Arc<Gateway>>, request: Parts) -> Result<Response> {
+    let files = gateway.files(token_of(&request)?, &request)?;
+    let query = query_of(&request.uri);
+    let Some(id) = query.get("id") else {
+        return Code::NoSuchKey.fail("name the file, as in why?id=ID");
+    };
+    let answer = files
+        .look_up(files.api().why(WhyKind::File, id).json_quietly())
+        .await?;
+    let text = answer.into_response().body.to_string();
     files.document("application/json", text).await
 }
 
@@ -162,7 +198,13 @@ async fn rename(State(gateway): State<Arc<Gateway>>, request: Parts, body: Body)
     if id.ends_with('/') != to.ends_with('/') {
         return Code::InvalidArgument.fail("only the id of a folder ends with a slash");
     }
-    files.check_name(&to, NameRules::BROWSER).await?;
+    check_spelling(&to, NameRules::BROWSER)?;
+    // A file may move into a new folder that takes its name.
+    if let Some(clash) = files.find_clash(&to, NameRules::BROWSER).await?
+        && (clash.stored() != id || id.ends_with('/'))
+    {
+        return Err(clash.into());
+    }
     let is_folder = to.ends_with('/');
     // A file is never replaced, so its size does not matter.
     let replaced = if is_folder {
@@ -192,6 +234,10 @@ struct Restore {
 
 async fn restore(State(gateway): State<Arc<Gateway>>, request: Parts, body: Body) -> Result<StatusCode> {
     let (files, Restore { id, version }) = receive(&gateway, &request, body).await?;
+    // The id may have a spelling that only other interfaces permit.
+    if let Some(clash) = files.find_clash(&id, NameRules::BROWSER).await? {
+        return Err(clash.into());
+    }
     let restoration = RestoreFileRequest {
         file_id: id,
         version,
@@ -201,8 +247,13 @@ async fn restore(State(gateway): State<Arc<Gateway>>, request: Parts, body: Body
     Ok(StatusCode::NO_CONTENT)
 }
 
+/// A key has all rights of its token, so a field that is meant to limit them must not be ignored.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct NoFields {}
+
 async fn access_key(State(gateway): State<Arc<Gateway>>, request: Parts, body: Body) -> Result<Json<Value>> {
-    receive::<IgnoredAny>(&gateway, &request, body).await?;
+    receive::<Option<NoFields>>(&gateway, &request, body).await?;
     let token =
         token_of(&request)?.ok_or_else(|| Code::Unauthenticated.with("an access key needs a token"))?;
     if !gateway.has_key_file {

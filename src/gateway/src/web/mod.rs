@@ -2,6 +2,7 @@
 
 mod api;
 mod page;
+mod routes;
 #[cfg(test)]
 mod tests;
 
@@ -9,14 +10,17 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::body::{Body, HttpBody as _};
-use axum::extract::{Path, State};
+use axum::extract::{Path, Request, State};
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
+use axum::middleware::map_request_with_state;
 use axum::response::{IntoResponse as _, Response};
-use axum::routing::get;
+use axum::routing::{delete, get, post, put};
 use percent_encoding::utf8_percent_encode;
 use zephyrfs_client::relay::NameRules;
-use zephyrfs_client::{Outcome, Token};
+use zephyrfs_client::{Moment, Outcome, Token};
+use zephyrfs_runtime::duration;
+use zephyrfs_server::parameters::{Place, Route};
 
 use crate::failure::{Code, Result, found};
 use crate::files::{
@@ -25,15 +29,44 @@ use crate::files::{
 };
 use crate::gateway::Gateway;
 use crate::secrets::Grant;
+use routes::RouteTable;
 
-pub(crate) fn router() -> Router<Arc<Gateway>> {
+const FILE_PATH: &str = "/files/{*id}";
+
+pub(crate) fn router(gateway: Arc<Gateway>) -> Router<Arc<Gateway>> {
     let unknown = async || Code::NoSuchKey.with("files are at /files/ID; S3 has a port of its own");
+    let unknown_list =
+        async || Code::NoSuchKey.with("the lists are folder, deleted-files, fsck and why?id=ID");
     let form =
         async || Code::MethodNotAllowed.with("send the file as the body of PUT, as `curl -T FILE` does");
-    page::router()
-        .nest("/api", api::router())
-        .route("/files/{*id}", get(file).put(file).delete(file).post(form))
+    routes()
+        .into_router()
+        .route(FILE_PATH, post(form))
+        .route("/api/{list}", get(unknown_list))
+        .merge(page::router())
         .fallback(unknown)
+        .layer(map_request_with_state(gateway, check_host))
+}
+
+/// Returns all routes that read or change files.
+fn routes() -> RouteTable {
+    let read = Route::new(Method::GET, FILE_PATH).with(Place::Query, &["link", "version", "at", "download"]);
+    let write = |method| {
+        Route::new(method, FILE_PATH).with(Place::Query, &["link"]).with(
+            Place::Header,
+            &["If-Match", "If-None-Match", "If-Unmodified-Since"],
+        )
+    };
+    api::routes()
+        .add(read, get(read_file))
+        .add(write(Method::PUT), put(store_file))
+        .add(write(Method::DELETE), delete(delete_file))
+}
+
+async fn check_host(State(gateway): State<Arc<Gateway>>, request: Request) -> Result<Request> {
+    let (head, body) = request.into_parts();
+    gateway.check_host(&head.headers).await?;
+    Ok(Request::from_parts(head, body))
 }
 
 /// There are no cookies, so other sites cannot make a browser send credentials.
@@ -48,49 +81,53 @@ fn token_of(request: &Parts) -> Result<Option<Token>> {
     text(&request.headers, "authorization").map(parse).transpose()
 }
 
-async fn file(
+/// Returns the files with the rights of the request's link, or else of its token.
+fn files_for(gateway: &Arc<Gateway>, request: &Parts, grant: &Grant<'_>) -> Result<CallerFiles> {
+    let token = match query_of(&request.uri).get("link") {
+        Some(link) => gateway
+            .secrets
+            .open_link(link, grant, chrono::Utc::now().timestamp())?,
+        None => token_of(request)?,
+    };
+    gateway.files(token, request)
+}
+
+/// Parses `at` as the lists of the coordinator do.
+fn moment_of(text: &str) -> Result<Moment> {
+    if let Ok(time) = chrono::DateTime::parse_from_rfc3339(text.trim()) {
+        return Ok(Moment::Time(time.into()));
+    }
+    match duration::parse(text) {
+        Some(age) => Ok(Moment::Ago(age)),
+        None => Code::InvalidArgument
+            .fail("at: must be a time such as 2030-01-31T12:00:00Z, or an age such as 10m"),
+    }
+}
+
+async fn read_file(
     State(gateway): State<Arc<Gateway>>,
     Path(id): Path<String>,
     request: Parts,
-    body: Body,
 ) -> Result<Response> {
     let query = query_of(&request.uri);
     let version = query.get("version").map_or("", String::as_str);
     let link = query.get("link");
-    let method = if request.method == Method::HEAD {
-        "GET"
-    } else {
-        request.method.as_str()
+    let grant = Grant {
+        method: "GET",
+        id: &id,
+        version,
     };
-    let token = match link {
-        Some(link) => {
-            let grant = Grant {
-                method,
-                id: &id,
-                version,
-            };
-            gateway
-                .secrets
-                .open_link(link, &grant, chrono::Utc::now().timestamp())?
+    let files = files_for(&gateway, &request, &grant)?;
+    let moment = query.get("at").map(|text| moment_of(text)).transpose()?;
+    let revision = match (&moment, version) {
+        (None, "") => Revision::Current,
+        (None, version) => Revision::Version(version),
+        // A link acts with its author's token, which could read the whole history.
+        (Some(_), _) if link.is_some() => {
+            return Code::AccessDenied.fail("at: a link gives no access to other versions of its file");
         }
-        None => token_of(&request)?,
-    };
-    let files = gateway.files(token, &request)?;
-    match method {
-        "GET" => {}
-        _ if !version.is_empty() => {
-            return Code::InvalidArgument.fail("an earlier version can only be read or restored");
-        }
-        "PUT" => return put(&files, id, &request, body).await,
-        _ => {
-            files.delete(&id, &Conditions::of(&request.headers, "")).await?;
-            return Ok(StatusCode::NO_CONTENT.into_response());
-        }
-    }
-    let revision = if version.is_empty() {
-        Revision::Current
-    } else {
-        Revision::Version(version)
+        (Some(moment), "") => Revision::At(moment),
+        (Some(_), _) => return Code::InvalidArgument.fail("give either `at` or `version`"),
     };
     let object = files.open(&id, revision).await?;
     if id.ends_with('/') && object.digests.size == 0 {
@@ -117,7 +154,33 @@ async fn file(
     Ok(response)
 }
 
-async fn put(files: &CallerFiles, id: String, request: &Parts, body: Body) -> Result<Response> {
+async fn delete_file(
+    State(gateway): State<Arc<Gateway>>,
+    Path(id): Path<String>,
+    request: Parts,
+) -> Result<StatusCode> {
+    let grant = Grant {
+        method: "DELETE",
+        id: &id,
+        version: "",
+    };
+    let files = files_for(&gateway, &request, &grant)?;
+    files.delete(&id, &Conditions::of(&request.headers, "")).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+async fn store_file(
+    State(gateway): State<Arc<Gateway>>,
+    Path(id): Path<String>,
+    request: Parts,
+    body: Body,
+) -> Result<Response> {
+    let grant = Grant {
+        method: "PUT",
+        id: &id,
+        version: "",
+    };
+    let files = files_for(&gateway, &request, &grant)?;
     let mut ending = describe(&request.headers)?;
     let expected = Expected {
         size: body.size_hint().exact(),

@@ -3,7 +3,7 @@
 //! | rule | command line and [`Files`](super::Files) | browser | S3 |
 //! | --- | --- | --- | --- |
 //! | a path with an empty name, `.` or `..` | allowed | refused | allowed |
-//! | a file below a file | refused | allowed | allowed |
+//! | a file below a file | refused | refused if the folder is new | allowed |
 //! | a file with the name of a folder | refused | refused if it is new | allowed |
 //! | a move replaces a file | with `--overwrite` | never | has no moves |
 //! | a move replaces the entry of a folder | always | if the entry has no content | has no moves |

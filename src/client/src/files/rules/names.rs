@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use futures::future::try_join;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 use crate::files::Transfer;
@@ -17,8 +18,8 @@ pub struct NameRules {
     refuses_file_as_parent: bool,
     /// Refuse a file with the name of a folder.
     refuses_name_of_folder: bool,
-    /// Despite a clash, permit new content for a file that exists.
-    spares_existing_file: bool,
+    /// Permit a write if the file and the folder both exist already, because it adds no clash.
+    spares_existing_clash: bool,
 }
 
 /// A stored entry that is in the way of a new one.
@@ -28,21 +29,28 @@ pub struct Clash {
     stored: String,
 }
 
+impl Clash {
+    /// Returns the id of the stored entry. That of a folder ends with a slash.
+    pub fn stored(&self) -> &str {
+        &self.stored
+    }
+}
+
 impl NameRules {
     /// The rules of the command line and of [`Files`].
     pub const COMMAND_LINE: Self = Self {
         refuses_special_names: false,
         refuses_file_as_parent: true,
         refuses_name_of_folder: true,
-        spares_existing_file: false,
+        spares_existing_clash: false,
     };
 
     /// The rules of the gateway's HTTP API and file manager.
     pub const BROWSER: Self = Self {
         refuses_special_names: true,
-        refuses_file_as_parent: false,
+        refuses_file_as_parent: true,
         refuses_name_of_folder: true,
-        spares_existing_file: true,
+        spares_existing_clash: true,
     };
 
     /// S3 clients expect that any key can be stored.
@@ -50,7 +58,7 @@ impl NameRules {
         refuses_special_names: false,
         refuses_file_as_parent: false,
         refuses_name_of_folder: false,
-        spares_existing_file: false,
+        spares_existing_clash: false,
     };
 
     /// Returns false if an id is refused whatever is stored.
@@ -62,17 +70,67 @@ impl NameRules {
 
     /// Returns true if a stored entry could be in the way of an id. Otherwise, [`Self::find_clash`] makes no request.
     pub fn may_clash(self, id: &str) -> bool {
-        self.sought_prefixes(id).next().is_some()
+        let can_be_below_file = self.refuses_file_as_parent && id.contains('/');
+        let can_be_folder = self.refuses_name_of_folder && !id.ends_with('/');
+        can_be_below_file || can_be_folder
     }
 
     /// Asks the coordinator for an entry that is in the way of an id.
     pub async fn find_clash(self, api: &Api, id: &str) -> Result<Option<Clash>, ApiError> {
+        if self.spares_existing_clash {
+            let (file, folder) = try_join(
+                self.file_above_new_folder(api, id),
+                self.folder_at_new_file(api, id),
+            )
+            .await?;
+            return Ok(file.or(folder));
+        }
         let taken = Taken::find(api, self.sought_prefixes(id).collect()).await?;
-        let clash = self.clash(id, &taken);
-        if clash.is_some() && self.spares_existing_file && api.file_summary(id).await?.is_some() {
+        Ok(self.clash(id, &taken))
+    }
+
+    /// Finds a file with the name of a folder that an id would create.
+    ///
+    /// The search goes upwards and ends at the first folder that exists, so it usually takes one request. It uses lists, which
+    /// a caller who is limited to a prefix may also request for the folders above that prefix.
+    async fn file_above_new_folder(self, api: &Api, id: &str) -> Result<Option<Clash>, ApiError> {
+        if !self.refuses_file_as_parent {
             return Ok(None);
         }
-        Ok(clash)
+        for parent in parents(id).rev() {
+            if parent.is_empty() {
+                break;
+            }
+            // A file with this name sorts before all other ids that start with it.
+            let Some(first) = api.entries(parent).first().await? else {
+                continue;
+            };
+            let folder = format!("{parent}/");
+            if first.file_id.starts_with(&folder) {
+                break;
+            }
+            if first.file_id == parent {
+                if api.entries(&folder).has_items().await? {
+                    break;
+                }
+                return Ok(Some(Clash {
+                    stored: first.file_id,
+                }));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Finds a folder with the name of a file that does not exist yet.
+    async fn folder_at_new_file(self, api: &Api, id: &str) -> Result<Option<Clash>, ApiError> {
+        if !self.refuses_name_of_folder || id.ends_with('/') {
+            return Ok(None);
+        }
+        let folder = format!("{id}/");
+        if !api.entries(&folder).has_items().await? || api.file_summary(id).await?.is_some() {
+            return Ok(None);
+        }
+        Ok(Some(Clash { stored: folder }))
     }
 
     /// Returns the prefixes whose first entries decide about an id.
@@ -104,7 +162,7 @@ impl NameRules {
 }
 
 /// Returns the ids of the folders above an id, without their slashes.
-fn parents(id: &str) -> impl Iterator<Item = &str> {
+fn parents(id: &str) -> impl DoubleEndedIterator<Item = &str> {
     id.match_indices('/').map(|(slash, _)| &id[..slash])
 }
 
@@ -208,8 +266,8 @@ mod tests {
         for (id, expected) in [
             ("notes", [None, None, None]),
             ("notes2/a", [None, None, None]),
-            ("notes/", [Some("notes"), None, None]),
-            ("notes/a/b", [Some("notes"), None, None]),
+            ("notes/", [Some("notes"), Some("notes"), None]),
+            ("notes/a/b", [Some("notes"), Some("notes"), None]),
             ("photo", [None, None, None]),
             ("photos/", [None, None, None]),
             ("photos/2026/b.jpg", [None, None, None]),
@@ -225,11 +283,12 @@ mod tests {
     #[test]
     fn interfaces_look_up_only_what_their_rules_need() {
         for (id, expected) in [
-            ("a/b/c", ["a a/b a/b/c/", "a/b/c/", ""]),
-            ("a/b/", ["a a/b", "", ""]),
-            ("/a", ["/a/", "/a/", ""]),
+            ("a/b/c", ["a a/b a/b/c/", ""]),
+            ("a/b/", ["a a/b", ""]),
+            ("/a", ["/a/", ""]),
         ] {
-            let sought = INTERFACES.map(|rules| Vec::from_iter(rules.sought_prefixes(id)).join(" "));
+            let sought = [NameRules::COMMAND_LINE, NameRules::S3]
+                .map(|rules| Vec::from_iter(rules.sought_prefixes(id)).join(" "));
             assert_eq!(sought, expected, "{id}");
         }
     }
