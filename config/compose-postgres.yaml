@@ -41,6 +41,8 @@ x-coordinator: &coordinator
 x-settings: &settings
   DATABASE_URL: postgres://coordinator@postgres:5432/zephyrfs
   DATABASE_PASSWORD_FILE: /run/secrets/database-password
+  # Without authentication, web pages must not reach the ports under names of their own. ALLOW_HOSTS adds names, such as that of a proxy.
+  HTTP_ALLOWED_HOSTS: coordinator-1,coordinator-2,${ALLOW_HOSTS:-localhost}
 
 services:
   postgres:

@@ -87,6 +87,8 @@ services:
       GATEWAY_LISTEN: 0.0.0.0:8070
       GATEWAY_S3_LISTEN: 0.0.0.0:8071
       GATEWAY_METRICS_LISTEN: 127.0.0.1:8072
+      # As HTTP_ALLOWED_HOSTS in compose.yaml.
+      GATEWAY_ALLOW_HOSTS: gateway,${ALLOW_HOSTS:-localhost}
       GATEWAY_STATUS_URL: http://localhost:8090
       TMPDIR: /data
     ports: ["${PUBLISH_ON:-127.0.0.1}:8070:8070", "${PUBLISH_ON:-127.0.0.1}:8071:8071"]

@@ -32,6 +32,8 @@ x-coordinator: &coordinator
 x-settings: &settings
   CLUSTER_REPLICAS: "3"
   CLUSTER_PEERS: coordinator-1:8092,coordinator-2:8092,coordinator-3:8092
+  # Without authentication, web pages must not reach the ports under names of their own. ALLOW_HOSTS adds names, such as that of a proxy.
+  HTTP_ALLOWED_HOSTS: coordinator-1,coordinator-2,coordinator-3,${ALLOW_HOSTS:-localhost}
 
 services:
   coordinator-1:

@@ -7,6 +7,8 @@ source "$(dirname "${BASH_SOURCE[0]}")/common.sh"
 readonly ZONES=3 WAIT_SECONDS=60 STOP_SECONDS=20
 export GRPC_PORT=${GRPC_PORT:-8080} HTTP_PORT=${HTTP_PORT:-8090} METRICS_PORT=${METRICS_PORT:-8091}
 readonly STORE_PORT=${STORE_PORT:-9001} GATEWAY_PORT=${GATEWAY_PORT:-8070} S3_PORT=${S3_PORT:-8071}
+# There is no authentication, so web pages must not reach the servers under names of their own.
+readonly ALLOW_HOSTS=${ALLOW_HOSTS:-localhost}
 
 bin=
 data=
@@ -102,7 +104,8 @@ logged_port() { sed -n "s/.*\"Coordinator ready\".*\"$1\":\([0-9]*\).*/\1/p" "$d
 # Starts the coordinator with these variables, and sets those of its ports.
 start_coordinator() {
     launch coordinator DATA_PATH=coordinator SHUTDOWN_DELAY=0s "GRPC_PORT=$GRPC_PORT" "HTTP_PORT=$HTTP_PORT" \
-        "METRICS_PORT=$METRICS_PORT" "$@" "$bin/coordinator" --set={grpc,http,health}.listen_address=127.0.0.1
+        "METRICS_PORT=$METRICS_PORT" "HTTP_ALLOWED_HOSTS=$ALLOW_HOSTS" "$@" \
+        "$bin/coordinator" --set={grpc,http,health}.listen_address=127.0.0.1
     coordinator_pid=$!
     wait_for coordinator "$coordinator_pid" "Coordinator ready"
     GRPC_PORT=$(logged_port grpcPort) HTTP_PORT=$(logged_port httpPort) METRICS_PORT=$(logged_port metricsPort)
@@ -130,7 +133,7 @@ start_gateway() {
     [[ -x $bin/gateway ]] || fail "$bin does not contain gateway"
     [[ -e $data/gateway.key ]] || "$bin/coordinator" key create "$data/gateway.key" >/dev/null
     launch gateway "$bin/gateway" --endpoint "http://127.0.0.1:$HTTP_PORT" --gateway-key gateway.key \
-        --listen "127.0.0.1:$GATEWAY_PORT" --s3-listen "127.0.0.1:$S3_PORT"
+        --listen "127.0.0.1:$GATEWAY_PORT" --s3-listen "127.0.0.1:$S3_PORT" --allow-host "$ALLOW_HOSTS"
     gateway_pid=$!
     wait_for gateway "$gateway_pid" "Gateway ready"
 }
