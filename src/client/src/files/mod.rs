@@ -1,6 +1,7 @@
 //! Stores files on storage nodes and reads them back.
 
 mod attributes;
+mod backoff;
 mod budget;
 pub mod chunking;
 mod copy;

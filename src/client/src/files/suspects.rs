@@ -36,6 +36,31 @@ pub(super) struct NodeFailure {
     pub(super) reason: String,
     /// It cost a whole timeout, so the node is not even a last resort.
     pub(super) has_hung: bool,
+    /// `None` unless the node has asked to try again.
+    pub(super) busy: Option<Busy>,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Busy {
+    /// Time of the first of the node's consecutive busy answers.
+    pub(super) since: Instant,
+    /// The node wants no request before this time.
+    pub(super) until: Instant,
+}
+
+impl NodeFailure {
+    pub(super) const fn new(reason: String) -> Self {
+        Self {
+            reason,
+            has_hung: false,
+            busy: None,
+        }
+    }
+
+    /// Returns true while the node's `Retry-After` lasts.
+    pub(super) fn forbids_requests(&self) -> bool {
+        self.busy.is_some_and(|busy| Instant::now() < busy.until)
+    }
 }
 
 impl Suspects {
@@ -51,19 +76,23 @@ impl Suspects {
     }
 
     pub(super) fn blame(&self, node: &str, reason: String) {
-        let failure = NodeFailure {
-            reason,
-            has_hung: false,
-        };
-        self.record(node, Some(failure));
+        self.record(node, Some(NodeFailure::new(reason)));
     }
 
-    pub(super) fn blame_for(&self, node: &str, error: &NodeError) {
-        let failure = NodeFailure {
-            reason: error.to_string(),
-            has_hung: error.is_stall(),
-        };
-        self.record(node, Some(failure));
+    /// Records an error, and returns the failure that it stands for.
+    pub(super) fn blame_for(&self, node: &str, error: &NodeError) -> NodeFailure {
+        let mut failure = NodeFailure::new(error.to_string());
+        failure.has_hung = error.is_stall();
+        if error.is_busy() {
+            let now = Instant::now();
+            let earlier = self.failure(node).and_then(|earlier| earlier.busy);
+            failure.busy = Some(Busy {
+                since: earlier.map_or(now, |earlier| earlier.since),
+                until: now + error.retry_after().unwrap_or_default(),
+            });
+        }
+        self.record(node, Some(failure.clone()));
+        failure
     }
 
     /// Blames a node that others have overtaken, unless it has answered since then.
@@ -76,10 +105,7 @@ impl Suspects {
     fn record(&self, node: &str, failure: Option<NodeFailure>) {
         if let Some(common) = &self.common {
             // Other calls still use the node as a last resort.
-            let shared = failure.clone().map(|failure| NodeFailure {
-                has_hung: false,
-                ..failure
-            });
+            let shared = failure.clone().map(|failure| NodeFailure::new(failure.reason));
             common.record(node, shared);
         }
         let experience = Experience {
@@ -110,7 +136,9 @@ impl Suspects {
 
 impl Experience {
     fn failure_within(&self, span: Duration) -> Option<NodeFailure> {
-        if self.at.elapsed() < span {
+        let busy = self.failure.as_ref()?.busy;
+        let ended = busy.map_or(self.at, |busy| busy.until);
+        if ended.elapsed() < span {
             self.failure.clone()
         } else {
             None

@@ -1,6 +1,6 @@
 //! Errors of requests to storage nodes.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use reqwest::StatusCode;
 
@@ -8,6 +8,12 @@ use crate::transport::TransportError;
 
 /// Start of the reason of a stall.
 const STALLED: &str = "no progress";
+
+/// Precedes the seconds of `Retry-After` at the end of a reason.
+const RETRY_AFTER: &str = "; Retry-After: ";
+
+/// Longer values of `Retry-After` count as this.
+const MAX_RETRY_AFTER: Duration = Duration::from_hours(24);
 
 /// Failure of a request to a storage node.
 #[derive(Debug, thiserror::Error)]
@@ -55,6 +61,44 @@ impl NodeError {
         }
     }
 
+    /// `retry_after` is the value of that header. The variant has no field for it, so it becomes part of the reason.
+    pub(super) fn refused(address: &str, status: StatusCode, text: &str, retry_after: Option<&str>) -> Self {
+        let mut reason = text.trim().replace(char::is_control, " ");
+        if let Some(seconds) = retry_after.and_then(seconds_to_wait) {
+            reason = format!("{reason}{RETRY_AFTER}{seconds}");
+        }
+        Self::Refused {
+            address: address.to_owned(),
+            status,
+            reason,
+        }
+    }
+
+    /// Returns true if the node, or a proxy before it, asks to try again later.
+    ///
+    /// All causes for which `store` answers 503 pass: overload, a start, an election, or a disk that has just begun to hang.
+    /// Once that disk is out of use, the node gives a final answer. A proxy's 502 means that the node is down.
+    pub(crate) fn is_busy(&self) -> bool {
+        matches!(
+            self.status(),
+            Some(
+                StatusCode::REQUEST_TIMEOUT
+                    | StatusCode::TOO_MANY_REQUESTS
+                    | StatusCode::SERVICE_UNAVAILABLE
+                    | StatusCode::GATEWAY_TIMEOUT
+            )
+        )
+    }
+
+    /// Returns the time for which the node wants no further request.
+    pub(crate) fn retry_after(&self) -> Option<Duration> {
+        let Self::Refused { reason, .. } = self else {
+            return None;
+        };
+        let (_, seconds) = reason.rsplit_once(RETRY_AFTER)?;
+        Some(Duration::from_secs(seconds.parse().ok()?).min(MAX_RETRY_AFTER))
+    }
+
     /// The released variants cannot get a field for the kind. So this is the one function that reads it from the reason, which
     /// this crate or its TLS library has written.
     fn kind(&self) -> NodeErrorKind {
@@ -91,5 +135,42 @@ impl NodeError {
             Self::Refused { status, .. } => Some(*status),
             Self::Unreachable { .. } => None,
         }
+    }
+}
+
+/// Reads `Retry-After`, which has seconds or a date.
+fn seconds_to_wait(header: &str) -> Option<u64> {
+    if let Ok(seconds) = header.parse() {
+        return Some(seconds);
+    }
+    let date = httpdate::parse_http_date(header).ok()?;
+    let wait = date.duration_since(SystemTime::now()).ok()?;
+    Some(wait.as_secs() + 1)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::{Duration, SystemTime};
+
+    use super::{NodeError, StatusCode};
+
+    #[test]
+    fn retry_after_is_read_as_seconds_or_as_a_date() {
+        let seconds = |header| {
+            let error = NodeError::refused("node", StatusCode::SERVICE_UNAVAILABLE, "busy\n", header);
+            error.retry_after().map(|wait| wait.as_secs())
+        };
+        assert_eq!(seconds(Some("7")), Some(7));
+        assert_eq!(seconds(Some("18446744073709551615")), Some(86_400));
+        for header in [
+            None,
+            Some("soon"),
+            Some("-1"),
+            Some("Sun, 06 Nov 1994 08:49:37 GMT"),
+        ] {
+            assert_eq!(seconds(header), None, "{header:?}");
+        }
+        let date = httpdate::fmt_http_date(SystemTime::now() + Duration::from_secs(600));
+        assert!(matches!(seconds(Some(&date)), Some(540..=601)));
     }
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use reqwest::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE};
+use reqwest::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, RETRY_AFTER};
 use reqwest::redirect::Policy;
 use reqwest::{Body, Method, RequestBuilder, Response, StatusCode, Url};
 use tokio::time::{Instant, sleep, timeout};
@@ -342,13 +342,10 @@ impl NodeClient {
         };
         // The status says enough.
         let _incomplete = timeout(self.timeout, reading).await;
-        Err(NodeError::Refused {
-            address: address.to_owned(),
-            status,
-            reason: String::from_utf8_lossy(&text)
-                .trim()
-                .replace(char::is_control, " "),
-        })
+        let retry_after = response.headers().get(RETRY_AFTER);
+        let retry_after = retry_after.and_then(|value| value.to_str().ok());
+        let text = String::from_utf8_lossy(&text);
+        Err(NodeError::refused(address, status, &text, retry_after))
     }
 
     /// Stores a chunk on a node. Once this succeeds, the chunk is on its disk and the coordinator knows it.

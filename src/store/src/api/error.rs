@@ -1,12 +1,15 @@
 //! Errors as responses: a status, and one line of text.
 
-use axum::http::StatusCode;
+use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 
 use super::access::Denied;
 use crate::chunk_id::InvalidId;
 use crate::disk::DiskError;
 use crate::node::ChunkError;
+
+/// Longest time for which an address with too many invalid tickets is refused.
+const LOCKOUT_SECONDS: u16 = 10;
 
 /// An error response.
 #[derive(Debug)]
@@ -30,7 +33,13 @@ impl ApiError {
 
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
-        (self.status, format!("{}\n", self.reason)).into_response()
+        let mut response = (self.status, format!("{}\n", self.reason)).into_response();
+        // The end of a 503 is unknown, so clients choose their own pauses there.
+        if self.status == StatusCode::TOO_MANY_REQUESTS {
+            let headers = response.headers_mut();
+            headers.insert(header::RETRY_AFTER, LOCKOUT_SECONDS.into());
+        }
+        response
     }
 }
 

@@ -13,7 +13,9 @@ use super::layout::StoredChunk;
 use super::reader::{ChunkOwner, Reader};
 use super::receive::{ChunkBuffer, CopyFault, receive};
 use crate::files::DetailedError;
+use crate::files::backoff::Backoff;
 use crate::files::node_list::{ListedNode, NodeList};
+use crate::files::suspects::NodeFailure;
 use crate::files::tickets::ChunkOfFile;
 use crate::{Download, NodeClient, NodeError, TransferError};
 
@@ -26,8 +28,13 @@ const MAX_UNLISTED: usize = 64;
 /// Time without an answer after which the next node is asked too.
 const HEDGE_AFTER: Duration = Duration::from_secs(2);
 
-/// Reasons why nodes did not deliver a chunk, by their id.
-type Reasons = BTreeMap<String, String>;
+/// The nodes that did not deliver a chunk, by their id.
+#[derive(Default)]
+struct Failures {
+    reasons: BTreeMap<String, String>,
+    /// These have asked to try again. They get no further request before the next pause.
+    busy: BTreeMap<String, NodeFailure>,
+}
 
 impl Reader {
     /// Fills a buffer with the verified content of a chunk, and returns the buffer.
@@ -36,27 +43,38 @@ impl Reader {
         chunk: &StoredChunk,
         mut buffer: B,
     ) -> Result<B, DetailedError> {
-        let mut reasons = Reasons::new();
+        let mut failures = Failures::default();
+        let mut backoff = Backoff::default();
         let mut nodes = self.transfer.nodes().await?;
         let mut holders = chunk.holders.clone();
-        for attempt in 1..=ATTEMPTS {
+        for attempt in 1.. {
             if attempt > 1 {
                 nodes = self.transfer.current_nodes().await?;
                 holders = self.current_holders(chunk).await?.unwrap_or(holders);
             }
             let mut candidates = self.rank_copies(&nodes, &holders, attempt == ATTEMPTS);
-            while let Some((node, download)) = self.open_any(&mut candidates, chunk, &mut reasons).await? {
+            while let Some((node, download)) = self.open_any(&mut candidates, chunk, &mut failures).await? {
                 let received = receive(download, chunk, buffer).await?;
                 buffer = received.buffer;
                 let Some(fault) = received.fault else {
                     self.transfer.suspects.clear(&node.id);
                     return Ok(buffer);
                 };
-                reasons.insert(node.id.clone(), self.blame(node, &fault));
+                failures.reasons.insert(node.id.clone(), self.blame(node, &fault));
             }
+            if attempt < ATTEMPTS {
+                continue;
+            }
+            // An unlisted node is unlikely to have the chunk, and waiting for it would hide a loss.
+            let busy: Vec<_> = holders.iter().filter_map(|id| failures.busy.remove(id)).collect();
+            if busy.is_empty() {
+                break;
+            }
+            backoff.wait(&self.transfer.files, &busy).await?;
         }
         self.check_current(chunk).await?;
         // That an unlisted node lacks the chunk is no news.
+        let mut reasons = failures.reasons;
         reasons.retain(|node, _| holders.contains(node) || chunk.holders.contains(node));
         let error = TransferError::ChunkUnavailable {
             chunk_id: chunk.id.clone(),
@@ -104,7 +122,7 @@ impl Reader {
         &self,
         candidates: &mut VecDeque<&'n ListedNode>,
         chunk: &StoredChunk,
-        reasons: &mut Reasons,
+        failures: &mut Failures,
     ) -> Result<Option<(&'n ListedNode, Download)>, TransferError> {
         let suspects = &self.transfer.suspects;
         let mut opening = FuturesUnordered::new();
@@ -112,11 +130,19 @@ impl Reader {
         let mut unanswered = Vec::new();
         loop {
             if let Some(node) = candidates.pop_front() {
-                if let Some(failure) = suspects.failure(&node.id)
-                    && failure.has_hung
-                {
-                    reasons.insert(node.id.clone(), failure.reason);
+                if failures.busy.contains_key(&node.id) {
                     continue;
+                }
+                match suspects.failure(&node.id) {
+                    Some(failure) if failure.has_hung => {
+                        failures.reasons.insert(node.id.clone(), failure.reason);
+                        continue;
+                    }
+                    Some(failure) if failure.forbids_requests() => {
+                        failures.busy.insert(node.id.clone(), failure);
+                        continue;
+                    }
+                    Some(_) | None => {}
                 }
                 let client = self.client_for(node, chunk).await?;
                 unanswered.push((node, Instant::now()));
@@ -137,13 +163,18 @@ impl Reader {
                     }
                     return Ok(Some((node, download)));
                 }
+                Err(error) if error.is_busy() => {
+                    let failure = suspects.blame_for(&node.id, &error);
+                    failures.busy.insert(node.id.clone(), failure);
+                }
                 Err(error) => {
                     // A node that lacks one chunk may serve others well.
                     if !error.status().is_some_and(|status| status.is_client_error()) {
                         suspects.blame_for(&node.id, &error);
                     }
                     // A node that finds its copy damaged sets it aside, so its first answer says more.
-                    reasons
+                    failures
+                        .reasons
                         .entry(node.id.clone())
                         .or_insert_with(|| error.to_string());
                 }

@@ -11,6 +11,17 @@ pub(super) const WAITING_TIME: Duration = Duration::from_secs(90);
 /// Once this many nodes have failed, the coordinator is not asked for further ones.
 const MAX_FAILED_NODES: usize = 12;
 
+/// The reason why the same nodes may take a chunk later.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum MayImprove {
+    #[default]
+    No,
+    /// A node will take it once it has deleted its old copy.
+    AfterDeletion,
+    /// Enough nodes were only busy, and the round has waited for them. The backoff limits the time.
+    AfterBackoff,
+}
+
 /// The facts about a round that has left chunks with too few copies.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct ShortRound {
@@ -21,8 +32,7 @@ pub(super) struct ShortRound {
     pub(super) failed_after: usize,
     /// The round has also used nodes that had failed earlier.
     pub(super) was_last_resort: bool,
-    /// A node will take a chunk once it has deleted its old copy.
-    pub(super) may_improve: bool,
+    pub(super) may_improve: MayImprove,
     /// Time since the last round with progress, or since the start.
     pub(super) since_progress: Duration,
 }
@@ -42,15 +52,24 @@ pub(super) enum Retry {
     GiveUp,
 }
 
+/// Returns true if a plan without the failed nodes is worth a request, given their number before and after a round.
+pub(super) const fn needs_other_nodes(failed_before: usize, failed_after: usize) -> bool {
+    failed_after > failed_before && failed_after < MAX_FAILED_NODES
+}
+
 pub(super) fn next_step(round: &ShortRound) -> Retry {
-    let has_new_failure = round.failed_after > round.failed_before;
+    let may_improve = match round.may_improve {
+        MayImprove::No => false,
+        MayImprove::AfterDeletion => round.since_progress < WAITING_TIME,
+        MayImprove::AfterBackoff => true,
+    };
     if round.has_progress {
         Retry::AfterProgress
-    } else if has_new_failure && round.failed_after < MAX_FAILED_NODES {
+    } else if needs_other_nodes(round.failed_before, round.failed_after) {
         Retry::OtherNodes
     } else if !round.was_last_resort {
         Retry::LastResort
-    } else if round.may_improve && round.since_progress < WAITING_TIME {
+    } else if may_improve {
         Retry::Later
     } else {
         Retry::GiveUp
@@ -61,23 +80,25 @@ pub(super) fn next_step(round: &ShortRound) -> Retry {
 mod tests {
     use std::time::Duration;
 
+    use super::MayImprove::{AfterBackoff, AfterDeletion, No};
     use super::{Retry, ShortRound, next_step};
 
     #[test]
     fn upload_gives_up_only_when_nothing_is_left_to_try() {
         // Progress, failed nodes before and after, last resort, may improve, seconds since progress.
         let table = [
-            (true, 0, 0, false, false, 0, Retry::AfterProgress),
-            (true, 11, 12, true, false, 900, Retry::AfterProgress),
-            (false, 0, 1, false, false, 0, Retry::OtherNodes),
-            (false, 10, 11, true, true, 900, Retry::OtherNodes),
-            (false, 11, 12, false, false, 0, Retry::LastResort),
-            (false, 0, 0, false, false, 0, Retry::LastResort),
-            (false, 3, 3, false, true, 0, Retry::LastResort),
-            (false, 3, 3, true, true, 89, Retry::Later),
-            (false, 3, 3, true, true, 90, Retry::GiveUp),
-            (false, 3, 3, true, false, 0, Retry::GiveUp),
-            (false, 11, 12, true, false, 0, Retry::GiveUp),
+            (true, 0, 0, false, No, 0, Retry::AfterProgress),
+            (true, 11, 12, true, No, 900, Retry::AfterProgress),
+            (false, 0, 1, false, No, 0, Retry::OtherNodes),
+            (false, 10, 11, true, AfterDeletion, 900, Retry::OtherNodes),
+            (false, 11, 12, false, No, 0, Retry::LastResort),
+            (false, 0, 0, false, No, 0, Retry::LastResort),
+            (false, 3, 3, false, AfterDeletion, 0, Retry::LastResort),
+            (false, 3, 3, true, AfterDeletion, 89, Retry::Later),
+            (false, 3, 3, true, AfterDeletion, 90, Retry::GiveUp),
+            (false, 3, 3, true, AfterBackoff, 900, Retry::Later),
+            (false, 3, 3, true, No, 0, Retry::GiveUp),
+            (false, 11, 12, true, No, 0, Retry::GiveUp),
         ];
         for (has_progress, failed_before, failed_after, was_last_resort, may_improve, seconds, expected) in
             table

@@ -1,4 +1,5 @@
 //! Sends chunks to the storage nodes of a plan. It neither asks for plans nor repeats anything; the upload does that.
+//! A round that only busy nodes can complete ends with a pause.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -15,9 +16,11 @@ use zephyrfs_proto::coordinator::ChunkTargets;
 use zephyrfs_tls::ChunkOperation;
 
 use super::content::HashedFile;
+use super::retry::{MayImprove, needs_other_nodes};
 use super::writer::Writer;
+use crate::files::backoff::Backoff;
 use crate::files::node_list::Addresses;
-use crate::files::suspects::Suspects;
+use crate::files::suspects::{NodeFailure, Suspects};
 use crate::files::tickets::{ChunkOfFile, Tickets};
 use crate::files::window::{CHUNKS_PER_FILE, IN_MEMORY, Share};
 use crate::{NodeClient, NodeError, StatusCode, TransferError};
@@ -53,21 +56,32 @@ impl Receipts {
 
 /// The nodes that get no more chunks of one file, each with its reason.
 #[derive(Debug, Default)]
-pub(super) struct FailedNodes(Mutex<BTreeMap<String, String>>);
+pub(super) struct FailedNodes {
+    by_id: Mutex<BTreeMap<String, NodeFailure>>,
+    /// The pauses for busy ones since the last progress.
+    backoff: tokio::sync::Mutex<Backoff>,
+}
 
 impl FailedNodes {
     pub(super) fn count(&self) -> usize {
-        self.0.lock().len()
+        self.by_id.lock().len()
     }
 
     /// Gives all of them another chance.
     pub(super) fn forgive(&self) {
-        self.0.lock().clear();
+        self.by_id.lock().clear();
+    }
+
+    /// Returns the failures of those that have asked to try again.
+    fn busy(&self) -> Vec<NodeFailure> {
+        let failures = self.by_id.lock();
+        let busy = failures.values().filter(|failure| failure.busy.is_some());
+        busy.cloned().collect()
     }
 
     /// Returns the nodes that the next plan should not have: these, and those that have failed with other files.
     pub(super) fn to_avoid(&self, suspects: &Suspects, is_last_resort: bool) -> Vec<String> {
-        let mut avoid: Vec<String> = self.0.lock().keys().cloned().collect();
+        let mut avoid: Vec<String> = self.by_id.lock().keys().cloned().collect();
         for (id, failure) in suspects.all() {
             if failure.has_hung || !is_last_resort {
                 avoid.push(id);
@@ -78,13 +92,13 @@ impl FailedNodes {
 
     /// Returns their reasons, and those of the nodes that were not tried because they hang.
     pub(super) fn into_reasons(self, suspects: &Suspects) -> Vec<String> {
-        let mut reasons = self.0.into_inner();
+        let mut failures = self.by_id.into_inner();
         for (id, failure) in suspects.all() {
             if failure.has_hung {
-                reasons.insert(id, failure.reason);
+                failures.insert(id, failure);
             }
         }
-        reasons.into_values().collect()
+        failures.into_values().map(|failure| failure.reason).collect()
     }
 }
 
@@ -106,8 +120,7 @@ pub(super) enum RoundResult {
     /// At least one chunk has too few copies.
     Short {
         fewest_copies: usize,
-        /// A node will take a chunk once it has deleted its old copy.
-        may_improve: bool,
+        may_improve: MayImprove,
     },
 }
 
@@ -116,7 +129,8 @@ pub(super) enum RoundResult {
 struct SentChunk {
     /// Number of nodes that have it.
     copies: usize,
-    may_improve: bool,
+    /// A node will take it once it has deleted its old copy.
+    awaits_deletion: bool,
 }
 
 /// One chunk while it is sent to its nodes.
@@ -137,6 +151,8 @@ struct LoadedChunk<'c> {
 impl<'r> Round<'r> {
     /// Sends the chunks at these positions, and removes those that have enough copies afterwards.
     pub(super) async fn run(&self, lacking: &mut BTreeSet<usize>) -> Result<RoundResult, TransferError> {
+        let lacking_before = lacking.len();
+        let failed_before = self.failed_nodes.count();
         // Once one chunk has too few nodes, the others wait for a new plan.
         let is_short = AtomicBool::new(false);
         let mut sending = stream::iter(lacking.clone())
@@ -148,9 +164,11 @@ impl<'r> Round<'r> {
             .buffer_unordered(CHUNKS_PER_FILE)
             .boxed();
         let mut fewest_copies = self.plan.copies;
-        let mut may_improve = false;
+        let mut may_improve = MayImprove::No;
         while let Some((position, sent)) = sending.try_next().await? {
-            may_improve |= sent.may_improve;
+            if sent.awaits_deletion {
+                may_improve = MayImprove::AfterDeletion;
+            }
             fewest_copies = fewest_copies.min(sent.copies);
             if sent.copies >= self.plan.copies {
                 lacking.remove(&position);
@@ -161,6 +179,19 @@ impl<'r> Round<'r> {
         }
         if lacking.is_empty() {
             return Ok(RoundResult::Complete);
+        }
+
+        let mut backoff = self.failed_nodes.backoff.lock().await;
+        let has_tried_all =
+            self.is_last_resort && !needs_other_nodes(failed_before, self.failed_nodes.count());
+        let busy = self.failed_nodes.busy();
+        // After a permanent refusal, the busy nodes may be too few, and then waiting cannot help.
+        let are_enough = !busy.is_empty() && fewest_copies + busy.len() >= self.plan.copies;
+        if lacking.len() < lacking_before {
+            *backoff = Backoff::default();
+        } else if has_tried_all && are_enough {
+            backoff.wait(&self.writer.transfer.files, &busy).await?;
+            may_improve = MayImprove::AfterBackoff;
         }
         Ok(RoundResult::Short {
             fewest_copies,
@@ -177,7 +208,7 @@ impl<'r> Round<'r> {
         if self.trusts_copies && !targets.needs_receipt && targets.stored.len() >= self.plan.copies {
             return Ok(SentChunk {
                 copies: targets.stored.len(),
-                may_improve: false,
+                awaits_deletion: false,
             });
         }
         let _slot = transfer.window.slot().await?;
@@ -197,7 +228,7 @@ impl<'r> Round<'r> {
         }
         // Nodes with one address may be one machine, so they count once.
         let mut holders = BTreeSet::new();
-        let mut may_improve = targets.is_waiting;
+        let mut awaits_deletion = targets.is_waiting;
         let mut deadline = None;
         loop {
             let next = match deadline {
@@ -210,16 +241,19 @@ impl<'r> Round<'r> {
             waiting.remove(node);
             match result? {
                 Ok(()) if holders.insert(address) => transfer.suspects.clear(node),
-                Ok(()) => self.exclude(node, format!("{address}: several nodes have this address")),
+                Ok(()) => {
+                    let reason = format!("{address}: several nodes have this address");
+                    self.exclude(node, NodeFailure::new(reason));
+                }
                 Err(error) => {
                     self.check_source(position, &error).await?;
                     // A node refuses a chunk with this status while it is still deleting an old copy.
                     if error.status() == Some(StatusCode::CONFLICT) {
-                        may_improve = true;
+                        awaits_deletion = true;
+                        self.exclude(node, NodeFailure::new(error.to_string()));
                     } else {
-                        transfer.suspects.blame_for(node, &error);
+                        self.exclude(node, transfer.suspects.blame_for(node, &error));
                     }
-                    self.exclude(node, error.to_string());
                 }
             }
             if deadline.is_none() && holders.len() >= self.plan.copies {
@@ -243,7 +277,7 @@ impl<'r> Round<'r> {
         }
         Ok(SentChunk {
             copies: holders.len(),
-            may_improve,
+            awaits_deletion,
         })
     }
 
@@ -252,10 +286,15 @@ impl<'r> Round<'r> {
         let mut usable = BTreeMap::new();
         for node in targets.stored.iter().chain(&targets.assigned) {
             let is_avoided = match self.writer.transfer.suspects.failure(node) {
+                // Its answer to another file applies to this one too.
+                Some(failure) if failure.forbids_requests() => {
+                    self.exclude(node, failure);
+                    true
+                }
                 Some(failure) => failure.has_hung || !self.is_last_resort,
                 None => false,
             };
-            if is_avoided || self.failed_nodes.0.lock().contains_key(node) {
+            if is_avoided || self.failed_nodes.by_id.lock().contains_key(node) {
                 continue;
             }
             if let Some(addresses) = self.plan.addresses.get(node) {
@@ -283,8 +322,8 @@ impl<'r> Round<'r> {
             .await?)
     }
 
-    fn exclude(&self, node: &str, reason: String) {
-        self.failed_nodes.0.lock().insert(node.to_owned(), reason);
+    fn exclude(&self, node: &str, failure: NodeFailure) {
+        self.failed_nodes.by_id.lock().insert(node.to_owned(), failure);
     }
 
     /// Makes sure that one node has a chunk. The outer error is a local one, and the inner one is the node's.
@@ -304,7 +343,8 @@ impl<'r> Round<'r> {
             match client.confirm_sized(address, &name, size).await {
                 Ok(true) => return Ok(Ok(())),
                 Err(error @ NodeError::Unreachable { .. }) => return Ok(Err(error)),
-                // The node may still take the chunk.
+                Err(error) if error.retry_after().is_some() => return Ok(Err(error)),
+                // The node may still take the chunk. An overloaded one refuses only the check.
                 Ok(false) | Err(NodeError::Refused { .. }) => {}
             }
         }
