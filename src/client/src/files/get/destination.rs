@@ -12,7 +12,8 @@ use zephyrfs_proto::coordinator::FileAttributes;
 
 use super::layout::Layout;
 use super::marks;
-use super::partial::{PREFIX, Partial, cannot_write, is_same_file, open_without_following};
+use super::partial::{PREFIX, Partial, cannot_write, is_same_file, is_unsupported, open_without_following};
+use super::spelling::refuse_other_spelling;
 use crate::TransferError;
 use crate::files::attributes::{self, if_possible, safe_mode, set_mode};
 use crate::files::names::unescape;
@@ -200,7 +201,7 @@ impl Destination {
             self.create_parents()?;
             let mut is_ours = true;
             match existing(&path)? {
-                None => symlink(&target, &path)?,
+                None => make_link(&target, &path)?,
                 Some(found) if found.is_symlink() && path.read_link()?.as_os_str() == target.as_os_str() => {
                     is_ours = self.may_replace
                 }
@@ -215,9 +216,13 @@ impl Destination {
                 }
                 Some(_) if !self.may_replace && !marks::is_as_written(&path, id) => return Ok(false),
                 Some(found) => {
+                    // A link such as `readme -> README` must not replace its own target.
+                    if !self.below.is_empty() {
+                        refuse_other_spelling(&path)?;
+                    }
                     self.make_way(&path, &found)?;
                     let temporary = path.with_file_name(format!("{PREFIX}{:032x}", rand::random::<u128>()));
-                    symlink(&target, &temporary)?;
+                    make_link(&target, &temporary)?;
                     TempPath::try_from_path(temporary)?.persist(&path)?;
                 }
             }
@@ -237,6 +242,9 @@ impl Destination {
 
     /// Checks that a file or link can take the place of what is there. Of folders, only an empty one gives way.
     fn make_way(&self, path: &Path, found: &Metadata) -> io::Result<()> {
+        if found.is_dir() && !self.below.is_empty() {
+            refuse_other_spelling(path)?;
+        }
         if found.is_file()
             || found.is_symlink()
             || found.is_dir() && self.takes_mode && fs::remove_dir(path).is_ok()
@@ -319,6 +327,19 @@ impl Destination {
         let partial = Partial::open(path, layout.size, found, self.may_resume, has_mode)?;
         Ok(Opened::Partial { partial, old })
     }
+}
+
+fn make_link(target: &Path, path: &Path) -> io::Result<()> {
+    symlink(target, path).map_err(|error| {
+        if !is_unsupported(&error) {
+            return error;
+        }
+        let reason = format!(
+            "this file system cannot store a symbolic link (to {})",
+            target.display()
+        );
+        io::Error::new(ErrorKind::Unsupported, reason)
+    })
 }
 
 fn existing(path: &Path) -> io::Result<Option<Metadata>> {

@@ -37,6 +37,7 @@ impl Downloads {
     ) -> Result<(), TransferError> {
         let attributes = file.attributes.take();
         let layout = Layout::of(file, self.options.opaque_id, &self.transfer().files.keys)?;
+        let _claim = self.reader.paths.claim(destination.path()).await?;
         let job = Job {
             layout: Arc::new(layout),
             attributes,

@@ -14,6 +14,7 @@ mod place;
 mod reader;
 mod receive;
 mod received;
+mod spelling;
 mod stored_file;
 mod to_file;
 mod to_stream;

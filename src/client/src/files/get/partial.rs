@@ -2,18 +2,19 @@
 
 use std::ffi::OsStr;
 use std::fs::{File, Metadata, OpenOptions, TryLockError};
-use std::io;
+use std::io::{self, ErrorKind};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::OFlags;
+use rustix::io::Errno;
 use tempfile::TempPath;
 use zephyrfs_proto::coordinator::FileAttributes;
 use zephyrfs_runtime::shared_syncs::SharedSync;
 
 use super::durable_names::sync_folder;
 use crate::TransferError;
-use crate::files::attributes::{self, safe_mode, set_mode};
+use crate::files::attributes::{self, if_possible, safe_mode, set_mode};
 
 /// Start of the names of incomplete files.
 pub(super) const PREFIX: &str = ".zephyrfs-get-";
@@ -127,7 +128,8 @@ impl Partial {
             };
             #[cfg(target_os = "linux")]
             copy_acl(&self.path, &self.file)?;
-            set_mode(&self.file, mode & allowed)?;
+            // Without modes, the file has the same permissions as the one that it replaces.
+            if_possible(set_mode(&self.file, mode & allowed))?;
         }
         if let Some(stored) = stored {
             attributes::restore(&self.file, stored, replaced.is_none())?;
@@ -145,7 +147,7 @@ impl Partial {
                 .is_ok_and(|now| stamp(&now) == stamp(old))
         };
         if !may_replace && !self.replaced.as_deref().is_some_and(is_as_found) {
-            return Ok(self.temporary.persist_noclobber(&self.path)?);
+            return rename_unless_taken(self.temporary, &self.path);
         }
         // Without a journal, the disk may still have the old entry when another file gets its inode. An open file keeps it.
         let old = self
@@ -160,6 +162,27 @@ impl Partial {
     }
 }
 
+/// Renames a file. Fails with `AlreadyExists` if the name is taken.
+fn rename_unless_taken(temporary: TempPath, path: &Path) -> io::Result<()> {
+    let temporary = match temporary.persist_noclobber(path) {
+        Err(failed) if is_unsupported(&failed.error) => failed.path,
+        renamed => return Ok(renamed?),
+    };
+    // Without `RENAME_NOREPLACE` and hard links, this takes two steps, as in `mv -n`. Reserving the name with an empty file
+    // would leave that behind after a crash.
+    match path.symlink_metadata() {
+        Ok(_) => Err(ErrorKind::AlreadyExists.into()),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(temporary.persist(path)?),
+        Err(error) => Err(error),
+    }
+}
+
+/// Returns true if an attempt to create a link shows that the file system has no links of this kind.
+pub(super) fn is_unsupported(error: &io::Error) -> bool {
+    let errno = Errno::from_io_error(error);
+    errno.is_some_and(|errno| [Errno::PERM, Errno::NOSYS, Errno::NOTSUP, Errno::OPNOTSUPP].contains(&errno))
+}
+
 #[cfg(target_os = "linux")]
 const ACL: &str = "system.posix_acl_access";
 
@@ -167,7 +190,6 @@ const ACL: &str = "system.posix_acl_access";
 #[cfg(target_os = "linux")]
 fn copy_acl(from: &Path, to: &File) -> io::Result<()> {
     use rustix::fs::{XattrFlags, fremovexattr, fsetxattr, lgetxattr};
-    use rustix::io::Errno;
 
     let mut acl = vec![0; 64 << 10];
     let copied = match lgetxattr(from, ACL, &mut acl[..]) {
@@ -217,7 +239,14 @@ pub(super) fn is_same_file(one: &Metadata, other: &Metadata) -> bool {
     (one.dev(), one.ino()) == (other.dev(), other.ino())
 }
 
-pub(super) fn cannot_write(path: &Path, error: io::Error) -> TransferError {
+pub(super) fn cannot_write(path: &Path, mut error: io::Error) -> TransferError {
+    // The file systems of Windows refuse a name with errors that do not mention it.
+    let may_be_name = matches!(error.kind(), ErrorKind::NotFound | ErrorKind::InvalidInput);
+    let is_reserved = |character: &char| character.is_ascii_control() || r#""*:<>?\|"#.contains(*character);
+    if may_be_name && let Some(character) = path.to_string_lossy().chars().find(is_reserved) {
+        let reason = format!("{error}; file systems such as exFAT do not allow {character:?} in a name");
+        error = io::Error::new(error.kind(), reason);
+    }
     TransferError::io(format!("write {}", path.display()), error)
 }
 

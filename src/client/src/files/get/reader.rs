@@ -9,6 +9,7 @@ use tokio_util::task::AbortOnDropHandle;
 use zephyrfs_runtime::panics::isolate;
 
 use super::layout::{Layout, Piece};
+use super::spelling::ClaimedPaths;
 use crate::files::transfer::Transfer;
 use crate::files::{DetailedError, Files, TransferError};
 
@@ -26,6 +27,8 @@ pub(in crate::files) enum ChunkOwner {
 pub(in crate::files) struct Reader {
     pub(super) transfer: Arc<Transfer>,
     pub(super) owner: ChunkOwner,
+    /// The local files that this reader has filled, or is filling.
+    pub(super) paths: Arc<ClaimedPaths>,
 }
 
 /// The number of chunks that are read at the same time, and the order in which their results are yielded.
@@ -57,6 +60,7 @@ impl Reader {
         Self {
             transfer: Arc::new(Transfer::new(files)),
             owner,
+            paths: Arc::default(),
         }
     }
 
