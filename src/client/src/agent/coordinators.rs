@@ -10,11 +10,12 @@ use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::{Endpoint, Uri};
 use tonic::{Code, Request, Response, Status};
 use tower::util::BoxCloneSyncService;
-use tower::{BoxError, ServiceExt as _, service_fn};
+use tower::{ServiceExt as _, service_fn};
 use zephyrfs_proto::coordinator::coordinator_service_client::CoordinatorServiceClient;
 use zephyrfs_runtime::Throttle;
 use zephyrfs_tls::{Connector, Credentials, TlsError, Token};
 
+use super::port_check::PortCheck;
 use crate::{Cause, Transport};
 
 /// Timeout of an attempt. A write waits this long for a new leader.
@@ -65,9 +66,13 @@ impl Coordinators {
                 _ => Connector::plain(),
             };
             let channel = endpoint.connect_with_connector_lazy(connector.with_timeout(CONNECT_TIMEOUT));
-            GrpcClient::new(BoxCloneSyncService::new(
-                channel.map_err(|error| Status::from_error(BoxError::from(error))),
-            ))
+            let port = Arc::new(PortCheck::new(uri.clone()));
+            let send = move |request: http::Request<Body>| {
+                let response = channel.clone().oneshot(request);
+                let port = Arc::clone(&port);
+                async move { port.explain(response.await).await }
+            };
+            GrpcClient::new(BoxCloneSyncService::new(service_fn(send)))
         });
         Ok(Self {
             clients: clients.collect(),

@@ -7,6 +7,7 @@ mod confirmations;
 mod coordinators;
 mod inventory;
 mod links;
+mod port_check;
 mod process;
 #[cfg(test)]
 mod tests;
