@@ -22,6 +22,8 @@ struct State {
     has_news: bool,
     /// Number of damaged chunks that were found since the disk last passed a sample.
     damaged: u64,
+    /// Size of the last file that the disk refused although it showed room, until such a file can be written.
+    refused_size: Option<u64>,
     /// Kind of the last failure, until a check passes.
     failure: Option<Discriminant<DiskError>>,
 }
@@ -93,6 +95,19 @@ impl DiskState {
         } else {
             CheckChange::Failed(error)
         }
+    }
+
+    pub(super) fn refused_size(&self) -> Option<u64> {
+        self.state.lock().refused_size
+    }
+
+    /// Records that the disk has refused a file of this size. Returns true unless it was known to refuse writes.
+    pub(super) fn note_refused_write(&self, size: u64) -> bool {
+        self.state.lock().refused_size.replace(size).is_none()
+    }
+
+    pub(super) fn note_accepted_write(&self) {
+        self.state.lock().refused_size = None;
     }
 
     /// Records that the coordinator needs an inventory.

@@ -109,6 +109,14 @@ impl DiskError {
         matches!(self, Self::Link { .. }) || self.is(io::ErrorKind::PermissionDenied)
     }
 
+    /// Returns true if a write may have failed for lack of space. FUSE reports a direct write that fits only partly as `EIO`.
+    pub(super) fn may_be_full(&self) -> bool {
+        match self {
+            Self::Io { source, .. } => Errno::from_io_error(source) == Some(Errno::IO),
+            error => matches!(error, Self::Full),
+        }
+    }
+
     /// Returns true if the process lacks descriptors or memory, or a disk hangs. That says nothing about what is on the disk.
     pub(crate) fn is_inconclusive(&self) -> bool {
         matches!(self, Self::Hung)

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 pub use zephyrfs_runtime::files::{FileSystem, Lock, OpenFile, Space};
 
 use super::mount;
+use super::pools::Pools;
 
 /// Turns the error for a missing file into `None`.
 pub(super) fn optional<T>(result: io::Result<T>) -> io::Result<Option<T>> {
@@ -20,8 +21,10 @@ pub(super) fn optional<T>(result: io::Result<T>) -> io::Result<Option<T>> {
 }
 
 /// The file systems of this machine.
-#[derive(Debug)]
-pub(crate) struct LocalFileSystem;
+#[derive(Debug, Default)]
+pub(crate) struct LocalFileSystem {
+    pools: Pools,
+}
 
 fn create(path: &Path) -> io::Result<File> {
     File::options()
@@ -105,7 +108,9 @@ impl FileSystem for LocalFileSystem {
     }
 
     fn space(&self, path: &Path) -> io::Result<Space> {
-        Space::of(path)
+        let mut space = Space::of(path)?;
+        space.file_system = self.pools.id_of(path, space.file_system);
+        Ok(space)
     }
 
     fn mount_level(&self, path: &Path) -> io::Result<usize> {

@@ -97,5 +97,5 @@ impl Identity {
 
 /// Returns the id of the node that a local disk belongs to. The checks of the disk report why there is none.
 pub(crate) fn node_id_on(root: &Path) -> Option<String> {
-    Some(Identity::read(&LocalFileSystem, root).ok()??.node_id)
+    Some(Identity::read(&LocalFileSystem::default(), root).ok()??.node_id)
 }

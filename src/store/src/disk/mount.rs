@@ -99,16 +99,41 @@ pub(super) fn level(path: &Path) -> io::Result<usize> {
         .ancestors()
         .find_map(|path| path.canonicalize().ok());
     let path = existing.ok_or(io::ErrorKind::NotFound)?;
-    if cfg!(target_os = "linux")
-        && let Ok(table) = std::fs::read("/proc/self/mountinfo")
-    {
-        return Ok(level_in(&String::from_utf8_lossy(&table), &path));
+    if let Some(table) = mount_table() {
+        return Ok(level_in(&table, &path));
     }
     let device = path.metadata()?.dev();
     let same = path
         .ancestors()
         .take_while(|path| path.metadata().is_ok_and(|found| found.dev() == device));
     Ok(same.last().map_or(0, |point| level_of(point, true)))
+}
+
+/// Returns a name for the storage from which a directory takes its space; `None` if the system does not tell.
+pub(super) fn pool(path: &Path) -> Option<String> {
+    pool_in(&mount_table()?, &path.canonicalize().ok()?)
+}
+
+fn mount_table() -> Option<String> {
+    if !cfg!(target_os = "linux") {
+        return None;
+    }
+    let table = std::fs::read("/proc/self/mountinfo").ok()?;
+    Some(String::from_utf8_lossy(&table).into_owned())
+}
+
+fn pool_in(table: &str, path: &Path) -> Option<String> {
+    let mounts = table.lines().filter_map(Entry::parse);
+    // Of several mounts at one point, the last one is visible.
+    let mount = mounts
+        .filter(|mount| path.starts_with(&mount.point))
+        .max_by_key(|mount| mount.point.components().count())?;
+    match mount.kind.as_str() {
+        // Unlike `stat`, the table has one device number for all subvolumes.
+        "btrfs" | "bcachefs" => Some(mount.device),
+        "zfs" => Some(format!("zfs {}", mount.origin.split('/').next()?)),
+        _ => None,
+    }
 }
 
 /// Finds the level in the mount table of Linux, which also shows bind mounts.
@@ -133,6 +158,10 @@ struct Entry {
     /// The mounted directory, as a path within its file system.
     source: PathBuf,
     point: PathBuf,
+    /// The type of the file system.
+    kind: String,
+    /// The device file, or the name of a dataset.
+    origin: String,
 }
 
 impl Entry {
@@ -141,10 +170,16 @@ impl Entry {
             .split(' ')
             .skip(2)
             .map(|field| field.replace(r"\040", " ").replace(r"\134", r"\"));
+        let device = fields.next()?;
+        let source = fields.next()?.into();
+        let point = fields.next()?.into();
+        let mut after_options = fields.skip_while(|field| field != "-").skip(1);
         Some(Self {
-            device: fields.next()?,
-            source: fields.next()?.into(),
-            point: fields.next()?.into(),
+            device,
+            source,
+            point,
+            kind: after_options.next().unwrap_or_default(),
+            origin: after_options.next().unwrap_or_default(),
         })
     }
 
@@ -168,7 +203,24 @@ fn level_of(point: &Path, is_whole: bool) -> usize {
 mod tests {
     use std::path::Path;
 
-    use super::{Mount, Mounts, level_in};
+    use super::{Mount, Mounts, level_in, pool_in};
+
+    #[test]
+    fn subvolumes_and_datasets_belong_to_their_pool() {
+        let table = "1 0 8:1 / / rw - ext4 /dev/sda1 rw\n\
+            2 1 0:41 / /nas rw shared:1 - btrfs /dev/sdb rw\n\
+            3 1 0:41 /b /srv/b rw - btrfs /dev/sdb rw\n\
+            4 2 0:50 / /nas/other rw - btrfs /dev/sdc rw\n\
+            5 1 0:60 / /tank rw - zfs tank rw\n\
+            6 5 0:61 / /tank/a rw - zfs tank/a rw\n\
+            7 5 0:62 / /tank/b rw - zfs backup/b rw";
+        let pool = |path| pool_in(table, Path::new(path));
+        assert_eq!(pool("/nas/a").unwrap(), pool("/srv/b/data").unwrap());
+        assert_eq!(pool("/tank").unwrap(), pool("/tank/a/data").unwrap());
+        assert_ne!(pool("/nas/a"), pool("/nas/other"));
+        assert_ne!(pool("/tank/a"), pool("/tank/b"));
+        assert_eq!(pool("/home"), None);
+    }
 
     #[test]
     fn level_falls_without_the_disk() {

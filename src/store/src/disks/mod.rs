@@ -245,7 +245,7 @@ impl Disks {
     pub(crate) fn begin(self: &Arc<Self>, id: ChunkId, size: Option<u64>) -> Result<NewChunk, DiskError> {
         let size = size.unwrap_or_default();
         self.begin_among(id, size, false).or_else(|error| {
-            if self.directories.iter().any(|any| any.watchdog.is_slow()) {
+            if self.directories.iter().any(|any| is_last_resort(any)) {
                 self.begin_among(id, size, true)
             } else {
                 Err(error)
@@ -257,12 +257,11 @@ impl Disks {
         self: &Arc<Self>,
         id: ChunkId,
         size: u64,
-        includes_slow: bool,
+        includes_last_resort: bool,
     ) -> Result<NewChunk, DiskError> {
-        let current = self
-            .directories
-            .iter()
-            .filter(|directory| (includes_slow || !directory.watchdog.is_slow()) && directory.is_current());
+        let current = self.directories.iter().filter(|directory| {
+            (includes_last_resort || !is_last_resort(directory)) && directory.is_current()
+        });
         let candidates = current.filter_map(|directory| {
             let (available, replaced) = (directory.space().ok()?.available, directory.size_of(id));
             // A replacement may use the reserve, because it returns the space.
@@ -298,6 +297,7 @@ impl Disks {
                 }
                 Err(error) => failure = error,
             }
+            directory.note_failed_write(&failure, 0);
             candidates.retain(|(other, ..)| !Arc::ptr_eq(other, directory));
         }
     }
@@ -418,17 +418,18 @@ impl Disks {
     /// Returns the usage of all usable disks; `None` before their chunks are counted.
     pub(crate) fn usage(&self) -> Option<DiskUsage> {
         let (mut chunks, mut used) = (0, 0);
-        // Directories on one file system share its space.
+        // Directories in one pool share its space. With quotas, they may see different parts of it.
         let mut spaces = BTreeMap::new();
         for directory in self.current() {
             let totals = directory.totals()?;
             chunks += totals.chunks;
             used += totals.bytes;
-            spaces.extend(
-                directory
-                    .space()
-                    .map(|space| (space.file_system, space.available)),
-            );
+            if !directory.refuses_writes()
+                && let Ok(space) = directory.space()
+            {
+                let available = spaces.entry(space.file_system).or_default();
+                *available = space.available.max(*available);
+            }
         }
         let capacity = spaces
             .into_values()
@@ -470,12 +471,19 @@ impl Disks {
     }
 }
 
+/// Returns true if a disk gets a new chunk only when no other disk takes it.
+fn is_last_resort(directory: &Directory) -> bool {
+    directory.watchdog.is_slow() || directory.refuses_writes()
+}
+
 impl NewChunk {
     /// Appends a part of the content.
     pub(crate) fn write(&mut self, part: &[u8]) -> Result<(), DiskError> {
-        self.reservation
-            .grow_to(self.incoming.size() + part.len() as u64)?;
-        self.incoming.write(part)
+        let size = self.incoming.size() + part.len() as u64;
+        self.reservation.grow_to(size)?;
+        self.incoming
+            .write(part)
+            .inspect_err(|error| self.directory.note_failed_write(error, size))
     }
 
     /// Stores the chunk durably, and returns its size.
@@ -491,8 +499,10 @@ impl NewChunk {
             reservation,
         } = self;
         let size = incoming.size();
-        incoming.complete(id, shared)?;
-        reservation.release_after(|| directory.place(id, incoming))?;
+        incoming
+            .complete(id, shared)
+            .and_then(|()| reservation.release_after(|| directory.place(id, incoming)))
+            .inspect_err(|error| directory.note_failed_write(error, size))?;
         Ok(PlacedChunk { directory, id, size })
     }
 }

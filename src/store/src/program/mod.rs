@@ -74,7 +74,7 @@ async fn run(mut args: Args) -> Result<(), StartError> {
         tracing::warn!(address = %listening, "Anyone who can reach this address can read and store chunks; use --cert-file, --key-file and --ca-file to change that");
     }
 
-    let files: Arc<dyn FileSystem> = Arc::new(LocalFileSystem);
+    let files: Arc<dyn FileSystem> = Arc::new(LocalFileSystem::default());
     let links = SharedLinks::new(Links::new(USER_AGENT, &args.coordinator, &credentials)?);
     let settings = settings::node(&args, address.url);
     let parts = assemble(settings, &files, links.clone(), Random::default(), access, true)?;

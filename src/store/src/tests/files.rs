@@ -13,7 +13,7 @@ use crate::disk::{DiskError, FileSystem, Finding, LocalFileSystem, Mounts};
 use crate::disks::Disks;
 
 fn open(paths: &[PathBuf], id: Option<&str>) -> Result<Arc<Disks>, DiskError> {
-    let files: Arc<dyn FileSystem> = Arc::new(LocalFileSystem);
+    let files: Arc<dyn FileSystem> = Arc::new(LocalFileSystem::default());
     let disks = Disks::open(
         &files,
         paths,
@@ -261,7 +261,7 @@ fn links_to_the_files_of_another_node_are_no_copies() {
 #[test]
 fn concurrent_chunks_fill_the_maximum_size_exactly() {
     let root = TempDir::new().unwrap();
-    let files: Arc<dyn FileSystem> = Arc::new(LocalFileSystem);
+    let files: Arc<dyn FileSystem> = Arc::new(LocalFileSystem::default());
     let disks = Disks::open(
         &files,
         &[root.path().to_owned()],
@@ -291,6 +291,6 @@ fn concurrent_chunks_fill_the_maximum_size_exactly() {
 #[cfg_attr(not(target_os = "linux"), ignore = "needs statx")]
 fn mount_point_is_treated_like_a_link() {
     let root = TempDir::new().unwrap();
-    assert!(LocalFileSystem.is_link("/proc".as_ref()));
-    assert!(!LocalFileSystem.is_link(root.path()));
+    assert!(LocalFileSystem::default().is_link("/proc".as_ref()));
+    assert!(!LocalFileSystem::default().is_link(root.path()));
 }

@@ -5,6 +5,7 @@ mod faults;
 mod files;
 mod hangs;
 mod mounts;
+mod quirks;
 mod sequences;
 mod shared_requests;
 mod uploads;

@@ -71,9 +71,11 @@ impl Directory {
         // The second attempt restores directories that the first one missed.
         match self.volume.probe().or_else(|_| self.volume.probe()) {
             // A full disk still keeps its chunks.
-            Err(DiskError::Full) => Ok(()),
-            probed => probed,
+            Err(error @ DiskError::Full) => self.note_failed_write(&error, 0),
+            Err(error) => return Err(error),
+            Ok(()) => self.retry_refused_write(),
         }
+        Ok(())
     }
 
     /// Tries one unreadable chunk, less and less often. Reads can fail and recover without any probe noticing.

@@ -4,6 +4,7 @@
 
 mod check;
 mod patrol;
+mod room;
 mod saved;
 mod scan;
 
@@ -20,7 +21,7 @@ use super::bad_copies::{BadCopies, Cause};
 use super::chunk_files::ChunkFiles;
 use super::disk_state::DiskState;
 use super::error::DiskError;
-use super::file_system::{FileSystem, Space};
+use super::file_system::FileSystem;
 use super::incoming::Incoming;
 use super::reader::ChunkReader;
 use super::totals::{Totals, TotalsByPrefix};
@@ -28,10 +29,6 @@ use super::volume::Volume;
 use super::watchdog::Watchdog;
 use crate::chunk_id::ChunkId;
 use patrol::Patrol;
-
-/// Share of a disk that stays free, as a divisor, and its maximum in bytes. File systems slow down when they are full.
-const RESERVE_SHARE: u64 = 20;
-const MAX_RESERVE: u64 = 1 << 30;
 
 /// A directory with chunks, usually on its own disk.
 #[derive(Debug)]
@@ -131,15 +128,6 @@ impl Directory {
         self.bad_copies.has_hidden_chunks()
     }
 
-    /// Returns the space for new chunks.
-    pub(crate) fn space(&self) -> Result<Space, DiskError> {
-        let volume = &self.volume;
-        let mut space = volume.files.space(&volume.root).map_err(volume.error())?;
-        let reserve = (space.total / RESERVE_SHARE).min(MAX_RESERVE);
-        space.available = space.available.saturating_sub(reserve);
-        Ok(space)
-    }
-
     /// Returns the number and size of the chunks; `None` before they are counted.
     pub(crate) fn totals(&self) -> Option<Totals> {
         self.totals.sum()
@@ -197,10 +185,11 @@ impl Directory {
 
     /// Reads a whole chunk. A bad copy stops counting, and an unreadable one that has recovered counts again.
     pub(crate) fn verify(&self, id: ChunkId) -> Result<Finding, DiskError> {
-        // Taken first, so that a file that is repaired during the read gets another attempt.
-        let revision = self.chunk_files.revision(id);
-        let read = || self.chunk_files.verify(id);
-        match read().or_else(|_| read()) {
+        let was_unreadable = self.is_unreadable(id);
+        // A patrol or a check does not have the chunk's lock, so a good copy may have replaced the one that failed. The second
+        // attempt holds the lock of the prefix, which keeps the file in place until it is rejected.
+        let read_again = |_| self.change(id, || self.verify_or_reject(id));
+        match self.chunk_files.verify(id).or_else(read_again) {
             Ok(size) => {
                 if self.is_unreadable(id) {
                     self.change(id, || self.bad_copies.note_readable(id));
@@ -209,27 +198,32 @@ impl Directory {
                 Ok(size.map_or(Finding::Absent, |size| Finding::Good { size }))
             }
             Err(error) if error.is_inconclusive() => Err(error),
-            Err(error) => Ok(self.reject(id, &error, revision)),
+            Err(_) if was_unreadable => Ok(Finding::Absent),
+            Err(error) => Ok(self.report_rejection(id, &error)),
         }
     }
 
-    /// Stops counting a copy that could not be verified.
-    fn reject(&self, id: ChunkId, error: &DiskError, revision: Option<u64>) -> Finding {
-        let was_known = self.is_unreadable(id);
+    /// Reads a whole chunk, and stops counting it if it is bad. The caller holds the lock of its prefix.
+    fn verify_or_reject(&self, id: ChunkId) -> Result<Option<u64>, DiskError> {
+        // Taken first, so that a file that an operator repairs during the read gets another attempt.
+        let revision = self.chunk_files.revision(id);
+        let error = match self.chunk_files.verify(id) {
+            Err(error) if !error.is_inconclusive() => error,
+            verified => return verified,
+        };
         // After any other error, the content may be good, and the last copy.
         let has_wrong_hash = error.is(ErrorKind::InvalidData);
-        self.change(id, || {
-            let is_moved =
-                has_wrong_hash && self.is_current() && self.chunk_files.move_to_damaged(id).is_ok();
-            if is_moved {
-                self.bad_copies.note_moved(id);
-            } else {
-                self.note_unreadable(id, error, revision);
-            }
-        });
-        if was_known {
-            return Finding::Absent;
+        let is_moved = has_wrong_hash && self.is_current() && self.chunk_files.move_to_damaged(id).is_ok();
+        if is_moved {
+            self.bad_copies.note_moved(id);
+        } else {
+            self.note_unreadable(id, &error, revision);
         }
+        Err(error)
+    }
+
+    /// Logs and counts a copy that has just stopped counting.
+    fn report_rejection(&self, id: ChunkId, error: &DiskError) -> Finding {
         if error.is_forbidden() {
             // A reported removal would make the coordinator forget the copy. After an inventory, it only misses it.
             self.state.note_news();
