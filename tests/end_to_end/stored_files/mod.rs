@@ -1,10 +1,12 @@
 //! Real files on real storage nodes, while things go wrong.
 
+mod busy_nodes;
 mod chaos;
 mod daily_use;
 mod disks;
 mod downloads;
 mod encryption;
+mod file_systems;
 mod history;
 mod nodes;
 mod protection;
@@ -17,6 +19,7 @@ mod summary;
 mod transfers;
 mod trees;
 mod wrong_facts;
+mod wrong_ports;
 
 use std::fs;
 use std::path::{Path, PathBuf};
