@@ -531,9 +531,12 @@ pub struct ListFilesRequest {
     /// List only files whose ids start with this text. Empty: all files.
     #[prost(string, tag = "3")]
     pub prefix: ::prost::alloc::string::String,
-    /// List folders and links too. Without it, pages can be short or empty. Uploads and deleted files are always listed completely.
+    /// List folders and links too. Without it, pages can be short or empty. Uploads and deleted files always have all kinds.
     #[prost(bool, tag = "4")]
     pub all_kinds: bool,
+    /// For deleted files: also list the versions of files and links that differ from the next one only in their attributes.
+    #[prost(bool, tag = "5")]
+    pub with_updates: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListFilesResponse {
@@ -2530,6 +2533,11 @@ pub struct DeletedFile {
     #[serde(default)]
     #[schema(required)]
     pub is_moved: bool,
+    /// Only its mode, time, type or metadata has changed. The next version has the same content.
+    #[prost(bool, tag = "6")]
+    #[serde(default)]
+    #[schema(required)]
+    pub is_updated: bool,
 }
 /// A deleted version to restore.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
@@ -2565,6 +2573,39 @@ pub struct RestoreFileResponse {
     #[serde(default)]
     #[schema(required)]
     pub outcome: ::prost::alloc::string::String,
+}
+#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PurgeVersionsRequest {
+    #[prost(string, tag = "1")]
+    #[serde(default)]
+    pub file_id: ::prost::alloc::string::String,
+    /// Change nothing, and return what the result would be.
+    #[prost(bool, tag = "2")]
+    #[serde(default)]
+    pub dry_run: bool,
+}
+#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PurgeVersionsResponse {
+    #[prost(bool, tag = "1")]
+    #[serde(default)]
+    #[schema(required)]
+    pub success: bool,
+    #[prost(string, tag = "2")]
+    #[serde(default)]
+    #[schema(required)]
+    pub message: ::prost::alloc::string::String,
+    /// Number of versions that this call has purged.
+    #[prost(int64, tag = "3")]
+    #[serde(default)]
+    #[schema(required)]
+    pub versions: i64,
+    /// The file itself exists, and stays.
+    #[prost(bool, tag = "4")]
+    #[serde(default)]
+    #[schema(required)]
+    pub has_current: bool,
 }
 /// A file to make of stored content.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
@@ -2627,6 +2668,14 @@ pub struct ComposeFileRequest {
     #[prost(bool, tag = "11")]
     #[serde(default)]
     pub dry_run: bool,
+    /// If the target has equal content, it keeps the type and the values that this request leaves out.
+    #[prost(bool, tag = "12")]
+    #[serde(default)]
+    pub merge_metadata: bool,
+    /// If the target has equal content, it keeps its mode and time, even if the source has others.
+    #[prost(bool, tag = "13")]
+    #[serde(default)]
+    pub keep_attributes: bool,
 }
 /// A current file, one of its versions, or an upload of the target.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
@@ -2701,6 +2750,9 @@ pub struct ListFolderRequest {
     /// For a file that has no version of that moment, list the next one. Incomplete history is then no error.
     #[prost(bool, tag = "10")]
     pub with_later: bool,
+    /// If the history of only some subfolders or files is incomplete, name them in `unknown`, and list the rest.
+    #[prost(bool, tag = "11")]
+    pub skip_unknown: bool,
 }
 /// A page of a folder. It can be short or empty.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
@@ -2731,6 +2783,31 @@ pub struct ListFolderResponse {
     #[serde(default)]
     #[schema(required)]
     pub history_start: ::prost::alloc::string::String,
+    /// What `skip_unknown` has left out. A prefix can appear on each page. The numbers of a folder that contains one are incomplete.
+    #[prost(message, repeated, tag = "6")]
+    #[serde(default)]
+    #[schema(required)]
+    pub unknown: ::prost::alloc::vec::Vec<UnknownHistory>,
+}
+/// Files whose state at a moment is not known.
+#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UnknownHistory {
+    /// The start of their ids.
+    #[prost(string, tag = "1")]
+    #[serde(default)]
+    #[schema(required)]
+    pub prefix: ::prost::alloc::string::String,
+    /// The prefix is the whole id of one entry.
+    #[prost(bool, tag = "2")]
+    #[serde(default)]
+    #[schema(required)]
+    pub exact: bool,
+    /// A sentence for people.
+    #[prost(string, tag = "3")]
+    #[serde(default)]
+    #[schema(required)]
+    pub reason: ::prost::alloc::string::String,
 }
 /// A version of a file.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
@@ -2780,6 +2857,11 @@ pub struct FolderEntry {
     #[serde(default)]
     #[schema(required)]
     pub follows_gap: bool,
+    /// Equal for entries with the same mode, time, content type and metadata.
+    #[prost(string, tag = "10")]
+    #[serde(default)]
+    #[schema(required)]
+    pub attributes_id: ::prost::alloc::string::String,
 }
 /// The ids with a common start.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
@@ -4524,6 +4606,36 @@ pub mod coordinator_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Discards the content of all deleted and replaced versions of one file. This cannot be undone.
+        pub async fn purge_versions(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PurgeVersionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PurgeVersionsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/zephyrfs.coordinator.CoordinatorService/PurgeVersions",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "zephyrfs.coordinator.CoordinatorService",
+                        "PurgeVersions",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// Copies, moves or joins files, uploads and versions, atomically and without transferring content.
         pub async fn compose_file(
             &mut self,
@@ -5310,6 +5422,14 @@ pub mod coordinator_service_server {
             request: tonic::Request<super::RestoreFileRequest>,
         ) -> std::result::Result<
             tonic::Response<super::RestoreFileResponse>,
+            tonic::Status,
+        >;
+        /// Discards the content of all deleted and replaced versions of one file. This cannot be undone.
+        async fn purge_versions(
+            &self,
+            request: tonic::Request<super::PurgeVersionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PurgeVersionsResponse>,
             tonic::Status,
         >;
         /// Copies, moves or joins files, uploads and versions, atomically and without transferring content.
@@ -7690,6 +7810,52 @@ pub mod coordinator_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RestoreFileSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/zephyrfs.coordinator.CoordinatorService/PurgeVersions" => {
+                    #[allow(non_camel_case_types)]
+                    struct PurgeVersionsSvc<T: CoordinatorService>(pub Arc<T>);
+                    impl<
+                        T: CoordinatorService,
+                    > tonic::server::UnaryService<super::PurgeVersionsRequest>
+                    for PurgeVersionsSvc<T> {
+                        type Response = super::PurgeVersionsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PurgeVersionsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as CoordinatorService>::purge_versions(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PurgeVersionsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -77,6 +77,11 @@ impl Context {
         self.version >= Version::HISTORY
     }
 
+    /// Returns true if attributes belong to the history of a file, and a discarded version leaves a trace in it.
+    pub fn records_attributes(&self) -> bool {
+        self.version >= Version::ATTRIBUTES
+    }
+
     /// Returns true if one witness makes neither a node unreachable nor a chunk unreadable.
     pub fn weighs_witnesses(&self) -> bool {
         self.version >= Version::WITNESSES

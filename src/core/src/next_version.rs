@@ -14,16 +14,16 @@ pub(crate) const NEVER: Timestamp = Timestamp::from_millis(u64::MAX);
 
 /// Stored forms of a remembered request. Earlier versions had no requests that are remembered forever.
 #[derive(Serialize, Deserialize)]
-#[serde(rename = "RequestForms@16")]
+#[serde(rename = "RequestForms@17")]
 pub(crate) enum RequestForms {
     Expiring {
         fingerprint: Fingerprint,
         response: Response,
         expires_at: Timestamp,
-        #[serde(default, rename = "note@16")]
+        #[serde(default, rename = "note@17")]
         note: Option<String>,
     },
-    #[serde(rename = "Permanent@16")]
+    #[serde(rename = "Permanent@17")]
     Permanent(Option<String>, Response, Fingerprint),
 }
 

@@ -233,15 +233,13 @@ impl<'v> Retention<'v> {
         recorded.max(self.forgotten_until(id, now))
     }
 
-    /// Like [`Self::history_start`], for all files with a prefix. Also returns the prefix with the shortest history.
-    pub fn history_start_below(&self, prefix: &'v str, now: Timestamp) -> (Timestamp, &'v str) {
-        let inner = self
-            .policies
-            .below(prefix)
-            .map(|(inner, _)| (self.history_start(inner, now), inner.as_str()));
-        inner.fold((self.history_start(prefix, now), prefix), |latest, next| {
-            if next.0 > latest.0 { next } else { latest }
-        })
+    /// Returns a prefix and those of the policies below it, each with its [`Self::history_start`].
+    pub fn history_starts(&self, prefix: &'v str, now: Timestamp) -> Vec<(Timestamp, &'v str)> {
+        let inner = self.policies.below(prefix).map(|(inner, _)| inner.as_str());
+        let prefixes = std::iter::once(prefix).chain(inner);
+        prefixes
+            .map(|prefix| (self.history_start(prefix, now), prefix))
+            .collect()
     }
 }
 

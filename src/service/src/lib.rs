@@ -40,7 +40,7 @@ pub use drains::{
 };
 pub use files::{
     BegunUpload, ChangedPolicy, FileChunkDetails, FileDetails, FileListQuery, FileRegistration, FileResults,
-    FileSummary, Files, FolderEntry, FolderPage, PolicyDetails, PolicyEffect, RegisteredFile,
+    FileSummary, Files, FolderEntry, FolderPage, PolicyDetails, PolicyEffect, PurgedVersions, RegisteredFile,
     RegisteredFiles, StagedFile, UploadLimits,
 };
 pub use health::{

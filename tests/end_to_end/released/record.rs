@@ -137,7 +137,7 @@ async fn fill(rest: &Rest) {
     .await;
 }
 
-/// Creates a policy with a file, a deleted version, a link and an upload.
+/// Creates a policy with a file, versions of each kind, a link and an upload.
 async fn fill_below_policy(rest: &Rest) {
     let policy = json!({"prefix": "kept-", "copies": 2, "keep_deleted": "30d", "expire_after": "36500d", "quota": 1_000_000});
     send(rest, "POST", "/policies", policy).await;
@@ -152,6 +152,17 @@ async fn fill_below_policy(rest: &Rest) {
     upload(rest, "kept-source", &["shared".to_owned()]).await;
     let renaming = json!({"file_id": "kept-moved", "sources": [{"file_id": "kept-source"}], "remove_sources": true, "metadata": {"a": "b"}});
     send(rest, "POST", "/compositions", renaming).await;
+    let update = json!({"file_id": "kept-moved", "sources": [{"file_id": "kept-moved"}], "content_type": "a/b", "merge_metadata": true});
+    send(rest, "POST", "/compositions", update).await;
+    upload(rest, "kept-purged", &["shared".to_owned()]).await;
+    send(rest, "DELETE", "/files/kept-purged", json!({})).await;
+    send(
+        rest,
+        "POST",
+        "/deleted-files/purge",
+        json!({"file_id": "kept-purged"}),
+    )
+    .await;
     let attributes = json!({"kind": "link", "mode": 0o777, "modified_at": 5, "modified_nanos": 6, "link_target": "kept-file"});
     let uploads = ["kept-link", "kept-upload"]
         .map(|id| json!({"file_id": id, "file_name": id, "attributes": attributes}));

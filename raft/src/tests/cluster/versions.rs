@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use openraft::type_config::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
-use zephyrfs_core::command::{ChangePolicy, NodeStateChange, RecordInventory, SetNodeState};
+use zephyrfs_core::command::{
+    ChangePolicy, ComposeFile, NodeStateChange, RecordInventory, SetNodeState, Source,
+};
 use zephyrfs_core::encoding::Version;
 use zephyrfs_core::id::RequestId;
 use zephyrfs_core::row::Fingerprint;
@@ -15,7 +17,7 @@ use super::committed_log::CommittedLog;
 use super::each_seed;
 use super::simulation::{Crash, Simulation, random_below};
 use super::workload::{CallHistory, Client, WriteResult, register_nodes};
-use crate::tests::support::node;
+use crate::tests::support::{file, node};
 
 const LONG: Duration = Duration::from_secs(40);
 
@@ -66,7 +68,7 @@ async fn propose(sim: &mut Simulation, client: &mut Client, number: u128, comman
 }
 
 /// Commands with the versions that they need: a new command, and new fields in existing ones.
-fn new_commands() -> [(Version, Proposal); 3] {
+fn new_commands() -> [(Version, Proposal); 5] {
     let policy = Command::ChangePolicy(ChangePolicy {
         prefix: "other/".to_owned(),
         copies: Some(Some(2)),
@@ -90,7 +92,23 @@ fn new_commands() -> [(Version, Proposal); 3] {
         order: None,
         is_verified: true,
     });
-    [(Version(10), policy), (Version(14), state), (Version(15), report)].map(|(version, command)| {
+    let source = file("other/a", 0).command;
+    let composition = Command::ComposeFile(ComposeFile {
+        keeps_attributes: true,
+        ..ComposeFile::new(
+            vec![Source::new("other/a".into())],
+            "other/b".into(),
+            Millis::new(1),
+        )
+    });
+    [
+        (Version(10), policy),
+        (Version(14), state),
+        (Version(15), report),
+        (Version::FIRST, source),
+        (Version(16), composition),
+    ]
+    .map(|(version, command)| {
         let key = Idempotency::new(
             format!("new in {version}"),
             Fingerprint::from_bytes([1; 32]),

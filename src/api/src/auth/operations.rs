@@ -87,6 +87,7 @@ static OPERATIONS: &[Operation] = &[
     operation("ThrottleRepair", Operate),
     operation("ApproveDeletions", Operate),
     operation("KeepChunks", Operate),
+    operation("PurgeVersions", Operate),
     operation("SetPolicy", Operate),
     operation("RemovePolicy", Operate),
     operation("TransferLeader", Operate),

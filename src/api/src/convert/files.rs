@@ -71,9 +71,11 @@ impl Convert<wire::ListFilesRequest> for FileListQuery {
             page_token,
             prefix,
             all_kinds,
+            with_updates,
         } = request;
         Self {
             all_kinds,
+            with_updates,
             prefix,
             page: PageQuery {
                 limit: limit.into(),
@@ -164,6 +166,7 @@ fields!(entry: FolderEntry => {
     expires_at, safe_copies, is_later, follows_gap,
     version: entry.id.parts().1,
     content_id: entry.file.content_id(),
+    attributes_id: entry.file.attributes_id(),
     since_millis: entry.file.current_since().as_millis(),
     is_moved: entry.file.provenance.fate == Fate::Moved,
     file: Some(FileSummary { id: entry.id.public(), file: entry.file }),
@@ -171,7 +174,9 @@ fields!(entry: FolderEntry => {
 
 fields!(folder: wire::Subfolder => { prefix, files, size } for wire::Subfolder);
 
-fields!(page: FolderPage => { items, folders, next_page_token, at, history_start } for wire::ListFolderResponse);
+fields!(unknown: wire::UnknownHistory => { prefix, exact, reason } for wire::UnknownHistory);
+
+fields!(page: FolderPage => { items, folders, next_page_token, at, history_start, unknown } for wire::ListFolderResponse);
 
 #[cfg(test)]
 mod tests {

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use zephyrfs_core::row::{Attributes, Fate, FileKind};
 use zephyrfs_core::{FileOutcome, UploadTargets};
 use zephyrfs_proto::coordinator as wire;
-use zephyrfs_service::{At, BegunUpload, FileResults, ListPage, ServiceError, StagedFile, UploadLimits};
+use zephyrfs_service::{
+    At, BegunUpload, FileResults, ListPage, PurgedVersions, ServiceError, StagedFile, UploadLimits,
+};
 
 use crate::convert::Convert;
 use crate::error::{error_cause, error_status};
@@ -118,7 +120,14 @@ fields!(staged: StagedFile => {
     deleted_at,
     version: staged.token,
     is_moved: staged.file.file.provenance.fate == Fate::Moved,
+    is_updated: staged.file.file.provenance.fate == Fate::Updated,
 });
+
+fields!(purged: PurgedVersions => {
+    versions, has_current,
+    success: true,
+    message: "versions purged",
+} for wire::PurgeVersionsResponse);
 
 fields!(page: ListPage<StagedFile> => {
     items, next_page_token,

@@ -632,6 +632,14 @@ impl CoordinatorService for Handlers {
         respond_or_reject(self.service.files.restore_file(message, context).await)
     }
 
+    async fn purge_versions(
+        &self,
+        request: Request<wire::PurgeVersionsRequest>,
+    ) -> RpcResult<wire::PurgeVersionsResponse> {
+        let (context, message) = accept(request)?;
+        respond_or_reject(self.service.files.purge_versions(message, context).await)
+    }
+
     async fn compose_file(
         &self,
         request: Request<wire::ComposeFileRequest>,
@@ -784,6 +792,7 @@ rejection_messages! {
     GetNodeResponse
     NodeHeartbeatResponse
     NodeStateResponse
+    PurgeVersionsResponse
     RegisterFileResponse
     RegisterNodeResponse
     ReportChunksResponse

@@ -21,7 +21,7 @@ use crate::view::{ReadSet, View};
 pub struct DiscardFiles {
     /// Files in any stage.
     pub files: Vec<FileId>,
-    /// Skips the files that have not expired. `None` discards them at once.
+    /// Skips the files that have not expired. `None` discards them at once; a version then leaves a [trace](Fate::Purged).
     pub lifetimes: Option<Lifetimes>,
 }
 
@@ -66,8 +66,16 @@ impl DiscardFiles {
                     draft.retire(proposal, id, lifetimes.deleted, Fate::Removed)
                 }
                 (Stage::Deleted, Some(_)) if context.records_history() => {
-                    forget(&mut draft.view, id.parts().0, since);
+                    // The next version reveals this gap, so the history of other files need not end here.
+                    if row.provenance.fate != Fate::Updated {
+                        forget(&mut draft.view, id.parts().0, since);
+                    }
                     draft.delete_file(id, since);
+                }
+                (Stage::Deleted, None) if context.records_attributes() => {
+                    let version = row.clone();
+                    draft.put_file(id, version.purged());
+                    draft.release(id, &version, since);
                 }
                 _ => draft.delete_file(id, since),
             }

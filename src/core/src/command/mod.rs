@@ -170,7 +170,7 @@ pub enum Command {
     ComposeFile(ComposeFile),
     /// Deletes a remembered request.
     #[cfg(test)]
-    #[serde(rename = "ForgetRequest@16")]
+    #[serde(rename = "ForgetRequest@17")]
     ForgetRequest(ForgetRequest),
 }
 

@@ -25,11 +25,14 @@ impl Version {
     /// First version with compositions, metadata, expiry and the history of files.
     pub const HISTORY: Self = Self(15);
 
+    /// First version in which a change of attributes leaves a version, and in which versions can be purged.
+    pub const ATTRIBUTES: Self = Self(16);
+
     /// The newest version that this program supports.
-    pub const NEWEST: Self = Self(15);
+    pub const NEWEST: Self = Self(16);
     /// The next version, which only tests support.
     #[cfg(test)]
-    pub const NEXT_IN_TESTS: Self = Self(16);
+    pub const NEXT_IN_TESTS: Self = Self(17);
 
     /// The newest version that the code can represent. Programs write and accept it only if they are started with it.
     #[cfg(test)]

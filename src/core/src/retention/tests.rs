@@ -100,9 +100,9 @@ impl Files {
     }
 
     fn start(&self, prefix: &str) -> Timestamp {
-        Retention::stored(&self.view())
-            .history_start_below(prefix, self.0.now())
-            .0
+        let view = self.view();
+        let starts = Retention::stored(&view).history_starts(prefix, self.0.now());
+        starts.into_iter().max().unwrap().0
     }
 }
 

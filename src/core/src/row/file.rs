@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{AppliedPolicies, ChunkRow};
+use super::{AppliedPolicies, ChunkRow, Metadata};
 use crate::id::{ChunkId, ContentHash, NodeId};
 use crate::units::{ByteSize, Timestamp};
 
@@ -36,15 +36,6 @@ pub struct FileRow {
     /// What its author says about the content.
     #[serde(default, rename = "metadata@15")]
     pub metadata: Option<Box<Metadata>>,
-}
-
-/// What an author says about the content of a file.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Metadata {
-    /// Media type; may be empty.
-    pub content_type: String,
-    /// Values by name.
-    pub values: BTreeMap<String, String>,
 }
 
 /// How a file got its content. Other authors share the chunks, and any of them may lie.
@@ -83,6 +74,12 @@ pub enum Fate {
     Moved,
     /// It was restored, and stays only as history.
     Restored,
+    /// Only its attributes have changed; the next version has the same content.
+    #[serde(rename = "Updated@16")]
+    Updated,
+    /// Its content and attributes were discarded early. It only shows that the file existed, and until when.
+    #[serde(rename = "Purged@16")]
+    Purged,
 }
 
 /// What a file system knows about a file besides its content.
@@ -161,6 +158,52 @@ impl FileRow {
     /// Returns true if hash, size and chunks are equal.
     pub fn has_same_content(&self, other: &Self) -> bool {
         self.hash == other.hash && self.size == other.size && self.chunks == other.chunks
+    }
+
+    /// Identifies mode, time, kind, type and the chosen metadata.
+    pub fn attributes_id(&self) -> String {
+        let mut hasher = blake3::Hasher::new();
+        let mut add = |text: &str| {
+            hasher.update(&(text.len() as u64).to_le_bytes());
+            hasher.update(text.as_bytes());
+        };
+        match self.attributes.as_deref() {
+            None => add(""),
+            Some(Attributes { kind, mode, modified }) => {
+                let kind = match kind {
+                    FileKind::Regular => "file".to_owned(),
+                    FileKind::Folder => "folder".to_owned(),
+                    FileKind::Link(target) => format!("link {target}"),
+                };
+                add(&format!("{mode} {} {} {kind}", modified.0, modified.1));
+            }
+        }
+        let metadata = self.metadata.as_deref();
+        add(metadata.map_or("", |metadata| &metadata.content_type));
+        for (name, value) in metadata.into_iter().flat_map(Metadata::chosen_values) {
+            add(name);
+            add(value);
+        }
+        hasher.finalize().to_hex()[..32].to_owned()
+    }
+
+    /// Returns what is left of a version that is purged.
+    #[must_use]
+    pub(crate) fn purged(&self) -> Self {
+        Self {
+            size: ByteSize::ZERO,
+            hash: ContentHash::from(""),
+            chunks: Arc::new([]),
+            attributes: None,
+            metadata: None,
+            provenance: Provenance {
+                restored_at: self.provenance.restored_at,
+                named_since: self.provenance.named_since,
+                fate: Fate::Purged,
+                ..Provenance::default()
+            },
+            ..self.clone()
+        }
     }
 
     /// Returns each chunk once, at its first place.

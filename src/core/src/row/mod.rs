@@ -14,6 +14,7 @@ mod disk;
 mod drain;
 mod file;
 mod history;
+mod metadata;
 mod node;
 mod packed_chunk;
 mod policy;
@@ -34,10 +35,9 @@ pub use cluster::{ClusterRow, DataSettings, RepairControl};
 pub use contact::Contact;
 pub use disk::{DiskEvidence, DiskState};
 pub use drain::{AfterDrain, Drain};
-pub use file::{
-    Attributes, Fate, FileChunk, FileKind, FileRow, Metadata, Provenance, content_size, is_encrypted,
-};
+pub use file::{Attributes, Fate, FileChunk, FileKind, FileRow, Provenance, content_size, is_encrypted};
 pub use history::History;
+pub use metadata::Metadata;
 pub use node::{DesiredState, NodeRow, ObservedState};
 pub use packed_chunk::PackedChunk;
 pub use policy::{AppliedPolicies, Policies, PolicyRow, PolicySettings, Reprieve};

@@ -228,6 +228,14 @@ golden!(commands, "command", Command {
     }),
 });
 
+golden!(compositions_that_keep, "composition_16", ComposeFile {
+    ComposeFile { .. } => ComposeFile {
+        merges_metadata: true,
+        keeps_attributes: true,
+        ..ComposeFile::new(vec![Source::new("a".into())], "b".into(), Millis::new(3))
+    },
+});
+
 fn registration() -> RegisterFile {
     RegisterFile {
         author: Author::Trusted,

@@ -251,6 +251,14 @@ golden!(conditions, "condition", Provenance {
     },
 });
 
+golden!(fates, "fate", Fate {
+    Fate::Removed => Fate::Removed,
+    Fate::Moved => Fate::Moved,
+    Fate::Restored => Fate::Restored,
+    Fate::Updated => Fate::Updated,
+    Fate::Purged => Fate::Purged,
+});
+
 golden!(upgrades_without_backup, "upgrade_without_backup", ClusterRow {
     ClusterRow { .. } => ClusterRow {
         upgraded_without_backup: Some(time(1)),

@@ -128,6 +128,12 @@ pub enum ServiceError {
         /// In RFC 3339.
         earliest: String,
     },
+    /// A file is requested as of a moment whose version an operator has purged.
+    #[error("the version of {file:?} at that moment was purged")]
+    VersionPurged {
+        /// Id of the file.
+        file: String,
+    },
     /// The coordinator ended a watch. It can be resumed on any replica without losing changes.
     #[error("{reason}; watch again after index {resume_after}")]
     WatchInterrupted {
@@ -217,6 +223,7 @@ impl ServiceError {
             | Self::TooManyWatchers { .. }
             | Self::TooOld { .. }
             | Self::HistoryGone { .. }
+            | Self::VersionPurged { .. }
             | Self::WatchInterrupted { .. }
             | Self::UnknownOutcome { .. }
             | Self::DeadlineExceeded { .. }

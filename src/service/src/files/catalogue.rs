@@ -3,7 +3,7 @@
 use zephyrfs_core::command::{DeleteFile, DeleteFileIf};
 use zephyrfs_core::engine::{At, Page};
 use zephyrfs_core::id::{ChunkId, ContentHash, FileId, NodeId, Stage};
-use zephyrfs_core::row::{FileKind, FileRow};
+use zephyrfs_core::row::{Fate, FileKind, FileRow};
 use zephyrfs_core::units::{ByteSize, Timestamp};
 use zephyrfs_core::{Command, ReadSet, Rejection, Response, View};
 
@@ -81,7 +81,11 @@ impl Files {
             .base
             .view("the file", reads, context.freshness, context.deadline)
             .await?;
-        let Some(file) = view.files.get(&id) else {
+        let Some(file) = view
+            .files
+            .get(&id)
+            .filter(|file| file.provenance.fate != Fate::Purged)
+        else {
             let rejection = Rejection::missing(&id);
             return Err(ServiceError::Rejected { rejection, index });
         };
@@ -170,6 +174,7 @@ impl Files {
             prefix,
             page,
             all_kinds,
+            ..
         }: FileListQuery,
         context: RequestContext,
     ) -> Result<At<ListPage<FileSummary>>, ServiceError> {

@@ -88,6 +88,8 @@ impl Files {
             content_type,
             metadata,
             clear_metadata,
+            merge_metadata,
+            keep_attributes,
             dry_run: _,
         } = request;
         let limits = &self.base.limits;
@@ -130,7 +132,11 @@ impl Files {
             validate::metadata(content_type, metadata)?,
         );
         let target = if part.is_empty() { file } else { file.part(&part) };
+        // Until the data version has risen, a write replaces all attributes.
+        let can_keep = self.base.has_version(Version::ATTRIBUTES);
         Ok(ComposeFile {
+            merges_metadata: merge_metadata && can_keep,
+            keeps_attributes: keep_attributes && can_keep,
             removes_sources: remove_sources,
             hash: optional_id(limits, "file_hash", file_hash)?,
             metadata: (clear_metadata || metadata.is_some()).then_some(metadata),

@@ -7,7 +7,7 @@ use zephyrfs_core::engine::At;
 use zephyrfs_core::id::{FileId, Stage};
 use zephyrfs_core::repair::Condition;
 use zephyrfs_core::retention::Retention;
-use zephyrfs_core::row::{FileChunk, FileKind, FileRow};
+use zephyrfs_core::row::{Fate, FileChunk, FileKind, FileRow};
 use zephyrfs_core::units::Timestamp;
 use zephyrfs_core::{ReadSet, View};
 use zephyrfs_proto::coordinator as wire;
@@ -41,6 +41,8 @@ pub struct FolderPage {
     pub at: Option<Timestamp>,
     /// Start of the complete history, if that is later.
     pub history_start: Option<Timestamp>,
+    /// What was left out, because its state at that moment is not known.
+    pub unknown: Vec<wire::UnknownHistory>,
 }
 
 /// A version of a file. See [`wire::FolderEntry`].
@@ -67,7 +69,64 @@ struct Lister<'r> {
     finished: Option<String>,
 }
 
+impl FolderPage {
+    const fn len(&self) -> usize {
+        self.items.len() + self.folders.len() + self.unknown.len()
+    }
+}
+
+fn unknown(prefix: &str, exact: bool, reason: &ServiceError) -> wire::UnknownHistory {
+    wire::UnknownHistory {
+        prefix: prefix.to_owned(),
+        exact,
+        reason: reason.to_string(),
+    }
+}
+
 impl Lister<'_> {
+    const fn skips_unknown(&self) -> bool {
+        self.request.skip_unknown && !self.request.exact && !self.request.with_later
+    }
+
+    /// Compares the moment with the history that is kept. `roots` are the parts of the folder that the caller may see.
+    fn check_history<'v>(
+        &mut self,
+        roots: &[&'v str],
+        retention: Retention<'v>,
+        now: Timestamp,
+    ) -> Result<(), ServiceError> {
+        let Some(at) = self.page.at else { return Ok(()) };
+        let is_known = |id: &str| retention.history_start(id, now) <= at;
+        let mut late = Vec::new();
+        for root in roots {
+            if self.request.exact {
+                late.push((retention.history_start(root, now), *root));
+            } else {
+                late.extend(retention.history_starts(root, now));
+            }
+        }
+        late.retain(|(start, _)| at < *start);
+        // Of equal times, that of the outermost prefix.
+        let Some(&(start, prefix)) = late.iter().rev().max_by_key(|(start, _)| *start) else {
+            return Ok(());
+        };
+        if self.request.with_later {
+            self.page.history_start = Some(start);
+            return Ok(());
+        }
+        if !self.skips_unknown() || !roots.iter().any(|root| is_known(root)) {
+            return Err(gone(prefix, start));
+        }
+        let page = &mut self.page;
+        page.items.retain(|entry| is_known(entry.id.parts().0));
+        page.folders.retain(|folder| is_known(&folder.prefix));
+        page.unknown.retain(|entry| is_known(&entry.prefix));
+        let prefixes = late.into_iter();
+        page.unknown
+            .extend(prefixes.map(|(start, prefix)| unknown(prefix, false, &gone(prefix, start))));
+        Ok(())
+    }
+
     fn folder_of<'i>(&self, id: &'i str) -> Option<&'i str> {
         let wire::ListFolderRequest {
             prefix, delimiter, ..
@@ -93,16 +152,36 @@ impl Lister<'_> {
         let (name, at) = (id.public(), self.page.at);
         let is_later = at.is_some_and(|at| at < file.current_since());
         let follows_gap = is_later && at >= Some(file.named_since());
-        if follows_gap && !self.request.with_later {
-            return Err(gone(name.as_str(), file.current_since()));
+        let is_purged = file.provenance.fate == Fate::Purged;
+        let is_full = self.page.len() >= self.limit || self.chunks >= MAX_CHUNKS;
+        let gap = if self.request.with_later {
+            None
+        } else if follows_gap {
+            Some(gone(name.as_str(), file.current_since()))
+        } else if is_purged && !is_later {
+            Some(ServiceError::VersionPurged {
+                file: name.to_string(),
+            })
+        } else {
+            None
+        };
+        if let Some(error) = gap {
+            if !self.skips_unknown() {
+                return Err(error);
+            }
+            if is_full {
+                return Ok(false);
+            }
+            self.page.unknown.push(unknown(name.as_str(), true, &error));
+            self.cursor = Some(name);
+            return Ok(true);
         }
         let folder = self.folder_of(name.as_str());
         let (items, folders) = (&mut self.page.items, &mut self.page.folders);
-        let is_full = items.len() + folders.len() >= self.limit || self.chunks >= MAX_CHUNKS;
         let files = i64::from(self.request.with_sizes && *file.kind() != FileKind::Folder);
         let size = files * file.size.to_wire();
         match (folder, folders.last_mut()) {
-            _ if is_later && !self.request.with_later => {}
+            _ if is_purged || is_later && !self.request.with_later => {}
             (Some(_), _) if folder == self.finished.as_deref() => {}
             (Some(folder), Some(last)) if last.prefix == folder => {
                 (last.files, last.size) = (last.files + files, last.size.saturating_add(size))
@@ -192,27 +271,12 @@ impl Files {
             .await;
         // Afterwards, because versions may have expired while they were read.
         let rules = self.rules(context.freshness, context.deadline).await?.value;
-        let (mut page, retention, now) = (lister.page, Retention::stored(&rules), self.base.now());
-        if let Some(at) = page.at {
-            let start_of = |prefix| {
-                if request.exact {
-                    (retention.history_start(prefix, now), prefix)
-                } else {
-                    retention.history_start_below(prefix, now)
-                }
-            };
-            match context
-                .scope
-                .narrow(&request.prefix)?
-                .into_iter()
-                .map(start_of)
-                .max()
-                .filter(|(start, _)| at < *start)
-            {
-                Some((start, prefix)) if !request.with_later => return Err(gone(prefix, start)),
-                start => page.history_start = start.map(|(start, _)| start),
-            }
+        let retention = Retention::stored(&rules);
+        if lister.page.at.is_some() {
+            let roots = context.scope.narrow(&request.prefix)?;
+            lister.check_history(&roots, retention, self.base.now())?;
         }
+        let mut page = lister.page;
         page.next_page_token = filled?;
         for entry in &mut page.items {
             entry.expires_at = retention.end(&entry.id, &entry.file);

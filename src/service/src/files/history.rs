@@ -42,6 +42,10 @@ pub(super) fn gone(prefix: &str, earliest: Timestamp) -> ServiceError {
     }
 }
 
+fn is_same_version(one: &FileRow, other: &FileRow) -> bool {
+    one.has_same_content(other) && one.current_since() == other.current_since()
+}
+
 impl Files {
     /// Parses a time or an age. An age counts from the time of the cluster, so the client's clock does not matter.
     pub(super) fn moment(&self, text: &str) -> Result<Timestamp, ServiceError> {
@@ -120,7 +124,7 @@ impl Files {
                 index,
             })?;
             match self.details(entry.id, &context).await {
-                Ok(found) if !found.value.file.has_same_content(&entry.file) => {}
+                Ok(found) if !is_same_version(&found.value.file, &entry.file) => {}
                 Err(ServiceError::Rejected { .. }) => {}
                 found => return found,
             }

@@ -32,4 +32,6 @@ pub struct FileListQuery {
     pub page: PageQuery,
     /// Include folders and links.
     pub all_kinds: bool,
+    /// Include the versions that have ended with a change of attributes.
+    pub with_updates: bool,
 }

@@ -7,7 +7,7 @@ use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{At, EngineError, Freshness};
 use zephyrfs_core::id::{ChunkId, FileId, Stage};
 use zephyrfs_core::retention::Retention;
-use zephyrfs_core::row::{Fate, FileRow};
+use zephyrfs_core::row::{Fate, FileKind, FileRow};
 use zephyrfs_core::units::{Millis, Timestamp};
 use zephyrfs_core::{Command, FileOutcome, ReadSet, Response, View};
 use zephyrfs_proto::coordinator as wire;
@@ -106,7 +106,12 @@ impl Files {
     pub async fn list_staged(
         &self,
         stage: Stage,
-        FileListQuery { prefix, page, .. }: FileListQuery,
+        FileListQuery {
+            prefix,
+            page,
+            with_updates,
+            ..
+        }: FileListQuery,
         context: RequestContext,
     ) -> Result<At<ListPage<StagedFile>>, ServiceError> {
         let (limits, deadline) = (self.base.limits.for_files(), context.deadline);
@@ -134,7 +139,7 @@ impl Files {
             items: page
                 .items
                 .into_iter()
-                .filter(|(_, file)| file.provenance.fate != Fate::Restored)
+                .filter(|(_, file)| is_listed(file, with_updates))
                 .map(item)
                 .collect(),
             next_page_token: page.next.map(|id| encode_token_pair(id.parts().0, id.parts().1)),
@@ -251,6 +256,16 @@ impl Files {
         });
         self.base.propose(command, None, deadline).await?;
         Ok(true)
+    }
+}
+
+/// Clients take the last listed version for the previous content, so a change of attributes is listed only on request.
+fn is_listed(file: &FileRow, with_updates: bool) -> bool {
+    match file.provenance.fate {
+        Fate::Removed | Fate::Moved => true,
+        // The time of a folder changes with each of its files.
+        Fate::Updated => with_updates && *file.kind() != FileKind::Folder,
+        Fate::Restored | Fate::Purged => false,
     }
 }
 

@@ -174,6 +174,7 @@ impl FromQuery for FileListQuery {
             prefix: pairs.one("prefix")?.unwrap_or_default(),
             page: PageQuery::from_query(pairs, limits)?,
             all_kinds: pairs.flag("all_kinds")?,
+            with_updates: pairs.flag("with_updates")?,
         })
     }
 }

@@ -39,6 +39,7 @@ impl FromQuery for ListFolderRequest {
             with_sizes: pairs.flag("with_sizes")?,
             with_copies: pairs.flag("with_copies")?,
             with_later: pairs.flag("with_later")?,
+            skip_unknown: pairs.flag("skip_unknown")?,
         })
     }
 }
@@ -55,6 +56,7 @@ impl FromQuery for ListFolderRequest {
         ("with_sizes" = Option<bool>, Query, description = "Add up the files of each folder. This reads all of them."),
         ("with_copies" = Option<bool>, Query, description = "Fill in `safe_copies`."),
         ("with_later" = Option<bool>, Query, description = "For a file without a version of that moment, list the next one. Incomplete history is then no error."),
+        ("skip_unknown" = Option<bool>, Query, description = "If the history of only some subfolders or files is incomplete, name them in `unknown`, and list the rest."),
         StagedPageParams, FreshnessParams,
     ),
     responses(

@@ -6,8 +6,8 @@ use utoipa_axum::{router::OpenApiRouter, routes};
 use zephyrfs_core::id::Stage;
 use zephyrfs_proto::coordinator::{
     AbortUploadRequest, BeginUploadsRequest, BeginUploadsResponse, CommitUploadsRequest,
-    CommitUploadsResponse, ComposeFileRequest, ComposeFileResponse, DeletedFile, RestoreFileRequest,
-    RestoreFileResponse, UploadLimits, UploadSummary,
+    CommitUploadsResponse, ComposeFileRequest, ComposeFileResponse, DeletedFile, PurgeVersionsRequest,
+    PurgeVersionsResponse, RestoreFileRequest, RestoreFileResponse, UploadLimits, UploadSummary,
 };
 use zephyrfs_service::{FileListQuery, FileResults};
 
@@ -31,6 +31,7 @@ pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
         .routes(routes!(abort))
         .routes(routes!(list_deleted))
         .routes(routes!(restore))
+        .routes(routes!(purge))
         .routes(routes!(compose))
 }
 
@@ -159,7 +160,11 @@ async fn list(
 /// List deleted and replaced files that can be restored
 #[utoipa::path(
     get, path = "/api/v1/deleted-files", operation_id = "list_deleted_files", tag = "files",
-    params(("prefix" = Option<FilePrefix>, Query, description = "File id prefix"), StagedPageParams, FreshnessParams),
+    params(
+        ("prefix" = Option<FilePrefix>, Query, description = "File id prefix"),
+        ("with_updates" = Option<bool>, Query, description = "Also list the versions that differ from the next one only in their attributes."),
+        StagedPageParams, FreshnessParams,
+    ),
     responses((status = 200, description = "A page of versions, by file and then by time", body = List<DeletedFile>)),
 )]
 async fn list_deleted(
@@ -198,6 +203,27 @@ async fn restore(
 ) -> ApiResult<RestoreFileResponse> {
     let restored = state.service.files.restore_file(body, context).await;
     respond_or_reject(StatusCode::OK, restored, RestoreFileResponse::convert)
+}
+
+/// Purge the versions of a file
+///
+/// Discards the content of all deleted and replaced versions of one file. This cannot be undone. The current file stays.
+#[utoipa::path(
+    post, path = "/api/v1/deleted-files/purge", operation_id = "purge_versions", tag = "files",
+    request_body = PurgeVersionsRequest,
+    responses(
+        (status = 200, description = "No version of the file has content any more.", body = PurgeVersionsResponse),
+        (status = 404, description = "The file has no versions.", body = PurgeVersionsResponse),
+        (status = 409, description = "The cluster's data version is too old.", body = PurgeVersionsResponse),
+    ),
+)]
+async fn purge(
+    State(state): State<RestState>,
+    WriteContext(context): WriteContext,
+    JsonBody(body): JsonBody<PurgeVersionsRequest>,
+) -> ApiResult<PurgeVersionsResponse> {
+    let purged = state.service.files.purge_versions(body, context).await;
+    respond_or_reject(StatusCode::OK, purged, PurgeVersionsResponse::convert)
 }
 
 /// Copy, move or join files

@@ -1,5 +1,6 @@
 //! Makes a file of chunks that are already stored: commits, restores, copies, moves and joins.
 
+mod attributes;
 mod checks;
 #[cfg(test)]
 mod tests;
@@ -40,6 +41,12 @@ pub struct ComposeFile {
     pub keep_for: Millis,
     /// The caller.
     pub author: Author,
+    /// A target with equal content keeps what [`Self::metadata`] leaves out.
+    #[serde(default, rename = "merges_metadata@16")]
+    pub merges_metadata: bool,
+    /// A target with equal content keeps its mode and time, even if the source has others.
+    #[serde(default, rename = "keeps_attributes@16")]
+    pub keeps_attributes: bool,
 }
 
 /// A source of a composition.
@@ -53,6 +60,16 @@ pub struct Source {
     pub bounds: Option<(u32, ByteSize)>,
     /// The caller may read all chunks of this upload, even if another one began it.
     pub is_proven: bool,
+}
+
+/// The file that a composition replaces, by what remains of it.
+#[derive(Clone, Copy)]
+struct Predecessors<'v> {
+    known: Option<&'v FileRow>,
+    /// The known file if its content stays.
+    same: Option<&'v FileRow>,
+    /// The known file if its version goes on.
+    continued: Option<&'v FileRow>,
 }
 
 impl Source {
@@ -75,6 +92,7 @@ impl Source {
         let row = view
             .files
             .get(&self.file)
+            .filter(|row| row.provenance.fate != Fate::Purged)
             .ok_or_else(|| Rejection::missing(&self.file))?;
         if self
             .hash
@@ -109,6 +127,8 @@ impl ComposeFile {
             replaces: None,
             keep_for,
             author: Author::Trusted,
+            merges_metadata: false,
+            keeps_attributes: false,
         }
     }
 
@@ -146,6 +166,9 @@ impl ComposeFile {
         let (target, known) = (&self.target, view.files.get(&self.target));
         self.check(&rows, view, context)?;
         let mut row = self.joined(&rows)?;
+        if target.is_current() && context.records_attributes() {
+            self.settle_attributes(&mut row, known);
+        }
         let same = known.filter(|known| known.has_same_content(&row) && known.kind() == row.kind());
         let outcome = match (known, same) {
             (None, _) => FileOutcome::New,
@@ -157,11 +180,28 @@ impl ComposeFile {
         };
         let mut draft = Draft::new(view, context);
         if target.is_current() {
-            self.date(&mut row, known, same, context);
-            if let Some(old) =
-                known.filter(|old| same.is_none() && is_kept(target, old, self.keep_for, (view, context)))
+            let is_update = outcome == FileOutcome::Updated
+                && context.records_attributes()
+                && same.is_some_and(|same| same.attributes_id() != row.attributes_id());
+            let continued = if is_update { None } else { same };
+            self.date(
+                &mut row,
+                Predecessors {
+                    known,
+                    same,
+                    continued,
+                },
+                context,
+            );
+            if let Some(old) = known
+                && continued.is_none()
+                && is_kept(target, old, self.keep_for, (view, context))
             {
-                draft.keep_version(id, target, old);
+                let mut version = old.clone();
+                if is_update {
+                    version.provenance.fate = Fate::Updated;
+                }
+                draft.keep_version(id, target, &version);
             }
         } else {
             row.created_at = context.now;
@@ -254,8 +294,13 @@ impl ComposeFile {
         })
     }
 
-    /// Gives a current file its times. `same` is the `known` file if its content stays.
-    fn date(&self, row: &mut FileRow, known: Option<&FileRow>, same: Option<&FileRow>, context: &Context) {
+    /// Gives a current file its times.
+    fn date(&self, row: &mut FileRow, predecessors: Predecessors<'_>, context: &Context) {
+        let Predecessors {
+            known,
+            same,
+            continued,
+        } = predecessors;
         // A restored file keeps its creation time, which tells a repeated restore that nothing is left to undo.
         if !self.is_restore() {
             row.created_at = same.map_or(context.now, |same| same.created_at);
@@ -264,7 +309,7 @@ impl ComposeFile {
         provenance.is_restored = self.is_restore() && context.records_provenance()
             || same.is_some_and(|same| same.provenance.is_restored);
         if context.records_history() {
-            provenance.restored_at = Some(same.map_or(context.now, FileRow::current_since))
+            provenance.restored_at = Some(continued.map_or(context.now, FileRow::current_since))
                 .filter(|since| *since != row.created_at);
             provenance.rewritten_at = same.map(|_| context.now);
             provenance.named_since = known.map(FileRow::named_since);
