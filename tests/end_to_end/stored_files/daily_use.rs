@@ -39,7 +39,7 @@ impl StorageNetwork {
             .collect()
     }
 
-    async fn until_copies(&self, content: &[u8], wanted: usize) {
+    pub(super) async fn until_copies(&self, content: &[u8], wanted: usize) {
         let chunk = &chunk_ids(content, 1 << 20)[0];
         until_ok(&format!("the chunk has {wanted} copies"), async || {
             match self.holders(chunk) {

@@ -9,6 +9,7 @@ mod encryption;
 mod file_systems;
 mod history;
 mod nodes;
+mod partial_history;
 mod protection;
 mod released_client;
 mod released_servers;

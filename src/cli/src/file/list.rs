@@ -55,11 +55,12 @@ pub(super) async fn run(args: FileListArgs, session: &mut Session<'_>) -> Result
     options.start_after = start_after.unwrap_or_default();
     options.recursive = recursive || prefix.is_none();
     options.without_sizes = no_sizes;
+    options.skip_unknown = true;
     session.resolve(&mut options.start_after).await?;
     let prefix = prefix.filter(|prefix| prefix != "/").unwrap_or_default();
     let api = session.api();
     if deleted {
-        list::print(session, api.deleted_files(&prefix), paging, render_deleted).await
+        list::print(session, api.all_versions(&prefix), paging, render_deleted).await
     } else if uploads {
         list::print(session, api.uploads(&prefix), paging, render_uploads).await
     } else if is_folder {
@@ -89,6 +90,7 @@ async fn list_folder(
         listing = files.list_with(&format!("{prefix}/"), limit, options).await?;
     }
     if listing.last().is_none()
+        && listing.unknown.is_empty()
         && (prefix.is_empty() || !options.start_after.starts_with(&format!("{prefix}/")))
     {
         listing = files.list_with(&prefix, limit, options).await?;
@@ -104,7 +106,18 @@ async fn list_folder(
             display::escaped(&super::transfer::quoted(last))
         ));
     }
-    Ok(())
+    let reasons: Vec<_> = listing
+        .unknown
+        .iter()
+        .map(|unknown| display::escaped(&unknown.reason))
+        .collect();
+    for reason in &reasons {
+        session.output.note(reason);
+    }
+    if reasons.is_empty() {
+        return Ok(());
+    }
+    Err(CliError::Rejected("the list is incomplete".to_owned()))
 }
 
 fn render_folder(listing: &Listing, with_sizes: bool) -> String {
@@ -157,7 +170,11 @@ fn render_deleted(versions: Vec<DeletedFile>) -> String {
         file: deleted.file.unwrap_or_default(),
         since: deleted.deleted_at,
         expires_at: deleted.expires_at,
-        token: deleted.version,
+        token: if deleted.is_updated {
+            format!("{} (earlier attributes)", deleted.version)
+        } else {
+            deleted.version
+        },
     });
     render_staged("DELETED", "VERSION", rows)
 }

@@ -4,7 +4,8 @@ use reqwest::header::{HeaderValue, IF_MATCH, InvalidHeaderValue};
 use serde_json::Value;
 use zephyrfs_proto::coordinator::{
     DeletedFile, FileRecord, FileSummary, FindChunksRequest, FindChunksResponse, IssueTicketsRequest,
-    IssueTicketsResponse, ListFolderResponse, RestoreFileRequest, RestoreFileResponse,
+    IssueTicketsResponse, ListFolderResponse, PurgeVersionsRequest, PurgeVersionsResponse,
+    RestoreFileRequest, RestoreFileResponse,
 };
 use zephyrfs_proto::rest::{ChunkDetails, GetFileInfoResponse, List, Success};
 
@@ -35,6 +36,8 @@ pub struct FolderQuery<'q> {
     pub at: Option<&'q Moment>,
     /// For an id that had no version at that moment, list its next one.
     pub with_later: bool,
+    /// Name the subfolders and files whose history is incomplete, and list the rest.
+    pub skip_unknown: bool,
     /// Count the files and the bytes of each folder.
     pub with_sizes: bool,
     /// Count the copies of each file.
@@ -108,6 +111,7 @@ impl Api {
             .query("prefix", query.prefix)
             .flag("exact", query.exact)
             .flag("with_later", query.with_later)
+            .flag("skip_unknown", query.skip_unknown)
             .flag("with_sizes", query.with_sizes)
             .flag("with_copies", query.with_copies);
         if !query.delimiter.is_empty() {
@@ -169,6 +173,16 @@ impl Api {
     /// Lists the deleted and replaced versions of the files whose ids start with `prefix`.
     pub fn deleted_files(&self, prefix: &str) -> Pages<List<DeletedFile>> {
         Pages::new(self, Request::get(["deleted-files"])).with_prefix(prefix)
+    }
+
+    /// Like [`Self::deleted_files`], with the versions that differ from the next one only in their attributes.
+    pub fn all_versions(&self, prefix: &str) -> Pages<List<DeletedFile>> {
+        self.deleted_files(prefix).with_filter("with_updates", "true")
+    }
+
+    /// Discards the content of all deleted and replaced versions of a file.
+    pub fn purge_versions(&self, request: &PurgeVersionsRequest) -> ApiCall<'static, PurgeVersionsResponse> {
+        self.post(&["deleted-files", "purge"], request, RetrySafety::Idempotent)
     }
 
     /// Makes a deleted or replaced version current again.

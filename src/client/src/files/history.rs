@@ -111,9 +111,14 @@ impl Rollback {
         then.sort_by_key(|(_, version)| version.since);
         for (id, version) in then {
             match (now.get(&id), taken.in_way_of(&id)) {
-                (Some(_), _) if version.kind == Kind::Folder => {}
+                (Some(current), _)
+                    if version.kind == Kind::Folder
+                        && (!overwrite || version.follows_gap || current.has_attributes_of(&version)) => {}
                 (Some(_), _) if version.follows_gap && overwrite => plan.fail(id, EXPIRED),
-                (Some(current), _) if current.has_content_of(&version) => {
+                (Some(current), _)
+                    if current.has_content_of(&version)
+                        && (!overwrite || current.has_attributes_of(&version)) =>
+                {
                     plan.report.add(id, version.size, Outcome::Unchanged)
                 }
                 (Some(_), _) | (None, Some(_)) if !overwrite => plan
@@ -159,10 +164,11 @@ impl Transfer {
     async fn past(&self, id: &str, moment: &Moment, with_later: bool) -> Result<Snapshot, TransferError> {
         let when = if with_later { When::AtOrAfter } else { When::At };
         let mut past = self.folder_versions(id, when(moment)).await?;
-        let pinned = past.at.clone().unwrap_or_else(|| moment.clone());
+        let pinned = past.coverage.at.clone().unwrap_or_else(|| moment.clone());
         match self.file_versions(id, when(&pinned)).await {
             // A folder's policy does not cover a file with its name.
-            Err(error) if is_gone(&error) && !past.versions.is_empty() => {}
+            Err(error)
+                if is_gone(&error) && !(past.versions.is_empty() && past.coverage.unknown.is_empty()) => {}
             file => past.versions.extend(file?),
         }
         past.versions.retain(|_, version| !version.passed_through);
@@ -179,9 +185,13 @@ impl Transfer {
         let is_exact = options.at.is_some();
         let past = self.past(id, moment, !is_exact).await?;
         let then = past.versions;
+        let unknown = past.coverage.unknown;
         let mut now = self.folder_versions(id, When::Now).await?.versions;
         now.extend(self.file_versions(id, When::Now).await?);
-        let notice = match past.history_start.as_str() {
+        // Nothing changes where the past is unknown.
+        let is_untouchable = |id: &String, _: &mut Version| !then.contains_key(id) && unknown.contains(id);
+        let untouchable: Versions = now.extract_if(.., is_untouchable).collect();
+        let notice = match past.coverage.history_start.as_str() {
             "" => None,
             start => Some(format!(
                 "versions from before {start} are not kept, so files may be missing or have later content"
@@ -189,7 +199,7 @@ impl Transfer {
         };
         let delete = is_exact && options.delete;
         let is_single = then.get(id).is_some_and(|version| version.kind != Kind::Folder);
-        if is_exact && then.is_empty() && (!delete || now.is_empty()) {
+        if is_exact && then.is_empty() && unknown.is_empty() && (!delete || now.is_empty()) {
             return Err(TransferError::NotFound(format!(
                 "there was no file or folder {id} at that moment"
             )));
@@ -210,6 +220,7 @@ impl Transfer {
             .count();
         let mut above = Taken::around(&self.api, &[prefix_of(id)]).await?;
         above.ids.retain(|other| !now.contains_key(other));
+        above.ids.extend(untouchable.into_keys());
         let permissions = Permissions {
             overwrite: is_exact || is_single || options.overwrite,
             delete,
@@ -228,7 +239,9 @@ impl Transfer {
                 "files that were added later stay: {later}; --delete removes them"
             ));
         }
-        Ok(self.carry_out(plan, &now, options.dry_run).await.sorted())
+        let mut report = self.carry_out(plan, &now, options.dry_run).await;
+        report.failures.extend(unknown.into_failures());
+        Ok(report.sorted())
     }
 
     async fn carry_out(&self, plan: Rollback, now: &Versions, dry_run: bool) -> Report {
@@ -251,10 +264,10 @@ impl Transfer {
                 ..restoration(&id, &version.token)
             };
             let result = if dry_run {
-                let expected = if current.is_some() {
-                    Outcome::Replaced
-                } else {
-                    Outcome::New
+                let expected = match current {
+                    Some(current) if current.has_content_of(&version) => Outcome::Updated,
+                    Some(_) => Outcome::Replaced,
+                    None => Outcome::New,
                 };
                 self.rehearse(request, version.size, expected).await
             } else {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use futures::{FutureExt as _, TryStreamExt as _};
 use serde::Serialize;
-use zephyrfs_proto::coordinator::{FileSummary, FolderEntry, ListFolderResponse, Subfolder};
+use zephyrfs_proto::coordinator::{FileSummary, FolderEntry, Subfolder, UnknownHistory};
 
 use super::attributes::Kind;
 use super::folders::{Entry, prefix_of};
@@ -23,6 +23,9 @@ pub struct Listing {
     pub files: Vec<FileSummary>,
     /// There are more than the limit.
     pub is_truncated: bool,
+    /// What [`ListOptions::skip_unknown`] has left out.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unknown: Vec<UnknownHistory>,
 }
 
 /// A folder with everything below it.
@@ -49,6 +52,8 @@ pub struct ListOptions {
     pub recursive: bool,
     /// Leave the numbers of folders at zero. The coordinator then skips their files.
     pub without_sizes: bool,
+    /// If the history of only some subfolders or files does not reach back to the moment, name them, and list the rest.
+    pub skip_unknown: bool,
 }
 
 impl Listing {
@@ -91,6 +96,7 @@ impl Listing {
     /// Reads a folder whose subfolders the coordinator sums up.
     async fn of_folder(api: &Api, query: &FolderQuery<'_>, limit: usize) -> Result<Self, ApiError> {
         let mut listing = Self::default();
+        let mut unknown = Unknown::default();
         let mut pages = api.folder(query).with_page_size(limit.saturating_add(1));
         while !listing.is_truncated
             && let Some(page) = pages.next_page().await?
@@ -101,8 +107,10 @@ impl Listing {
             for folder in page.folders {
                 listing.add_folder(folder);
             }
+            unknown.add(page.unknown);
             listing.truncate(limit);
         }
+        listing.unknown = unknown.into_entries();
         Ok(listing)
     }
 
@@ -135,6 +143,58 @@ impl Listing {
     }
 }
 
+/// The subfolders and files whose state at a moment the coordinator does not know.
+#[derive(Default)]
+pub(super) struct Unknown {
+    /// Reasons by prefix, and by whole id.
+    prefixes: BTreeMap<String, String>,
+    ids: BTreeMap<String, String>,
+}
+
+impl Unknown {
+    fn add(&mut self, entries: Vec<UnknownHistory>) {
+        for UnknownHistory {
+            prefix,
+            exact,
+            reason,
+        } in entries
+        {
+            let reasons = if exact { &mut self.ids } else { &mut self.prefixes };
+            reasons.insert(prefix, reason);
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.prefixes.is_empty() && self.ids.is_empty()
+    }
+
+    /// The prefix of a policy covers ids with and without a leading slash.
+    pub(super) fn contains(&self, id: &str) -> bool {
+        let covers = |prefix: &String| {
+            id.trim_start_matches('/')
+                .starts_with(prefix.trim_start_matches('/'))
+        };
+        self.ids.contains_key(id) || self.prefixes.keys().any(covers)
+    }
+
+    fn into_entries(self) -> Vec<UnknownHistory> {
+        let entry = |exact| {
+            move |(prefix, reason)| UnknownHistory {
+                prefix,
+                exact,
+                reason,
+            }
+        };
+        let prefixes = self.prefixes.into_iter().map(entry(false));
+        prefixes.chain(self.ids.into_iter().map(entry(true))).collect()
+    }
+
+    pub(super) fn into_failures(self) -> impl Iterator<Item = (String, TransferError)> {
+        let reasons = self.prefixes.into_iter().chain(self.ids);
+        reasons.map(|(name, reason)| (name, TransferError::Rejected(reason)))
+    }
+}
+
 /// Returns the query for all entries below a prefix.
 pub(super) fn entries<'q>(prefix: &'q str, at: Option<&'q Moment>) -> Result<FolderQuery<'q>, TransferError> {
     if matches!(at, Some(Moment::Version(_))) {
@@ -145,6 +205,7 @@ pub(super) fn entries<'q>(prefix: &'q str, at: Option<&'q Moment>) -> Result<Fol
     Ok(FolderQuery {
         prefix,
         at,
+        skip_unknown: at.is_some(),
         ..FolderQuery::default()
     })
 }
@@ -173,6 +234,7 @@ impl Files {
             delimiter: if options.recursive { "" } else { "/" },
             start_after: &options.start_after,
             with_sizes: limit > 0 && !options.without_sizes,
+            skip_unknown: options.skip_unknown,
             ..entries(prefix, options.at.as_ref())?
         };
         let has_fallback = options.at.is_none() && options.start_after.is_empty() && !options.recursive;
@@ -231,21 +293,23 @@ impl Files {
 }
 
 impl Transfer {
-    /// Passes all [`entries`] to `visit`, each with its file taken out. Returns the rest of the last page.
+    /// Passes all [`entries`] to `visit`, each with its file taken out.
     pub(super) async fn browse(
         &self,
         query: FolderQuery<'_>,
         mut visit: impl FnMut(FileSummary, FolderEntry),
-    ) -> Result<ListFolderResponse, ApiError> {
-        let mut last = ListFolderResponse::default();
+    ) -> Result<Coverage, ApiError> {
+        let mut coverage = Coverage::default();
         let mut pages = self.api.folder(&query);
-        while let Some(mut page) = pages.next_page().await? {
-            for mut entry in page.items.drain(..) {
+        while let Some(page) = pages.next_page().await? {
+            for mut entry in page.items {
                 visit(entry.file.take().unwrap_or_default(), entry);
             }
-            last = page;
+            coverage.at = Moment::pinned(&page.at);
+            coverage.history_start = page.history_start;
+            coverage.unknown.add(page.unknown);
         }
-        Ok(last)
+        Ok(coverage)
     }
 
     /// Returns the entries of a folder. An empty id is the top folder.
@@ -275,12 +339,8 @@ impl Transfer {
         let add = |file: FileSummary, entry| {
             versions.insert(file.file_id.clone(), Version::of(file, entry));
         };
-        let last_page = self.browse(query, add).await?;
-        Ok(Snapshot {
-            versions,
-            at: Moment::pinned(&last_page.at),
-            history_start: last_page.history_start,
-        })
+        let coverage = self.browse(query, add).await?;
+        Ok(Snapshot { versions, coverage })
     }
 }
 
@@ -309,10 +369,17 @@ impl<'m> When<'m> {
 /// The entries of a folder at one moment.
 pub(super) struct Snapshot {
     pub(super) versions: Versions,
+    pub(super) coverage: Coverage,
+}
+
+/// The moment of a list, and what the list lacks.
+#[derive(Default)]
+pub(super) struct Coverage {
     /// The time that the coordinator has made of the moment.
     pub(super) at: Option<Moment>,
     /// The start of the folder's history if that is after the moment; otherwise empty.
     pub(super) history_start: String,
+    pub(super) unknown: Unknown,
 }
 
 /// One version of each id.
@@ -324,6 +391,8 @@ pub(super) struct Version {
     pub(super) token: String,
     pub(super) hash: String,
     content_id: String,
+    attributes_id: String,
+
     pub(super) size: u64,
     pub(super) kind: Kind,
     pub(super) since: i64,
@@ -337,6 +406,7 @@ impl Version {
         Self {
             token: entry.version,
             content_id: entry.content_id,
+            attributes_id: entry.attributes_id,
             size: file.file_size.unsigned_abs(),
             kind: Kind::of(file.attributes.as_ref()),
             hash: file.file_hash,
@@ -348,6 +418,10 @@ impl Version {
 
     pub(super) fn has_content_of(&self, other: &Self) -> bool {
         self.content_id == other.content_id && self.hash == other.hash && self.kind == other.kind
+    }
+
+    pub(super) fn has_attributes_of(&self, other: &Self) -> bool {
+        self.attributes_id == other.attributes_id
     }
 
     pub(super) const fn entry(&self, id: String) -> Entry {

@@ -23,7 +23,7 @@ pub struct RestoreOptions {
     pub since: Option<SystemTime>,
     /// Like `since`, by the clock of the cluster.
     pub within: Option<Duration>,
-    /// Produce the files of this moment, or fail. It implies `overwrite`.
+    /// Produce the files of this moment with their attributes. Those whose history is incomplete stay, and fail. It implies `overwrite`.
     pub at: Option<Moment>,
     /// With `at`, delete the files that did not exist then.
     pub delete: bool,
@@ -209,7 +209,12 @@ impl Transfer {
         let since = since.map(u64::cast_signed);
         let mut chosen = BTreeMap::<String, DeletedVersion>::new();
         let prefix = prefix_of(id);
-        let mut all_deleted = self.api.deleted_files(id).items();
+        // Without a named version, the previous content is meant, and not the previous attributes.
+        let listed = match options.version {
+            Some(_) => self.api.all_versions(id),
+            None => self.api.deleted_files(id),
+        };
+        let mut all_deleted = listed.items();
         while let Some(deleted) = all_deleted.try_next().await? {
             let file = deleted.file.unwrap_or_default();
             let version = DeletedVersion {

@@ -5,12 +5,14 @@
 //! | `content-type` | the file's content type |
 //! | `x-amz-meta-NAME` | the metadata `NAME` |
 //! | one of [`CONTENT_HEADERS`] | the metadata `http.NAME` |
+//!
+//! A file with a modification time shows it as `x-amz-meta-mtime`, unless that value is stored.
 
 use std::collections::HashMap;
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use zephyrfs_client::relay::Ending;
-use zephyrfs_proto::coordinator::FileRecord;
+use zephyrfs_proto::coordinator::{FileAttributes, FileRecord};
 
 use super::{DIGESTS, text};
 use crate::failure::{Code, Result};
@@ -125,6 +127,11 @@ pub(crate) fn set(headers: &mut HeaderMap, name: &str, value: &str) -> Result<()
 pub(super) fn headers_of(file: &FileRecord) -> Result<HeaderMap> {
     let mut headers = HeaderMap::new();
     set(&mut headers, "content-type", content_type_of(file))?;
+    if let Some(attributes) = &file.attributes
+        && attributes.kind == "file"
+    {
+        set(&mut headers, "x-amz-meta-mtime", &modification_time(attributes))?;
+    }
     for (name, value) in &file.metadata {
         // Other clients can store any name, so the prefix alone must not let them set a header such as a cookie.
         if let Some(header) = name.strip_prefix(CONTENT_HEADER_PREFIX)
@@ -136,6 +143,18 @@ pub(super) fn headers_of(file: &FileRecord) -> Result<HeaderMap> {
         }
     }
     Ok(headers)
+}
+
+/// Returns Unix seconds with a decimal fraction, as rclone and s3fs read them.
+fn modification_time(attributes: &FileAttributes) -> String {
+    const NANOS_PER_SECOND: i128 = 1_000_000_000;
+    let nanos = i128::from(attributes.modified_at) * NANOS_PER_SECOND + i128::from(attributes.modified_nanos);
+    let sign = if nanos < 0 { "-" } else { "" };
+    let seconds = nanos.abs() / NANOS_PER_SECOND;
+    match nanos.abs() % NANOS_PER_SECOND {
+        0 => format!("{sign}{seconds}"),
+        fraction => format!("{sign}{seconds}.{fraction:09}"),
+    }
 }
 
 /// Returns the stored type, or else a guess from the file's extension.

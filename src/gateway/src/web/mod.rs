@@ -196,6 +196,8 @@ async fn store_file(
         return Code::PreconditionFailed.fail("the file does not exist");
     };
     ending.condition = condition;
+    // Unlike S3 clients, a browser or `curl -T` does not mean to remove what it leaves out.
+    ending.merges_metadata = true;
     let content = Incoming::new(stream_of(body), expected).matching_id(&id);
     let stored = files.store(WriteTarget::at_start(id, ending), content).await?;
     let status = if stored.outcome == Outcome::New {

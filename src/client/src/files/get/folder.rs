@@ -11,10 +11,11 @@ use super::destination::Destination;
 use super::durable_names::Parents;
 use super::listed::{LOOKUPS, ListedFile};
 use super::{Downloads, ReadFiles, partial};
+use crate::TransferError;
 use crate::files::attributes::Kind;
 use crate::files::folders::prefix_of;
 use crate::files::listing;
-use crate::{Moment, TransferError};
+use crate::files::rules::Taken;
 
 /// Failures with the ids of their entries.
 type Failures = Vec<(String, TransferError)>;
@@ -26,6 +27,28 @@ struct Entries {
     folders: Vec<(String, FileAttributes)>,
     links: Vec<(String, FileAttributes)>,
     size: u64,
+    /// What cannot be written, whatever is at the destination.
+    left_out: Failures,
+}
+
+impl Entries {
+    /// Leaves out the files and links that have the name of a folder, so that all files in that folder can be written.
+    fn leave_out_clashes(&mut self) {
+        let files = self.files.iter().map(|file| &file.id);
+        let others = self.folders.iter().chain(&self.links).map(|(id, _)| id);
+        let mut names = Taken::default();
+        names.ids.extend(files.chain(others).cloned());
+        let is_clash = |id: &str| names.has_prefix(&format!("{id}/"));
+        let files = self.files.extract_if(.., |file| is_clash(&file.id));
+        let links = self.links.extract_if(.., |(id, _)| is_clash(id));
+        for id in files.map(|file| file.id).chain(links.map(|(id, _)| id)) {
+            let reason = format!(
+                "{id} is both a file and a folder, so only the folder was written; read the file by its id, \
+                 or give it another name with `coordinator file move`"
+            );
+            self.left_out.push((id, TransferError::Rejected(reason)));
+        }
+    }
 }
 
 /// The stored folder and its local place.
@@ -70,6 +93,7 @@ impl Downloads {
             folders,
             links,
             size,
+            left_out,
         } = entries;
         if Destination::base(to, false).stdout().is_some() {
             return Err(TransferError::Invalid(format!(
@@ -124,12 +148,14 @@ impl Downloads {
         let unfinished = blocking(move || finish_folders(folders)).await?;
         failed_folders += unfinished.len();
         failures.extend(unfinished);
+        let attempts = total + failed_folders + left_out.len();
+        failures.extend(left_out);
         if !failures.is_empty() {
             // Callers report the first ones, and a local conflict must not hide unreadable data.
             failures.sort_by_key(|(_, error)| !matches!(error, TransferError::ChunkUnavailable { .. }));
             return Err(TransferError::Incomplete {
                 // As in `put`, a folder counts only if it failed.
-                total: total + failed_folders,
+                total: attempts,
                 failures,
             });
         }
@@ -180,17 +206,21 @@ impl Downloads {
         let prefix = prefix_of(folder);
         if let Some(moment) = &self.moment {
             let query = listing::entries(&prefix, Some(moment))?;
-            let page = self.transfer().browse(query, |file, _| add(file)).await?;
-            if let Some(pinned) = Moment::pinned(&page.at) {
+            let coverage = self.transfer().browse(query, |file, _| add(file)).await?;
+            if let Some(pinned) = coverage.at {
                 self.moment = Some(pinned);
             }
+            entries.left_out.extend(coverage.unknown.into_failures());
         } else {
             let mut stored = self.transfer().api.entries(&prefix).items();
             while let Some(entry) = stored.try_next().await? {
                 add(entry);
             }
         }
-        if entries.files.is_empty() && entries.folders.is_empty() && entries.links.is_empty() {
+        entries.leave_out_clashes();
+        let has_entries =
+            !(entries.files.is_empty() && entries.folders.is_empty() && entries.links.is_empty());
+        if !has_entries && entries.left_out.is_empty() {
             let when = if self.moment.is_some() {
                 " at that moment"
             } else {

@@ -86,7 +86,7 @@ impl Files {
     /// Like [`Self::get`], for an earlier version or moment. Nothing is restored.
     ///
     /// # Errors
-    /// As [`Self::get`]; `Client` if the history does not reach back that far.
+    /// As [`Self::get`]; `Client` if the history does not reach back that far, or `Incomplete` if only that of a part does not.
     pub async fn get_at(
         &self,
         id: &str,

@@ -129,6 +129,9 @@ impl<'w> Parts<'w> {
             replaces: ending.condition.into_field(),
             content_type: ending.content_type,
             metadata: ending.metadata,
+            merge_metadata: ending.merges_metadata,
+            // A stream has no mode or time of its own.
+            keep_attributes: true,
             ..join_request(self.writer, self.file_id, &self.parts)
         };
         let outcome = self.join(segment, request, true).await?;

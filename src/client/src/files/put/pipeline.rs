@@ -182,9 +182,7 @@ impl<'w> Pipeline<'w> {
             None => Outcome::New,
             Some(stored) if stored.file_hash != file.hash => Outcome::Replaced,
             Some(stored) if Kind::of(stored.attributes.as_ref()) != file.kind() => Outcome::Replaced,
-            Some(stored) if self.writer.stores_attributes() && stored.attributes != file.attributes => {
-                Outcome::Updated
-            }
+            Some(stored) if self.writer.would_update(&stored, file) => Outcome::Updated,
             Some(_) => Outcome::Unchanged,
         };
         if self.writer.limits.can_compose && matches!(outcome, Outcome::New | Outcome::Replaced) {

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use tokio::time::{Instant, sleep};
 use zephyrfs_proto::coordinator::{
-    AbortUploadRequest, BeginUploadsRequest, CommitUploadsRequest, NewUpload, Refusal, UploadChunk,
-    UploadCommit,
+    AbortUploadRequest, BeginUploadsRequest, CommitUploadsRequest, FileRecord, NewUpload, Refusal,
+    UploadChunk, UploadCommit,
 };
 
 use super::content::HashedFile;
@@ -105,6 +105,16 @@ impl Writer {
             upload.metadata = self.options.metadata.clone().into_iter().collect();
         }
         upload
+    }
+
+    /// Returns true if the upload of a file states an attribute that the stored one lacks.
+    pub(super) fn would_update(&self, stored: &FileRecord, file: &HashedFile) -> bool {
+        let upload = self.describe(file, None);
+        let has_other_attributes = upload.attributes.is_some() && upload.attributes != stored.attributes;
+        let has_other_type = !upload.content_type.is_empty() && upload.content_type != stored.content_type;
+        let mut values = upload.metadata.iter();
+        let has_other_value = values.any(|(name, value)| stored.metadata.get(name) != Some(value));
+        self.stores_attributes() && (has_other_attributes || has_other_type || has_other_value)
     }
 
     /// Begins or renews uploads, and returns the nodes for their chunks.

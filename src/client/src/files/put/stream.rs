@@ -67,6 +67,8 @@ pub struct Ending {
     pub content_type: String,
     /// Values to store with it.
     pub metadata: HashMap<String, String>,
+    /// A file with equal content keeps the type and the values that this leaves out.
+    pub merges_metadata: bool,
 }
 
 /// A stretch of a stream.

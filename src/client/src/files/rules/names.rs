@@ -212,7 +212,7 @@ impl Taken {
         NameRules::COMMAND_LINE.clash(id, self)
     }
 
-    fn has_prefix(&self, prefix: &String) -> bool {
+    pub(in crate::files) fn has_prefix(&self, prefix: &String) -> bool {
         let next = self.ids.range::<String, _>(prefix..).next();
         next.is_some_and(|id| id.starts_with(prefix))
     }
