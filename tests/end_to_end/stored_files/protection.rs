@@ -200,8 +200,14 @@ async fn mirror_keeps_a_file_and_a_folder_of_one_name_and_does_the_rest() {
     let network = StorageNetwork::start(2).await;
     network.create_all(&["d/file", "d/folder/old", "d/old"]);
     network.ask("file put @d").await;
-    for id in ["d", "d/file/below", "d/folder"] {
-        network.ask(&format!("file put @d/old --id {id}")).await;
+    network.ask("file put @d/old --id d/file/below").await;
+    // Like S3, a registration accepts any name.
+    for id in ["d", "d/folder"] {
+        let file = serde_json::json!({"file_id": id, "file_name": id, "file_size": 0, "file_hash": "h", "chunks": []});
+        assert_eq!(
+            network.rest().post("/api/v1/files/register", &file).await.status,
+            201
+        );
     }
     for folder in ["d", "d/folder"] {
         fs::rename(network.path(folder).join("old"), network.path(folder).join("new")).unwrap();
@@ -224,6 +230,20 @@ async fn mirror_keeps_a_file_and_a_folder_of_one_name_and_does_the_rest() {
         network.ask(command).await;
     }
     assert_eq!(network.ask("file put @d --delete").await["unchanged"], 3);
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mirror_completes_an_interrupted_change_from_a_file_to_a_folder() {
+    let network = StorageNetwork::start(2).await;
+    network.create_all(&["d/name"]);
+    network.ask("file put @d").await;
+    fs::remove_file(network.path("d/name")).unwrap();
+    network.create_all(&["d/name/inner"]);
+    // As an interrupted mirror leaves it.
+    network.ask("file put @d/name/inner --id d/name/inner").await;
+    assert_eq!(network.ask("file put @d --delete").await["deleted"], 1);
+    assert_eq!(network.ids().await, ["d/name/inner"]);
     network.end().await;
 }
 

@@ -25,7 +25,7 @@ pub(crate) struct FileListArgs {
     /// List unfinished uploads
     #[arg(long)]
     uploads: bool,
-    /// List the files of this moment: an age such as 10m, a local time such as '2030-01-31 14:30', or RFC 3339
+    /// List the files of this moment: an age such as 10m, a local time such as 14:30, 'yesterday 14:30' or '2030-01-31 14:30', or RFC 3339. A day alone means its start
     #[arg(long, value_name = "TIME", value_parser = values::moment, conflicts_with_all = ["deleted", "uploads", "page_token"])]
     at: Option<Moment>,
     /// List only what sorts after this id

@@ -104,7 +104,7 @@ pub(crate) struct RestoreArgs {
     /// Undo only the deletions and replacements within this period before now, such as 10m
     #[arg(long, value_name = "DURATION", value_parser = values::with_unit)]
     within: Option<Duration>,
-    /// Produce the files of this moment, replacing current ones: an age such as 10m, a local time such as '2030-01-31 14:30', or RFC 3339
+    /// Produce the files of this moment, replacing current ones: an age such as 10m, a local time such as 14:30, 'yesterday 14:30' or '2030-01-31 14:30', or RFC 3339. A day alone means its start
     #[arg(long, value_name = "TIME", value_parser = values::moment, conflicts_with_all = ["version", "within"])]
     at: Option<Moment>,
     /// With --at, also delete the files that did not exist then

@@ -72,7 +72,7 @@ impl Files {
         let api = self.api();
         // In this order, a file that is replaced meanwhile is still found as a version.
         visit_current(&api, path, &mut visit).await?;
-        let mut versions = api.deleted_files(path).items();
+        let mut versions = api.all_versions(path).items();
         while let Some(deleted) = versions.try_next().await? {
             if let Some(file) = deleted.file
                 && is_selected(&file, path)

@@ -10,6 +10,7 @@ use super::writer::Writer;
 use super::{LocalFiles, StoreOptions};
 use crate::files::DetailedError;
 use crate::files::budget::{Budget, BudgetSizes};
+use crate::files::rules::folder_of;
 use crate::files::spool::Spool;
 use crate::{Files, Report, TransferError};
 
@@ -108,6 +109,13 @@ impl Files {
             attributes: None,
         };
         let mut report = Report::default();
+        if stream.writer.compares_keys
+            && let Some(folder) = folder_of(id)
+        {
+            report
+                .notices
+                .extend(stream.writer.transfer.key_notice_for(folder).await?);
+        }
         match Box::pin(stream.store(&mut pipe, Schedule::Pipe, |_| {})).await {
             Ok(stored) => {
                 report.has_misleading_id = blake3::Hash::from_hex(id).is_ok_and(|named| named != stored.hash);

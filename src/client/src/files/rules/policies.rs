@@ -73,7 +73,7 @@ fn span_text(millis: u64) -> String {
     if millis > 0 && millis.is_multiple_of(DAY_MILLIS) {
         return format!("{}d", millis / DAY_MILLIS);
     }
-    duration::to_text(Duration::from_millis(millis))
+    duration::display(Duration::from_millis(millis)).replace(' ', "")
 }
 
 fn parse_span(text: &str) -> Option<u64> {
