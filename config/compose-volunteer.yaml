@@ -5,7 +5,7 @@ name: zephyrfs-volunteer
 
 services:
   store:
-    image: zephyrfs/coordinator:0.18.0
+    image: zephyrfs/coordinator:0.19.0
     build: ..
     pull_policy: never
     entrypoint: [store]
