@@ -92,6 +92,23 @@ def page(network, gateway, tmp_path):
         yield page
 
 
+def test_renaming_out_of_a_policy_asks_first(page, network, gateway):
+    network.command("policy", "set", "archive/old/", "--keep-deleted", "90d")
+    headers = {"authorization": f"Bearer {network.token('client')}"}
+    requests.put(f"{gateway.http}/files/archive/old/a", b"a", headers=headers).raise_for_status()
+    page.refresh()
+    page.press("archive/")
+    page.shows("old/")
+    for label in ("More", "Rename"):
+        page.press(label)
+    page.enter("archive/new")
+    page.shows("instead of 90d")
+    assert requests.get(f"{gateway.http}/files/archive/old/a", headers=headers).content == b"a"
+    page.press("Rename")
+    wait_for(lambda: requests.get(f"{gateway.http}/files/archive/new/a", headers=headers).ok, "the move")
+    network.command("file", "delete", "-r", "archive")
+
+
 def test_names_and_content_never_run(page, gateway, tmp_path):
     for name, content in [("<img src=x onerror=alert(1)>.html", SCRIPT), ("a.svg", PICTURE)]:
         (tmp_path / name).write_text(content)

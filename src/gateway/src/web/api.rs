@@ -14,7 +14,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use zephyrfs_client::api::{FileList, WhyKind};
-use zephyrfs_client::relay::{MoveRules, NameRules, Placement};
+use zephyrfs_client::relay::{MoveRules, NameRules, Placement, PolicyComparison};
 use zephyrfs_proto::coordinator::RestoreFileRequest;
 use zephyrfs_runtime::duration;
 use zephyrfs_server::parameters::{Place, Route};
@@ -69,6 +69,7 @@ const LISTS: [List; 3] = [
 pub(super) fn routes() -> RouteTable {
     let call = |path, fields| Route::new(Method::POST, path).with(Place::Body(""), fields);
     let explanation = Route::new(Method::GET, "/api/why").with(Place::Query, &["id"]);
+    let comparison = Route::new(Method::GET, "/api/policy-changes").with(Place::Query, &["id", "to"]);
     let mut routes = RouteTable::default()
         .add(call("/api/move", &["id", "to"]), post(rename))
         .add(call("/api/restore", &["id", "version"]), post(restore))
@@ -78,7 +79,8 @@ pub(super) fn routes() -> RouteTable {
             post(link),
         )
         .add(call("/api/access-key", &[]).with_strict_query(), post(access_key))
-        .add(explanation, get(why));
+        .add(explanation, get(why))
+        .add(comparison, get(policy_changes));
     for list in &LISTS {
         let route = Route::new(Method::GET, list.path).with(Place::Query, list.parameters);
         routes = routes.add(route, get(move |gateway, request| read(list, gateway, request)));
@@ -112,6 +114,19 @@ async fn why(State(gateway): State<Arc<Gateway>>, request: Parts) -> Result<Resp
         .await?;
     let text = answer.into_response().body.to_string();
     files.document("application/json", text).await
+}
+
+/// Says what a file or a whole folder would lose under another name. A folder moves entry by entry, so no single move can.
+async fn policy_changes(State(gateway): State<Arc<Gateway>>, request: Parts) -> Result<Json<Value>> {
+    let files = gateway.files(token_of(&request)?, &request)?;
+    let query = query_of(&request.uri);
+    let (Some(id), Some(to)) = (query.get("id"), query.get("to")) else {
+        return Code::InvalidArgument.fail("name both ids, as in policy-changes?id=OLD&to=NEW");
+    };
+    let api = files.api();
+    let policies = files.look_up(PolicyComparison::read(&api, id, to)).await?;
+    let changes: Vec<String> = policies.changes(&[id]).iter().map(ToString::to_string).collect();
+    Ok(Json(json!({"changes": changes})))
 }
 
 async fn receive<T: DeserializeOwned>(

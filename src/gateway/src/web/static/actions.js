@@ -57,6 +57,7 @@ async function changeAll(id, progress, change) {
 /** @param {string} id */
 export function rename(id) {
   const [input, progress] = [element("input", { value: id.replace(/\/$/, ""), required: true }), element("small", {})];
+  let acceptedTarget = "";
   return ask(`Rename ${id}`, [field("New name, with its folders", input), progress], "Rename", async () => {
     const isFolder = id.endsWith("/");
     const path = checkedPath(!isFolder && input.value.endsWith("/") ? input.value + id.split("/").at(-1) : input.value);
@@ -68,6 +69,11 @@ export function rename(id) {
       isFolder ? { prefix: path, exact: "true" } : { prefix: `${path}/`, limit: "1" },
     );
     if (clashes.items.length) throw new Error(`${path} is a ${isFolder ? "file" : "folder"}; choose another name.`);
+    const { changes } = await read("policy-changes", { id, to: target });
+    if (changes.length && acceptedTarget !== target) {
+      acceptedTarget = target;
+      throw new Error(`${changes.join(". ")}. To rename it anyway, press Rename again.`);
+    }
     await changeAll(id, progress, (old) => call("POST", "api/move", { id: old, to: target + old.slice(id.length) }));
   });
 }
