@@ -43,8 +43,8 @@ pub enum CliError {
     /// The coordinator does not know the requested item.
     #[error("{0}")]
     NotFound(String),
-    /// No replica could serve the request, and nothing was changed.
-    #[error("no replica could serve the request, nothing was changed: {attempts}; check --endpoint or retry")]
+    /// No replica could serve the request, or the storage nodes stayed busy. Nothing was changed.
+    #[error("{}", describe_unavailable(attempts))]
     Unavailable {
         /// Each endpoint with the reason why it failed.
         attempts: String,
@@ -110,6 +110,13 @@ fn advice(retry_safety: &RetrySafety) -> String {
                 .to_owned()
         }
     }
+}
+
+fn describe_unavailable(attempts: &str) -> String {
+    if attempts.starts_with(zephyrfs_client::NODES_ARE_BUSY) {
+        return format!("{attempts}; retry later, or raise --timeout");
+    }
+    format!("no replica could serve the request, nothing was changed: {attempts}; check --endpoint or retry")
 }
 
 impl CliError {

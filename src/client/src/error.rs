@@ -33,8 +33,8 @@ pub enum ClientError {
         /// Error in the response.
         problem: String,
     },
-    /// No replica could serve the request, and nothing was changed.
-    #[error("no replica could serve the request, nothing was changed: {attempts}")]
+    /// No replica could serve the request, or the storage nodes stayed busy. Nothing was changed.
+    #[error("{}", describe_unavailable(attempts))]
     Unavailable {
         /// Each endpoint with the reason why it failed.
         attempts: String,
@@ -47,6 +47,16 @@ pub enum ClientError {
         /// Says if the request can be repeated, and with which key.
         retry_safety: RetrySafety,
     },
+}
+
+/// The start of the attempts in [`ClientError::Unavailable`] if the replicas are not to blame. The enum cannot get another variant.
+pub const NODES_ARE_BUSY: &str = "the storage nodes are busy";
+
+fn describe_unavailable(attempts: &str) -> String {
+    if attempts.starts_with(NODES_ARE_BUSY) {
+        return attempts.to_owned();
+    }
+    format!("no replica could serve the request, nothing was changed: {attempts}")
 }
 
 impl ClientError {

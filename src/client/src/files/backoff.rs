@@ -8,6 +8,7 @@ use tokio::time::{Instant, sleep};
 use super::Files;
 use super::suspects::NodeFailure;
 use crate::ClientError;
+use crate::NODES_ARE_BUSY;
 
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const MAX_PAUSE: Duration = Duration::from_secs(4);
@@ -37,7 +38,7 @@ impl Backoff {
             let timeout = humantime::format_duration(files.timeout);
             let reasons: Vec<_> = failures.iter().map(|failure| failure.reason.as_str()).collect();
             let attempts = format!(
-                "the storage nodes are busy for longer than the timeout of {timeout} ({})",
+                "{NODES_ARE_BUSY} for longer than the timeout of {timeout} ({})",
                 reasons.join("; ")
             );
             return Err(ClientError::Unavailable { attempts });
