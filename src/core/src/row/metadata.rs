@@ -42,7 +42,7 @@ impl Group {
 }
 
 impl Metadata {
-    /// Returns the values that somebody has chosen, without those that a gateway has computed.
+    /// Returns the values that the author has chosen, without those that a gateway has computed.
     pub fn chosen_values(&self) -> impl Iterator<Item = (&String, &String)> {
         self.values
             .iter()
