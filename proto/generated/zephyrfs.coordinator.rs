@@ -2165,6 +2165,11 @@ pub struct UploadLimits {
     #[serde(default)]
     #[schema(required)]
     pub quota: ::core::option::Option<FileQuota>,
+    /// Compositions support `merge_metadata` and `keep_attributes`.
+    #[prost(bool, tag = "10")]
+    #[serde(default)]
+    #[schema(required)]
+    pub can_keep_attributes: bool,
 }
 /// The quota of a file.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
@@ -2575,6 +2580,7 @@ pub struct RestoreFileResponse {
     pub outcome: ::prost::alloc::string::String,
 }
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[serde(deny_unknown_fields)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PurgeVersionsRequest {
     #[prost(string, tag = "1")]
@@ -2670,10 +2676,12 @@ pub struct ComposeFileRequest {
     pub dry_run: bool,
     /// If the target has equal content, it keeps the type and the values that this request leaves out.
     #[prost(bool, tag = "12")]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[serde(default)]
     pub merge_metadata: bool,
     /// If the target has equal content, it keeps its mode and time, even if the source has others.
     #[prost(bool, tag = "13")]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[serde(default)]
     pub keep_attributes: bool,
 }

@@ -92,6 +92,12 @@ fn main() -> Result<(), Box<dyn Error>> {
             r#"#[serde(skip_serializing_if = "Option::is_none")]"#,
         );
     }
+    for field in ["merge_metadata", "keep_attributes"] {
+        builder = builder.field_attribute(
+            format!(".zephyrfs.coordinator.ComposeFileRequest.{field}"),
+            r#"#[serde(skip_serializing_if = "std::ops::Not::not")]"#,
+        );
+    }
     let file = public
         .file
         .last_mut()
@@ -123,6 +129,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             "ChunkOnNode",
             "ComposeFileRequest",
             "FileSource",
+            "PurgeVersionsRequest",
             "CreateInvitationRequest",
         ]
         .contains(&message.name())

@@ -38,6 +38,8 @@ pub struct UploadLimits {
     pub timeout: Duration,
     /// The cluster has compositions and metadata.
     pub can_compose: bool,
+    /// A composition can keep the attributes of its target.
+    pub can_keep_attributes: bool,
     /// The policy of the file requires encryption.
     pub requires_encryption: bool,
     /// Quota of the file.
@@ -95,6 +97,7 @@ impl Files {
             max_file_id_length: self.base.limits.for_files().max_id_length,
             timeout: self.base.settings().upload_timeout,
             can_compose: self.base.has_version(Version::HISTORY),
+            can_keep_attributes: self.base.has_version(Version::ATTRIBUTES),
         };
         Ok(At { index, value })
     }

@@ -12,12 +12,13 @@ use crate::auth::{Operation, rpc_name};
 use crate::rest::api_error::ApiError;
 
 /// These refuse all unknown query parameters. Ignoring one could grant more access than the caller meant, remove another
-/// policy, or approve the stop of fewer nodes.
-const STRICT_OPERATIONS: [&str; 5] = [
+/// policy or more versions, or approve the stop of fewer nodes.
+const STRICT_OPERATIONS: [&str; 6] = [
     "CreateToken",
     "CreateInvitation",
     "IssueTickets",
     "RemovePolicy",
+    "PurgeVersions",
     "CheckStop",
 ];
 

@@ -120,6 +120,8 @@ impl<'w> Parts<'w> {
     ) -> Result<Outcome, DetailedError> {
         let earlier_chunks = self.parts.iter().flat_map(|part| &part.chunks);
         let all_chunks = earlier_chunks.chain(segment.chunks.iter());
+        // Older coordinators refuse these fields.
+        let can_keep = self.writer.limits.can_keep_attributes;
         let request = ComposeFileRequest {
             part: match ending.product {
                 Product::File => String::new(),
@@ -129,9 +131,9 @@ impl<'w> Parts<'w> {
             replaces: ending.condition.into_field(),
             content_type: ending.content_type,
             metadata: ending.metadata,
-            merge_metadata: ending.merges_metadata,
+            merge_metadata: ending.merges_metadata && can_keep,
             // A stream has no mode or time of its own.
-            keep_attributes: true,
+            keep_attributes: can_keep,
             ..join_request(self.writer, self.file_id, &self.parts)
         };
         let outcome = self.join(segment, request, true).await?;

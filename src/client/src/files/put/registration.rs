@@ -28,6 +28,7 @@ pub(super) const LIMITS: UploadLimits = UploadLimits {
     // A registration makes its own requests, so any number of files can pass a step together.
     max_files: i64::MAX,
     can_compose: false,
+    can_keep_attributes: false,
     requires_encryption: false,
     quota: None,
     max_file_id_length: i64::MAX,
