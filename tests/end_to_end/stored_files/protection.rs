@@ -234,16 +234,15 @@ async fn mirror_keeps_a_file_and_a_folder_of_one_name_and_does_the_rest() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mirror_completes_an_interrupted_change_from_a_file_to_a_folder() {
+async fn mirror_of_a_download_keeps_the_file_that_a_folder_has_displaced() {
     let network = StorageNetwork::start(2).await;
-    network.create_all(&["d/name"]);
+    network.create_all(&["d/name", "inner"]);
     network.ask("file put @d").await;
-    fs::remove_file(network.path("d/name")).unwrap();
-    network.create_all(&["d/name/inner"]);
-    // As an interrupted mirror leaves it.
-    network.ask("file put @d/name/inner --id d/name/inner").await;
-    assert_eq!(network.ask("file put @d --delete").await["deleted"], 1);
-    assert_eq!(network.ids().await, ["d/name/inner"]);
+    network.ask("file put @inner --id d/name/inner").await;
+    for command in ["file get d --to @copy", "file put @copy --id d --delete"] {
+        network.assert_says(command, 2, &["file move"]).await;
+    }
+    assert_eq!(network.ids().await, ["d/name", "d/name/inner"]);
     network.end().await;
 }
 

@@ -130,8 +130,6 @@ struct StoredFolder {
     /// Ids of the encrypted files among them.
     encrypted_extra: BTreeSet<String>,
     double_names: DoubleNames,
-    /// Ids of the extra entries that have attributes, and so may come from an earlier mirror.
-    mirrored_extra: BTreeSet<String>,
     key_notice: Option<String>,
     refusal: Option<TransferError>,
 }
@@ -167,8 +165,6 @@ impl Comparing<'_> {
         }
 
         let mut double_names = stored.double_names.found;
-        // A mirror stores before it deletes. If it was interrupted after a file became a folder or vice versa, this one completes it.
-        double_names.retain(|name| !self.has_changed_kind(name, &stored.mirrored_extra));
         double_names.extend(self.double_names_above(&folder.prefix).await?);
         self.keep_both(double_names, &mut stored.extra);
         let mut deleted_ids = stored.extra.iter().map(|entry| &entry.id);
@@ -220,9 +216,6 @@ impl Comparing<'_> {
             if options.keep_encrypted && is_encrypted(&file) {
                 stored.encrypted_extra.insert(file.file_id.clone());
             }
-            if file.attributes.is_some() {
-                stored.mirrored_extra.insert(file.file_id.clone());
-            }
             stored.extra.push(Entry::of(file));
         } else {
             self.staying.ids.insert(file.file_id);
@@ -273,13 +266,6 @@ impl Comparing<'_> {
                 self.result.notices.push(problem);
             }
         }
-    }
-
-    /// Returns true if one side of a double name exists locally, and an earlier mirror may have stored the other one.
-    fn has_changed_kind(&self, name: &str, mirrored_extra: &BTreeSet<String>) -> bool {
-        let was_file = mirrored_extra.contains(name) && self.has_local_folder(name);
-        let was_folder = mirrored_extra.contains(&format!("{name}/")) && self.local_ids.contains(name);
-        was_file || was_folder
     }
 
     fn has_local_folder(&self, name: &str) -> bool {
