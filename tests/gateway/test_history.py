@@ -88,8 +88,11 @@ class Story:
 
     def put_http(self, name):
         file, kind, values = self.draw(name)
-        headers = {f"x-amz-meta-{key}": value for key, value in values.items()} | ({"content-type": kind} if kind else {})
-        requests.put(f"{self.gateway.http}/files/{self.bucket}/{name}", file.content, headers=headers).raise_for_status()
+        headers = {f"x-amz-meta-{key}": value for key, value in values.items()}
+        if kind:
+            headers["content-type"] = kind
+        url = f"{self.gateway.http}/files/{self.bucket}/{name}"
+        requests.put(url, file.content, headers=headers).raise_for_status()
         self.model[name] = replace(file, type=kind or file.type, values=values or file.values)
 
     def write_s3(self, name, file, call, **arguments):
@@ -112,10 +115,9 @@ class Story:
 
     def move(self, name):
         free = [other for other in NAMES if other not in self.model]
-        if not free:
-            return self.delete(name)
-        self.network.command("file", "move", f"{self.bucket}/{name}", f"{self.bucket}/{free[0]}")
-        self.model[free[0]] = self.model.pop(name)
+        if free:
+            self.network.command("file", "move", f"{self.bucket}/{name}", f"{self.bucket}/{free[0]}")
+            self.model[free[0]] = self.model.pop(name)
 
     def delete(self, name):
         self.s3.delete_object(Bucket=self.bucket, Key=name)

@@ -1,8 +1,9 @@
 //! One name without a history, or with a clash, leaves the rest of its folder usable.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use zephyrfs_tests::{PostgresServer, ProcessOutput, until};
 
 use super::StorageNetwork;
@@ -89,6 +90,33 @@ async fn subfolder_without_versions_is_named_and_left_alone() {
     network.end().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn growing_folder_keeps_its_past_after_its_earlier_times_have_expired() {
+    let network = StorageNetwork::start_with(2, &["--set=coordinator.gc_grace=1s"]).await;
+    network.write_text("photos/first", "first");
+    network.ask("file put @photos").await;
+    let moment = network.present_moment().await;
+    network.write_text("photos/second", "second");
+    network.ask("file put @photos").await;
+    let folder = format!("/api/v1/folder?prefix=photos/&at={moment}");
+    until("the folder's version has expired", async || {
+        (network.rest().get(&folder).await.body["items"][0]["version"] == "").then_some(())
+    })
+    .await;
+    let read = format!("file get photos --at {moment} --to @then");
+    assert_eq!(network.ask(&read).await["files"], 1);
+
+    // Unlike its time, a folder's mode is never replaced by a later one.
+    fs::set_permissions(network.path("photos"), fs::Permissions::from_mode(0o777)).unwrap();
+    network.ask("file put @photos").await;
+    until("the mode is unknown", async || {
+        (network.rest().get(&folder).await.status == 410).then_some(())
+    })
+    .await;
+    assert_eq!(failed_names(&network.try_command(&read).await), ["photos/"]);
+    network.end().await;
+}
+
 async fn purge_one_file(arguments: &[&str]) {
     let network = StorageNetwork::start_with(2, arguments).await;
     network.ask("policy set work/ --keep-deleted 1h").await;
@@ -148,6 +176,21 @@ async fn purge_one_file(arguments: &[&str]) {
         assert_eq!(network.read(&format!("{folder}/passwords2")), b"another file");
         assert!(!network.path(folder).join("passwords").exists());
     }
+
+    // The name is used again, and that file is deleted by mistake.
+    network.ask("file put @work/report --id work/passwords").await;
+    network.ask("file delete work/passwords").await;
+    let narrowed = json!({"file_id": "work/passwords", "before": before});
+    assert_eq!(
+        network
+            .rest()
+            .post("/api/v1/deleted-files/purge", &narrowed)
+            .await
+            .status,
+        400
+    );
+    network.ask("file restore work --within 1h").await;
+    assert_eq!(network.get("work/passwords").await, b"good");
     network.end().await;
 }
 

@@ -168,7 +168,12 @@ impl Transfer {
         match self.file_versions(id, when(&pinned)).await {
             // A folder's policy does not cover a file with its name.
             Err(error)
-                if is_gone(&error) && !(past.versions.is_empty() && past.coverage.unknown.is_empty()) => {}
+                if is_gone(&error) && !(past.versions.is_empty() && past.coverage.unknown.is_empty()) =>
+            {
+                if self.api.file_summary(id).await?.is_some() {
+                    past.coverage.unknown.add_file(id, error.to_string());
+                }
+            }
             file => past.versions.extend(file?),
         }
         past.versions.retain(|_, version| !version.passed_through);

@@ -164,6 +164,10 @@ impl Unknown {
         }
     }
 
+    pub(super) fn add_file(&mut self, id: &str, reason: String) {
+        self.ids.insert(id.to_owned(), reason);
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.prefixes.is_empty() && self.ids.is_empty()
     }
@@ -421,7 +425,9 @@ impl Version {
     }
 
     pub(super) fn has_attributes_of(&self, other: &Self) -> bool {
-        self.attributes_id == other.attributes_id
+        // An older replica does not tell them.
+        let is_unknown = self.attributes_id.is_empty() || other.attributes_id.is_empty();
+        is_unknown || self.attributes_id == other.attributes_id
     }
 
     pub(super) const fn entry(&self, id: String) -> Entry {

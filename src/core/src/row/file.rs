@@ -125,6 +125,16 @@ impl FileRow {
         self.provenance.restored_at.unwrap_or(self.created_at)
     }
 
+    /// Returns the earliest moment for which this version can stand if its predecessors have expired.
+    ///
+    /// The time of a folder changes with each new file. Otherwise an archive that only grows would lose its past.
+    pub fn valid_since(&self) -> Timestamp {
+        if *self.kind() == FileKind::Folder && !self.provenance.is_restored {
+            return self.created_at;
+        }
+        self.current_since()
+    }
+
     /// Returns the time since when the id has named a file without interruption. It reveals predecessors that are no longer kept.
     pub fn named_since(&self) -> Timestamp {
         self.provenance.named_since.unwrap_or(self.current_since())

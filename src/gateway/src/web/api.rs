@@ -50,6 +50,7 @@ const LISTS: [List; 3] = [
             "with_sizes",
             "with_copies",
             "with_later",
+            "skip_unknown",
             "limit",
             "page_token",
         ],
@@ -57,7 +58,7 @@ const LISTS: [List; 3] = [
     List {
         path: "/api/deleted-files",
         kind: FileList::Deleted,
-        parameters: &["prefix", "limit", "page_token"],
+        parameters: &["prefix", "with_updates", "limit", "page_token"],
     },
     List {
         path: "/api/fsck",

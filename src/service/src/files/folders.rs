@@ -14,7 +14,7 @@ use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::clock;
 
 use super::Files;
-use super::history::{Selection, gone};
+use super::history::{Past, Selection, gone};
 use crate::base::validate::{id, invalid, page_size, plain_text};
 use crate::base::{
     RequestContext, ServiceError, decode_token_pair, encode_token_pair, has_passed, local_at, time_left,
@@ -150,7 +150,7 @@ impl Lister<'_> {
     /// Returns false if the page has no room for the file.
     fn add(&mut self, id: FileId, file: FileRow) -> Result<bool, ServiceError> {
         let (name, at) = (id.public(), self.page.at);
-        let is_later = at.is_some_and(|at| at < file.current_since());
+        let is_later = at.is_some_and(|at| at < file.valid_since());
         let follows_gap = is_later && at >= Some(file.named_since());
         let is_purged = file.provenance.fate == Fate::Purged;
         let is_full = self.page.len() >= self.limit || self.chunks >= MAX_CHUNKS;
@@ -351,7 +351,9 @@ impl Files {
                 |after| (Some(after), ROWS_AFTER_SEEK),
             );
             rows = (from.1 * 2).min(PAGE);
-            let page = self.versions_at(lister.page.at, selection, from, context).await?;
+            let with_later = lister.request.with_later;
+            let past = lister.page.at.map(|moment| Past { moment, with_later });
+            let page = self.versions_at(past, selection, from, context).await?;
             for (id, file) in page.items {
                 if !lister.add(id, file)? {
                     return Ok(lister.token());

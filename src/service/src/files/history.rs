@@ -8,7 +8,7 @@ use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{At, Page};
 use zephyrfs_core::id::{FileId, Stage};
 use zephyrfs_core::retention::rank_at;
-use zephyrfs_core::row::FileRow;
+use zephyrfs_core::row::{Fate, FileRow};
 use zephyrfs_core::units::{Millis, Timestamp};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::duration;
@@ -27,6 +27,14 @@ const ATTEMPTS: usize = 5;
 pub(super) enum Selection<'s> {
     Below(&'s str),
     Only(&'s FileId),
+}
+
+/// The moment that a list is about.
+#[derive(Clone, Copy)]
+pub(super) struct Past {
+    pub(super) moment: Timestamp,
+    /// A file without a version of that moment gets its next one.
+    pub(super) with_later: bool,
 }
 
 fn to_text(time: Timestamp) -> String {
@@ -137,7 +145,7 @@ impl Files {
     /// Returns for each file after an id the version that [ranks](rank_at) first. The cursor is an id that clients know.
     pub(super) async fn versions_at(
         &self,
-        moment: Option<Timestamp>,
+        past: Option<Past>,
         selection: Selection<'_>,
         (after, limit): (Option<FileId>, usize),
         context: &RequestContext,
@@ -161,9 +169,15 @@ impl Files {
                 )
             }
         };
-        let Some(moment) = moment else { return Ok(current) };
+        let Some(Past { moment, with_later }) = past else {
+            return Ok(current);
+        };
         let mut chosen = BTreeMap::<FileId, (_, (FileId, FileRow))>::new();
         let mut offer = |(id, row): (FileId, FileRow)| {
+            // The next version with content takes the place of a purged one.
+            if with_later && row.provenance.fate == Fate::Purged {
+                return;
+            }
             let name = id.public();
             if let Some(rank) = rank_at(moment, &id, &row)
                 .filter(|rank| chosen.get(&name).is_none_or(|(best, _)| rank < best))

@@ -10,6 +10,7 @@ use crate::row::{FileRow, Metadata};
 impl ComposeFile {
     /// Completes the attributes of the new row. `known` is the file that it replaces.
     pub(super) fn settle_attributes(&self, row: &mut FileRow, known: Option<&FileRow>) {
+        let mut states_time = self.is_upload() && row.attributes.is_some();
         // A restore brings back exactly what was.
         if let Some(known) = known.filter(|known| !self.is_restore() && has_equal_bytes(known, row)) {
             if self.is_metadata_partial() {
@@ -17,11 +18,13 @@ impl ComposeFile {
             }
             if row.attributes.is_none() || self.keeps_attributes && known.attributes.is_some() {
                 row.attributes.clone_from(&known.attributes);
+                states_time = false;
             }
         }
         // A file has one time, whichever interface has set it.
         let stated = self.metadata.as_ref().and_then(Option::as_deref);
         if let Some(modified) = stated.and_then(Metadata::modified)
+            && !states_time
             && let Some(attributes) = &mut row.attributes
         {
             attributes.modified = modified;
@@ -33,6 +36,10 @@ impl ComposeFile {
         if self.metadata.is_some() {
             return self.merges_metadata;
         }
+        self.is_upload()
+    }
+
+    fn is_upload(&self) -> bool {
         let first = self.sources.first();
         first.is_some_and(|source| source.file.stage() == Stage::Upload)
     }

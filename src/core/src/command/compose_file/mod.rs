@@ -72,6 +72,10 @@ struct Predecessors<'v> {
     continued: Option<&'v FileRow>,
 }
 
+fn mode_of(row: &FileRow) -> Option<u32> {
+    row.attributes.as_ref().map(|attributes| attributes.mode)
+}
+
 impl Source {
     /// Returns a source without conditions.
     pub const fn new(file: FileId) -> Self {
@@ -303,7 +307,12 @@ impl ComposeFile {
         } = predecessors;
         // A restored file keeps its creation time, which tells a repeated restore that nothing is left to undo.
         if !self.is_restore() {
-            row.created_at = same.map_or(context.now, |same| same.created_at);
+            // A folder is its mode; see `FileRow::valid_since`.
+            let is_other_folder = |same: &&FileRow| {
+                continued.is_none() && *row.kind() == FileKind::Folder && mode_of(same) != mode_of(row)
+            };
+            let origin = same.filter(|same| !is_other_folder(same));
+            row.created_at = origin.map_or(context.now, |origin| origin.created_at);
         }
         let provenance = &mut row.provenance;
         provenance.is_restored = self.is_restore() && context.records_provenance()
