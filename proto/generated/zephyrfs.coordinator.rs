@@ -2580,6 +2580,7 @@ pub struct RestoreFileResponse {
     pub outcome: ::prost::alloc::string::String,
 }
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[schema(examples(json!({"file_id":"docs/passwords.txt", "dry_run":true})))]
 #[serde(deny_unknown_fields)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PurgeVersionsRequest {

@@ -12,7 +12,7 @@ const JSON_MARKER: &str = "JSON";
 const REQUEST_MARKER: &str = "JSON request";
 
 /// Examples of request bodies, for the OpenAPI description.
-const EXAMPLES: [(&str, &str); 9] = [
+const EXAMPLES: [(&str, &str); 10] = [
     (
         "CreateInvitationRequest",
         r#"{"valid_for": "1d", "uses": 3, "zone": "berlin"}"#,
@@ -20,6 +20,10 @@ const EXAMPLES: [(&str, &str); 9] = [
     (
         "ComposeFileRequest",
         r#"{"file_id": "docs/new.txt", "sources": [{"file_id": "docs/note.txt"}], "remove_sources": true, "replaces": ""}"#,
+    ),
+    (
+        "PurgeVersionsRequest",
+        r#"{"file_id": "docs/passwords.txt", "dry_run": true}"#,
     ),
     ("FindChunksRequest", r#"{"chunk_ids": ["report-0", "report-1"]}"#),
     (

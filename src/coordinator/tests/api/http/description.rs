@@ -125,6 +125,7 @@ async fn request_body_examples_are_valid_requests() {
         // The ids of uploads and versions are made up.
         ("/api/v1/uploads/abort", "post", "", 404),
         ("/api/v1/deleted-files/restore", "post", "", 404),
+        ("/api/v1/deleted-files/purge", "post", "", 404),
         ("/api/v1/compositions", "post", "", 404),
         ("/api/v1/policies", "post", "", 200),
         ("/api/v1/nodes/{id}/maintenance", "post", "node-1", 200),
