@@ -96,6 +96,8 @@ def test_renaming_out_of_a_policy_asks_first(page, network, gateway):
     network.command("policy", "set", "archive/old/", "--keep-deleted", "90d")
     headers = {"authorization": f"Bearer {network.token('client')}"}
     requests.put(f"{gateway.http}/files/archive/old/a", b"a", headers=headers).raise_for_status()
+    without_slashes = {"id": "archive/old", "to": "new"}
+    assert requests.get(f"{gateway.http}/api/policy-changes", without_slashes, headers=headers).json()["changes"]
     page.refresh()
     page.press("archive/")
     page.shows("old/")

@@ -23,10 +23,20 @@ async fn user_with_prefixes_learns_of_an_inherited_loss_but_cannot_set_policies(
         assert_eq!(policy[hidden], 0, "{hidden}");
     }
 
-    let arguments = ["file", "move", "home/alice/f", "tmp/alice/f", "--with-policies"];
+    let arguments = [
+        "file",
+        "move",
+        "-r",
+        "home/alice/",
+        "tmp/alice/",
+        "--with-policies",
+    ];
     let refused = network.run(&alice, &arguments).await;
-    assert_eq!(refused.code, Some(2), "{refused:?}");
-    let moved = network.run(&alice, &arguments[..4]).await;
+    assert!(
+        refused.code == Some(2) && refused.stderr.contains("403"),
+        "{refused:?}"
+    );
+    let moved = network.run(&alice, &arguments[..5]).await;
     assert!(
         moved.code == Some(0) && moved.stderr.contains("is 1h instead of 90d"),
         "{moved:?}"

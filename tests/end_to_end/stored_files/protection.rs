@@ -247,6 +247,37 @@ async fn mirror_of_a_download_keeps_the_file_that_a_folder_has_displaced() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn answers_about_one_name_do_not_mislead_about_others() {
+    let network = StorageNetwork::start(2).await;
+    network.create_key("old").await;
+    network.create_all(&["text"]);
+    network
+        .ask("file put @text --id dumps/jan/a --encryption-key @old")
+        .await;
+    network
+        .assert_says("file put @text --id dumps/feb/a", 0, &["unlike dumps/jan/a"])
+        .await;
+    let keys = network
+        .try_command("key files dumps/feb --encryption-key @old -o table")
+        .await;
+    assert!(
+        keys.stdout.contains("not in dumps/feb") && keys.stderr.contains("without a path"),
+        "{keys:?}"
+    );
+
+    network.ask("policy set dumps/ --keep-deleted 1d").await;
+    network
+        .assert_says(
+            "file move dumps/feb/a log --with-policies",
+            2,
+            &["every id that begins"],
+        )
+        .await;
+    assert_eq!(network.ids().await, ["dumps/feb/a", "dumps/jan/a"]);
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn rotation_gives_current_files_the_new_key_and_keeps_their_details() {
     let network = StorageNetwork::start(2).await;
     for key in ["old", "new", "lost"] {

@@ -120,7 +120,12 @@ pub(super) async fn run(args: FilesArgs, session: &mut Session<'_>) -> Result<()
         items,
         is_truncated,
     };
-    session.output.result(&usage, render)?;
+    session.output.result(&usage, |usage| render(usage, &path))?;
+    if !path.is_empty() {
+        session
+            .output
+            .note("other files may need these keys too; before you discard one, run this without a path");
+    }
     if is_truncated {
         session
             .output
@@ -129,8 +134,8 @@ pub(super) async fn run(args: FilesArgs, session: &mut Session<'_>) -> Result<()
     Ok(())
 }
 
-fn render(usage: &Usage) -> String {
-    let summary = render_summary(&usage.keys);
+fn render(usage: &Usage, path: &str) -> String {
+    let summary = render_summary(&usage.keys, path);
     if usage.items.is_empty() {
         return summary;
     }
@@ -157,7 +162,7 @@ fn render_items(items: &[KeyUse]) -> String {
     table::rows(&header, items.iter().map(row))
 }
 
-fn render_summary(keys: &[KeySummary]) -> String {
+fn render_summary(keys: &[KeySummary], path: &str) -> String {
     let header = [
         ("KEY", Align::Left),
         ("KEY FILE", Align::Left),
@@ -171,7 +176,8 @@ fn render_summary(keys: &[KeySummary]) -> String {
             _ if key.key_id.is_none() => display::EMPTY.to_owned(),
             _ if key.files > 0 => "by current files".to_owned(),
             Some(expiry) => format!("until {}", display::time(expiry)),
-            None => "no".to_owned(),
+            None if path.is_empty() => "no".to_owned(),
+            None => format!("not in {}", display::text(path)),
         };
         vec![
             display::text(key.key_id.as_deref().unwrap_or("not encrypted")),

@@ -210,6 +210,8 @@ impl Copying<'_> {
             let prefix = &policy.prefix;
             let reason = if prefix.is_empty() {
                 "cover all files"
+            } else if !self.is_folder {
+                "cover every id that begins with this file's id"
             } else if policy.weakens_target
                 && (api.entries(prefix).has_items().await? || api.deleted_files(prefix).has_items().await?)
             {

@@ -124,9 +124,19 @@ async fn policy_changes(State(gateway): State<Arc<Gateway>>, request: Parts) -> 
     let (Some(id), Some(to)) = (query.get("id"), query.get("to")) else {
         return Code::InvalidArgument.fail("name both ids, as in policy-changes?id=OLD&to=NEW");
     };
+    let is_file = !id.ends_with('/') && files.summary(id).await?.is_some();
+    let spelled = |name: &str| {
+        if is_file || name.ends_with('/') {
+            name.to_owned()
+        } else {
+            format!("{name}/")
+        }
+    };
+    let id = spelled(id);
+    let to = spelled(to);
     let api = files.api();
-    let policies = files.look_up(PolicyComparison::read(&api, id, to)).await?;
-    let changes: Vec<String> = policies.changes(&[id]).iter().map(ToString::to_string).collect();
+    let policies = files.look_up(PolicyComparison::read(&api, &id, &to)).await?;
+    let changes: Vec<String> = policies.changes(&[&id]).iter().map(ToString::to_string).collect();
     Ok(Json(json!({"changes": changes})))
 }
 

@@ -71,12 +71,22 @@ impl Transfer {
         })
     }
 
-    /// Returns the [notice](Self::key_notice) for a new entry in a folder, judging by the folder's first files.
-    pub(in crate::files) async fn key_notice_for(&self, prefix: &str) -> Result<Option<String>, ApiError> {
-        let sample = match self.api.files(prefix).with_page_size(SAMPLE).next_page().await {
-            Ok(page) => page.map(|page| page.items).unwrap_or_default(),
-            Err(error) if is_refused_lookup(&error) => return Ok(None),
-            Err(error) => return Err(error),
+    /// Returns the [notice](Self::key_notice) for a new entry in a folder, judging by the folder's first files. If it has none
+    /// yet, the nearest folder around it decides.
+    pub(in crate::files) async fn key_notice_for(
+        &self,
+        mut prefix: &str,
+    ) -> Result<Option<String>, ApiError> {
+        let sample = loop {
+            let sample = match self.api.files(prefix).with_page_size(SAMPLE).next_page().await {
+                Ok(page) => page.map(|page| page.items).unwrap_or_default(),
+                Err(error) if is_refused_lookup(&error) => return Ok(None),
+                Err(error) => return Err(error),
+            };
+            match folder_of(prefix) {
+                Some(parent) if sample.is_empty() => prefix = parent,
+                _ => break sample,
+            }
         };
         // One encrypted subfolder among plain files says nothing about the folder itself.
         let is_all_encrypted = sample.iter().all(is_encrypted);
