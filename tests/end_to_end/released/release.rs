@@ -95,11 +95,12 @@ impl fmt::Display for Release {
 }
 
 /// Fields that were added to answers since the first release. Existing clients ignore them.
-const ADDED_FIELDS: [&str; 20] = [
+const ADDED_FIELDS: [&str; 21] = [
     "encryption",
     "content_type",
     "expire_after",
     "is_moved",
+    "is_updated",
     "metadata",
     "written_at",
     "attributes",
