@@ -170,6 +170,7 @@ fn bound_shared_requests(components: &mut Components, limits: &Limits) {
         ("CommitUploadsRequest", "uploads", files("UploadCommit"), true),
         ("AbortUploadRequest", "file_id", reference("FileId"), true),
         ("AbortUploadRequest", "upload_id", reference("Id"), true),
+        ("PurgeVersionsRequest", "file_id", reference("FileId"), true),
         ("RestoreFileRequest", "file_id", reference("FileId"), true),
         ("RestoreFileRequest", "version", reference("Id"), true),
         ("RestoreFileRequest", "replaces", nullable("Hash"), false),
