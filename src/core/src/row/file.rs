@@ -127,7 +127,8 @@ impl FileRow {
 
     /// Returns the earliest moment for which this version can stand if its predecessors have expired.
     ///
-    /// The time of a folder changes with each new file. Otherwise an archive that only grows would lose its past.
+    /// For a folder, this ignores changes of its time. Each new file causes one, so an archive that only grows would otherwise
+    /// lose its past when those versions expire.
     pub fn valid_since(&self) -> Timestamp {
         if *self.kind() == FileKind::Folder && !self.provenance.is_restored {
             return self.created_at;

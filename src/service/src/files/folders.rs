@@ -106,7 +106,7 @@ impl Lister<'_> {
             }
         }
         late.retain(|(start, _)| at < *start);
-        // Of equal times, that of the outermost prefix.
+        // If several histories start at the same time, the error names the outermost prefix.
         let Some(&(start, prefix)) = late.iter().rev().max_by_key(|(start, _)| *start) else {
             return Ok(());
         };

@@ -10,6 +10,7 @@ use crate::row::{FileRow, Metadata};
 impl ComposeFile {
     /// Completes the attributes of the new row. `known` is the file that it replaces.
     pub(super) fn settle_attributes(&self, row: &mut FileRow, known: Option<&FileRow>) {
+        // An upload's own time wins over an `mtime` in the metadata, so that a new key does not change the time of a file.
         let mut states_time = self.is_upload() && row.attributes.is_some();
         // A restore brings back exactly what was.
         if let Some(known) = known.filter(|known| !self.is_restore() && has_equal_bytes(known, row)) {
@@ -45,7 +46,8 @@ impl ComposeFile {
     }
 }
 
-/// Writers cut a file differently, and the hash of a multipart upload is not that of its content. Either one shows equality.
+/// Returns true if the hashes or the chunks are equal. Neither test is enough alone: writers may cut equal content into different
+/// chunks, and the hash of a multipart upload is not that of its content.
 fn has_equal_bytes(one: &FileRow, other: &FileRow) -> bool {
     let has_same_hash = one.hash == other.hash && !one.hash.as_str().is_empty();
     one.size == other.size && one.kind() == other.kind() && (has_same_hash || one.chunks == other.chunks)

@@ -307,7 +307,7 @@ impl ComposeFile {
         } = predecessors;
         // A restored file keeps its creation time, which tells a repeated restore that nothing is left to undo.
         if !self.is_restore() {
-            // A folder is its mode; see `FileRow::valid_since`.
+            // A folder with a new mode counts as newly created, so that `FileRow::valid_since` never dates that mode back.
             let is_other_folder = |same: &&FileRow| {
                 continued.is_none() && *row.kind() == FileKind::Folder && mode_of(same) != mode_of(row)
             };
