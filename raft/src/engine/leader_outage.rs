@@ -80,6 +80,17 @@ impl<R: AsyncRuntime> RaftEngine<R> {
         })
     }
 
+    /// Waits until [`Self::check_leader_outage`] fails, and returns its error.
+    pub(super) async fn until_leader_outage(&self) -> EngineError {
+        loop {
+            // Sleep first, so that entries that have already arrived can be applied.
+            R::sleep(CHECK_INTERVAL).await;
+            if let Err(error) = self.check_leader_outage() {
+                return error;
+            }
+        }
+    }
+
     fn has_responsive_leader(&self) -> bool {
         // Released at once: `has_quorum` borrows the same value, and a second borrow can wait for the Raft task forever.
         let leader = self.raft.server_metrics().borrow_watched().current_leader;

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use openraft::async_runtime::WatchReceiver;
+use openraft::async_runtime::{Select2, WatchReceiver};
 use openraft::error::{LinearizableReadError, RaftError};
 use openraft::type_config::AsyncRuntime;
 use openraft::{Instant, ReadPolicy, ServerState};
@@ -74,7 +74,13 @@ impl<R: AsyncRuntime> RaftEngine<R> {
             return Ok(());
         }
         let _catching_up = self.log.meter().stage(Stage::CatchUp);
-        match R::timeout(MAX_APPLY_WAIT, self.store.until_applied(index)).await {
+        let applying = R::timeout(MAX_APPLY_WAIT, self.store.until_applied(index));
+        // A follower that can call the leader but gets no messages from it learns the index, and never gets the entries.
+        let applied = match R::select2(applying, self.until_leader_outage()).await {
+            Select2::First(applied) => applied,
+            Select2::Second(outage) => return Err(outage),
+        };
+        match applied {
             Ok(Ok(())) => Ok(()),
             Ok(Err(error)) if self.failure().is_some() => Err(EngineError::Failed {
                 reason: error.to_string(),

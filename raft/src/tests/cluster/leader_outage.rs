@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use zephyrfs_core::engine::{ClusterChange, Engine, EngineError, Freshness};
+use zephyrfs_core::engine::{ClusterChange, Consistency, Engine, EngineError, Freshness};
 use zephyrfs_core::id::NodeId;
 
 use super::each_seed;
@@ -179,5 +179,52 @@ fn follower_of_a_leader_without_a_quorum_answers_quickly_and_is_not_ready() {
         assert!(now() - started < NOTICE_TIME);
         assert!(sim.status(&survivor).not_ready.is_some());
         look_up(&sim, &survivor).await.unwrap_err();
+    });
+}
+
+#[test]
+fn follower_that_gets_no_entries_refuses_reads_quickly() {
+    each_seed(0..4, |seed| async move {
+        let (sim, leader) = ready(seed).await;
+        let follower = super::membership::follower(&sim, &leader);
+        sim.network.block(&leader, &follower);
+        // The block affects only new connections, so let the existing ones time out.
+        sim.isolate(&follower);
+        sim.advance(LONG).await;
+        for name in sim.names() {
+            sim.network.restore(&name, &follower);
+            sim.network.restore(&follower, &name);
+        }
+        sim.advance(LONG).await;
+        let written = sim.call(&leader, |engine| {
+            Box::pin(async move { engine.execute(node("n9"), LONG).await })
+        });
+        let local = Freshness {
+            consistency: Consistency::Local,
+            ..Freshness::default()
+        };
+        let after_write = Freshness {
+            at_least: Some(written.await.unwrap().unwrap().index),
+            ..local
+        };
+        let read = |freshness| {
+            sim.call(&follower, move |engine| {
+                Box::pin(async move { engine.nodes(freshness).await.map(drop) })
+            })
+        };
+        for freshness in [Freshness::default(), after_write] {
+            let started = now();
+            let result = read(freshness).await.unwrap();
+            assert!(
+                matches!(result, Err(EngineError::Unavailable { .. })),
+                "{result:?}"
+            );
+            assert!(now() - started < Duration::from_secs(1), "{freshness:?}");
+        }
+        assert_eq!(read(local).await.unwrap(), Ok(()));
+        sim.network.restore_all();
+        sim.wait_ready(LONG).await;
+        assert_eq!(read(after_write).await.unwrap(), Ok(()));
+        sim.assert_no_failures();
     });
 }
