@@ -2,7 +2,7 @@
 //!
 //! If an endpoint is unreachable or responds with 503 (nothing was changed), the client tries the next one. After the
 //! last endpoint it starts over, until the timeout expires. The next request starts at the endpoint that responded
-//! last.
+//! last. A [stale](crate::stale) response is used only if no other endpoint has a better one.
 //!
 //! A write that may have arrived is retried only if it has an idempotency key or is idempotent by itself. If no attempt
 //! gets a definite response, the outcome is reported as unknown.
@@ -26,6 +26,7 @@ use crate::endpoint::{Endpoint, Endpoints};
 use crate::error::ClientError;
 use crate::request::{Request, RetrySafety};
 use crate::response::{ApiResponse, explain, is_busy, retryable};
+use crate::stale::Staleness;
 use crate::transport::{Http, Transport};
 
 /// A running host accepts connections much faster.
@@ -77,6 +78,15 @@ struct Exchange<'r> {
     reasons: Vec<String>,
     /// At least one attempt of a write may have been applied.
     may_have_taken_effect: bool,
+    /// The best of the stale responses so far.
+    fallback: Option<Fallback>,
+}
+
+/// A stale response, with the position of its endpoint.
+struct Fallback {
+    position: usize,
+    response: ApiResponse,
+    staleness: Staleness,
 }
 
 impl Client {
@@ -140,7 +150,7 @@ impl Client {
         self.send_with_notice(request, timeout, |_| {}).await
     }
 
-    /// Like [`Self::send`], but calls `notify` once with the reason if that takes long.
+    /// Like [`Self::send`], but calls `notify` once with the reason if that takes long, or if a stale response was ignored.
     ///
     /// # Errors
     /// As [`Self::send`].
@@ -186,12 +196,23 @@ impl Client {
             failing_since: Instant::now(),
             reasons: Vec::new(),
             may_have_taken_effect: false,
+            fallback: None,
         };
         let mut pause = INITIAL_BACKOFF;
         let mut is_notified = false;
         loop {
             if let Some(result) = self.try_endpoints(&mut exchange).await {
+                if !is_notified && let Some(ignored) = &exchange.fallback {
+                    notify(&format!(
+                        "ignored the response of {}: {}",
+                        ignored.response.url, ignored.staleness.reason
+                    ));
+                }
                 return result;
+            }
+            if let Some(fallback) = exchange.fallback.take() {
+                self.prefer(fallback.position);
+                return Ok(fallback.response);
             }
             let retry_time = request
                 .retry_time
@@ -241,13 +262,17 @@ impl Client {
         self.prefer(next.map_or(0, |(position, _)| position));
     }
 
-    /// Tries each endpoint once, until one gives a definite response.
+    /// Tries each endpoint once, until one gives a definite response that is not stale.
     async fn try_endpoints(&self, exchange: &mut Exchange<'_>) -> Option<Result<ApiResponse, ApiError>> {
         let mut reasons = Vec::new();
         let mut untried = self.endpoints.count();
         for (position, endpoint) in self.ordered_endpoints() {
             // Divide the remaining time, so that a replica that hangs leaves time for the others.
-            let limit = exchange.time_left() / untried;
+            let mut limit = exchange.time_left() / untried;
+            if exchange.fallback.is_some() {
+                // During an outage, replicas that hang must not hold back the only response for long.
+                limit = limit.min(exchange.connect_timeout + PROBE_TIME);
+            }
             untried -= 1;
             if limit <= exchange.connect_timeout {
                 break;
@@ -258,9 +283,25 @@ impl Client {
                 .filter(|other| untried > 0 && !std::ptr::eq(*other, endpoint))
                 .collect();
             match exchange.attempt(endpoint, &others, limit).await {
-                Ok(result) => {
+                // A wrong address later in the list must not hide the status of an outage.
+                Ok(Err(error)) if exchange.fallback.is_some() => {
+                    tracing::debug!(%endpoint, %error, "Cannot get a more current response");
+                }
+                Ok(Err(error)) => {
                     self.prefer(position);
-                    return Some(result.map(|response| ApiResponse {
+                    return Some(Err(error));
+                }
+                Ok(Ok(response)) => {
+                    if let Some(staleness) = (exchange.request.staleness)(&response.body) {
+                        exchange.keep_if_fresher(Fallback {
+                            position,
+                            response,
+                            staleness,
+                        });
+                        continue;
+                    }
+                    self.prefer(position);
+                    return Some(Ok(ApiResponse {
                         follows_unknown_outcome: exchange.may_have_taken_effect,
                         ..response
                     }));
@@ -405,6 +446,13 @@ impl Exchange<'_> {
             self.may_have_taken_effect |= may_have_taken_effect;
         }
         Err(reason)
+    }
+
+    fn keep_if_fresher(&mut self, candidate: Fallback) {
+        let best = self.fallback.as_ref();
+        if best.is_none_or(|best| candidate.staleness.is_fresher_than(&best.staleness)) {
+            self.fallback = Some(candidate);
+        }
     }
 
     fn time_left(&self) -> Duration {

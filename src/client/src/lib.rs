@@ -29,6 +29,7 @@ mod files;
 mod nodes;
 mod request;
 mod response;
+mod stale;
 mod stall;
 mod stream;
 #[cfg(test)]

@@ -8,7 +8,10 @@ use rand::RngExt as _;
 use reqwest::Method;
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 use serde::Serialize;
+use serde_json::Value;
 use zephyrfs_runtime::Random;
+
+use crate::stale::Staleness;
 
 /// The default limit of the coordinator (`limits.max_id_length`).
 const MAX_KEY_BYTES: usize = 256;
@@ -27,6 +30,8 @@ pub struct Request<'r> {
     pub(crate) retry_time: Duration,
     /// The response is only decoded to its type, by `read_list`. For long lists, a JSON tree in between costs most of the time.
     pub(crate) is_list: bool,
+    /// Recognizes a successful response that is used only if no other endpoint has a better one. Only for reads.
+    pub(crate) staleness: fn(&Value) -> Option<Staleness>,
 }
 
 /// Effect of sending a request again after the first attempt got no response.
@@ -54,6 +59,7 @@ impl<'r> Request<'r> {
             retry_safety: RetrySafety::ReadOnly,
             retry_time: Duration::MAX,
             is_list: false,
+            staleness: |_| None,
         }
     }
 

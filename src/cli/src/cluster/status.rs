@@ -135,7 +135,7 @@ pub(crate) fn render(status: &ClusterStatus) -> String {
 
 fn leader_line(leader: Option<&str>, address: Option<&str>) -> String {
     match (leader, address) {
-        (None, _) => "none: writes are unavailable".to_owned(),
+        (None, _) => "none: writes are unavailable at the responding replica".to_owned(),
         (Some(leader), None) => display::text(leader),
         (Some(leader), Some(address)) => {
             format!("{}, gRPC at {}", display::text(leader), display::text(address))

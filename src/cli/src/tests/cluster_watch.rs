@@ -134,6 +134,14 @@ fn watch_fails_over_to_another_replica() {
 }
 
 #[test]
+fn watch_leaves_a_replica_without_a_leader() {
+    let first = super::stale_replicas::replica(None, Some("removed"), 5);
+    let second = FakeServer::start([led_by("r2")]);
+    let (writes, _) = watch(&[&first.url(), &second.url()], "table", false, 2);
+    assert!(writes[1].contains(" Leader             r2"), "{writes:?}");
+}
+
+#[test]
 fn watch_reports_an_outage_and_continues() {
     let server = FakeServer::start([led_by("r1"), Reaction::Hang, led_by("r2")]);
     let (writes, messages) = watch(&[&server.url()], "table", false, 2);

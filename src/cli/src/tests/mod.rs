@@ -7,6 +7,7 @@ mod drains;
 mod failures;
 mod files;
 mod health;
+mod stale_replicas;
 mod watch;
 
 use std::ffi::OsString;

@@ -10,6 +10,7 @@ use zephyrfs_proto::rest::{
 };
 
 use super::{Api, ApiCall, ApiError};
+use crate::stale::Staleness;
 use crate::{Request, RetrySafety, Stream};
 
 /// Time for retries of a request that may run for an hour. It is enough for an election or a restart. Other causes, such as a
@@ -28,9 +29,13 @@ pub struct WatchQuery<'q> {
 }
 
 impl Api {
-    /// Returns the replicas and their leader.
+    /// Returns the replicas and their leader. If a replica is not ready or knows no leader, the other endpoints are asked
+    /// too, and the most current status is returned.
     pub fn cluster_status(&self) -> ApiCall<'static, ClusterStatus> {
-        self.get(&["cluster"])
+        self.call(Request {
+            staleness: Staleness::of_cluster_status,
+            ..Request::get(["cluster"])
+        })
     }
 
     /// Transfers leadership to a replica, by default the most up-to-date one.
