@@ -46,8 +46,19 @@ impl<R: AsyncRuntime> RaftEngine<R> {
                 }
             }
         };
-        let needed = needed.max(at_least.map(|index| index.get()));
-        self.wait_until_applied(needed.unwrap_or(0)).await
+        let needed = needed.max(at_least.map(|index| index.get())).unwrap_or(0);
+        if self.applied_index() >= needed {
+            return Ok(());
+        }
+        // A follower that can call the leader but gets no messages from it learns the index, and never gets the entries.
+        match R::select2(self.wait_until_applied(needed), self.until_leader_outage()).await {
+            Select2::First(result) => result,
+            // The index may come from a write of the same request, and `Unavailable` promises that nothing was changed.
+            Select2::Second(outage) if at_least.is_some() => Err(EngineError::TimedOut {
+                reason: format!("index {needed} is not applied here yet: {outage}"),
+            }),
+            Select2::Second(outage) => Err(outage),
+        }
     }
 
     /// Fails if this replica has not joined a cluster yet, because it has no useful state then, not even an old one.
@@ -74,13 +85,7 @@ impl<R: AsyncRuntime> RaftEngine<R> {
             return Ok(());
         }
         let _catching_up = self.log.meter().stage(Stage::CatchUp);
-        let applying = R::timeout(MAX_APPLY_WAIT, self.store.until_applied(index));
-        // A follower that can call the leader but gets no messages from it learns the index, and never gets the entries.
-        let applied = match R::select2(applying, self.until_leader_outage()).await {
-            Select2::First(applied) => applied,
-            Select2::Second(outage) => return Err(outage),
-        };
-        match applied {
+        match R::timeout(MAX_APPLY_WAIT, self.store.until_applied(index)).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(error)) if self.failure().is_some() => Err(EngineError::Failed {
                 reason: error.to_string(),

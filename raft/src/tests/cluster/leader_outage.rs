@@ -212,15 +212,18 @@ fn follower_that_gets_no_entries_refuses_reads_quickly() {
                 Box::pin(async move { engine.nodes(freshness).await.map(drop) })
             })
         };
-        for freshness in [Freshness::default(), after_write] {
-            let started = now();
-            let result = read(freshness).await.unwrap();
-            assert!(
-                matches!(result, Err(EngineError::Unavailable { .. })),
-                "{result:?}"
-            );
-            assert!(now() - started < Duration::from_secs(1), "{freshness:?}");
-        }
+        let started = now();
+        let refused = read(Freshness::default()).await.unwrap();
+        assert!(
+            matches!(refused, Err(EngineError::Unavailable { .. })),
+            "{refused:?}"
+        );
+        let unconfirmed = read(after_write).await.unwrap();
+        assert!(
+            matches!(unconfirmed, Err(EngineError::TimedOut { .. })),
+            "{unconfirmed:?}"
+        );
+        assert!(now() - started < Duration::from_secs(2));
         assert_eq!(read(local).await.unwrap(), Ok(()));
         sim.network.restore_all();
         sim.wait_ready(LONG).await;
