@@ -116,7 +116,12 @@ fn describe_unavailable(attempts: &str) -> String {
     if attempts.starts_with(zephyrfs_client::NODES_ARE_BUSY) {
         return format!("{attempts}; retry later, or raise --timeout");
     }
-    format!("no replica could serve the request, nothing was changed: {attempts}; check --endpoint or retry")
+    let advice = if attempts.contains(zephyrfs_client::CERTIFICATE_EXPIRED) {
+        "renew the certificate, or correct the clocks"
+    } else {
+        "check --endpoint or retry"
+    };
+    format!("no replica could serve the request, nothing was changed: {attempts}; {advice}")
 }
 
 impl CliError {

@@ -1,14 +1,16 @@
 //! The client and the output of one command.
 
+use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use serde::de::DeserializeOwned;
 use zephyrfs_client::api::{ApiCall, Json, Page, Pages};
 use zephyrfs_client::{Api, Client, Credentials, Files, NodeClient, TransferError};
+use zephyrfs_tls::Validity;
 
 use crate::arguments::{ClientArgs, USER_AGENT};
-use crate::display::escaped;
+use crate::display::{escaped, utc};
 use crate::exit::CliError;
 use crate::output::{Output, Streams};
 
@@ -28,17 +30,22 @@ pub struct Session<'w> {
 }
 
 impl<'w> Session<'w> {
-    /// Creates a session from the options of the command.
+    /// Creates a session from the options of the command. Warns if the caller's certificate is due for renewal.
     ///
     /// # Errors
     /// As [`ClientArgs::connect`].
     pub fn new(args: &ClientArgs, streams: Streams<'w>) -> Result<Self, CliError> {
+        let client = Arc::new(args.connect()?);
+        let mut output = Output::new(streams, args.output);
+        if let Some(warning) = args.credentials.cert_file.as_deref().and_then(expiry_warning) {
+            output.note(&escaped(&warning));
+        }
         Ok(Self {
-            client: Arc::new(args.connect()?),
+            client,
             args: args.clone(),
             timeout: args.timeout.unwrap_or(DEFAULT_TIMEOUT),
             chosen_timeout: args.timeout,
-            output: Output::new(streams, args.output),
+            output,
         })
     }
 
@@ -178,4 +185,22 @@ impl<'w> Session<'w> {
     pub fn prefer_next_endpoint(&mut self) {
         self.client.prefer_next_endpoint();
     }
+}
+
+/// Returns a warning if the certificate is due for renewal. It is never an error, because the coordinator's clock decides.
+fn expiry_warning(certificate: &Path) -> Option<String> {
+    let validity = match Validity::of_client(certificate) {
+        Ok(validity) => validity?,
+        Err(error) => return Some(format!("cannot check when your certificate expires: {error}")),
+    };
+    let now = SystemTime::now();
+    if now < validity.renew_by {
+        return None;
+    }
+    let verb = if now < validity.end { "expires" } else { "expired" };
+    Some(format!(
+        "your certificate {} {verb} at {}; an operator can renew it with `coordinator cert client NAME --replace --dir CA_DIRECTORY`",
+        certificate.display(),
+        utc(validity.end)
+    ))
 }

@@ -9,6 +9,7 @@ use reqwest::{Client, StatusCode, Url};
 
 use crate::access::Access;
 use crate::api::Cause;
+use crate::error::CERTIFICATE_EXPIRED;
 use crate::request::{Request, RetrySafety};
 use crate::transport::{Http, Resolver, TransportError};
 
@@ -113,6 +114,10 @@ pub(crate) async fn send_once(
     }
     let mut response = match http.send(builder).await {
         Ok(response) => response,
+        // With TLS 1.3, the alert arrives after the request was sent. The server has not read the request.
+        Err(error) if is_certificate_expired(&error) => {
+            return AttemptResult::NotSent(CERTIFICATE_EXPIRED.to_owned());
+        }
         Err(TransportError::NotSent(reason)) => return AttemptResult::NotSent(reason),
         Err(TransportError::NoResponse(reason)) if Cause::of_connection(&reason) == Some(Cause::GrpcPort) => {
             return AttemptResult::OtherService(GRPC_PORT.to_owned());
@@ -159,8 +164,13 @@ async fn read_body(response: &mut reqwest::Response) -> Result<Vec<u8>, BodyErro
 fn reason(error: &TransportError, limit: Duration) -> String {
     match error {
         TransportError::TimedOut => timeout_message(limit),
+        other if is_certificate_expired(other) => CERTIFICATE_EXPIRED.to_owned(),
         other => other.to_string(),
     }
+}
+
+fn is_certificate_expired(error: &TransportError) -> bool {
+    Cause::of_connection(&error.to_string()) == Some(Cause::CertificateExpired)
 }
 
 fn timeout_message(limit: Duration) -> String {

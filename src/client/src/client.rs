@@ -23,7 +23,7 @@ use crate::access::Access;
 use crate::api::{ApiError, Cause};
 use crate::attempt::{AttemptResult, http_client, send_once};
 use crate::endpoint::{Endpoint, Endpoints};
-use crate::error::ClientError;
+use crate::error::{CERTIFICATE_EXPIRED, ClientError};
 use crate::request::{Request, RetrySafety};
 use crate::response::{ApiResponse, explain, is_busy, retryable};
 use crate::stale::Staleness;
@@ -265,6 +265,7 @@ impl Client {
     /// Tries each endpoint once, until one gives a definite response that is not stale.
     async fn try_endpoints(&self, exchange: &mut Exchange<'_>) -> Option<Result<ApiResponse, ApiError>> {
         let mut reasons = Vec::new();
+        let mut expiry_refusals = 0;
         let mut untried = self.endpoints.count();
         for (position, endpoint) in self.ordered_endpoints() {
             // Divide the remaining time, so that a replica that hangs leaves time for the others.
@@ -306,7 +307,20 @@ impl Client {
                         ..response
                     }));
                 }
-                Err(reason) => reasons.push(format!("{endpoint} ({reason})")),
+                Err(reason) => {
+                    if reason == CERTIFICATE_EXPIRED {
+                        expiry_refusals += 1;
+                    }
+                    reasons.push(format!("{endpoint} ({reason})"));
+                }
+            }
+            // One replica may have a wrong clock. If all refuse the certificate, a retry cannot help.
+            if expiry_refusals == self.endpoints.count() {
+                exchange.reasons = reasons;
+                return Some(Err(ApiError::new(
+                    exchange.failure(),
+                    Some(Cause::CertificateExpired),
+                )));
             }
             if exchange.may_have_taken_effect && exchange.request.retry_safety == RetrySafety::Unsafe {
                 exchange.reasons = reasons;

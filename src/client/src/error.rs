@@ -52,6 +52,10 @@ pub enum ClientError {
 /// The start of the attempts in [`ClientError::Unavailable`] if the replicas are not to blame. The enum cannot get another variant.
 pub const NODES_ARE_BUSY: &str = "the storage nodes are busy";
 
+/// The reason in the attempts of [`ClientError::Unavailable`] if a replica refused the dates of the client's certificate. TLS has
+/// one alert for both cases.
+pub const CERTIFICATE_EXPIRED: &str = "the client certificate has expired or is not valid yet";
+
 fn describe_unavailable(attempts: &str) -> String {
     if attempts.starts_with(NODES_ARE_BUSY) {
         return attempts.to_owned();

@@ -40,7 +40,7 @@ pub use access::Access;
 pub use api::{Api, ApiError, Cause};
 pub use client::{Client, get_once};
 pub use endpoint::{Endpoints, InvalidEndpoint};
-pub use error::{ClientError, NODES_ARE_BUSY};
+pub use error::{CERTIFICATE_EXPIRED, ClientError, NODES_ARE_BUSY};
 pub use files::{
     Change, CopyOptions, Exclusions, Files, FolderSummary, GetOptions, ListOptions, Listing, LocalFiles,
     MAX_CHUNK, Moment, Outcome, PutOptions, ReadFiles, Report, RestoreOptions, StoreOptions, StoredFile,

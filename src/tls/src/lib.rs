@@ -12,6 +12,7 @@ mod certificates;
 mod chunk_ticket;
 mod client_files;
 mod client_info;
+mod client_validity;
 mod connect;
 mod credential_args;
 pub mod dns;

@@ -5,6 +5,7 @@ mod changing_tls;
 mod dishonest;
 mod missed_revocations;
 mod network;
+mod own_certificate;
 mod policies;
 mod provider;
 mod roles;

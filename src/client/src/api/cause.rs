@@ -36,6 +36,8 @@ pub enum Cause {
     CertificateRevoked,
     /// The server speaks only HTTP/2, as the gRPC port does.
     GrpcPort,
+    /// The server refused the client's certificate, because it has expired or is not valid yet.
+    CertificateExpired,
 }
 
 /// The place in which a failure was described.
@@ -138,6 +140,9 @@ impl Cause {
             }
             Origin::Connection if text.contains("alert: CertificateRevoked") => {
                 Some(Self::CertificateRevoked)
+            }
+            Origin::Connection if text.contains("alert: CertificateExpired") => {
+                Some(Self::CertificateExpired)
             }
             Origin::Connection if text.contains("invalid HTTP version") => Some(Self::GrpcPort),
             _ => None,
