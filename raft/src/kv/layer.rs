@@ -9,7 +9,7 @@ use fastbloom::BloomFilter;
 use redb::TableDefinition;
 use smallvec::SmallVec;
 
-use super::delayed::DelayedChanges;
+use super::delayed::{self, DelayedChanges};
 use super::key_filter::{BITS_PER_KEY, KeyHash};
 
 /// Table of the state database. Names are stored and the order is part of the snapshot format, so new tables go last.
@@ -132,7 +132,8 @@ pub(crate) struct Layer {
     tables: [Entries; Table::ALL.len()],
     /// Keys of the tables in random order. Most lookups there are for new keys, and a search of the tree is slow.
     random_keys: Option<BloomFilter>,
-    bytes: usize,
+    /// Size of the keys and values of each table.
+    content_bytes: [usize; Table::ALL.len()],
     may_delay_changes: bool,
 }
 
@@ -187,23 +188,31 @@ impl Layer {
             self.random_keys.get_or_insert_with(empty).insert_hash(hash);
         }
         let added = value.as_ref().map_or(0, |value| value.len());
+        let bytes = &mut self.content_bytes[table as usize];
         match self.tables[table as usize].insert(Key(SmallVec::from_slice(key)), value) {
             Some(replaced) => {
-                self.bytes = (self.bytes + added).saturating_sub(replaced.map_or(0, |value| value.len()));
+                *bytes = (*bytes + added).saturating_sub(replaced.map_or(0, |value| value.len()));
             }
-            None => self.bytes += ENTRY_OVERHEAD + key.len() + added,
+            None => *bytes += key.len() + added,
         }
     }
 
     /// Removes the changes of a table.
     pub(super) fn take(&mut self, table: Table) -> Entries {
-        let bytes = |(key, value): Change<'_>| ENTRY_OVERHEAD + key.len() + value.map_or(0, <[u8]>::len);
-        self.bytes = self.bytes.saturating_sub(self.changes(table).map(bytes).sum());
+        self.content_bytes[table as usize] = 0;
         std::mem::take(&mut self.tables[table as usize])
     }
 
     /// Approximate memory of the layer.
-    pub(crate) const fn bytes(&self) -> usize {
-        self.bytes
+    pub(crate) fn bytes(&self) -> usize {
+        let entries: usize = self.tables.iter().map(Entries::len).sum();
+        let content: usize = self.content_bytes.iter().sum();
+        entries * ENTRY_OVERHEAD + content
+    }
+
+    /// Size of the keys and values that a commit may copy into a run.
+    pub(super) fn delayable_bytes(&self) -> usize {
+        let bytes_of = |table| self.content_bytes[table as usize];
+        delayed::TABLES.into_iter().map(bytes_of).sum()
     }
 }

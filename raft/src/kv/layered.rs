@@ -103,8 +103,13 @@ impl LayeredTables {
     }
 
     /// Approximate memory of the active layer.
-    pub(crate) const fn active_bytes(&self) -> usize {
+    pub(crate) fn active_bytes(&self) -> usize {
         self.active.bytes()
+    }
+
+    /// The part of [`Self::active_bytes`] that a commit may copy into a run.
+    pub(crate) fn delayable_bytes(&self) -> usize {
+        self.active.delayable_bytes()
     }
 
     /// Returns true while a frozen layer is being written.

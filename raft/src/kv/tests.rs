@@ -146,3 +146,46 @@ fn changes_reach_their_table_in_time() {
         239
     );
 }
+
+/// Commits files with these ids and rows of this size.
+fn commit_files(base: &Base, database: &Database, ids: std::ops::Range<u32>, row_bytes: usize) -> Base {
+    let mut layer = Layer::default();
+    layer.allow_delayed_changes();
+    for id in ids {
+        layer.set(Table::Files, &id.to_be_bytes(), Some(vec![0; row_bytes].into()));
+    }
+    base.commit(database, &layer).unwrap()
+}
+
+#[test]
+fn large_rows_are_not_kept_in_memory_and_replace_delayed_ones() {
+    let database = new_database();
+    let mut base = Base::last(&database).unwrap();
+    base = commit_files(&base, &database, 0..200, 100);
+    base = commit_files(&base, &database, 0..1, 4_000);
+    assert!(base.delayed_bytes() > 20_000, "small rows stay delayed");
+
+    base = commit_files(&base, &database, 100..300, 4_000);
+    for base in [base, Base::last(&database).unwrap()] {
+        assert_eq!(base.delayed_bytes(), 0);
+        let row_bytes = |id: u32| base.get(Table::Files, &id.to_be_bytes()).unwrap().unwrap().len();
+        assert_eq!([0, 99, 199, 299].map(row_bytes), [4_000, 100, 4_000, 4_000]);
+    }
+}
+
+#[test]
+fn runs_of_ascending_keys_stay_within_their_limit() {
+    const FILES: u32 = 8_000;
+    let database = new_database();
+    let mut base = Base::last(&database).unwrap();
+    for commit in 0..6 {
+        base = commit_files(&base, &database, commit * FILES..(commit + 1) * FILES, 1_000);
+        let bytes = base.delayed_bytes();
+        assert!(
+            bytes <= super::delayed::MAX_BYTES as u64,
+            "{bytes} after commit {commit}"
+        );
+    }
+    let reopened = Base::last(&database).unwrap();
+    assert_eq!(reopened.rows(Table::Files).unwrap(), u64::from(6 * FILES));
+}

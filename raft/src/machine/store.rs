@@ -75,6 +75,10 @@ const FLUSH_BYTES: usize = 8 << 20;
 /// This limits memory when the disk is too slow.
 const MAX_UNFLUSHED_BYTES: usize = 32 << 20;
 
+/// Applying also waits if the rows with random keys exceed this size, because a commit may copy them. They are a small
+/// part of ordinary files, but nearly all of a file with a long name.
+const MAX_DELAYABLE_BYTES: usize = MAX_UNFLUSHED_BYTES / 2;
+
 impl StateStore {
     /// `path` names the database in messages.
     pub(super) fn new(
@@ -211,14 +215,14 @@ impl StateStore {
     /// # Errors
     /// The reason why the state could not be written.
     pub(crate) async fn bound_memory(&self) -> Result<(), StoreError> {
-        let (unflushed, flushing) = {
-            let state = self.read();
-            (state.unflushed_bytes(), state.is_flushing())
-        };
-        if unflushed > MAX_UNFLUSHED_BYTES {
+        let unflushed = self.read().unflushed_bytes();
+        if unflushed <= FLUSH_BYTES {
+            return Ok(());
+        }
+        if unflushed > MAX_UNFLUSHED_BYTES || self.read().delayable_bytes() > MAX_DELAYABLE_BYTES {
             return self.flush().await;
         }
-        if unflushed > FLUSH_BYTES && !flushing {
+        if !self.read().is_flushing() {
             self.flush_soon();
         }
         Ok(())

@@ -139,8 +139,13 @@ impl State {
     }
 
     /// Approximate memory of the active layer.
-    pub(crate) const fn unflushed_bytes(&self) -> usize {
+    pub(crate) fn unflushed_bytes(&self) -> usize {
         self.tables.active_bytes()
+    }
+
+    /// The part of [`Self::unflushed_bytes`] that a commit may copy into a run.
+    pub(crate) fn delayable_bytes(&self) -> usize {
+        self.tables.delayable_bytes()
     }
 
     /// Returns true while a frozen layer is being written.

@@ -33,7 +33,10 @@ const PART_BYTES: usize = 60_000;
 const MAX_RUNS: usize = 32;
 
 /// Fewer runs are kept if they are larger than this together.
-const MAX_BYTES: usize = 32 << 20;
+pub(super) const MAX_BYTES: usize = 32 << 20;
+
+/// Larger rows share a page with few others, so delaying them would cost memory and save few writes.
+const LARGE_ROW_BYTES: usize = 1 << 10;
 
 /// All runs as of one commit.
 #[derive(Clone, Default)]
@@ -151,22 +154,41 @@ impl DelayedChanges {
 
     /// Writes the changes of these tables in a layer. Returns what remains to be written.
     pub(super) fn write(&self, transaction: &WriteTransaction, layer: &Layer) -> Result<Self, StoreError> {
-        if self.runs.is_empty() && !layer.may_delay_changes() {
+        let mut after = self.clone();
+        if !layer.may_delay_changes() || self.has_large_rows_with(layer) {
+            // Reads prefer runs to tables, so a remaining run would hide the newer changes.
+            if !after.runs.is_empty() {
+                after.written = after.write_next(transaction, usize::MAX)?;
+                after.store(transaction, None)?;
+            }
             for table in TABLES {
                 write_changes(transaction, table, layer.changes(table))?;
             }
-            return Ok(self.clone());
+            return Ok(after);
         }
-        let mut after = self.clone();
         let added = after.add(layer)?;
-        let count = if layer.may_delay_changes() {
-            after.due()
-        } else {
-            usize::MAX
-        };
+        let count = after.due();
         after.written = after.write_next(transaction, count)?;
+        // The estimate is too low if keys ascend, or if runs differ in size.
+        while after.unwritten_bytes() > MAX_BYTES {
+            after.written = after.write_next(transaction, count)?;
+        }
         after.store(transaction, added)?;
         Ok(after)
+    }
+
+    /// Returns true if the rows of the runs and the layer are large on average. The runs count too, so that one large
+    /// row does not force many small ones to be written early.
+    fn has_large_rows_with(&self, layer: &Layer) -> bool {
+        let rows_of = |table| self.count(table) + layer.table(table).len();
+        let rows: usize = TABLES.into_iter().map(rows_of).sum();
+        self.bytes() + layer.delayable_bytes() > rows * LARGE_ROW_BYTES
+    }
+
+    /// Size of the runs that must be kept.
+    fn unwritten_bytes(&self) -> usize {
+        let unwritten = self.runs.iter().filter(|run| !run.is_written(&self.written));
+        unwritten.map(|run| run.bytes()).sum()
     }
 
     /// Adds the changes of a layer as a run, and returns its number.

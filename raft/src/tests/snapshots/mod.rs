@@ -3,6 +3,7 @@
 mod compaction;
 mod install;
 mod invalid;
+mod memory;
 mod pace;
 mod power;
 mod transfer;
