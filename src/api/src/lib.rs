@@ -5,6 +5,7 @@
 
 pub mod auth;
 mod batched_writes;
+mod block_buffer;
 pub mod connections;
 mod convert;
 pub mod error;

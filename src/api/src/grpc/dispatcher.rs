@@ -27,7 +27,7 @@ use super::followed::{Followed, ResponseFuture};
 use super::handlers::Handlers;
 use super::middleware::{
     CheckedBody, Deadline, RequestDeadlines, RequestMemory, RequestSlot, RequestSlots, RpcSchemas, Stopwatch,
-    correct_decoding_errors, inflate, log_unmeasured,
+    WholeMessages, correct_decoding_errors, inflate, log_unmeasured,
 };
 use super::status::status;
 use crate::auth::{CheckedToken, Denied, Doubt, Gate, Lapse, Operation, RESOURCES, RequestToken, UntilLapse};
@@ -120,6 +120,7 @@ impl Parts {
         doubt: Option<Doubt>,
     ) -> impl Future<Output = Result<Response<Body>, Infallible>> + use<> {
         let doubt = doubt.map(|doubt| (doubt, request.extensions().get().map(|Deadline(at)| *at)));
+        let request = request.map(|body| WholeMessages::new(body, self.max_message_size));
         // A handler does nothing until it is polled.
         let handler = if is_coordinator_path(request.uri().path()) {
             Either::Left(self.coordinator.clone().call(request))

@@ -21,7 +21,7 @@ use super::memory::RequestMemory;
 const ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
 
 /// Length of the flag and the length before each message.
-const PREFIX_LENGTH: usize = 5;
+pub(super) const PREFIX_LENGTH: usize = 5;
 
 pin_project! {
     /// A body with compressed messages, which are passed on without compression.

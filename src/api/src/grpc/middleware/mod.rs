@@ -9,6 +9,7 @@ mod memory;
 mod resets;
 mod slots;
 mod slow;
+mod whole_messages;
 
 pub(super) use deadline::{ClientDeadline, Deadline, RequestDeadlines, wait_until};
 pub(super) use fields::{CheckedBody, RpcSchemas};
@@ -18,3 +19,4 @@ pub(super) use memory::{MessageMemory, RequestMemory, StreamMemory};
 pub(super) use resets::fail_on_reset;
 pub(super) use slots::{RequestSlot, RequestSlots};
 pub(super) use slow::{Stopwatch, log_unmeasured};
+pub(super) use whole_messages::WholeMessages;

@@ -18,6 +18,7 @@ use zephyrfs_trace::{Stage, StageTimer};
 use super::deadline::Deadline;
 use super::json;
 use crate::auth::Operation;
+use crate::block_buffer::BlockBuffer;
 use crate::memory::{Reservation, SMALL_BODY, max_entries};
 use crate::rest::api_error::ApiError;
 use crate::rest::dto::Object;
@@ -130,12 +131,12 @@ async fn read_all(
     deadline: Instant,
 ) -> Result<Bytes, ApiError> {
     let mut body = pin!(body);
-    let mut bytes = Vec::new();
+    let mut bytes = BlockBuffer::default();
     let mut reserved = 0;
     loop {
         let frame = match timeout_at(deadline, body.frame()).await {
             Err(_) => return Err(too_slow()),
-            Ok(None) => return Ok(bytes.into()),
+            Ok(None) => return Ok(bytes.into_bytes()),
             Ok(Some(Err(error))) => return Err(ApiError::invalid(format!("body: ends early: {error}"))),
             Ok(Some(Ok(frame))) => frame,
         };
