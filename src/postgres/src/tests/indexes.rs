@@ -52,10 +52,22 @@ const TABLES: [(&str, &str, &str); 11] = [
         // Sorts before all other ids.
         "'chunk_id', '!' || number || chunk_id",
     ),
-    ("chunk_replicas", "chunk_id", "'chunk_id', chunk_id || number"),
-    ("chunk_sharers", "chunk_id", "'chunk_id', chunk_id || number"),
+    (
+        "chunk_replicas",
+        "chunk_id",
+        "'chunk_id', chunk_id || '-copy-' || number",
+    ),
+    (
+        "chunk_sharers",
+        "chunk_id",
+        "'chunk_id', chunk_id || '-copy-' || number",
+    ),
     ("requests", "request_key", "'request_key', request_key || number"),
-    ("tasks", "deadline DESC", "'chunk_id', chunk_id || number"),
+    (
+        "tasks",
+        "deadline DESC",
+        "'chunk_id', chunk_id || '-copy-' || number",
+    ),
     ("node_usage", "node_id", "'node_id', node_id || number"),
     ("releases", "release_id", "'release_id', gen_random_uuid()"),
     (
