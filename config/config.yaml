@@ -32,7 +32,7 @@ database:
 grpc:
   # GRPC_PORT, --grpc-port
   port: 8080
-  # Addresses at which storage nodes reach the replicas, for invitations (GRPC_PUBLIC_ADDRESSES).
+  # Addresses at which storage nodes reach the replicas (GRPC_PUBLIC_ADDRESSES).
   # public_addresses: [coordinator-1.example:8080]
   # IP address to listen on. Default: all IPv4 and IPv6 addresses. The other ports have the same setting.
   # listen_address: 127.0.0.1
@@ -103,6 +103,8 @@ cluster:
   # peers: coordinator-0.peers:8092,coordinator-1.peers:8092,coordinator-2.peers:8092
   # Port for Raft and forwarded requests between replicas (PEER_PORT).
   peer_port: 8092
+  # Listen there even without peers, so that further replicas can join a single one (CLUSTER_CAN_GROW).
+  can_grow: false
   # listen_address: 10.0.0.1
   # Address of this replica for its peers (PEER_ADVERTISE). Default: name:peer_port, or 127.0.0.1:peer_port for a single
   # replica.
@@ -148,6 +150,10 @@ backup:
   keep: 7
   # Let the group read the directory and its backups, for a backup agent (BACKUP_GROUP_READABLE).
   group_readable: false
+  # With this key from `coordinator key create`, three storage nodes keep encrypted backups (BACKUP_RECOVERY_KEY_FILE).
+  # recovery_key_file: /etc/zephyrfs/recovery.key
+  # Interval of these backups while files change. Above 512 KiB, it grows with their size, up to a day.
+  node_interval: 5m
 
 # TLS on all ports except the health port, see docs/operations/certificates.md.
 tls:

@@ -1400,6 +1400,16 @@ pub struct DataSummary {
     #[serde(default)]
     #[schema(required)]
     pub room_bytes: ::std::collections::HashMap<::prost::alloc::string::String, i64>,
+    /// Which backup would survive the loss of all replicas?
+    #[prost(message, optional, tag = "13")]
+    #[serde(default)]
+    #[schema(required)]
+    pub backup: ::core::option::Option<HealthAnswer>,
+    /// Time of that backup in Unix seconds. Null if there is none.
+    #[prost(int64, optional, tag = "14")]
+    #[serde(default)]
+    #[schema(required)]
+    pub surviving_backup_at: ::core::option::Option<i64>,
 }
 /// Answer to one of the questions of `coordinator status`.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
@@ -1771,7 +1781,7 @@ pub struct CreateInvitationResponse {
     #[serde(default)]
     #[schema(required)]
     pub token: ::prost::alloc::string::String,
-    /// The setting `grpc.public_addresses`.
+    /// Addresses of the current replicas. Empty unless they have the setting `grpc.public_addresses`.
     #[prost(string, repeated, tag = "3")]
     #[serde(default)]
     #[schema(required)]
@@ -3078,6 +3088,165 @@ pub struct FilePolicy {
     #[serde(default)]
     #[schema(required)]
     pub encryption: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LearnClusterRequest {}
+/// The replicas and the CAs of a cluster. The lists are empty without TLS, and before data version 16.
+#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Directory {
+    #[prost(string, tag = "1")]
+    #[serde(default)]
+    #[schema(required)]
+    pub cluster_id: ::prost::alloc::string::String,
+    /// Changes whenever another field than `responder` does.
+    #[prost(string, tag = "2")]
+    #[serde(default)]
+    #[schema(required)]
+    pub version: ::prost::alloc::string::String,
+    /// Name of the responding replica.
+    #[prost(string, tag = "3")]
+    #[serde(default)]
+    #[schema(required)]
+    pub responder: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "4")]
+    #[serde(default)]
+    #[schema(required)]
+    pub replicas: ::prost::alloc::vec::Vec<ListedReplica>,
+    /// CAs that the replicas trust, in PEM format. Accept a new one only if the key of a trusted CA vouches for it.
+    #[prost(string, repeated, tag = "5")]
+    #[serde(default)]
+    #[schema(required)]
+    pub authorities: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Intermediate certificates in PEM format. With these, a CA vouches for the key of its successor.
+    #[prost(string, repeated, tag = "6")]
+    #[serde(default)]
+    #[schema(required)]
+    pub intermediates: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The cluster has no files. If it has another id than before, a replica may have lost its disk and started alone.
+    #[prost(bool, tag = "7")]
+    #[serde(default)]
+    #[schema(required)]
+    pub is_empty: bool,
+}
+#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListedReplica {
+    #[prost(string, tag = "1")]
+    #[serde(default)]
+    #[schema(required)]
+    pub name: ::prost::alloc::string::String,
+    /// Changes when the replica moves or is replaced.
+    #[prost(string, tag = "2")]
+    #[serde(default)]
+    #[schema(required)]
+    pub id: ::prost::alloc::string::String,
+    /// `host:port` of the gRPC API. If there are several, some may lead to other replicas.
+    #[prost(string, repeated, tag = "3")]
+    #[serde(default)]
+    #[schema(required)]
+    pub grpc_addresses: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// `host:port` at which the REST API may answer.
+    #[prost(string, repeated, tag = "4")]
+    #[serde(default)]
+    #[schema(required)]
+    pub rest_addresses: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The certificate that it serves, in PEM format.
+    #[prost(string, tag = "5")]
+    #[serde(default)]
+    #[schema(required)]
+    pub certificate: ::prost::alloc::string::String,
+    /// Digest of the key with which it certifies joined nodes; empty if it has none.
+    #[prost(string, tag = "6")]
+    #[serde(default)]
+    #[schema(required)]
+    pub node_ca: ::prost::alloc::string::String,
+}
+/// A storage node that has not learned the current replicas or CAs.
+#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NodeBehind {
+    #[prost(string, tag = "1")]
+    #[serde(default)]
+    #[schema(required)]
+    pub node_id: ::prost::alloc::string::String,
+    /// False for releases before 0.19, which know only the replicas in their invitation.
+    #[prost(bool, tag = "2")]
+    #[serde(default)]
+    #[schema(required)]
+    pub can_learn: bool,
+    /// Names of the healthy replicas that it is known to reach.
+    #[prost(string, repeated, tag = "3")]
+    #[serde(default)]
+    #[schema(required)]
+    pub replicas: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// It may not trust a new CA yet, or has its certificate from one that is being replaced.
+    #[prost(bool, tag = "4")]
+    #[serde(default)]
+    #[schema(required)]
+    pub needs_old_ca: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReportKnowledgeRequest {
+    #[prost(string, tag = "1")]
+    pub node_id: ::prost::alloc::string::String,
+    /// Ids of the listed replicas that the node has reached.
+    #[prost(string, repeated, tag = "2")]
+    pub replicas: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// For each trusted CA, the first 16 hex digits of the BLAKE3 hash of its SubjectPublicKeyInfo.
+    #[prost(string, repeated, tag = "3")]
+    pub authorities: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The node's certificate and its intermediate ones, in DER.
+    #[prost(bytes = "vec", repeated, tag = "4")]
+    pub certificates: ::prost::alloc::vec::Vec<::prost::alloc::vec::Vec<u8>>,
+    /// Labels of the intact backups on its disks.
+    #[prost(string, repeated, tag = "5")]
+    pub backups: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReportKnowledgeResponse {
+    /// The CA of joined nodes has changed, so the node needs a new certificate now.
+    #[prost(bool, tag = "1")]
+    pub must_renew: bool,
+    /// Label of a backup that the node should fetch; empty if there is none.
+    #[prost(string, tag = "2")]
+    pub backup: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FetchBackupRequest {
+    #[prost(string, tag = "1")]
+    pub backup: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub offset: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FetchBackupResponse {
+    /// 64 KiB, or the rest of the backup.
+    #[prost(bytes = "vec", tag = "1")]
+    pub content: ::prost::alloc::vec::Vec<u8>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReturnBackupRequest {
+    #[prost(string, tag = "1")]
+    pub node_id: ::prost::alloc::string::String,
+    /// Labels of the intact backups on its disks.
+    #[prost(string, repeated, tag = "2")]
+    pub backups: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Highest `state-time` that the node has seen.
+    #[prost(uint64, tag = "3")]
+    pub seen_time: u64,
+    /// The part that the last response has asked for, if any.
+    #[prost(message, optional, tag = "4")]
+    pub part: ::core::option::Option<FetchBackupRequest>,
+    /// 64 KiB, or the rest of the backup.
+    #[prost(bytes = "vec", tag = "5")]
+    pub content: ::prost::alloc::vec::Vec<u8>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReturnBackupResponse {
+    /// The part to send next. Without one, offer the backups again after a few seconds.
+    #[prost(message, optional, tag = "1")]
+    pub wanted: ::core::option::Option<FetchBackupRequest>,
 }
 /// Generated client implementations.
 pub mod coordinator_service_client {
@@ -5003,6 +5172,125 @@ pub mod coordinator_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Returns the addresses and the CAs of the replicas. UNAVAILABLE unless the responding replica is ready.
+        /// Call it when the metadata `directory` of a heartbeat's response changes; see docs/development/node-authors.md.
+        pub async fn learn_cluster(
+            &mut self,
+            request: impl tonic::IntoRequest<super::LearnClusterRequest>,
+        ) -> std::result::Result<tonic::Response<super::Directory>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/zephyrfs.coordinator.CoordinatorService/LearnCluster",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "zephyrfs.coordinator.CoordinatorService",
+                        "LearnCluster",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Records which replicas a node reaches, which CAs it trusts, and which backups it keeps. Needs data version 16.
+        pub async fn report_knowledge(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReportKnowledgeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReportKnowledgeResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/zephyrfs.coordinator.CoordinatorService/ReportKnowledge",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "zephyrfs.coordinator.CoordinatorService",
+                        "ReportKnowledge",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns a part of an encrypted backup. UNAVAILABLE at other replicas than the one that has offered it.
+        pub async fn fetch_backup(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FetchBackupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FetchBackupResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/zephyrfs.coordinator.CoordinatorService/FetchBackup",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "zephyrfs.coordinator.CoordinatorService",
+                        "FetchBackup",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Offers a node's backups to `coordinator backup recover`, and sends the parts that it asks for. That command answers
+        /// all other RPCs with UNAVAILABLE and the metadata `recovering`. Replicas refuse this one with FAILED_PRECONDITION.
+        pub async fn return_backup(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReturnBackupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReturnBackupResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/zephyrfs.coordinator.CoordinatorService/ReturnBackup",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "zephyrfs.coordinator.CoordinatorService",
+                        "ReturnBackup",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -5527,6 +5815,37 @@ pub mod coordinator_service_server {
             request: tonic::Request<super::FindChunksRequest>,
         ) -> std::result::Result<
             tonic::Response<super::FindChunksResponse>,
+            tonic::Status,
+        >;
+        /// Returns the addresses and the CAs of the replicas. UNAVAILABLE unless the responding replica is ready.
+        /// Call it when the metadata `directory` of a heartbeat's response changes; see docs/development/node-authors.md.
+        async fn learn_cluster(
+            &self,
+            request: tonic::Request<super::LearnClusterRequest>,
+        ) -> std::result::Result<tonic::Response<super::Directory>, tonic::Status>;
+        /// Records which replicas a node reaches, which CAs it trusts, and which backups it keeps. Needs data version 16.
+        async fn report_knowledge(
+            &self,
+            request: tonic::Request<super::ReportKnowledgeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReportKnowledgeResponse>,
+            tonic::Status,
+        >;
+        /// Returns a part of an encrypted backup. UNAVAILABLE at other replicas than the one that has offered it.
+        async fn fetch_backup(
+            &self,
+            request: tonic::Request<super::FetchBackupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FetchBackupResponse>,
+            tonic::Status,
+        >;
+        /// Offers a node's backups to `coordinator backup recover`, and sends the parts that it asks for. That command answers
+        /// all other RPCs with UNAVAILABLE and the metadata `recovering`. Replicas refuse this one with FAILED_PRECONDITION.
+        async fn return_backup(
+            &self,
+            request: tonic::Request<super::ReturnBackupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReturnBackupResponse>,
             tonic::Status,
         >;
     }
@@ -8421,6 +8740,190 @@ pub mod coordinator_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = FindChunksSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/zephyrfs.coordinator.CoordinatorService/LearnCluster" => {
+                    #[allow(non_camel_case_types)]
+                    struct LearnClusterSvc<T: CoordinatorService>(pub Arc<T>);
+                    impl<
+                        T: CoordinatorService,
+                    > tonic::server::UnaryService<super::LearnClusterRequest>
+                    for LearnClusterSvc<T> {
+                        type Response = super::Directory;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::LearnClusterRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as CoordinatorService>::learn_cluster(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = LearnClusterSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/zephyrfs.coordinator.CoordinatorService/ReportKnowledge" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReportKnowledgeSvc<T: CoordinatorService>(pub Arc<T>);
+                    impl<
+                        T: CoordinatorService,
+                    > tonic::server::UnaryService<super::ReportKnowledgeRequest>
+                    for ReportKnowledgeSvc<T> {
+                        type Response = super::ReportKnowledgeResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReportKnowledgeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as CoordinatorService>::report_knowledge(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReportKnowledgeSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/zephyrfs.coordinator.CoordinatorService/FetchBackup" => {
+                    #[allow(non_camel_case_types)]
+                    struct FetchBackupSvc<T: CoordinatorService>(pub Arc<T>);
+                    impl<
+                        T: CoordinatorService,
+                    > tonic::server::UnaryService<super::FetchBackupRequest>
+                    for FetchBackupSvc<T> {
+                        type Response = super::FetchBackupResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FetchBackupRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as CoordinatorService>::fetch_backup(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FetchBackupSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/zephyrfs.coordinator.CoordinatorService/ReturnBackup" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReturnBackupSvc<T: CoordinatorService>(pub Arc<T>);
+                    impl<
+                        T: CoordinatorService,
+                    > tonic::server::UnaryService<super::ReturnBackupRequest>
+                    for ReturnBackupSvc<T> {
+                        type Response = super::ReturnBackupResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReturnBackupRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as CoordinatorService>::return_backup(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReturnBackupSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

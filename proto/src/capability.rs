@@ -6,6 +6,8 @@
 pub const CHUNKS_HTTP: &str = "chunks-http";
 /// The node executes tasks to verify copies.
 pub const VERIFIES: &str = "verifies";
+/// The node learns the replicas and the CAs, and keeps backups.
+pub const FOLLOWS: &str = "follows-cluster";
 /// Random id of the node's process.
 pub const INCARNATION: &str = "incarnation";
 /// Number of this registration among those of the process.

@@ -4,6 +4,7 @@
 
 pub mod batch;
 pub mod capability;
+pub mod following;
 pub mod rest;
 pub mod task;
 

@@ -7,7 +7,7 @@ use utoipa::ToSchema;
 
 use super::WholeNumber;
 use super::bounded::{FileId, Id, OptionalId, Span};
-use crate::coordinator::{ClusterMember, ForeignReplica, Problem};
+use crate::coordinator::{ClusterMember, ForeignReplica, ListedReplica, NodeBehind, Problem};
 
 /// The replicas of the coordinator, as seen by the responding replica.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -87,6 +87,17 @@ pub struct ClusterStatus {
     #[serde(default)]
     #[schema(required)]
     pub replica_problems: Vec<Problem>,
+    /// Number of replicas that can fail before an active storage node may reach none. Null unless that is below `failure_tolerance`.
+    #[schema(required)]
+    pub node_failure_tolerance: Option<u32>,
+    /// Up to 1,000 storage nodes that have not learned the current replicas or CAs, those with the fewest replicas first.
+    #[serde(default)]
+    #[schema(required)]
+    pub nodes_behind: Vec<NodeBehind>,
+    /// The addresses and certificates that the members have announced. Empty without TLS, and before data version 16.
+    #[serde(default)]
+    #[schema(required)]
+    pub listed_replicas: Vec<ListedReplica>,
 }
 
 /// The next leader.

@@ -227,6 +227,10 @@ pub struct DeletionRecord {
     #[serde(default)]
     #[schema(required)]
     pub foreign_nodes: Vec<String>,
+    /// The cluster was recovered from its nodes. Trimming, expiry and garbage collection wait for a decision.
+    #[serde(default)]
+    #[schema(required)]
+    pub is_on_hold: bool,
     /// Limits an approval to what is shown here. Null if the count did not finish in time: there may be more chunks.
     #[schema(required)]
     pub as_of: Option<i64>,

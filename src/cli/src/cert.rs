@@ -8,7 +8,9 @@ use std::time::Duration;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use zephyrfs_proto::rest::{RevokeCertificateRequest, Success};
-use zephyrfs_tls::{Authority, Grant, Issued, REPLICA, Request, Role, TlsError, write_whole};
+use zephyrfs_tls::{
+    Authority, Grant, Issued, REPLICA, Request, Role, TlsError, read_certificates, write_whole,
+};
 
 use crate::arguments::ClientArgs;
 use crate::display;
@@ -19,6 +21,10 @@ use crate::values;
 
 const AUTHORITY: &str = "ca";
 const NODE_AUTHORITY: &str = "node-ca";
+/// The certificates with which earlier CAs vouch for this one, the newest first.
+pub(crate) const ENDORSEMENTS: &str = "ca-chain";
+/// A certificate with one of these names would overwrite a key of the cluster.
+pub(crate) const RESERVED_NAMES: [&str; 4] = [AUTHORITY, NODE_AUTHORITY, ENDORSEMENTS, "recovery"];
 pub(crate) const NODE_AUTHORITY_NAME: &str = "ZephyrFS joined nodes";
 
 /// Create certificates for TLS: first an authority, then one certificate for each replica, storage node and client
@@ -98,6 +104,11 @@ enum NewCertificate {
 enum CertAction {
     #[command(flatten)]
     Create(NewCertificate),
+    /// Print this CA's signature of its successor. Joined nodes and gateways accept the new CA once tls.ca_file contains both
+    SignCa {
+        /// Certificate of the new CA
+        file: PathBuf,
+    },
     /// Revoke a certificate in a running cluster, including on open connections. This cannot be undone
     Revoke(Revocation),
 }
@@ -140,6 +151,7 @@ pub(crate) async fn run(
 ) -> Result<(), CliError> {
     match action {
         CertAction::Create(subject) => create(&dir, subject, &mut Output::new(streams, Some(Format::Table))),
+        CertAction::SignCa { file } => sign_ca(&dir, &file, &mut Output::new(streams, Some(Format::Table))),
         CertAction::Revoke(revocation) => revoke(revocation, streams).await,
     }
 }
@@ -295,21 +307,12 @@ fn issue(
     options: IssueArgs,
     role: impl FnOnce(Option<&str>) -> Result<String, CliError>,
 ) -> Result<CertificateFiles, CliError> {
-    if name == AUTHORITY || name == NODE_AUTHORITY || name.contains('/') {
+    if is_reserved(dir, &name) || name.contains('/') {
         return Err(CliError::Rejected(format!(
             "`{name}` cannot be used as a file name here"
         )));
     }
-    let read = |kind: &str| {
-        let path = dir.join(format!("{AUTHORITY}.{kind}"));
-        fs::read_to_string(&path).map_err(|error| {
-            CliError::Rejected(format!(
-                "cannot read {}: {error}; create the CA with `coordinator cert ca`, or point --dir to it",
-                path.display()
-            ))
-        })
-    };
-    let authority = Authority::from_pem(&read("crt")?, &read("key")?);
+    let issuer = Issuer::in_directory(dir)?;
     let IssueArgs {
         mut hosts,
         valid_for,
@@ -343,12 +346,67 @@ fn issue(
         hosts,
         valid_for,
     };
-    let issued = authority.and_then(|authority| authority.issue(&request));
+    let issued = issuer.issue(&request);
     Ok(CertificateFiles {
         name,
         issued,
         replace,
     })
+}
+
+/// Only the folder of a cluster has a recovery key, so a user elsewhere may still have that name.
+fn is_reserved(dir: &Path, name: &str) -> bool {
+    RESERVED_NAMES.contains(&name) && (name != "recovery" || dir.join("cluster.json").exists())
+}
+
+/// The CA in a directory.
+pub(crate) struct Issuer {
+    authority: Authority,
+    /// Each certificate carries these, so that those who trust only an earlier CA accept it.
+    endorsements: String,
+}
+
+impl Issuer {
+    pub(crate) fn in_directory(dir: &Path) -> Result<Self, CliError> {
+        let read = |name: String| {
+            let path = dir.join(name);
+            fs::read_to_string(&path).map_err(|error| {
+                CliError::Rejected(format!(
+                    "cannot read {}: {error}; create the CA with `coordinator cert ca`, or point --dir to it",
+                    path.display()
+                ))
+            })
+        };
+        let authority = Authority::from_pem(
+            &read(format!("{AUTHORITY}.crt"))?,
+            &read(format!("{AUTHORITY}.key"))?,
+        );
+        let chain = format!("{ENDORSEMENTS}.crt");
+        Ok(Self {
+            authority: authority.map_err(|error| CliError::Rejected(error.to_string()))?,
+            endorsements: if dir.join(&chain).exists() {
+                read(chain)?
+            } else {
+                String::new()
+            },
+        })
+    }
+
+    pub(crate) fn issue(&self, request: &Request) -> Result<Issued, TlsError> {
+        let mut issued = self.authority.issue(request)?;
+        issued.certificate += &self.endorsements;
+        Ok(issued)
+    }
+}
+
+/// Prints the endorsement of the first CA in a file.
+fn sign_ca(dir: &Path, file: &Path, output: &mut Output<'_>) -> Result<(), CliError> {
+    let Issuer { authority, .. } = Issuer::in_directory(dir)?;
+    let endorse = || {
+        authority.check()?;
+        authority.endorse(&read_certificates(file)?.into_iter().next().unwrap_or_default())
+    };
+    output.text(&endorse().map_err(|error| CliError::Rejected(error.to_string()))?)
 }
 
 pub(crate) fn cannot_write(path: &Path, error: &io::Error) -> CliError {

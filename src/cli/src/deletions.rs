@@ -74,6 +74,10 @@ fn render(status: &DeletionRecord) -> String {
         ),
         ("Nodes from another cluster", nodes(&status.foreign_nodes)),
     ];
+    if status.is_on_hold {
+        let text = "trimming, expiry and garbage collection, until you approve or keep";
+        fields.push(("On hold since the recovery", text.to_owned()));
+    }
     match status.as_of {
         Some(_) if fields.iter().all(|(_, value)| value == "none") => {}
         Some(as_of) => fields.push((

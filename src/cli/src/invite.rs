@@ -28,7 +28,7 @@ pub(crate) struct InviteArgs {
     /// Id of the node. With that of an existing one, it joins again with its chunks, and its earlier token ends
     #[arg(long, value_name = "ID", value_parser = values::id, conflicts_with = "uses")]
     node: Option<String>,
-    /// gRPC address at which the nodes reach a replica; can be repeated [default: grpc.public_addresses, or the hosts of --endpoint]
+    /// gRPC address at which the nodes reach a replica; can be repeated [default: those of the current replicas; without grpc.public_addresses, the hosts of --endpoint]
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', value_parser = address)]
     coordinator: Vec<String>,
 }

@@ -9,7 +9,7 @@ pub mod arguments;
 pub mod backup;
 mod cert;
 mod chunk;
-mod cluster;
+pub mod cluster;
 mod deletions;
 pub mod display;
 mod drain;

@@ -63,11 +63,16 @@ pub(crate) async fn run(session: &mut Session<'_>) -> Result<(), CliError> {
             text.push_str(&render(stats));
         }
         let answers = status.summary.as_ref().map(answers).unwrap_or_default();
+        let backup = status
+            .summary
+            .as_ref()
+            .and_then(|summary| summary.backup.as_ref());
         if !answers.is_empty() {
             text.push('\n');
             text.push_str(&table::fields(
                 answers
                     .iter()
+                    .chain(&backup.map(|answer| ("Backup", answer)))
                     .map(|(question, answer)| (*question, display::text(&answer.text))),
             ));
         }

@@ -10,6 +10,7 @@
 //! Internal: any release may change this crate.
 
 pub mod command;
+pub mod directory;
 pub mod encoding;
 pub mod engine;
 pub mod envelope;
@@ -19,6 +20,7 @@ pub mod id;
 pub mod model;
 #[cfg(test)]
 pub mod next_version;
+pub mod node_backups;
 pub mod placement;
 pub mod repair;
 pub mod retention;

@@ -147,6 +147,11 @@ impl Gateway {
         known.insert((Instant::now(), answer)).1.clone()
     }
 
+    /// Learns new replicas and CAs for ever.
+    pub(crate) async fn follow_cluster(self: Arc<Self>) {
+        self.relay.follow_cluster().await;
+    }
+
     /// Checks that a coordinator answers.
     pub(crate) async fn check_coordinator(&self) -> Result<()> {
         Ok(self.relay.probe(PROBE_TIMEOUT).await?)

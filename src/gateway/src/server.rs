@@ -77,6 +77,8 @@ async fn serve_all(args: &Args) -> Result<(), StartError> {
     let certificates = load_certificates(args)?;
 
     let tasks = Tasks::default();
+    let following = Arc::clone(&gateway);
+    tasks.supervise("directory", move || following.follow_cluster());
     let mut servers = Servers {
         gateway: Arc::clone(&gateway),
         certificates: certificates.clone(),

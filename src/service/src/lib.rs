@@ -11,6 +11,7 @@ mod access;
 mod base;
 mod cluster;
 mod copies;
+mod directory;
 mod drains;
 mod files;
 mod health;
@@ -35,6 +36,7 @@ pub use copies::{
     ExplainedCandidate, ExplainedCopy, FoundChunks, Inventory, InventoryResult, LocationsQuery,
     RejectedCopies, TaskDetails, TaskListQuery,
 };
+pub use directory::{DirectoryKeeper, News, OwnAddresses};
 pub use drains::{
     DrainStatus, Drains, LeftChunk, MAX_NAMED_CHUNKS, NodeStateRequest, NodeStateSet, StopCheck, TooFewNodes,
 };

@@ -6,13 +6,13 @@ use prometheus::IntCounterVec;
 use zephyrfs_core::Engine;
 use zephyrfs_core::units::Timestamp;
 
-use crate::backups::{BackupSettings, Backups};
+use crate::backups::{BackupSettings, Backups, NodeBackups};
 use crate::base::{Base, IdSource, Limits, Settings};
 use crate::jobs::{
     Expiry, Housekeeping, Jobs, PolicyChanges, Releases, RepairRounds, RestartedNodes, Retention,
 };
 use crate::placement::Placer;
-use crate::{Access, Cluster, Copies, Drains, Files, Health, Nodes, Repairer, Watches};
+use crate::{Access, Cluster, Copies, DirectoryKeeper, Drains, Files, Health, Nodes, Repairer, Watches};
 
 /// The coordinator's components. Each process has one instance, shared by the APIs.
 #[expect(missing_docs, reason = "the types describe the fields")]
@@ -25,6 +25,8 @@ pub struct Service {
     pub files: Arc<Files>,
     pub repair: Arc<Repairer>,
     pub drains: Arc<Drains>,
+    pub node_backups: Arc<NodeBackups>,
+    pub directory: Arc<DirectoryKeeper>,
     pub health: Arc<Health>,
     pub backups: Arc<Backups>,
     pub cluster: Arc<Cluster>,
@@ -50,10 +52,13 @@ impl Service {
         let files = Files::new(&base, &access, &placement, &nodes);
         let repair = Repairer::new(&base, &placement, &nodes);
         let drains = Drains::new(&base, &placement, &repair);
+        let mut backup_settings = backups.into();
+        let node_backups = NodeBackups::new(&base, &placement, backup_settings.on_nodes.take());
+        let directory = DirectoryKeeper::new(&base, &access, &placement, &node_backups);
         let health = Health::new(
-            &base, &access, &watch, &placement, &copies, &nodes, &files, &repair, &drains,
+            &base, &access, &watch, &placement, &copies, &nodes, &files, &repair, &drains, &directory,
         );
-        let backups = Backups::new(&base, &repair, backups.into());
+        let backups = Backups::new(&base, &repair, backup_settings);
         let cluster = Cluster::new(&base, &access, &nodes, &repair);
         Self {
             base,
@@ -64,6 +69,8 @@ impl Service {
             files,
             repair,
             drains,
+            node_backups,
+            directory,
             health,
             backups,
             cluster,

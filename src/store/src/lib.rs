@@ -1,7 +1,7 @@
 //! Storage node of ZephyrFS. It keeps chunks as files, serves them over HTTP, and does what the coordinator asks for.
 //!
 //! `disk` stores chunks durably and checks them, `node` knows what a storage node has to do, and `api` serves clients and other
-//! nodes. `program` starts and stops them.
+//! nodes. `follow` keeps up with the replicas, and keeps their backups. `program` starts and stops them.
 //!
 //! Internal: any release may change this crate.
 
@@ -11,6 +11,7 @@ mod chunk_id;
 mod disk;
 mod disks;
 mod error;
+mod follow;
 mod join;
 mod metrics;
 mod node;

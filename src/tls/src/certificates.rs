@@ -111,6 +111,16 @@ impl Certificates {
         self.current().is_for(host)
     }
 
+    /// Returns the certificate that is served, followed by all intermediate ones of this process, in DER.
+    pub fn chain(&self) -> Vec<Vec<u8>> {
+        self.current().chain.clone()
+    }
+
+    /// Returns the trusted CAs in DER.
+    pub fn authorities(&self) -> Vec<Vec<u8>> {
+        self.current().authorities.clone()
+    }
+
     /// Loads certificates. An expired one is accepted, so that a replica can start again.
     ///
     /// # Errors

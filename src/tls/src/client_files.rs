@@ -1,5 +1,6 @@
 //! TLS of programs that call a coordinator.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -16,6 +17,7 @@ use rustls::{
 use crate::error::TlsError;
 use crate::files::{certificates, private_key, read};
 use crate::loaded::may_identify;
+use crate::succession::{self, Offer};
 
 /// Files of a program that calls a coordinator, in PEM format.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -32,12 +34,16 @@ impl ClientFiles {
     /// # Errors
     /// [`TlsError`].
     pub fn config(&self, protocol: &str) -> Result<ClientConfig, TlsError> {
-        let builder = if let Some(path) = &self.ca {
-            let last = Mutex::new(Authorities::of(path, read(path)?)?);
-            let current = CurrentAuthorities {
-                path: path.clone(),
-                last,
-            };
+        let authorities = self.ca.as_deref().map(TrustedAuthorities::in_file).transpose()?;
+        self.config_with(authorities, protocol)
+    }
+
+    fn config_with(
+        &self,
+        authorities: Option<TrustedAuthorities>,
+        protocol: &str,
+    ) -> Result<ClientConfig, TlsError> {
+        let builder = if let Some(current) = authorities {
             builder()?
                 .dangerous()
                 .with_custom_certificate_verifier(Arc::new(ServerVerifier::new(Trust::File(current))))
@@ -137,43 +143,91 @@ pub fn for_joined_node(roots: &str, name: &str) -> Result<ClientConfig, TlsError
 #[derive(Debug)]
 enum Trust {
     All,
-    File(CurrentAuthorities),
+    File(TrustedAuthorities),
     One(Authorities, ServerName<'static>),
 }
 
-/// The authorities that are in a file at the time of a handshake.
-#[derive(Debug)]
-struct CurrentAuthorities {
+/// The CAs that are in a file at the time of a handshake, with the changes that were learned since it was written. Clones share them.
+#[derive(Debug, Clone)]
+pub struct TrustedAuthorities {
     path: PathBuf,
-    last: Mutex<Authorities>,
+    last: Arc<Mutex<Authorities>>,
 }
 
 #[derive(Debug)]
 struct Authorities {
+    /// Content of the file.
     content: Vec<u8>,
+    trust: succession::Trust,
     verifier: Arc<WebPkiServerVerifier>,
 }
 
 impl Authorities {
     fn of(path: &Path, content: Vec<u8>) -> Result<Self, TlsError> {
+        let trust = succession::Trust {
+            listed: Vec::new(),
+            pinned: certificates(path, &content)?
+                .iter()
+                .map(|der| der.to_vec())
+                .collect(),
+        };
+        Self::with(path, content, trust)
+    }
+
+    fn with(path: &Path, content: Vec<u8>, trust: succession::Trust) -> Result<Self, TlsError> {
         let invalid = |reason: String| TlsError::Certificate {
             path: path.to_owned(),
             reason,
         };
         let mut roots = RootCertStore::empty();
-        for certificate in certificates(path, &content)? {
+        for certificate in trust.all() {
             roots
-                .add(certificate)
+                .add(certificate.into())
                 .map_err(|error| invalid(error.to_string()))?;
         }
         let verifier =
             WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::new(ring::default_provider()));
         let verifier = verifier.build().map_err(|error| invalid(error.to_string()))?;
-        Ok(Self { content, verifier })
+        Ok(Self {
+            content,
+            trust,
+            verifier,
+        })
     }
 }
 
-impl CurrentAuthorities {
+impl TrustedAuthorities {
+    /// Reads a file.
+    ///
+    /// # Errors
+    /// If it has no usable certificate.
+    pub fn in_file(path: &Path) -> Result<Self, TlsError> {
+        Ok(Self {
+            path: path.to_owned(),
+            last: Arc::new(Mutex::new(Authorities::of(path, read(path)?)?)),
+        })
+    }
+
+    /// Returns the configuration of a client without a certificate, which follows these CAs.
+    ///
+    /// # Errors
+    /// [`TlsError::Setup`].
+    pub fn config(&self, protocol: &str) -> Result<ClientConfig, TlsError> {
+        ClientFiles::default().config_with(Some(self.clone()), protocol)
+    }
+
+    /// Follows an offer in memory. Returns true if other CAs are trusted now.
+    ///
+    /// # Errors
+    /// If a new CA cannot be used; then nothing has changed.
+    pub fn learn(&self, offer: &Offer) -> Result<bool, TlsError> {
+        let mut last = self.last.lock();
+        let trust = last.trust.after(offer);
+        let has_changed = BTreeSet::from_iter(trust.all()) != BTreeSet::from_iter(last.trust.all());
+        *last = Authorities::with(&self.path, last.content.clone(), trust)?;
+        Ok(has_changed)
+    }
+
     fn verifier(&self) -> Arc<WebPkiServerVerifier> {
         let mut last = self.last.lock();
         let reloaded = read(&self.path).and_then(|content| {

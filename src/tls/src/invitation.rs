@@ -6,6 +6,8 @@ use std::str::FromStr;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
 
 use crate::error::TlsError;
 use crate::files::{certificates, read};
@@ -50,6 +52,12 @@ pub fn to_pem(certificate: &[u8]) -> String {
         .map(|line| STANDARD.encode(line) + "\n")
         .collect();
     format!("-----BEGIN CERTIFICATE-----\n{lines}-----END CERTIFICATE-----\n")
+}
+
+/// Converts all certificates in a text to DER, and skips everything else.
+pub fn from_pem(text: &str) -> Vec<Vec<u8>> {
+    let found = CertificateDer::pem_slice_iter(text.as_bytes()).map_while(Result::ok);
+    found.map(|der| der.to_vec()).collect()
 }
 
 fn checksum(text: &str) -> String {

@@ -92,14 +92,15 @@ pub struct Authority {
 }
 
 impl Authority {
-    /// Creates an authority. It cannot issue certificates for other authorities.
+    /// Creates an authority.
     ///
     /// # Errors
     /// [`TlsError`].
     pub fn create(name: &str, valid_for: Duration) -> Result<Issued, TlsError> {
         let mut params = CertificateParams::new(Vec::new())?;
         params.distinguished_name = distinguished_name(name, None);
-        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+        // With a limit on the path, OpenSSL and Go would refuse the certificates of its successor.
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let now = OffsetDateTime::now_utc();
         (params.not_before, params.not_after) = (now - CLOCK_TOLERANCE, now + valid_for);
@@ -143,8 +144,40 @@ impl Authority {
         Ok(issued)
     }
 
+    /// Issues a CA certificate for the name and the key of another CA, which is given in DER. See [`crate::succession`].
+    ///
+    /// # Errors
+    /// If the other certificate is not that of a CA.
+    pub fn endorse(&self, successor: &[u8]) -> Result<String, TlsError> {
+        let parsed = parse_x509_certificate(successor)
+            .ok()
+            .filter(|(_, parsed)| parsed.is_ca());
+        let Some((_, successor)) = parsed else {
+            return Err(TlsError::Authority(
+                "the certificate to sign is not that of a CA".to_owned(),
+            ));
+        };
+        let name = successor
+            .subject()
+            .iter_common_name()
+            .find_map(|name| name.as_str().ok());
+        let mut params = CertificateParams::new(Vec::new())?;
+        params.distinguished_name = distinguished_name(name.unwrap_or("ZephyrFS"), None);
+        // The successor may have one of its own some day.
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+        params.use_authority_key_identifier_extension = true;
+        params.not_before = successor.validity().not_before.to_datetime();
+        params.not_after = successor.validity().not_after.to_datetime();
+        let key = SubjectPublicKeyInfo::from_der(successor.public_key().raw)?;
+        Ok(params.signed_by(&key, &self.issuer)?.pem())
+    }
+
     /// Checks that the key belongs to the certificate.
-    pub(crate) fn check(&self) -> Result<(), TlsError> {
+    ///
+    /// # Errors
+    /// [`TlsError::Authority`].
+    pub fn check(&self) -> Result<(), TlsError> {
         self.issue(&Request {
             name: "check".to_owned(),
             role: String::new(),
@@ -191,10 +224,9 @@ impl Authority {
         end: OffsetDateTime,
     ) -> Result<Issued, TlsError> {
         for host in &request.hosts {
-            let is_valid = rustls::pki_types::ServerName::try_from(host.as_str()).is_ok();
             // Names may begin with `*.`, which stands for any name below a domain.
             let below = host.strip_prefix("*.").unwrap_or_default();
-            if !is_valid && rustls::pki_types::DnsName::try_from(below).is_err() {
+            if !is_host(host) && rustls::pki_types::DnsName::try_from(below).is_err() {
                 return Err(TlsError::Host(host.clone()));
             }
         }
@@ -213,6 +245,11 @@ impl Authority {
             key: key.serialize_pem(),
         })
     }
+}
+
+/// Returns true if a text is a host name or an IP address.
+pub fn is_host(text: &str) -> bool {
+    rustls::pki_types::ServerName::try_from(text).is_ok()
 }
 
 fn der(pem: &str) -> Result<CertificateDer<'static>, TlsError> {

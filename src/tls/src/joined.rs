@@ -13,6 +13,7 @@ use crate::files::{certificates, read};
 use crate::invitation::to_pem;
 use crate::issue::{Authority, new_key};
 use crate::loaded::Validity;
+use crate::succession::key_id;
 
 /// Capability of these nodes.
 pub const JOINED_CAPABILITY: &str = "joined-by-invitation";
@@ -48,6 +49,8 @@ pub fn public_key(private: &str) -> Result<Vec<u8>, TlsError> {
 /// The root of joined nodes, with its key.
 pub struct NodeAuthority {
     authority: Authority,
+    /// The predecessor's signature of the issuing root, in PEM format. With it, clients that have only the old root accept new certificates.
+    endorsement: String,
     /// All roots in PEM format. The first one issues; the others are being replaced.
     pub roots: String,
     /// Validity of the first one.
@@ -71,8 +74,10 @@ impl NodeAuthority {
         let roots: String = all.iter().map(|root| to_pem(root)).collect();
         let authority = Authority::from_pem(&roots, &String::from_utf8_lossy(&read(key)?))?;
         authority.check()?;
+        let endorsements = all[1..].iter().filter(|other| key_id(other) == key_id(&all[0]));
         Ok(Self {
             authority,
+            endorsement: endorsements.map(|other| to_pem(other)).collect(),
             roots,
             validity: Validity::of(path, &all[..1])?,
         })
@@ -83,7 +88,9 @@ impl NodeAuthority {
     /// # Errors
     /// If the key is invalid.
     pub fn issue(&self, node: &str, public_key: &[u8], valid_for: Duration) -> Result<String, TlsError> {
-        self.authority
-            .issue_for_server(server_name(node), public_key, valid_for)
+        let certificate = self
+            .authority
+            .issue_for_server(server_name(node), public_key, valid_for)?;
+        Ok(certificate + &self.endorsement)
     }
 }

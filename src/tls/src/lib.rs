@@ -28,6 +28,7 @@ mod revocation;
 mod role;
 mod socket;
 mod subject;
+pub mod succession;
 #[cfg(test)]
 mod tests;
 mod ticket;
@@ -38,15 +39,15 @@ pub use certificates::{Certificates, Expiry, NewFiles};
 pub use chunk_ticket::{
     ChunkOperation, ChunkTicket, Receipt, TICKET_SIZES_CAPABILITY, TICKETS_CAPABILITY, TicketHead, TicketKey,
 };
-pub use client_files::{ClientFiles, for_joined_node, unverified};
+pub use client_files::{ClientFiles, TrustedAuthorities, for_joined_node, unverified};
 pub use client_info::ClientInfo;
 pub use connect::{Connector, PeerStream};
 pub use credential_args::{CredentialArgs, Credentials};
 pub use error::TlsError;
 pub use failures::Failures;
 pub use files::{TlsFiles, Usage, write_whole};
-pub use invitation::{InvalidInvitation, Invitation, read_certificates, to_pem};
-pub use issue::{Authority, Issued, Request};
+pub use invitation::{InvalidInvitation, Invitation, from_pem, read_certificates, to_pem};
+pub use issue::{Authority, Issued, Request, is_host};
 pub use loaded::{Port, Validity};
 pub use role::{Extent, Grant, Permission, Role};
 pub use rustls::ClientConfig;

@@ -44,6 +44,10 @@ pub(crate) struct Loaded {
     /// Why others that trust the same authorities would refuse this process as their client.
     pub(crate) objection: Option<rustls::Error>,
     served: CertificateDer<'static>,
+    /// The served certificate, followed by all intermediate ones of this process, in DER.
+    pub(crate) chain: Vec<Vec<u8>>,
+    /// The trusted CAs in DER.
+    pub(crate) authorities: Vec<Vec<u8>>,
 }
 
 /// A certificate of this process with its key.
@@ -169,6 +173,15 @@ impl Loaded {
                 .transpose()?,
             verifier: optional.cloned(),
             served: public.chain[0].clone(),
+            chain: public
+                .chain
+                .iter()
+                .chain(separate.iter().flat_map(|peer| &peer.chain[1..]))
+                .map(|der| der.to_vec())
+                .collect(),
+            authorities: authorities
+                .map(|authorities| authorities.certificates.clone())
+                .unwrap_or_default(),
             objection: optional
                 .filter(|_| files.usage != Usage::Server)
                 .and_then(|verifier| {
@@ -218,6 +231,7 @@ struct Authorities {
     optional: Arc<dyn ClientCertVerifier>,
     required: Arc<dyn ClientCertVerifier>,
     roots: Arc<RootCertStore>,
+    certificates: Vec<Vec<u8>>,
     validity: Validity,
 }
 
@@ -250,6 +264,7 @@ impl Authorities {
             optional: verifier(false)?,
             required: verifier(true)?,
             validity: Validity::of(path, &trusted)?,
+            certificates: trusted.iter().map(|der| der.to_vec()).collect(),
             roots,
         })
     }

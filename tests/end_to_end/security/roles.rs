@@ -73,6 +73,10 @@ fn permitted(operation: &str) -> &'static [&'static str] {
         | "CheckTicket"
         | "RenewCertificate"
         | "CheckAddress"
+        | "LearnCluster"
+        | "ReportKnowledge"
+        | "FetchBackup"
+        | "ReturnBackup"
         | "UpdateChunkLocations" => &["n1", "operator"],
         "ListTokens" => &["operator"],
         "GetNetworkStatus" | "GetNetworkStats" | "GetDrainStatus" | "GetRepairStatus" | "GetDeletions"

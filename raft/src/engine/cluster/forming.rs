@@ -114,7 +114,11 @@ impl<R: AsyncRuntime> RaftEngine<R> {
     ) -> Option<String> {
         let expected = self.formation.expected;
         if !unreachable.is_empty() {
-            return Some(format!("not every peer answers: {}", unreachable.join(", ")));
+            return Some(format!(
+                "not every peer answers: {}; with TLS, they need the same CA, and a single replica listens for others only \
+                 with cluster.can_grow or cluster.peers",
+                unreachable.join(", ")
+            ));
         }
         let names = names(own, others);
         let list = || names.iter().copied().collect::<Vec<_>>().join(", ");

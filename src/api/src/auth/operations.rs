@@ -20,6 +20,8 @@ static OPERATIONS: &[Operation] = &[
     // The version, and whether this replica works.
     operation("Welcome", Nothing),
     operation("Health", Nothing),
+    // Addresses and public certificates. A gateway needs them, and has no credentials of its own.
+    operation("Directory", Nothing),
 
     operation("GetActiveNodes", Read),
     operation("GetFileInfo", Read),
@@ -74,6 +76,10 @@ static OPERATIONS: &[Operation] = &[
     operation("CheckTicket", ActForNode),
     operation("RenewCertificate", ActForNode),
     operation("CheckAddress", ActForNode),
+    operation("LearnCluster", ActForNode),
+    operation("ReportKnowledge", ActForNode),
+    operation("FetchBackup", ActForNode),
+    operation("ReturnBackup", ActForNode),
     operation("JoinNode", Join),
 
     operation("DrainNode", Operate),

@@ -8,6 +8,8 @@ fn rules_and_nodes_agree_on_the_names_of_capabilities() {
     for (in_rules, on_wire) in [
         (rules::CHUNKS_HTTP, wire::CHUNKS_HTTP),
         (rules::VERIFIES, wire::VERIFIES),
+        (rules::FOLLOWS, wire::FOLLOWS),
+        (rules::JOINED, zephyrfs_tls::joined::JOINED_CAPABILITY),
         (rules::INCARNATION, wire::INCARNATION),
         (rules::REGISTRATION, wire::REGISTRATION),
         (rules::CLUSTER_ID, wire::CLUSTER_ID),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use zephyrfs_core::directory::{NodeBehind, node_failure_tolerance};
 use zephyrfs_core::engine::{EngineStatus, ForeignReplica, Member, StorageReport};
 use zephyrfs_core::health::{ReplicaFacts, ReplicaProblem, replica_problems};
 use zephyrfs_core::row::NodeStatus;
@@ -54,13 +55,23 @@ fields!(status: EngineStatus => {
     auth_is_off: false,
     legacy_node_access: false,
     replica_problems: Vec::<ReplicaProblem>::new(),
+    node_failure_tolerance: None::<u32>,
+    nodes_behind: Vec::<NodeBehind>::new(),
+    listed_replicas: Vec::<wire::ListedReplica>::new(),
 });
+
+fields!(behind: NodeBehind => { can_learn, replicas, needs_old_ca, node_id: behind.node } for wire::NodeBehind);
+
+const MAX_NODES_BEHIND: usize = 1_000;
 
 pub(crate) fn cluster_status(
     status: EngineStatus,
     open_addresses: Vec<String>,
     legacy_node_access: bool,
+    mut behind: Vec<NodeBehind>,
 ) -> ClusterStatus {
+    let node_failure_tolerance = node_failure_tolerance(&behind, status.failure_tolerance);
+    behind.truncate(MAX_NODES_BEHIND);
     let problems = replica_problems(&ReplicaFacts {
         status: &status,
         open_addresses: &open_addresses,
@@ -68,6 +79,8 @@ pub(crate) fn cluster_status(
     });
     ClusterStatus {
         replica_problems: Convert::convert(problems),
+        node_failure_tolerance,
+        nodes_behind: Convert::convert(behind),
         open_addresses,
         legacy_node_access,
         ..ClusterStatus::convert(status)
@@ -132,7 +145,12 @@ mod tests {
 
     #[test]
     fn rest_status_lists_the_problems_of_the_replicas() {
-        let status = super::cluster_status(EngineStatus::default(), vec!["0.0.0.0:8090".to_owned()], true);
+        let status = super::cluster_status(
+            EngineStatus::default(),
+            vec!["0.0.0.0:8090".to_owned()],
+            true,
+            Vec::new(),
+        );
         let kinds: Vec<_> = status
             .replica_problems
             .iter()

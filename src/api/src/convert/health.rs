@@ -1,6 +1,6 @@
 //! Converts the health of files and of the cluster.
 
-use zephyrfs_core::health::{Answer, CanRead, CanStore, MayFail, Problem, ReplicaProblem};
+use zephyrfs_core::health::{Answer, CanRead, CanStore, MayFail, Problem, ReplicaProblem, SurvivingBackup};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_service::{FileHealth, ListPage, StopCheck};
 
@@ -35,6 +35,11 @@ fields!(answer: Answer<CanStore> => {
 } for wire::HealthAnswer);
 
 fields!(answer: MayFail => {
+    grade: answer.grade().as_str(),
+    text: answer.to_string(),
+} for wire::HealthAnswer);
+
+fields!(answer: SurvivingBackup => {
     grade: answer.grade().as_str(),
     text: answer.to_string(),
 } for wire::HealthAnswer);

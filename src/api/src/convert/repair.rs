@@ -24,6 +24,8 @@ impl Convert<DataSummary> for wire::DataSummary {
         let by_health = summary.files_by_health.iter();
         Self {
             files: summary.files,
+            surviving_backup_at: answers.backup.created_at().map(Timestamp::as_unix_seconds),
+            backup: Some(Convert::convert(answers.backup)),
             can_read: Some(Convert::convert(answers.read)),
             can_store: Some(Convert::convert(answers.store)),
             tolerated_failures: answers
@@ -118,7 +120,7 @@ fields!(work: Work => { chunks, bytes, oldest_seconds } for wire::RepairWork { c
 fields!(usage: Usage => { bytes, chunks: usage.copies } for UnknownChunksRecord);
 
 fields!(status: DeletionStatus => {
-    waiting, kept,
+    waiting, kept, is_on_hold,
     foreign_nodes: status.foreign,
     as_of: status.is_complete.then(|| status.as_of.as_millis()),
     unconfirmed_nodes: status.unconfirmed,

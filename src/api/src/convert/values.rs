@@ -9,6 +9,7 @@ use zephyrfs_core::repair::TaskClass;
 use zephyrfs_core::row::{CopyState, NodeStatus};
 use zephyrfs_core::units::{AppliedIndex, ByteSize, Timestamp};
 use zephyrfs_proto::coordinator::FileQuota;
+use zephyrfs_proto::coordinator::ListedReplica;
 use zephyrfs_proto::rest::{Object, WholeNumber};
 
 use super::{Convert, rfc3339};
@@ -26,6 +27,7 @@ macro_rules! values {
 
 values! {
     bool => bool: |value| value;
+    ListedReplica => ListedReplica: |value| value;
     f64 => f64: |value| value;
     FileQuota => FileQuota: |quota| quota;
     String => String: |text| text;

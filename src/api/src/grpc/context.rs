@@ -6,7 +6,8 @@ use std::time::Instant;
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Status};
 use zephyrfs_core::command::ReportOrder;
-use zephyrfs_service::{InvalidField, NodeProcess, RequestContext, Scope, ServiceError};
+use zephyrfs_proto::following::{BACKUP_DUE_METADATA, DIRECTORY_METADATA};
+use zephyrfs_service::{InvalidField, News, NodeProcess, RequestContext, Scope, ServiceError};
 
 use super::middleware::{ClientDeadline, Deadline};
 use super::status::status;
@@ -100,6 +101,22 @@ pub(super) fn has_end_marker(metadata: &MetadataMap) -> Result<bool, InvalidFiel
 pub(super) fn with_state_time<M>(mut response: tonic::Response<M>, time: Option<u64>) -> tonic::Response<M> {
     if let Some(time) = time {
         response.metadata_mut().insert("state-time", time.into());
+    }
+    response
+}
+
+/// Tells a node whether it has anything to learn or to fetch.
+pub(super) fn with_news<M>(mut response: tonic::Response<M>, news: Option<News>) -> tonic::Response<M> {
+    if let Some(News {
+        version,
+        is_backup_due,
+    }) = news
+        && let Ok(version) = version.try_into()
+    {
+        response.metadata_mut().insert(DIRECTORY_METADATA, version);
+        if is_backup_due {
+            response.metadata_mut().insert(BACKUP_DUE_METADATA, 1.into());
+        }
     }
     response
 }

@@ -17,7 +17,7 @@ use zephyrfs_service::{
     ServiceError, Watch, WatchQuery,
 };
 
-use super::context::{accept, accept_stream, with_state_time};
+use super::context::{accept, accept_stream, with_news, with_state_time};
 use super::heartbeat_streams::{AckStream, HeartbeatStreams};
 use super::inventories::Inventories;
 use super::message_size::{check_readable, check_uploads, fit, max_readable_chunks};
@@ -105,12 +105,18 @@ impl CoordinatorService for Handlers {
     ) -> RpcResult<wire::NodeHeartbeatResponse> {
         let (context, message) = accept(request)?;
         let remembers = context.process.is_some();
+        let news = if remembers {
+            self.service.directory.news_for(&message.node_id)
+        } else {
+            None
+        };
         let tasks = self.service.nodes.heartbeat(message, context).await;
         let interval = self.service.nodes.heartbeat_interval_ms();
         respond_or_reject(tasks.map(|At { index, value }| At {
             index,
             value: (value, interval),
         }))
+        .map(|response| with_news(response, news))
         .map(|response| with_state_time(response, remembers.then(|| self.service.nodes.state_time())))
     }
 
@@ -708,6 +714,42 @@ impl CoordinatorService for Handlers {
             .await
             .map(Response::new)
             .map_err(status)
+    }
+
+    async fn learn_cluster(&self, request: Request<wire::LearnClusterRequest>) -> RpcResult<wire::Directory> {
+        let (_, wire::LearnClusterRequest {}) = accept(request)?;
+        self.service
+            .directory
+            .current()
+            .map(Response::new)
+            .map_err(status)
+    }
+
+    async fn report_knowledge(
+        &self,
+        request: Request<wire::ReportKnowledgeRequest>,
+    ) -> RpcResult<wire::ReportKnowledgeResponse> {
+        let (context, message) = accept(request)?;
+        let reported = self.service.directory.report(message, context).await;
+        reported.map(Response::new).map_err(status)
+    }
+
+    async fn fetch_backup(
+        &self,
+        request: Request<wire::FetchBackupRequest>,
+    ) -> RpcResult<wire::FetchBackupResponse> {
+        let (_, message) = accept(request)?;
+        let content = self.service.node_backups.fetch(message).await.map_err(status)?;
+        Ok(Response::new(wire::FetchBackupResponse { content }))
+    }
+
+    async fn return_backup(
+        &self,
+        _: Request<wire::ReturnBackupRequest>,
+    ) -> RpcResult<wire::ReturnBackupResponse> {
+        Err(Status::failed_precondition(
+            "this replica is running, and needs no backup",
+        ))
     }
 
     async fn set_policy(

@@ -79,7 +79,10 @@ impl HealthChecks {
     fn lifecycle_check(&self) -> Check {
         let phase = self.lifecycle.phase();
         match phase {
-            Phase::Serving => Check::healthy(phase.as_str()),
+            Phase::Serving => match self.lifecycle.obstacle() {
+                Some(obstacle) => Check::unhealthy(obstacle),
+                None => Check::healthy(phase.as_str()),
+            },
             Phase::Starting | Phase::Stopping => Check::unhealthy(phase.as_str()),
         }
     }

@@ -35,6 +35,7 @@ pub struct Lifecycle(Arc<Mutex<State>>);
 struct State {
     phase: Phase,
     listeners: BTreeMap<&'static str, bool>,
+    obstacle: Option<String>,
 }
 
 impl Lifecycle {
@@ -42,6 +43,7 @@ impl Lifecycle {
     pub fn starting(listeners: &[&'static str]) -> Self {
         Self(Arc::new(Mutex::new(State {
             phase: Phase::Starting,
+            obstacle: None,
             listeners: listeners.iter().map(|name| (*name, false)).collect(),
         })))
     }
@@ -55,6 +57,16 @@ impl Lifecycle {
     /// Returns the current phase.
     pub fn phase(&self) -> Phase {
         self.state().phase
+    }
+
+    /// Sets or clears a fault of the configuration that keeps the process from being ready.
+    pub fn set_obstacle(&self, obstacle: Option<String>) {
+        self.state().obstacle = obstacle;
+    }
+
+    /// Returns that fault.
+    pub fn obstacle(&self) -> Option<String> {
+        self.state().obstacle.clone()
     }
 
     /// Marks a listener as accepting connections until the returned guard is dropped. The task that serves the listener

@@ -1,30 +1,21 @@
-//! `coordinator cluster init`: writes all files of a new protected cluster.
+//! `coordinator cluster init`, `add` and `forget`: write the files of a secure cluster and of its replicas.
 
-use std::collections::BTreeSet;
-use std::fs::DirBuilder;
-use std::os::unix::fs::DirBuilderExt as _;
-use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::path::PathBuf;
 
 use clap::Args;
-use zephyrfs_client::Url;
-use zephyrfs_tls::{Authority, Issued, REPLICA, Request, Role, TlsError, write_whole};
+use zephyrfs_tls::Authority;
 
-use crate::cert::{NODE_AUTHORITY_NAME, cannot_write};
+use super::folder::{ClusterFolder, YEAR, local};
+use super::layout::{Host, Layout};
+use crate::cert::NODE_AUTHORITY_NAME;
 use crate::exit::CliError;
 use crate::output::Output;
-
-const YEAR: Duration = Duration::from_hours(365 * 24);
-/// Distances of the other ports from that of gRPC, as in the defaults.
-const REST: u16 = 10;
-const HEALTH: u16 = 11;
-const PEERS: u16 = 12;
 
 #[derive(Debug, Args)]
 pub(crate) struct InitArgs {
     /// Host name or IP address of each replica. HOST:PORT moves gRPC from 8080, and the ports 8090 to 8092 with it
-    #[arg(required = true, value_name = "HOST", value_delimiter = ',', value_parser = replica)]
-    replicas: Vec<Replica>,
+    #[arg(required = true, value_name = "HOST", value_delimiter = ',')]
+    replicas: Vec<Host>,
     /// New folder for the files
     #[arg(long, value_name = "DIRECTORY", default_value = "cluster")]
     dir: PathBuf,
@@ -33,191 +24,114 @@ pub(crate) struct InitArgs {
     postgres: bool,
 }
 
-#[derive(Debug, Clone)]
-struct Replica {
-    name: String,
-    host: String,
-    port: u16,
+#[derive(Debug, Args)]
+pub(crate) struct HostsArgs {
+    /// Host name or IP address of each replica, with a port as for `cluster init`
+    #[arg(required = true, value_name = "HOST", value_delimiter = ',')]
+    replicas: Vec<Host>,
+    #[command(flatten)]
+    folder: ClusterFolder,
 }
 
-fn replica(text: &str) -> Result<Replica, String> {
-    let url = Url::parse(&format!("grpc://{}", text.trim().to_lowercase()))
-        .ok()
-        .filter(|url| url.path().is_empty() && matches!(url.port(), None | Some(1..=65_000)));
-    let (host, port) = url
-        .as_ref()
-        .and_then(|url| Some((url.host_str()?, url.port())))
-        .ok_or("write a host such as coordinator-1.example, 10.0.0.1 or localhost:8180")?;
-    let name = port
-        .map_or_else(|| host.to_owned(), |port| format!("{host}-{port}"))
-        .replace('[', "ip-")
-        .replace(']', "")
-        .replace(':', "-");
-    if matches!(name.as_str(), "ca" | "node-ca" | "operator") {
-        return Err("this name is reserved; add the domain or the port".to_owned());
-    }
-    Ok(Replica {
-        name,
-        host: host.to_owned(),
-        port: port.unwrap_or(8080),
-    })
-}
-
-impl InitArgs {
-    fn addresses(&self, scheme: &str, offset: u16) -> Vec<String> {
-        self.replicas
-            .iter()
-            .map(|replica| format!("{scheme}{}:{}", replica.host, replica.port + offset))
-            .collect()
-    }
-
-    fn config(&self, Replica { name, host, port }: &Replica) -> String {
-        let [rest, health, peers] = [REST, HEALTH, PEERS].map(|offset| port + offset);
-        let engine = if self.postgres {
-            "database:\n  type: postgres".to_owned()
-        } else {
-            // A single peer would be taken for the DNS name of a whole set.
-            let all = if self.replicas.len() > 1 {
-                self.addresses("", PEERS)
-            } else {
-                Vec::new()
-            };
-            format!(
-                "  replicas: {}\n  peers: {all:?}\n  peer_port: {peers}\n  advertise: \"{host}:{peers}\"",
-                self.replicas.len()
-            )
-        };
-        format!(
-            "\
-# Run `coordinator` in this folder. It keeps its data in ./data.
-cluster:
-  name: {name:?}
-{engine}
-grpc:
-  port: {port}
-  public_addresses: {:?}
-http:
-  port: {rest}
-health:
-  metrics_port: {health}
-tls:
-  mode: required
-  ca_file: ca.crt
-  cert_file: {name}.crt
-  key_file: {name}.key
-  node_ca_file: node-ca.crt
-  node_ca_key_file: node-ca.key
-auth:
-  mode: enforce
-  legacy_node_access: false
-",
-            self.addresses("", 0)
-        )
-    }
-
-    fn environment(&self, dir: &Path) -> String {
-        let folder = dir.join("operator").display().to_string().replace('\'', "'\\''");
-        format!(
-            "\
-# Read this with `. FILE`. If you move the folder, change the next line.
-zephyrfs_operator='{folder}'
-export COORDINATOR_ENDPOINT='{}'
-export COORDINATOR_CA_FILE=\"$zephyrfs_operator/ca.crt\"
-export COORDINATOR_CERT_FILE=\"$zephyrfs_operator/operator.crt\"
-export COORDINATOR_KEY_FILE=\"$zephyrfs_operator/operator.key\"
-",
-            self.addresses("https://", REST).join(",")
-        )
-    }
-
-    /// Returns the content of each file, by its path below `dir`.
-    fn files(&self, dir: &Path) -> Result<Vec<(String, String)>, TlsError> {
-        let ca = Authority::create("ZephyrFS", YEAR * 10)?;
-        let node_ca = Authority::create(NODE_AUTHORITY_NAME, YEAR * 10)?;
-        let pair = |path: &str, issued: &Issued| {
-            [
-                (format!("{path}.crt"), issued.certificate.clone()),
-                (format!("{path}.key"), issued.key.clone()),
-            ]
-        };
-        let issue = |name: &str, role: &str, hosts: &[&str]| {
-            let hosts = hosts
-                .iter()
-                .map(|host| host.trim_matches(['[', ']']).to_owned())
-                .collect();
-            let issued = Authority::from_pem(&ca.certificate, &ca.key)?.issue(&Request {
-                name: name.to_owned(),
-                role: role.to_owned(),
-                hosts,
-                valid_for: YEAR,
-            })?;
-            // `cert --replace` takes the role and the hosts from the copy beside the CA.
-            let copies = [
-                (format!("{name}/ca.crt"), ca.certificate.clone()),
-                (format!("ca/{name}.crt"), issued.certificate.clone()),
-            ];
-            Ok::<_, TlsError>([pair(&format!("{name}/{name}"), &issued), copies].concat())
-        };
-        let mut files = issue("operator", Role::Operator.as_str(), &[])?;
-        files.extend(pair("ca/ca", &ca));
-        files.push(("operator/env".to_owned(), self.environment(dir)));
-        for replica @ Replica { name, host, .. } in &self.replicas {
-            files.extend(issue(
-                name,
-                REPLICA,
-                &[host, name, "localhost", "127.0.0.1", "::1"],
-            )?);
-            files.extend(pair(&format!("{name}/node-ca"), &node_ca));
-            files.push((format!("{name}/config.yaml"), self.config(replica)));
-        }
-        Ok(files)
-    }
-}
-
-pub(crate) fn run(args: &InitArgs, output: &mut Output<'_>) -> Result<(), CliError> {
-    let mut seen = BTreeSet::new();
-    if let Some(twice) = [0, REST, HEALTH, PEERS]
-        .into_iter()
-        .flat_map(|offset| args.addresses("", offset))
-        .find(|address| !seen.insert(address.clone()))
-    {
-        return Err(CliError::Local(format!(
-            "two replicas would use {twice}; on one host, give them ports such as :8080, :8180 and :8280"
-        )));
-    }
-    let dir = std::path::absolute(&args.dir).map_err(|error| cannot_write(&args.dir, &error))?;
-    let shown = args.dir.display();
+pub(super) fn init(
+    InitArgs {
+        replicas,
+        dir,
+        postgres,
+    }: InitArgs,
+    output: &mut Output<'_>,
+) -> Result<(), CliError> {
+    let layout = Layout {
+        hosts: replicas,
+        postgres,
+    };
+    layout.check()?;
     if dir.read_dir().is_ok_and(|mut entries| entries.next().is_some()) {
         return Err(CliError::Rejected(format!(
-            "{shown} is not empty, and may have the keys of a cluster; choose another --dir"
+            "{} is not empty, and may have the keys of a cluster; choose another --dir",
+            dir.display()
         )));
     }
-    for (name, content) in args
-        .files(&dir)
-        .map_err(|error| CliError::Local(error.to_string()))?
-    {
-        let path = dir.join(&name);
-        let mode = if path.extension() == Some("key".as_ref()) {
-            0o600
-        } else {
-            0o644
-        };
-        DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(path.with_file_name(""))
-            .and_then(|()| write_whole(&path, &content, mode))
-            .map_err(|error| cannot_write(&path, &error))?;
+    let folder = ClusterFolder { dir };
+    for (file, name) in [("ca/ca", "ZephyrFS"), ("ca/node-ca", NODE_AUTHORITY_NAME)] {
+        folder.write_pair(file, &Authority::create(name, YEAR * 10).map_err(local)?)?;
     }
-    let steps: String = args
-        .replicas
-        .iter()
-        .map(|Replica { name, host, .. }| {
-            format!("Copy {shown}/{name} to {host}, and run `coordinator` in it.\n")
-        })
-        .collect();
+    folder.create_recovery_key()?;
+    for replica in &layout.hosts {
+        folder.prepare_replica(replica, &layout)?;
+    }
+    folder.change_layout(&layout, &layout, output)?;
     output.text(&format!(
-        "{steps}Then: . {shown}/operator/env && coordinator status\n\
-         Keep {shown}/ca away from the servers. You need it to renew their certificates within a year.\n"
+        "{}Keep {} away from the servers. You need it to renew their certificates within a year.\n\
+         Keep a second copy of it too: it is all that you need to recover the cluster from its storage nodes.\n",
+        folder.start_steps(&layout.hosts),
+        folder.shown("ca")
     ))
+}
+
+pub(super) fn add(
+    HostsArgs { replicas, folder }: &HostsArgs,
+    output: &mut Output<'_>,
+) -> Result<(), CliError> {
+    let earlier = folder.layout()?;
+    let replicas: Vec<_> = replicas.iter().map(|host| earlier.resolve(host)).collect();
+    let mut layout = earlier.clone();
+    layout.hosts.extend(
+        replicas
+            .iter()
+            .filter(|host| !earlier.hosts.contains(host))
+            .cloned(),
+    );
+    for replica in &replicas {
+        folder.prepare_replica(replica, &layout)?;
+    }
+    folder.change_layout(&earlier, &layout, output)?;
+    output.text(&folder.start_steps(&replicas))?;
+
+    if layout.postgres {
+        return Ok(());
+    }
+    if earlier.hosts.iter().all(|host| replicas.contains(host)) {
+        output.note("if no replica has its data, they form an empty cluster; use `coordinator backup recover` instead");
+    } else if layout.hosts != earlier.hosts {
+        output.text(UPDATE_OTHERS)?;
+    }
+    Ok(())
+}
+
+const UPDATE_OTHERS: &str = "Give the other replicas the new cluster.replicas and cluster.peers from the config.yaml in their folders.\n\
+    They need these to find the cluster if they ever lose their data.\n";
+
+pub(super) fn forget(
+    HostsArgs { replicas, folder }: &HostsArgs,
+    output: &mut Output<'_>,
+) -> Result<(), CliError> {
+    let earlier = folder.layout()?;
+    let names = |layout: &Layout| {
+        layout
+            .hosts
+            .iter()
+            .map(|host| host.name.as_str())
+            .collect::<Vec<_>>()
+            .join(", ")
+    };
+    let mut layout = earlier.clone();
+    for replica in replicas {
+        if !earlier.hosts.iter().any(|known| known.is_same(replica)) {
+            let listed = names(&earlier);
+            return Err(CliError::NotFound(format!(
+                "{} lists only {listed}, not {}",
+                folder.shown("ca"),
+                replica.name
+            )));
+        }
+        layout.hosts.retain(|known| !known.is_same(replica));
+    }
+    folder.change_layout(&earlier, &layout, output)?;
+    output.text(&format!("{} now lists {}.\n", folder.shown("ca"), names(&layout)))?;
+    if layout.postgres {
+        Ok(())
+    } else {
+        output.text(UPDATE_OTHERS)
+    }
 }

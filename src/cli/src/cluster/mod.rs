@@ -1,6 +1,11 @@
 //! `coordinator cluster`: shows and changes the replicas of the coordinator.
 
+mod authorities;
+mod complete;
+mod dependents;
+mod folder;
 mod init;
+mod layout;
 mod status;
 mod watch;
 
@@ -16,6 +21,9 @@ use crate::exit::CliError;
 use crate::session::Session;
 use crate::values;
 
+use dependents::Removal;
+pub use folder::ClusterFolder;
+pub use layout::{Host, Layout};
 pub(crate) use status::render;
 
 /// Show and change the replicas of the coordinator
@@ -31,6 +39,22 @@ pub(crate) struct ClusterCommand {
 pub(crate) enum ClusterAction {
     /// Write the certificates and the configuration of a new protected cluster, and credentials for its operator
     Init(init::InitArgs),
+    /// Write the folder of a further or replacement replica from cluster/ca. It joins when you start it
+    Add(init::HostsArgs),
+    /// Drop removed replicas from cluster/ca and from the files that were written from it. The running cluster does not change
+    Forget(init::HostsArgs),
+    /// Add the node CA, a recovery key and the list of replicas to a cluster/ca from before 0.19
+    Complete(complete::CompleteArgs),
+    /// Create successors of both CAs, and new certificates for the replicas and the operator. The old CAs stay trusted
+    ReplaceCa(ClusterFolder),
+    /// Remove the old CAs from the files after `replace-ca`, unless anything still depends on them
+    RetireCa {
+        #[command(flatten)]
+        folder: ClusterFolder,
+        /// Continue in spite of the warnings
+        #[arg(long)]
+        force: bool,
+    },
     /// Show the replicas, the leader, and how many replicas may fail
     Status {
         /// Refresh the status until interrupted, even while no replica responds
@@ -51,6 +75,9 @@ pub(crate) enum ClusterAction {
         /// Name of the replica
         #[arg(value_parser = values::id)]
         name: String,
+        /// Continue although storage nodes may know no other replica
+        #[arg(long)]
+        force: bool,
     },
     /// Apply the responding replica's settings that control how data is kept, without waiting for the others
     ApplySettings,
@@ -61,6 +88,9 @@ pub(crate) enum ClusterAction {
         /// Number of voting replicas
         #[arg(value_parser = clap::value_parser!(u16).range(1..=99))]
         replicas: u16,
+        /// Continue although storage nodes may know no other replica
+        #[arg(long)]
+        force: bool,
     },
 }
 
@@ -68,7 +98,7 @@ impl ClusterCommand {
     /// Returns the client options. `--watch` shortens the timeout, so that an outage is visible soon.
     pub(crate) fn client(&self) -> ClientArgs {
         let mut client = self.client.clone();
-        if matches!(self.action, ClusterAction::Init(_)) {
+        if self.action.only_writes_files() {
             // The environment may name the files that it is about to write.
             client.credentials = CredentialArgs::default();
         }
@@ -85,6 +115,13 @@ impl ClusterCommand {
 }
 
 impl ClusterAction {
+    const fn only_writes_files(&self) -> bool {
+        matches!(
+            self,
+            Self::Init(_) | Self::Add(_) | Self::Forget(_) | Self::Complete(_) | Self::ReplaceCa(_)
+        )
+    }
+
     /// Runs the subcommand.
     ///
     /// # Errors
@@ -92,7 +129,12 @@ impl ClusterAction {
     pub(crate) async fn run(self, session: &mut Session<'_>) -> Result<(), CliError> {
         let api = session.api();
         match self {
-            Self::Init(args) => init::run(&args, &mut session.output),
+            Self::Init(args) => init::init(args, &mut session.output),
+            Self::Add(args) => init::add(&args, &mut session.output),
+            Self::Forget(args) => init::forget(&args, &mut session.output),
+            Self::Complete(args) => complete::run(&args, &mut session.output),
+            Self::ReplaceCa(folder) => authorities::replace(&folder, &mut session.output),
+            Self::RetireCa { folder, force } => authorities::retire(&folder, force, session).await,
             Self::Status { watch: false, .. } => {
                 session.show(api.cluster_status(), |status| render(&status)).await
             }
@@ -108,7 +150,8 @@ impl ClusterAction {
                 let render = |response: Success| display::outcome(response.message, default);
                 session.show(api.transfer_leader(name.as_deref()), render).await
             }
-            Self::Remove { name } => {
+            Self::Remove { name, force } => {
+                dependents::check(Removal::Named(&name), force, session).await?;
                 let default = || format!("{name} was removed");
                 let render = |response: Success| display::outcome(response.message, default);
                 session.show(api.remove_member(&name), render).await
@@ -123,7 +166,8 @@ impl ClusterAction {
                 let render = |done: Success| display::text(&done.message) + "\n";
                 session.show(session.api().verify_cluster(), render).await
             }
-            Self::Resize { replicas } => {
+            Self::Resize { replicas, force } => {
+                dependents::check(Removal::AllBut(replicas), force, session).await?;
                 let default = || format!("the cluster will have {replicas} voting replicas");
                 let render = |response: Success| display::outcome(response.message, default);
                 session.show(api.resize_cluster(replicas), render).await

@@ -26,7 +26,7 @@ pub(crate) fn render(status: &ClusterStatus) -> String {
             "Applied",
             format!("{} of {}", status.applied_index, status.commit_index),
         ),
-        ("Failure tolerance", replicas(status.failure_tolerance)),
+        ("Failure tolerance", tolerance(status)),
     ];
     if status.data_version > 0 {
         let upgrade = status.upgrade.as_deref().map(display::text);
@@ -140,6 +140,17 @@ fn leader_line(leader: Option<&str>, address: Option<&str>) -> String {
         (Some(leader), Some(address)) => {
             format!("{}, gRPC at {}", display::text(leader), display::text(address))
         }
+    }
+}
+
+fn tolerance(status: &ClusterStatus) -> String {
+    let of_quorum = replicas(status.failure_tolerance);
+    match status.node_failure_tolerance {
+        Some(count) => format!(
+            "{}, because storage nodes may know too few replicas; the quorum tolerates {of_quorum}",
+            replicas(count)
+        ),
+        None => of_quorum,
     }
 }
 

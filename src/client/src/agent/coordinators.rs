@@ -39,6 +39,8 @@ pub type GrpcClient =
 #[derive(Debug)]
 pub struct Coordinators {
     clients: Vec<GrpcClient>,
+    /// Address of each client.
+    uris: Vec<Uri>,
     token: Option<Token>,
     /// Position of the one that answered last.
     preferred: AtomicUsize,
@@ -77,6 +79,7 @@ impl Coordinators {
         Ok(Self {
             clients: clients.collect(),
             token: credentials.token.clone(),
+            uris: uris.to_vec(),
             preferred: AtomicUsize::new(0),
         })
     }
@@ -93,6 +96,7 @@ impl Coordinators {
                 .map(|uri| GrpcClient::with_origin(service.clone(), uri.clone()))
                 .collect(),
             token: None,
+            uris: uris.to_vec(),
             preferred: AtomicUsize::new(0),
         }
     }
@@ -113,11 +117,8 @@ impl Coordinators {
         let deadline = Instant::now() + TIMEOUT;
         loop {
             let (position, client) = self.client();
-            let mut request = self.request(message.clone());
-            request.set_timeout(ATTEMPT_TIMEOUT);
-            let sent = timeout(ATTEMPT_TIMEOUT, send(client, request)).await;
-            let error = match sent.unwrap_or_else(|_| Err(Status::cancelled("Timeout expired"))) {
-                Ok(response) => return Ok(response.into_inner()),
+            let error = match attempt(send(client, self.timed_request(message.clone()))).await {
+                Ok(response) => return Ok(response),
                 Err(error) => error,
             };
             if !is_temporary(&error) || is_too_large(&error) || Instant::now() + RETRY_DELAY >= deadline {
@@ -126,6 +127,34 @@ impl Coordinators {
             self.avoid(position);
             sleep(RETRY_DELAY).await;
         }
+    }
+
+    /// Sends a message to the preferred coordinator, without another attempt.
+    ///
+    /// # Errors
+    /// Those of the attempt.
+    pub async fn call_once<M, R, F>(
+        &self,
+        message: M,
+        send: impl Fn(GrpcClient, Request<M>) -> F,
+    ) -> Result<R, Status>
+    where
+        F: Future<Output = Result<Response<R>, Status>>,
+    {
+        attempt(send(self.client().1, self.timed_request(message))).await
+    }
+
+    fn timed_request<M>(&self, message: M) -> Request<M> {
+        let mut request = self.request(message);
+        request.set_timeout(ATTEMPT_TIMEOUT);
+        request
+    }
+
+    /// Returns the addresses in the order in which they are tried now.
+    pub fn uris(&self) -> Vec<Uri> {
+        let mut uris = self.uris.clone();
+        uris.rotate_left(self.preferred.load(Ordering::Relaxed) % self.uris.len());
+        uris
     }
 
     /// Returns the preferred client, with its position.
@@ -158,6 +187,12 @@ impl Coordinators {
         }
         request
     }
+}
+
+async fn attempt<R>(sending: impl Future<Output = Result<Response<R>, Status>>) -> Result<R, Status> {
+    let sent = timeout(ATTEMPT_TIMEOUT, sending).await;
+    sent.unwrap_or_else(|_| Err(Status::cancelled("Timeout expired")))
+        .map(Response::into_inner)
 }
 
 /// Repeats a step of the registration until it succeeds.

@@ -27,10 +27,8 @@ pub use super::rules::{
 };
 pub use super::spool::{Spool, SpoolError};
 use super::suspects::Suspects;
-use crate::{
-    Access, Api, Client, ClientError, ClientFiles, EncryptionKey, Endpoints, Files, NodeClient, Token,
-    TransferError,
-};
+use crate::replicas::Replicas;
+use crate::{Api, ClientError, EncryptionKey, Endpoints, Files, NodeClient, Token, TransferError};
 
 /// Outlasts an election, and ends before callers usually give up.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -46,6 +44,7 @@ pub(super) struct Relayed {
 /// Connections without credentials, which all callers share.
 pub struct Relay {
     files: Files,
+    replicas: Replicas,
     common: Relayed,
 }
 
@@ -63,14 +62,13 @@ impl Relay {
         allows_plain: bool,
         zone: Option<String>,
     ) -> Result<Self, ClientError> {
-        let trusted = ClientFiles { ca, identity: None };
-        let client = Client::with_access(
-            endpoints,
-            user_agent,
-            Access::new(&trusted, None).map_err(ClientError::Tls)?,
+        let replicas = Replicas::new(endpoints, user_agent, ca)?;
+        let files = Files::new(
+            replicas.client(),
+            NodeClient::with_tls(user_agent, replicas.tls())?,
         );
-        let files = Files::new(Arc::new(client), NodeClient::new(user_agent, &trusted, None)?);
         Ok(Self {
+            replicas,
             files: files
                 .with_timeout(TIMEOUT)
                 .with_encryption(keys)
@@ -80,9 +78,14 @@ impl Relay {
         })
     }
 
+    /// Learns new replicas and CAs for ever. Returns at once without TLS.
+    pub async fn follow_cluster(&self) {
+        self.replicas.follow().await;
+    }
+
     /// Checks that a replica is healthy.
     pub async fn probe(&self, timeout: Duration) -> Result<(), ClientError> {
-        self.files.client.probe(timeout).await
+        self.replicas.client().probe(timeout).await
     }
 
     /// Acts with a token. Coordinators that trust this host as a proxy log the address.
@@ -96,7 +99,7 @@ impl Relay {
                 has_token: token.is_some(),
                 ..self.common.clone()
             }),
-            client: Arc::new(self.files.client.for_caller(headers)),
+            client: Arc::new(self.replicas.client().for_caller(headers)),
             nodes: Arc::new(self.files.nodes.for_caller(token)),
             ..self.files.clone()
         })

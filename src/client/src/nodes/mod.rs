@@ -135,6 +135,15 @@ impl NodeClient {
         Ok(Self::with_http(http, Pass::Legacy { certified, token }))
     }
 
+    /// Creates a client without credentials.
+    pub(crate) fn with_tls(user_agent: &str, tls: ClientConfig) -> Result<Self, ClientError> {
+        let http = Http {
+            client: http_client(user_agent, tls)?,
+            transport: None,
+        };
+        Ok(Self::with_http(http, Pass::NONE))
+    }
+
     fn with_http(http: Http, pass: Pass) -> Self {
         Self {
             http,

@@ -40,6 +40,9 @@ pub(crate) enum AppError {
     /// The settings for backups are invalid.
     #[error(transparent)]
     Backup(#[from] zephyrfs_service::backups::BackupError),
+    /// The key for backups on nodes cannot be read.
+    #[error("backup.recovery_key_file: {0}")]
+    RecoveryKey(zephyrfs_client::TransferError),
     /// The provider of tokens cannot be used.
     #[error(transparent)]
     Provider(#[from] zephyrfs_api::auth::ProviderError),

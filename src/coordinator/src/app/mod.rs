@@ -26,6 +26,7 @@ use zephyrfs_server::program::{self, Threads};
 use crate::PROGRAM;
 use crate::config::{self, ConfigArgs, IGNORED_URL, Loaded, Sources};
 use error::AppError;
+pub(crate) use tls::Tls;
 
 /// Runs the server until a signal stops it.
 pub(crate) fn run(args: &ConfigArgs, signals: SignalThread) -> ExitCode {

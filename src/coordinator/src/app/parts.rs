@@ -18,22 +18,25 @@ use zephyrfs_core::Engine;
 use zephyrfs_core::upgrade::UpgradeGate;
 use zephyrfs_raft::{Files, StartError, serve_peers};
 use zephyrfs_server::http;
-use zephyrfs_service::backups::BackupSettings;
 use zephyrfs_service::jobs::{Jobs, ScheduledBackups, UpgradeBackup};
 use zephyrfs_service::{IdSource, Service};
 use zephyrfs_tls::Port;
 
 use super::descriptors::ConnectionLimits;
 use super::error::AppError;
+use super::listeners::BoundPorts;
 use super::opened::OpenedEngine;
 use super::start_report::report_start;
 use super::task_groups::TaskGroups;
 use super::tls::Tls;
-use super::{disk_space, memory, origin, settings};
+use super::{disk_space, memory, settings};
 use crate::config::{AuthMode, Config, DatabaseEngine};
 
 /// Time for a new connection to the peer port to send the HTTP/2 preface.
 const PEER_PREFACE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Interval at which the announcements of the replicas are read.
+const DIRECTORY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The state that the parts share.
 pub(super) struct Parts<'c> {
@@ -161,30 +164,31 @@ impl<'c> Parts<'c> {
     }
 
     /// Creates the service, and starts the tasks that its requests need.
-    pub(super) async fn start_service(&self, engine: &Arc<dyn Engine>) -> Result<Arc<Service>, AppError> {
+    pub(super) async fn start_service(
+        &self,
+        engine: &Arc<dyn Engine>,
+        ports: BoundPorts,
+    ) -> Result<Arc<Service>, AppError> {
         let config = self.config;
-        let backups = BackupSettings {
-            location: config.backup_location(),
-            origins: origin::origins(config),
-            is_group_readable: config.backup.group_readable,
-        };
         let service = Arc::new(Service::new(
             Arc::clone(engine),
             settings::limits(config),
             settings::service(config),
-            backups,
+            settings::backups(config)?,
             IdSource::random(),
             self.metrics.commands(),
         ));
         self.gate.read_tokens_from(Arc::clone(&service));
         self.tls.update_revocations(&service).await;
-        self.follow_credentials(Arc::clone(&service));
+        self.follow_credentials(Arc::clone(&service), ports);
         self.metrics.observe_service(&service)?;
         self.record_heartbeats(Arc::clone(&service));
         Ok(service)
     }
 
-    fn follow_credentials(&self, service: Arc<Service>) {
+    fn follow_credentials(&self, service: Arc<Service>, ports: BoundPorts) {
+        let addresses = settings::own_addresses(self.config, ports);
+        let lifecycle = self.lifecycle.clone();
         let gate = self.gate.clone();
         let tls = self.tls.clone();
         self.tasks
@@ -193,7 +197,8 @@ impl<'c> Parts<'c> {
                 tokio::join!(
                     gate.clone().refresh_keys(),
                     tls.follow_revocations(&service, &gate),
-                    tls.follow_certificates(&service)
+                    tls.follow_certificates(&service, &addresses),
+                    follow_directory(&service, &lifecycle)
                 );
             });
     }
@@ -281,6 +286,11 @@ impl<'c> Parts<'c> {
                     access.keep_key_published().await;
                 });
         }
+        let node_backups = Arc::clone(&service.node_backups);
+        self.tasks.background.supervise(
+            "backups on nodes",
+            move || async move { node_backups.run().await },
+        );
         jobs.start(UpgradeBackup::new(Arc::clone(&service.backups), upgrade_gate));
         if !config.backup.interval.is_zero() {
             jobs.start(ScheduledBackups::new(
@@ -291,6 +301,21 @@ impl<'c> Parts<'c> {
             ));
         }
         Ok(())
+    }
+}
+
+/// Keeps the directory current, and this replica out of service while its CA of joined nodes is the wrong one.
+async fn follow_directory(service: &Service, lifecycle: &Lifecycle) {
+    loop {
+        if let Err(error) = service.directory.refresh().await {
+            tracing::debug!(%error, "Cannot update the directory");
+        }
+        let reason = service.access.node_ca_conflict();
+        if reason.is_some() && lifecycle.obstacle().is_none() {
+            tracing::error!(reason, "This replica is not ready");
+        }
+        lifecycle.set_obstacle(reason);
+        tokio::time::sleep(DIRECTORY_INTERVAL).await;
     }
 }
 

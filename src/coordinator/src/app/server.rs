@@ -50,7 +50,7 @@ pub(super) async fn run(config: &Config, mut signals: SignalThread) -> Result<()
     signals.take_over();
     parts.serve_peers(listeners.peers, &opened);
     parts.watch_engine(&opened)?;
-    let service = parts.start_service(&engine).await?;
+    let service = parts.start_service(&engine, ports).await?;
     let jobs = Jobs::new(opened.engine(), parts.tasks.background.stop_token());
     parts.watch_memory();
 

@@ -7,6 +7,7 @@ use zephyrfs_api::BodyMemory;
 use zephyrfs_api::auth::{AuthMode, Gate, Provider, ProviderOptions, TrustedProxies};
 use zephyrfs_api::metrics::{AccessMetrics, DatabaseMetrics, Metrics, WriteStages};
 use zephyrfs_api::{grpc, rest};
+use zephyrfs_client::read_key;
 use zephyrfs_core::encoding::Version;
 use zephyrfs_core::upgrade::UpgradeGate;
 use zephyrfs_postgres::PasswordFile;
@@ -14,14 +15,15 @@ use zephyrfs_raft::{
     Clock, Files, Formation, Grpc, NoTransport, Options, Peer, StartError, Threads, Timing, Transport,
 };
 use zephyrfs_server::http::{AllowedHosts, ServerOptions};
-use zephyrfs_service::{Limits, Settings};
+use zephyrfs_service::backups::{BackupSettings, NodeBackupSettings};
+use zephyrfs_service::{Limits, OwnAddresses, Settings};
 use zephyrfs_tls::{Acceptor, Port};
 
 use super::error::AppError;
 use super::listeners::{BoundPorts, Listeners};
-use super::memory;
 use super::opened::Observed;
 use super::tls::Tls;
+use super::{memory, origin};
 use crate::config::{self, Config, DatabaseEngine, TlsMode};
 
 /// Interval at which applied rows are written to disk. After a crash, later changes are replayed from the log.
@@ -55,10 +57,10 @@ pub(super) fn raft_options(
         .cluster
         .advertised(ports.peers.unwrap_or(config.cluster.peer_port));
     let client_address = client_address(&address, ports.grpc);
-    let transport: Arc<dyn Transport> = if config.cluster.is_single_replica() {
-        Arc::new(NoTransport)
-    } else {
+    let transport: Arc<dyn Transport> = if config.has_peers() {
         Arc::new(tls.connector().map_or_else(Grpc::default, Grpc::encrypted))
+    } else {
+        Arc::new(NoTransport)
     };
     let disk = Files::new(config.database_path()).map_err(StartError::from)?;
     Ok(Options {
@@ -89,10 +91,10 @@ pub(super) fn raft_options(
             flush: STATE_FLUSH_INTERVAL,
             snapshot_every: config.raft.snapshot_every,
             // Without other replicas, old log entries are not needed.
-            keep_entries: if config.cluster.is_single_replica() {
-                0
-            } else {
+            keep_entries: if config.has_peers() {
                 config.raft.keep_entries
+            } else {
+                0
             },
             upgrade_after: config.cluster.upgrade_after,
             upgrade_gate,
@@ -149,7 +151,53 @@ pub(super) fn limits(config: &Config) -> Limits {
 pub(super) fn service(config: &Config) -> Settings {
     Settings {
         legacy_node_access: config.auth.legacy_node_access,
+        node_backup_interval: config
+            .backup
+            .recovery_key_file
+            .is_some()
+            .then_some(config.backup.node_interval),
         ..config.coordinator
+    }
+}
+
+/// Returns the settings of backups, and reads the recovery key.
+pub(super) fn backups(config: &Config) -> Result<BackupSettings, AppError> {
+    let key = config
+        .backup
+        .recovery_key_file
+        .as_deref()
+        .map(read_key)
+        .transpose()
+        .map_err(AppError::RecoveryKey)?;
+    Ok(BackupSettings {
+        location: config.backup_location(),
+        origins: origin::origins(config),
+        is_group_readable: config.backup.group_readable,
+        on_nodes: key.map(|key| NodeBackupSettings {
+            key,
+            scratch: config.scratch_path(),
+        }),
+    })
+}
+
+/// Returns the addresses that this replica announces to nodes and gateways.
+pub(super) fn own_addresses(config: &Config, ports: BoundPorts) -> OwnAddresses {
+    let cluster = &config.cluster;
+    // The default for a single replica is a loopback address, which means another machine to each node.
+    let for_peers = cluster
+        .advertise
+        .as_ref()
+        .map_or_else(|| format!("{}:0", cluster.name), ToString::to_string);
+    OwnAddresses {
+        name: cluster.name.clone(),
+        grpc: client_address(&for_peers, ports.grpc),
+        public: config
+            .grpc
+            .public_addresses
+            .iter()
+            .map(ToString::to_string)
+            .collect(),
+        rest_port: ports.rest,
     }
 }
 

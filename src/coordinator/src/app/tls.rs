@@ -7,7 +7,7 @@ use zephyrfs_api::auth::Gate;
 use zephyrfs_api::metrics::CertificateMetrics;
 use zephyrfs_runtime::{Throttle, clock};
 use zephyrfs_server::CertificateReloader;
-use zephyrfs_service::{Joining, Service};
+use zephyrfs_service::{Joining, OwnAddresses, Service};
 use zephyrfs_tls::joined::NodeAuthority;
 use zephyrfs_tls::{
     Acceptor, Certificates, Connector, Expiry, Failures, Port, TlsError, TlsFiles, Usage, Validity,
@@ -29,7 +29,7 @@ const WARN_INTERVAL: Duration = Duration::from_hours(24);
 
 /// Encryption of this replica.
 #[derive(Clone)]
-pub(super) struct Tls {
+pub(crate) struct Tls {
     /// `None` if all connections are plain.
     certificates: Option<Certificates>,
     accepts_plain: bool,
@@ -40,7 +40,7 @@ pub(super) struct Tls {
 
 impl Tls {
     /// Loads the configured certificates.
-    pub(super) fn load(config: &Config) -> Result<Self, AppError> {
+    pub(crate) fn load(config: &Config) -> Result<Self, AppError> {
         let tls = &config.tls;
         let certificates = match (&tls.cert_file, &tls.key_file) {
             (Some(certificate), Some(key)) if tls.mode != TlsMode::Off => {
@@ -74,7 +74,7 @@ impl Tls {
     }
 
     /// Returns what accepts the connections of a port.
-    pub(super) fn acceptor(&self, port: Port) -> Acceptor {
+    pub(crate) fn acceptor(&self, port: Port) -> Acceptor {
         match &self.certificates {
             Some(certificates) => Acceptor::encrypted(port, certificates.clone(), self.accepts_plain)
                 .limited(Arc::clone(&self.failures)),
@@ -109,8 +109,8 @@ impl Tls {
             .is_ok()
     }
 
-    /// Keeps the CA of joined nodes and the warnings about certificates current, for ever.
-    pub(super) async fn follow_certificates(&self, service: &Service) {
+    /// Keeps the CA of joined nodes, the announcement of this replica and the warnings about certificates current, for ever.
+    pub(super) async fn follow_certificates(&self, service: &Service, addresses: &OwnAddresses) {
         let mut node_ca: Option<Validity> = None;
         let log_throttle = Throttle::new(Duration::from_mins(10));
         while let Some(certificates) = &self.certificates {
@@ -124,6 +124,7 @@ impl Tls {
                 }
                 Ok(None) | Err(_) => {}
             }
+            service.directory.describe_replica(addresses, certificates);
             let warning = certificates
                 .expiry()
                 .warning()

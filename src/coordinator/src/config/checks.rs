@@ -79,6 +79,12 @@ pub(crate) fn check(config: &Config, effective: &EffectiveSettings) -> Result<()
             "cluster.peers",
         ),
         (
+            !cluster.can_grow || !alone || cluster.advertise.is_some(),
+            "cluster.can_grow",
+            "needs",
+            "cluster.advertise",
+        ),
+        (
             is_plain || tls.cert_file.is_some(),
             "tls.mode",
             "needs",

@@ -58,7 +58,8 @@ pub(crate) struct Config {
 impl Config {
     /// Returns true if this replica listens for others. PostgreSQL instances communicate through the database instead.
     pub(crate) fn has_peers(&self) -> bool {
-        self.database.engine == DatabaseEngine::Redb && !self.cluster.is_single_replica()
+        self.database.engine == DatabaseEngine::Redb
+            && (self.cluster.can_grow || !self.cluster.is_single_replica())
     }
 
     /// Returns the path of the embedded database. A relative path is below the data directory.
@@ -69,6 +70,14 @@ impl Config {
             .components()
             .filter(|part| *part != Component::CurDir);
         self.data_path.join(below.collect::<PathBuf>())
+    }
+
+    /// Returns the directory for large temporary files. With PostgreSQL, an instance may have no data directory.
+    pub(crate) fn scratch_path(&self) -> PathBuf {
+        match (self.database.engine, self.database_path().parent()) {
+            (DatabaseEngine::Redb, Some(directory)) => directory.to_owned(),
+            _ => std::env::temp_dir(),
+        }
     }
 
     /// Returns the place of backups. A relative directory is below the data directory.
@@ -132,7 +141,7 @@ section! {
     pub(crate) struct Grpc("grpc") {
         /// port of the gRPC API; 0 picks a free port (for tests)
         port: u16 = default("8080", Kind::Port).env("GRPC_PORT").flag("grpc-port"),
-        /// comma-separated `host:port` at which storage nodes reach the replicas, for invitations
+        /// comma-separated `host:port` at which storage nodes reach the replicas; each replica announces those that its certificate names
         public_addresses: Vec<HostPort> = optional(Kind::Addresses).env("GRPC_PUBLIC_ADDRESSES"),
         /// IP address on which the gRPC API listens
         listen_address: Option<IpAddr> = optional(Kind::IpAddress).derived("all addresses"),
@@ -174,6 +183,8 @@ section! {
         peers: Vec<HostPort> = optional(Kind::Addresses).env("CLUSTER_PEERS"),
         /// port for Raft and for requests forwarded between replicas; 0 picks a free port (for tests)
         peer_port: u16 = default("8092", Kind::Port).env("PEER_PORT"),
+        /// listen for other replicas even without `cluster.peers`, so that further ones can join a single replica
+        can_grow: bool = default("false", Kind::Boolean).env("CLUSTER_CAN_GROW"),
         /// IP address on which this replica listens for the others
         listen_address: Option<IpAddr> = optional(Kind::IpAddress).derived("all addresses"),
         /// address at which the other replicas reach this one
@@ -249,6 +260,10 @@ section! {
         keep: usize = default("7", count(1, 100_000)).env("BACKUP_KEEP"),
         /// let the group read the backup directory and its backups, for a backup agent
         group_readable: bool = default("false", Kind::Boolean).env("BACKUP_GROUP_READABLE"),
+        /// file from `coordinator key create`, the same on all replicas; with it, three storage nodes keep encrypted backups
+        recovery_key_file: Option<PathBuf> = optional(Kind::Path).env("BACKUP_RECOVERY_KEY_FILE"),
+        /// interval of backups on storage nodes while files change; above 512 KiB, it grows with the size of the backup, up to a day
+        node_interval: Duration = default("5m", duration(ms(1_000), MONTH)),
     }
 }
 

@@ -31,7 +31,7 @@ use settings::ConfigCommand;
 /// ZephyrFS coordinator: server and command-line client
 ///
 /// Starts the server if no command is given. Commands call the REST API of any running replica, except `config`, `cert`,
-/// `health`, `recover`, `export`, `import`, `backup list`, `backup restore`, `completions` and `man-pages`.
+/// `health`, `recover`, `export`, `import`, `backup list`, `backup restore`, `backup recover`, `completions` and `man-pages`.
 #[derive(Parser)]
 #[command(name = "coordinator", version, args_conflicts_with_subcommands = true, after_help = exit::EXIT_CODES)]
 struct Cli {
@@ -116,6 +116,9 @@ async fn execute(tool: Tool, streams: Streams<'_>) -> Result<(), CliError> {
             BackupAction::List(command) => {
                 let mut output = Output::new(streams, command.output);
                 command.run(&mut output).await
+            }
+            BackupAction::Recover(command) => {
+                Box::pin(command.run(&mut Output::new(streams, Some(Format::Table)))).await
             }
             BackupAction::Restore(command) => {
                 command.run(&mut Output::new(streams, Some(Format::Table))).await

@@ -62,6 +62,21 @@ pub enum TokenChange {
     },
 }
 
+impl TokenChange {
+    /// Creates a row that replicas keep for themselves. It has neither a secret nor a role.
+    pub const fn note(name: String, kind: TokenKind, valid_for: Option<Millis>) -> Self {
+        Self::Create {
+            name,
+            role: String::new(),
+            digest: Fingerprint::from_bytes([0; 32]),
+            valid_for,
+            node: None,
+            prefixes: Vec::new(),
+            kind,
+        }
+    }
+}
+
 impl ChangeToken {
     pub(super) fn reads(&self) -> ReadSet {
         let mut tokens = vec![self.token.clone()];

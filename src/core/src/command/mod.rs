@@ -22,6 +22,7 @@ mod policies;
 mod promote_file;
 mod record_heartbeats;
 mod record_inventory;
+mod record_knowledge;
 mod record_verifications;
 mod register_file;
 mod register_node;
@@ -58,6 +59,7 @@ pub use policies::{ApplyPolicies, ChangePolicy, MAX_POLICIES};
 pub use promote_file::PromoteFile;
 pub use record_heartbeats::{Heartbeat, RecordHeartbeats};
 pub use record_inventory::{HeldChunk, RecordInventory, ReportOrder};
+pub use record_knowledge::RecordKnowledge;
 pub use record_verifications::{RecordVerifications, Verification};
 pub use register_file::{BeginUpload, ChunkPlan, RegisterFile, Repeat};
 pub use register_node::RegisterNode;
@@ -168,6 +170,9 @@ pub enum Command {
     /// Copies, moves or joins files.
     #[serde(rename = "ComposeFile@15")]
     ComposeFile(ComposeFile),
+    /// Records which replicas, CAs and backup a node has.
+    #[serde(rename = "RecordKnowledge@16")]
+    RecordKnowledge(RecordKnowledge),
     /// Deletes a remembered request.
     #[cfg(test)]
     #[serde(rename = "ForgetRequest@17")]
@@ -211,6 +216,7 @@ impl Command {
             Self::DiscardFiles(command) => command.reads(),
             Self::ChangePolicy(_) => ChangePolicy::reads(),
             Self::ApplyPolicies(command) => command.reads(),
+            Self::RecordKnowledge(command) => command.reads(),
             #[cfg(test)]
             Self::ForgetRequest(command) => command.reads(),
         }
@@ -251,6 +257,7 @@ impl Command {
             Self::DiscardFiles(_) => "discard_files",
             Self::ChangePolicy(_) => "change_policy",
             Self::ApplyPolicies(_) => "apply_policies",
+            Self::RecordKnowledge(_) => "record_knowledge",
             #[cfg(test)]
             Self::ForgetRequest(_) => "forget_request",
         }
@@ -309,6 +316,7 @@ impl Command {
             Self::DiscardFiles(command) => command.decide(id, view, context),
             Self::ChangePolicy(command) => command.decide(id, view, context),
             Self::ApplyPolicies(command) => command.decide(view, context),
+            Self::RecordKnowledge(command) => command.decide(view),
             #[cfg(test)]
             Self::ForgetRequest(command) => Ok(command.decide(view)),
         }

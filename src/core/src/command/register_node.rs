@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::context::Context;
 use crate::effects::{Effects, Mutation};
+use crate::encoding::Version;
 use crate::id::NodeId;
 use crate::response::Response;
 use crate::row::capability::INCARNATION;
@@ -84,6 +85,9 @@ impl RegisterNode {
                 |node| self.disk_of(node, view, context),
             ),
         };
+        if context.version >= Version::DIRECTORY {
+            node.set_knowledge(known.and_then(|known| known.knowledge()).as_ref());
+        }
         // Its copies are recorded as missing already, so the next inventory would not reveal the loss again.
         if let Some(known) = registered.filter(|_| context.remembers_lost_disks() && node.kind().verifies()) {
             node.disk = node.disk.with_loss_of(&known.disk);

@@ -53,6 +53,12 @@ pub enum UpdateCluster {
     /// Sets [`ClusterRow::outage_ended_at`].
     #[serde(rename = "OutageEnded@15")]
     OutageEnded,
+    /// Sets [`ClusterRow::is_on_hold`].
+    #[serde(rename = "Hold@16")]
+    Hold,
+    /// Sets [`ClusterRow::backup_wanted_at`].
+    #[serde(rename = "WantBackup@16")]
+    WantBackup,
 }
 
 impl UpdateCluster {
@@ -103,6 +109,10 @@ impl UpdateCluster {
 
             Self::UpgradedWithoutBackup => row.upgraded_without_backup = Some(context.now),
             Self::OutageEnded => row.outage_ended_at = context.now,
+            Self::Hold => row.is_on_hold = true,
+            // Without a cluster id, a new row would look like a restored one.
+            Self::WantBackup if known.is_none() => return Effects::answer(Response::ClusterUpdated),
+            Self::WantBackup => row.backup_wanted_at = context.now,
             Self::PauseRepair(is_paused) => row.repair.is_paused = *is_paused,
             Self::ThrottleRepair(rate) => row.repair.rate = *rate,
             Self::ChangeSettings(settings) => {
@@ -121,7 +131,7 @@ impl UpdateCluster {
             Self::DeleteUnknown { until, by_operator } => {
                 if *by_operator {
                     row.unknown_kept_until = Timestamp::EPOCH;
-                    row.decided_at = context.now;
+                    row.record_decision(context.now);
                 }
                 if !row.needs_operator() && (*by_operator || !context.tracks_copies()) {
                     row.unknown_deletable_until = row.unknown_deletable_until.max(*until);
@@ -129,7 +139,7 @@ impl UpdateCluster {
             }
             Self::KeepUnknown { until } => {
                 row.unknown_kept_until = row.unknown_kept_until.max(*until);
-                row.decided_at = context.now;
+                row.record_decision(context.now);
             }
         }
         let has_changed = known.as_ref() != Some(&row);
@@ -195,6 +205,35 @@ mod tests {
             update(&mut world, delete(true)).unknown_kept_until,
             Timestamp::EPOCH
         );
+    }
+
+    #[test]
+    fn grace_periods_begin_only_after_a_decision_has_ended_the_hold() {
+        let until = Timestamp::EPOCH;
+        for decision in [
+            UpdateCluster::KeepUnknown { until },
+            UpdateCluster::DeleteUnknown {
+                until,
+                by_operator: true,
+            },
+        ] {
+            let mut world = World::with_nodes([]);
+            update(
+                &mut world,
+                UpdateCluster::Supervise {
+                    cluster_id: "a".to_owned(),
+                    settings: settings(3),
+                },
+            );
+            let held = update(&mut world, UpdateCluster::Hold);
+            let during = world.now();
+            assert!(!held.is_supervised_since_before(during, during));
+
+            let decided = update(&mut world, decision);
+            let after = world.now().plus(Millis::new(1));
+            assert!(!decided.is_supervised_since_before(during, after));
+            assert!(decided.is_supervised_since_before(after, after));
+        }
     }
 
     #[test]

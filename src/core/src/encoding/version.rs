@@ -27,6 +27,8 @@ impl Version {
 
     /// First version in which a change of attributes leaves a version, and in which versions can be purged.
     pub const ATTRIBUTES: Self = Self(16);
+    /// First version in which replicas announce themselves, and nodes keep backups.
+    pub const DIRECTORY: Self = Self(16);
 
     /// The newest version that this program supports.
     pub const NEWEST: Self = Self(16);

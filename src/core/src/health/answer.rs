@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::nodes::fails_self_test;
-use super::{CanRead, CanStore, MayFail};
+use super::{CanRead, CanStore, MayFail, SurvivingBackup};
 use crate::NodeMap;
 use crate::id::NodeId;
 use crate::units::ByteSize;
@@ -42,6 +42,8 @@ pub struct Answers {
     pub store: Answer<CanStore>,
     /// What may fail without making a file unreadable?
     pub may_fail: MayFail,
+    /// Which backup would survive the loss of all replicas?
+    pub backup: SurvivingBackup,
     /// Size of the files that fit with the best spread, for each number of copies that new files may want.
     pub room: BTreeMap<u32, ByteSize>,
 }

@@ -2,7 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use super::BackupFacts;
 use crate::NodeMap;
+use crate::directory::Directory;
+use crate::id::NodeId;
 use crate::placement::PlacementPolicy;
 use crate::repair::ChunkCounts;
 use crate::row::ClusterRow;
@@ -32,8 +35,12 @@ pub struct Facts<'a> {
     pub unknown_chunks: u64,
     /// The leader's disk is so full that it registers no files.
     pub is_leader_nearly_full: bool,
-    /// The last attempt at a scheduled backup failed.
-    pub backups_are_failing: bool,
+    /// The state of backups.
+    pub backups: BackupFacts,
+    /// The replicas that nodes should know.
+    pub directory: &'a Directory,
+    /// Nodes that called during a recovery, but were not in its backup.
+    pub later_nodes: &'a [NodeId],
     /// Reason why an external database takes no writes.
     pub database_problem: Option<&'a str>,
     /// The replicas have different rows, and no majority agrees.

@@ -4,6 +4,8 @@
 //! [`replica_problems`] judges the coordinator's own replicas, which needs neither a leader nor the list of nodes.
 
 mod answer;
+mod backups;
+mod directory;
 mod facts;
 mod files;
 mod nodes;
@@ -15,6 +17,7 @@ mod text;
 mod uploads;
 
 pub use answer::{Answer, Answers, Caveat, Grade};
+pub use backups::{BackupFacts, SurvivingBackup};
 pub use facts::{Counts, Facts, HealthSettings};
 pub use files::{CanRead, Doubt, MayFail};
 pub use nodes::is_nearly_full;
@@ -45,11 +48,14 @@ pub fn diagnose(facts: &Facts<'_>) -> Diagnosis {
     let nodes = nodes::assess(facts);
     let files = files::assess(facts, &nodes.doubted);
     let uploads = uploads::assess(facts);
+    let backup = backups::surviving(facts);
 
     let mut problems = cluster_problems(facts);
     problems.extend(nodes.problems);
     problems.extend(files::problems(facts));
     problems.extend(uploads.problem);
+    problems.extend(backups::problems(facts, &backup));
+    problems.extend(directory::problems(facts));
     problems.retain(|problem| problem.count > 0);
     problems.sort_by_key(|problem| problem.kind);
 
@@ -64,6 +70,7 @@ pub fn diagnose(facts: &Facts<'_>) -> Diagnosis {
         },
         may_fail: files.may_fail,
         room: uploads.room,
+        backup,
     };
     Diagnosis { problems, answers }
 }
@@ -84,9 +91,6 @@ fn cluster_problems(facts: &Facts<'_>) -> Vec<Problem> {
     }
     if facts.replicas_differ {
         problems.push(Problem::single(ProblemKind::ReplicasDiffer, Details::None));
-    }
-    if facts.backups_are_failing {
-        problems.push(Problem::single(ProblemKind::BackupsFailing, Details::None));
     }
     problems.push(Problem::of_chunks(
         ProblemKind::UnknownChunks,

@@ -1,6 +1,7 @@
 //! Conditions of the stored data and the storage nodes that need an operator.
 
 use super::Space;
+use crate::directory::NodeBehind;
 use crate::id::NodeId;
 use crate::repair::BrokenLink;
 
@@ -70,13 +71,19 @@ problem_kinds! {
     DiskLost, "disk_lost", Warning;
     ForeignNodes, "foreign_nodes", Warning;
     StateRestored, "state_restored", Warning;
+    NodesNotInBackup, "nodes_not_in_backup", Warning;
+    DeletionsOnHold, "deletions_on_hold", Warning;
     UnknownChunks, "unknown_chunks", Warning;
     NodesFull, "nodes_full", Warning;
     UploadsFail, "uploads_fail", Warning;
     SpaceLow, "space_low", Warning;
     DrainsBlocked, "drains_blocked", Warning;
     CertificatesExpire, "certificates_expire", Warning;
+    NodeCaDiffers, "node_ca_differs", Warning;
+    NodesBehind, "nodes_behind", Warning;
+    RecoveryKeysDiffer, "recovery_keys_differ", Warning;
     BackupsFailing, "backups_failing", Warning;
+    NoSurvivingBackup, "no_surviving_backup", Notice;
     NoUpgradeBackup, "no_upgrade_backup", Notice;
     TooFewNodes, "too_few_nodes", Notice;
     FilesDegraded, "files_degraded", Notice;
@@ -126,6 +133,12 @@ pub enum Details {
     },
     /// The affected nodes.
     Nodes(Vec<NodeId>),
+    /// The nodes that have not learned a change.
+    Behind(Vec<NodeBehind>),
+    /// Names of the affected replicas.
+    Replicas(Vec<String>),
+    /// Names of the replicas, each with the id of its recovery key.
+    Keys(Vec<(String, Option<String>)>),
     /// Nodes that keep failing to read from others, ordered by witness and cause.
     Links(Vec<BrokenLink>),
     /// The expiring certificates.

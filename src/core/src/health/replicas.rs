@@ -39,7 +39,7 @@ pub enum ReplicaProblem {
     Silent {
         /// Their names.
         names: Vec<String>,
-        /// Number of further replicas that can fail without an outage.
+        /// Number of further replicas that can fail without losing the quorum.
         tolerance: u32,
     },
     /// There is a leader, but this replica is not ready, for this reason.

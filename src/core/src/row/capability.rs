@@ -8,6 +8,10 @@ use std::collections::BTreeMap;
 pub const CHUNKS_HTTP: &str = "chunks-http";
 /// The node executes tasks to verify copies.
 pub const VERIFIES: &str = "verifies";
+/// The node learns the replicas and the CAs, and keeps backups.
+pub const FOLLOWS: &str = "follows-cluster";
+/// Set by the coordinator for a node that has joined with an invitation. Others take this name from `zephyrfs_tls::joined`.
+pub const JOINED: &str = "joined-by-invitation";
 /// Random id of the node's process.
 pub const INCARNATION: &str = "incarnation";
 /// Number of this registration among those of the process.

@@ -52,6 +52,13 @@ pub struct ClusterRow {
     /// `None` until the first supervision in data version 15.
     #[serde(default, rename = "history@15")]
     pub history: Option<History>,
+    /// The state was recovered from a node, so its policies and settings may be outdated. Trimming, expiry and garbage collection
+    /// wait until an operator decides.
+    #[serde(default, rename = "is_on_hold@16")]
+    pub is_on_hold: bool,
+    /// Backups on nodes from before this time are replaced soon, because they lack a revocation or an operator has asked for it.
+    #[serde(default, rename = "backup_wanted_at@16")]
+    pub backup_wanted_at: Timestamp,
 }
 
 /// Limits of an operator on repair.
@@ -140,7 +147,10 @@ impl ClusterRow {
 
     /// Returns true if the cluster was supervised without a long pause from before `since` until `now`.
     pub fn is_supervised_since_before(&self, since: Timestamp, now: Timestamp) -> bool {
-        !self.was_restored && self.supervised_since < since && now.since(self.supervised_at) <= MAX_PAUSE
+        !self.was_restored
+            && !self.is_on_hold
+            && self.supervised_since < since
+            && now.since(self.supervised_at) <= MAX_PAUSE
     }
 
     /// Returns the time since when a chunk is unknown; `None` if a file certainly referenced it until it was deleted.
@@ -173,6 +183,15 @@ impl ClusterRow {
     pub fn may_tell_deletion(&self, cluster_id: &str, planned_at: Timestamp) -> bool {
         let is_certain = planned_at > self.restored_at || self.unknown_deletable_until >= self.restored_at;
         self.cluster_id == cluster_id && !self.was_restored && is_certain
+    }
+
+    /// Records a decision of an operator. It ends a hold, after which grace periods begin again.
+    pub(crate) const fn record_decision(&mut self, now: Timestamp) {
+        self.decided_at = now;
+        if self.is_on_hold {
+            self.is_on_hold = false;
+            self.supervised_since = now;
+        }
     }
 
     /// Returns true if an operator has to decide for the first time since the state was restored.

@@ -5,6 +5,7 @@
 
 pub mod capability;
 
+mod announcement;
 mod beat;
 mod chunk;
 mod chunk_size;
@@ -14,6 +15,7 @@ mod disk;
 mod drain;
 mod file;
 mod history;
+mod knowledge;
 mod metadata;
 mod node;
 mod packed_chunk;
@@ -28,6 +30,7 @@ mod usage;
 use serde::{Deserialize, Serialize};
 
 pub use crate::status::{NodeStatus, ParseStatusError};
+pub use announcement::Announcement;
 pub use beat::{HeartbeatRow, NodeStats};
 pub use capability::{DiskFault, NodeKind};
 pub use chunk::{ChunkCopy, ChunkRow, CopyState};
@@ -37,6 +40,7 @@ pub use disk::{DiskEvidence, DiskState};
 pub use drain::{AfterDrain, Drain};
 pub use file::{Attributes, Fate, FileChunk, FileKind, FileRow, Provenance, content_size, is_encrypted};
 pub use history::History;
+pub use knowledge::{KeptBackup, Knowledge};
 pub use metadata::Metadata;
 pub use node::{DesiredState, NodeRow, ObservedState};
 pub use packed_chunk::PackedChunk;

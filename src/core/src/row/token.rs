@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Fingerprint;
+use super::{Announcement, Fingerprint};
 use crate::id::NodeId;
 use crate::units::Timestamp;
 
@@ -60,9 +60,31 @@ pub enum TokenKind {
     /// A replica's report that a certificate expires soon. `name` has the text.
     #[serde(rename = "ExpiringCertificate@15")]
     ExpiringCertificate,
+    /// The addresses and certificates of the replica `name`.
+    #[serde(rename = "Replica@16")]
+    Replica(Box<Announcement>),
+    /// Marks a state that was recovered from a node, until an operator decides about deletions.
+    #[serde(rename = "Recovery@16")]
+    Recovery {
+        /// Nodes that called during the recovery, but were not in the backup.
+        later_nodes: Vec<NodeId>,
+    },
+}
+
+impl TokenKind {
+    /// Returns true if replicas keep the row for themselves, so that it is no credential of a caller.
+    pub const fn is_internal(&self) -> bool {
+        matches!(
+            self,
+            Self::TicketKey | Self::ExpiringCertificate | Self::Replica(_) | Self::Recovery { .. }
+        )
+    }
 }
 
 impl TokenRow {
+    /// Id of the row of [`TokenKind::Recovery`].
+    pub const RECOVERY: &str = "recovery";
+
     /// Returns true if the token is no longer valid.
     pub fn is_expired(&self, now: Timestamp) -> bool {
         self.expires_at.is_some_and(|end| end <= now)

@@ -4,14 +4,14 @@ use zephyrfs_core::command::{
     AbandonTasks, ApplyPolicies, AssignReplicas, AssignVerifications, Author, BeginUpload, ChangePolicy,
     ChangeToken, ChunkPlan, ComposeFile, CopyPlan, DeleteCopies, DeleteFile, DeleteFileIf, DiscardFiles,
     ExpireNodes, FinishDrains, ForgetExpired, ForgetReplicas, Heartbeat, HeldChunk, Lifetimes,
-    LocationChange, NodeStateChange, PromoteFile, RecordHeartbeats, RecordInventory, RecordVerifications,
-    RegisterFile, RegisterNode, ReleaseChunks, RenewTasks, ReportOrder, ReviewDisks, RevokeDeletions,
-    SetNodeState, Source, StartDeletions, TaskRef, TokenChange, TrimCopies, TrimPlan, UnregisterNode,
-    UpdateChunkLocations, UpdateCluster, Verification, VerificationPlan, WriteOffNodes,
+    LocationChange, NodeStateChange, PromoteFile, RecordHeartbeats, RecordInventory, RecordKnowledge,
+    RecordVerifications, RegisterFile, RegisterNode, ReleaseChunks, RenewTasks, ReportOrder, ReviewDisks,
+    RevokeDeletions, SetNodeState, Source, StartDeletions, TaskRef, TokenChange, TrimCopies, TrimPlan,
+    UnregisterNode, UpdateChunkLocations, UpdateCluster, Verification, VerificationPlan, WriteOffNodes,
 };
 use zephyrfs_core::row::{
-    AfterDrain, Attributes, Cause, DataSettings, FileKind, Fingerprint, Metadata, NodeStatus, TaskKind,
-    TaskReason, TokenKind,
+    AfterDrain, Announcement, Attributes, Cause, DataSettings, FileKind, Fingerprint, KeptBackup, Knowledge,
+    Metadata, NodeStatus, TaskKind, TaskReason, TokenKind,
 };
 use zephyrfs_core::units::{ByteSize, Millis};
 use zephyrfs_core::{
@@ -225,6 +225,15 @@ golden!(commands, "command", Command {
         hash: Some("h".into()),
         metadata: Some(Some(Box::new(Metadata { content_type: "t".into(), values: [("n".into(), "v".into())].into() }))),
         ..ComposeFile::new(vec![Source { bounds: Some((1, ByteSize::new(2))), ..Source::new(file_id()) }], file_id().part("1"), Millis::new(3))
+    }),
+    Command::RecordKnowledge(_) => Command::RecordKnowledge(RecordKnowledge {
+        node: node("node-1"),
+        knowledge: Knowledge {
+            replicas: vec!["r".to_owned()],
+            authorities: vec!["a".to_owned()],
+            issuer: "i".to_owned(),
+            backup: Some(KeptBackup { created_at: time(1), current_at: time(2), size: ByteSize::new(3), key: 4 }),
+        },
     }),
 });
 
@@ -523,6 +532,41 @@ fn commands_with_content_of_version_15() {
     ];
     crate::fixture::compare(
         include_str!("command_15.hex"),
+        &commands.map(|command| (command.name().to_owned(), command)),
+    );
+}
+
+#[test]
+fn commands_with_content_of_version_16() {
+    let announcement = Announcement {
+        address: "a".to_owned(),
+        public_addresses: vec!["b".to_owned()],
+        certified_addresses: vec!["c".to_owned()],
+        rest_port: Some(1),
+        chain: vec![vec![2]],
+        authorities: vec![vec![3]],
+        current_cas: vec!["d".to_owned()],
+        replaced_cas: vec!["e".to_owned()],
+        node_cas: vec!["f".to_owned()],
+        node_cas_since: time(4),
+        recovery_key: Some("g".to_owned()),
+    };
+    let create = |kind| {
+        Command::ChangeToken(ChangeToken {
+            token: "t".to_owned(),
+            change: TokenChange::note("n".to_owned(), kind, None),
+        })
+    };
+    let commands = [
+        Command::UpdateCluster(UpdateCluster::Hold),
+        Command::UpdateCluster(UpdateCluster::WantBackup),
+        create(TokenKind::Replica(Box::new(announcement))),
+        create(TokenKind::Recovery {
+            later_nodes: vec![node("node-1")],
+        }),
+    ];
+    crate::fixture::compare(
+        include_str!("command_16.hex"),
         &commands.map(|command| (command.name().to_owned(), command)),
     );
 }

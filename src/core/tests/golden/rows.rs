@@ -293,3 +293,7 @@ golden!(measured_chunks, "measured_chunk", ChunkRow {
         other_sizes: vec![("n".into(), ByteSize::new(3))],
     },
 });
+
+golden!(recovered_clusters, "cluster_row_16", ClusterRow {
+    ClusterRow { .. } => ClusterRow { is_on_hold: true, backup_wanted_at: time(1), ..ClusterRow::default() },
+});

@@ -2,7 +2,7 @@
 
 use zephyrfs_core::command::TokenChange;
 use zephyrfs_core::encoding::Version;
-use zephyrfs_core::row::{Fingerprint, TokenKind};
+use zephyrfs_core::row::TokenKind;
 use zephyrfs_core::units::Millis;
 
 use super::Access;
@@ -46,15 +46,7 @@ impl Access {
                         row.name != name || now.since(row.created_at) > REPEAT_AFTER
                     }) =>
             {
-                TokenChange::Create {
-                    name,
-                    role: String::new(),
-                    digest: Fingerprint::from_bytes([0; 32]),
-                    valid_for: Some(REPEAT_AFTER.times(2)),
-                    node: None,
-                    prefixes: Vec::new(),
-                    kind: TokenKind::ExpiringCertificate,
-                }
+                TokenChange::note(name, TokenKind::ExpiringCertificate, Some(REPEAT_AFTER.times(2)))
             }
             (None, Some(_)) => TokenChange::Revoke,
             _ => return Ok(()),

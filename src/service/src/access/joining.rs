@@ -13,7 +13,7 @@ use zephyrfs_core::row::capability::{REGION, ZONE};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::duration;
 use zephyrfs_tls::joined::{JOINED_CAPABILITY, NodeAuthority, server_name, token_id_of};
-use zephyrfs_tls::{Connector, Role, for_joined_node};
+use zephyrfs_tls::{Connector, Role, for_joined_node, from_pem};
 
 use super::tokens::{digest, parse};
 use super::{Access, NewToken};
@@ -33,10 +33,19 @@ pub struct Joining {
     pub valid_for: Duration,
     /// Certificates of the main CAs, in DER.
     pub trusted: Vec<Vec<u8>>,
-    /// Addresses of the replicas' gRPC API; may be empty.
+    /// The setting `grpc.public_addresses`. It applies until the replicas have announced themselves.
     pub addresses: Vec<String>,
     /// Port of this replica's gRPC API.
     pub port: u16,
+}
+
+/// The part of the directory that affects joined nodes.
+#[derive(Debug, Default)]
+pub(crate) struct Admission {
+    /// Addresses for new invitations.
+    pub(crate) addresses: Vec<String>,
+    /// Reason why this replica's CA of joined nodes must not be used.
+    pub(crate) conflict: Option<String>,
 }
 
 /// Returns the caller and the id of its token, if it has this role.
@@ -76,8 +85,28 @@ impl Access {
         *self.joining.write() = Some(Arc::new(joining));
     }
 
+    pub(crate) fn set_admission(&self, admission: Admission) {
+        *self.admission.write() = admission;
+    }
+
+    /// Returns the reason why this replica is not ready, if it has another CA of joined nodes than the cluster.
+    pub fn node_ca_conflict(&self) -> Option<String> {
+        self.admission.read().conflict.clone()
+    }
+
+    /// Returns the CAs of joined nodes in DER, the issuing one first.
+    pub(crate) fn node_authorities(&self) -> Vec<Vec<u8>> {
+        let joining = self.joining.read();
+        joining
+            .as_ref()
+            .map_or_else(Vec::new, |joining| from_pem(&joining.authority.roots))
+    }
+
     /// Another replica may have the files.
     pub(super) fn joining(&self) -> Result<Arc<Joining>, ServiceError> {
+        if let Some(reason) = self.node_ca_conflict() {
+            return Err(ServiceError::Unavailable { reason });
+        }
         self.joining.read().clone().ok_or_else(|| ServiceError::Unavailable {
 reason: "joined nodes need tls.node_ca_file and tls.node_ca_key_file on every replica; `coordinator cert node-ca` creates them".to_owned(),
 })
@@ -132,12 +161,16 @@ reason: "joined nodes need tls.node_ca_file and tls.node_ca_key_file on every re
                 context,
             )
             .await?;
+        let mut addresses = self.admission.read().addresses.clone();
+        if addresses.is_empty() {
+            addresses.clone_from(&joining.addresses);
+        }
         Ok(At {
             index,
             value: wire::CreateInvitationResponse {
                 token: value.text.reveal().to_owned(),
                 id: value.id,
-                addresses: joining.addresses.clone(),
+                addresses,
                 grpc_port: joining.port.into(),
             },
         })

@@ -14,6 +14,7 @@ use zephyrfs_tls::TicketKey;
 
 use crate::base::Base;
 
+pub(crate) use joining::Admission;
 pub use joining::Joining;
 pub use tickets::{Permit, Tickets, Verdict};
 pub use tokens::{CreatedToken, NewToken, TokenDetails, TokenText, id_in_token, is_own_token};
@@ -24,6 +25,7 @@ pub struct Access {
     /// Signs the tickets of this process. It is never stored.
     ticket_key: Option<TicketKey>,
     joining: RwLock<Option<Arc<Joining>>>,
+    admission: RwLock<Admission>,
     /// Limits the connections that nodes ask for.
     probes: Semaphore,
     /// What the replicas have reported, as this one last read it.
@@ -35,6 +37,7 @@ impl Access {
         Arc::new(Self {
             base: Arc::clone(base),
             joining: RwLock::default(),
+            admission: RwLock::default(),
             probes: Semaphore::new(joining::MAX_PROBES),
             expiring: RwLock::default(),
             ticket_key: TicketKey::new(&rand::random())

@@ -162,7 +162,7 @@ impl Access {
             items: page
                 .items
                 .into_iter()
-                .filter(|(_, row)| !matches!(row.kind, TokenKind::TicketKey | TokenKind::ExpiringCertificate))
+                .filter(|(_, row)| !row.kind.is_internal())
                 .map(|(id, row)| TokenDetails { id, row })
                 .collect(),
             next_page_token: page.next.as_deref().map(encode_token),
@@ -189,6 +189,7 @@ impl Access {
         let index = self
             .change_token(token, TokenChange::Revoke, Some(fingerprint), &context)
             .await?;
+        self.base.want_node_backups(context.deadline).await;
         Ok(At { index, value: () })
     }
 
@@ -216,6 +217,7 @@ impl Access {
         let index = self
             .change_token(revocation_row(&serial), change, None, &context)
             .await?;
+        self.base.want_node_backups(context.deadline).await;
         Ok(At { index, value: () })
     }
 

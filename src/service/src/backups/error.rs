@@ -18,6 +18,14 @@ pub enum BackupError {
         /// Cause.
         source: io::Error,
     },
+    /// The temporary file of a backup for or from the nodes cannot be used.
+    #[error("cannot use a temporary file in {}: {source}; check its space and permissions", path.display())]
+    Scratch {
+        /// Directory.
+        path: PathBuf,
+        /// Cause.
+        source: io::Error,
+    },
     /// There are no credentials for the bucket.
     #[error(
         "no credentials for {location}: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_WEB_IDENTITY_TOKEN_FILE \

@@ -104,6 +104,17 @@ impl Location {
         Ok(())
     }
 
+    /// Returns true if backups certainly leave this machine. Another local disk is lost with it, and a container's own files sooner.
+    pub(crate) fn is_external(&self) -> Result<bool, BackupError> {
+        /// The types of NFS, CIFS, SMB2 and Ceph, from statfs(2).
+        const NETWORK: [i128; 4] = [0x6969, 0xff53_4d42, 0xfe53_4d42, 0x00c3_6400];
+        let Self::Directory(path) = self else {
+            return Ok(true);
+        };
+        let found = rustix::fs::statfs(path).map_err(|error| unusable(path, error.into()))?;
+        Ok(NETWORK.contains(&found.f_type.into()))
+    }
+
     /// Lets the group of a directory read it, and all complete backups in it.
     pub(crate) fn let_group_read(&self) -> Result<(), BackupError> {
         let Self::Directory(path) = self else {

@@ -3,9 +3,12 @@
 //!
 //! A backup is a dump `NAME.dump` (see [`crate::dump_file`]) and its description `NAME.json`. The description is written
 //! last, after the dump was read back completely. So a dump without one is not verified.
+//!
+//! Storage nodes keep backups too: `sealed` is their format, `on_nodes` hands them out, and `collector` gets them back.
 
 mod bucket;
 mod checksum;
+mod collector;
 mod connector;
 mod description;
 pub mod dump_file;
@@ -13,8 +16,10 @@ mod error;
 mod leftovers;
 mod location;
 mod metrics;
+mod on_nodes;
 mod retention;
 mod schedule;
+pub mod sealed;
 mod store;
 mod transfer;
 mod upgrade;
@@ -27,11 +32,12 @@ use tokio::sync::Semaphore;
 use crate::base::Base;
 use crate::repair::Repairer;
 
+pub use collector::{CallingNode, Collector};
 pub use description::Description;
-
 pub use error::BackupError;
 pub use location::Location;
 pub use metrics::BackupMetrics;
+pub use on_nodes::{NodeBackupSettings, NodeBackups};
 pub use retention::{is_due, surplus};
 pub use schedule::ScheduledBackups;
 pub use store::{BackupStore, StoredBackup, WrittenBackup};
@@ -46,6 +52,8 @@ pub struct BackupSettings {
     pub origins: Vec<String>,
     /// The group may read the backups in a directory.
     pub is_group_readable: bool,
+    /// Backups on storage nodes; `None` if they are off.
+    pub on_nodes: Option<NodeBackupSettings>,
 }
 
 impl From<Location> for BackupSettings {
@@ -54,6 +62,7 @@ impl From<Location> for BackupSettings {
             location,
             origins: vec![String::new()],
             is_group_readable: false,
+            on_nodes: None,
         }
     }
 }

@@ -9,6 +9,7 @@ use zephyrfs_core::units::Timestamp;
 use super::Backups;
 use super::metrics::BackupMetrics;
 use super::retention::is_due;
+use super::writing::in_thread;
 use crate::base::{Job, JobError, ServiceError};
 use crate::repair::BackupSchedule;
 
@@ -30,9 +31,10 @@ impl ScheduledBackups {
     /// Creates a job that writes a backup each `interval` and keeps the newest `keep`.
     pub fn new(backups: Arc<Backups>, metrics: BackupMetrics, interval: Duration, keep: usize) -> Self {
         metrics.interval(interval);
-        backups
-            .repair
-            .report_backups(BackupSchedule { interval, last: None });
+        backups.repair.report_backups(BackupSchedule {
+            interval,
+            ..BackupSchedule::default()
+        });
         Self {
             backups,
             metrics,
@@ -46,23 +48,27 @@ impl ScheduledBackups {
         if is_due(self.last, self.interval, self.backups.base.now()) {
             // Another replica may have written one as the leader.
             if let Some(last) = self.backups.last_scheduled_backup().await? {
-                self.completed(last);
+                self.completed(last).await?;
             }
         }
         if is_due(self.last, self.interval, self.backups.base.now()) {
             let written = self.backups.scheduled_backup(self.keep).await?;
-            self.completed(written);
+            self.completed(written).await?;
         }
         Ok(())
     }
 
-    fn completed(&mut self, at: Timestamp) {
+    async fn completed(&mut self, at: Timestamp) -> Result<(), ServiceError> {
+        let location = self.backups.settings.location.clone();
+        let is_external = in_thread(async move || Ok(location.is_external()?)).await?;
         self.last = Some(at);
         self.metrics.completed(at);
         self.backups.repair.report_backups(BackupSchedule {
             interval: self.interval,
             last: self.last,
+            is_external,
         });
+        Ok(())
     }
 }
 

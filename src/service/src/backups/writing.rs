@@ -9,12 +9,13 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
 use tracing::{error, info, warn};
 use zephyrfs_core::engine::{At, EngineError, Freshness};
-use zephyrfs_core::units::Timestamp;
-use zephyrfs_core::{Engine, ReadSet};
+use zephyrfs_core::units::{AppliedIndex, Timestamp};
+use zephyrfs_core::{EncodedRows, Engine, ReadSet};
 use zephyrfs_runtime::panics;
 
 use super::Backups;
 use super::description::Description;
+use super::dump_file::WriteError;
 use super::error::BackupError;
 use super::location::Location;
 use super::retention::surplus;
@@ -29,7 +30,7 @@ const UPGRADE_BACKUP_TIME: Duration = Duration::from_hours(1);
 
 /// Error that prevented the work with backups.
 #[derive(Debug, thiserror::Error)]
-enum WriteFailed {
+pub(super) enum WriteFailed {
     #[error(transparent)]
     Backup(#[from] BackupError),
     #[error(transparent)]
@@ -58,6 +59,9 @@ impl Backups {
     /// [`ServiceError`]; `Overloaded` while another backup is being written.
     pub async fn backup(&self, context: RequestContext) -> Result<At<WrittenBackup>, ServiceError> {
         let written = wait_until(context.deadline, self.write_backup(false)).await;
+        if matches!(&written, Some(Ok(backup)) if !backup.value.is_stale) {
+            self.base.want_node_backups(context.deadline).await;
+        }
         written.unwrap_or_else(|| {
             Err(ServiceError::DeadlineExceeded {
                 reason: "the deadline passed before the backup was complete; the incomplete file is deleted"
@@ -216,7 +220,7 @@ impl Backups {
 }
 
 /// Works with backups in a thread of its own, because a directory on a network can hang.
-async fn in_thread<T: Send + 'static>(
+pub(super) async fn in_thread<T: Send + 'static>(
     work: impl AsyncFnOnce() -> Result<T, WriteFailed> + Send + 'static,
 ) -> Result<T, ServiceError> {
     let runtime = Handle::current();
@@ -258,29 +262,36 @@ async fn write(
     let mut backup = store
         .create(description.created_at())
         .map_err(BackupError::from)?;
-    let mut failed = None;
-    let mut take = |rows| {
-        let result = if abandoned.load(Ordering::Relaxed) {
-            Err(BackupError::Abandoned)
-        } else {
-            backup.add(&rows).map_err(BackupError::from)
-        };
-        failed = result.err();
-        failed.is_none()
-    };
-    let index = engine.dump(&mut take).await?;
-    if let Some(error) = failed {
-        return Err(error.into());
-    }
+    let index = dump_into(engine, abandoned, |rows| backup.add(rows)).await?;
     let is_abandoned = || abandoned.load(Ordering::Relaxed);
     let value = backup.finish(index, description, is_abandoned).await?;
     Ok(At { index, value })
 }
 
+/// Passes all rows to `add`, until it fails or `abandoned` is set.
+pub(super) async fn dump_into(
+    engine: &dyn Engine,
+    abandoned: &AtomicBool,
+    mut add: impl FnMut(&EncodedRows) -> Result<(), WriteError> + Send,
+) -> Result<AppliedIndex, WriteFailed> {
+    let mut failed = None;
+    let mut take = |rows| {
+        let result = if abandoned.load(Ordering::Relaxed) {
+            Err(BackupError::Abandoned)
+        } else {
+            add(&rows).map_err(BackupError::from)
+        };
+        failed = result.err();
+        failed.is_none()
+    };
+    let index = engine.dump(&mut take).await?;
+    failed.map_or(Ok(index), |error| Err(error.into()))
+}
+
 /// Signals the backup thread to stop when the caller no longer waits.
 #[derive(Default)]
-struct AbandonOnDrop {
-    abandoned: Arc<AtomicBool>,
+pub(super) struct AbandonOnDrop {
+    pub(super) abandoned: Arc<AtomicBool>,
 }
 
 impl Drop for AbandonOnDrop {

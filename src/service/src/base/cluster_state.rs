@@ -4,10 +4,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::RwLock;
-use zephyrfs_core::command::UpdateCluster;
+use zephyrfs_core::command::{ChangeToken, TokenChange, UpdateCluster};
+use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{At, Freshness};
+use zephyrfs_core::node_backups::Schedule;
 use zephyrfs_core::repair::RepairPolicy;
-use zephyrfs_core::row::{ClusterRow, DataSettings};
+use zephyrfs_core::row::{ClusterRow, DataSettings, TokenRow};
 use zephyrfs_core::{Command, ReadSet};
 use zephyrfs_runtime::clock;
 
@@ -62,11 +64,15 @@ impl ClusterState {
     pub(crate) fn set(&self, row: Option<ClusterRow>, configured: &Settings) {
         let mut known = self.0.write();
         let settings = row.as_ref().map(|row| row.settings).unwrap_or_default();
-        known.policy = Some(Arc::new(if settings == DataSettings::default() {
+        let mut in_effect = if settings == DataSettings::default() {
             configured.clone()
         } else {
             configured.with(&settings)
-        }));
+        };
+        if row.as_ref().is_some_and(|row| row.is_on_hold) {
+            in_effect = in_effect.without_trimming();
+        }
+        known.policy = Some(Arc::new(in_effect));
         known.row = row;
         known.read_at = Some(clock::now());
     }
@@ -133,6 +139,56 @@ impl Base {
         let result = self.execute(command, None, DEFAULT_TIMEOUT).await;
         let At { index, .. } = result.map_err(|error| translate(error, false))?;
         self.read_cluster_state(local_at(index)).await
+    }
+
+    /// Returns the schedule of backups on nodes; `None` if they are off.
+    pub(crate) fn node_backup_schedule(&self, key: u64) -> Option<Schedule> {
+        let interval = self.configured.node_backup_interval?.into();
+        let wanted_at = self
+            .cluster_state
+            .0
+            .read()
+            .row
+            .as_ref()
+            .map(|row| row.backup_wanted_at);
+        Some(Schedule {
+            interval,
+            wanted_at: wanted_at.unwrap_or_default(),
+            key,
+        })
+    }
+
+    /// Has the backups on nodes replaced soon. If that fails, they only wait for their next round.
+    pub(crate) async fn want_node_backups(&self, deadline: Option<Instant>) {
+        if self.configured.node_backup_interval.is_none() || !self.has_version(Version::DIRECTORY) {
+            return;
+        }
+        let command = Command::UpdateCluster(UpdateCluster::WantBackup);
+        if let Err(error) = self.propose(command, None, deadline).await {
+            tracing::warn!(%error, "Cannot ask for early backups on the nodes; they follow at their interval");
+        }
+    }
+
+    /// Returns true if the state was recovered from a node, and no operator has decided about deletions since.
+    pub(crate) async fn has_recovery_mark(&self) -> Result<bool, ServiceError> {
+        let reads = ReadSet {
+            tokens: vec![TokenRow::RECOVERY.to_owned()],
+            ..ReadSet::default()
+        };
+        let view = self.view("the mark of a recovery", reads, local(), None).await?;
+        Ok(!view.value.tokens.is_empty())
+    }
+
+    /// Deletes a row among the tokens that replicas keep for themselves, unless it is gone already.
+    pub(crate) async fn delete_note(&self, id: String) -> Result<(), ServiceError> {
+        let command = Command::ChangeToken(ChangeToken {
+            token: id,
+            change: TokenChange::Revoke,
+        });
+        match self.propose_internal(command).await {
+            Ok(_) | Err(ServiceError::Rejected { .. }) => Ok(()),
+            Err(error) => Err(error),
+        }
     }
 
     /// Returns true if the state was restored, and the rows of the nodes do not show that yet.

@@ -55,6 +55,8 @@ section! {
     } derived {
         /// Storage nodes accept certificates, and tickets for all chunks.
         legacy_node_access: bool = true,
+        /// Interval of backups on storage nodes; `None` if they are off.
+        node_backup_interval: Option<Duration> = None,
     }
 }
 
@@ -87,6 +89,13 @@ impl Settings {
             trim_after: time(settings.trim_after),
             ..self.clone()
         }
+    }
+
+    /// Returns these settings for a cluster whose deletions are on hold. Rebalancing waits too, because its moves end with a trim.
+    pub(crate) const fn without_trimming(mut self) -> Self {
+        self.trim_after = Duration::from_secs(u32::MAX as u64);
+        self.rebalance = false;
+        self
     }
 
     /// Returns the settings that decide about data, as replicas compare them and operators see them.

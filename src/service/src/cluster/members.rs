@@ -118,9 +118,11 @@ impl Cluster {
     /// Returns the status of the cluster, with its settings.
     pub(super) fn status_with_settings(&self) -> EngineStatus {
         let settings = self.base.cluster_state.data_settings();
+        let status = self.base.engine.status();
         EngineStatus {
             settings: settings.map_or_else(String::new, |settings| Settings::describe(&settings)),
-            ..self.base.engine.status()
+            not_ready: status.not_ready.or_else(|| self.access.node_ca_conflict()),
+            ..status
         }
     }
 

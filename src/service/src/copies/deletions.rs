@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use zephyrfs_core::command::{PAGE, ReviewDisks, UpdateCluster};
 use zephyrfs_core::engine::At;
 use zephyrfs_core::id::NodeId;
-use zephyrfs_core::row::{ChunkRow, ClusterRow, DiskEvidence};
+use zephyrfs_core::row::{ChunkRow, ClusterRow, DiskEvidence, TokenRow};
 use zephyrfs_core::units::Timestamp;
 use zephyrfs_core::{Command, Usage};
 
@@ -31,6 +31,8 @@ pub struct DeletionStatus {
     pub as_of: Timestamp,
     /// All chunks were counted before the deadline.
     pub is_complete: bool,
+    /// As [`ClusterRow::is_on_hold`].
+    pub is_on_hold: bool,
 }
 
 /// Decision of an operator about deletions.
@@ -91,6 +93,7 @@ impl Copies {
         let until = as_of.map_or(began, |as_of| as_of.min(began)).max(restored_at);
         let mut status = DeletionStatus {
             as_of: restored_at,
+            is_on_hold: cluster.as_ref().is_some_and(|cluster| cluster.is_on_hold),
             ..DeletionStatus::default()
         };
         for node in node_map.nodes().filter(|node| !node.row.is_removed()) {
@@ -158,7 +161,7 @@ impl Copies {
         };
         let status = self.deletions_until(as_of, &context).await?.value;
         let chunks = status.waiting.copies + status.kept.copies;
-        let (update, message) = if decision == DeletionDecision::Keep {
+        let (update, mut message) = if decision == DeletionDecision::Keep {
             let bound = if status.is_complete { "" } else { "At least " };
             (
                 UpdateCluster::KeepUnknown {
@@ -192,6 +195,11 @@ impl Copies {
                 reason: reason.to_owned(),
             });
         };
+        if status.is_on_hold {
+            // First, so that a repeated request still finds the hold.
+            self.base.delete_note(TokenRow::RECOVERY.to_owned()).await?;
+            message += "; trimming, expiry and garbage collection resume";
+        }
         let command = Command::UpdateCluster(update);
         let At { mut index, .. } = self.base.propose(command, None, context.deadline).await?;
         if decision != DeletionDecision::Keep {

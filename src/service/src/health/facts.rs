@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use zephyrfs_core::NodeMap;
-use zephyrfs_core::health::{Counts, Diagnosis, Facts, diagnose};
+use zephyrfs_core::health::{BackupFacts, Counts, Diagnosis, Facts, diagnose};
 use zephyrfs_core::row::ClusterRow;
 
 use super::Health;
@@ -27,6 +27,10 @@ impl Health {
         let status = self.base.engine.status();
         let last_pass = statistics.and_then(|statistics| statistics.last_pass.as_ref());
         let no_policies = BTreeSet::new();
+        let scheduled = statistics
+            .map(|statistics| statistics.backups)
+            .unwrap_or_default();
+        let known = self.directory.known();
         diagnose(&Facts {
             now: self.base.now(),
             settings: self.base.settings().health(),
@@ -40,7 +44,14 @@ impl Health {
             policy_copies: statistics.map_or(&no_policies, |statistics| &statistics.policy_copies),
             unknown_chunks: statistics.map_or(0, |statistics| statistics.waiting_deletions),
             is_leader_nearly_full: statistics.is_some_and(|statistics| statistics.is_nearly_full),
-            backups_are_failing: statistics.is_some_and(|statistics| statistics.backups_are_failing),
+            backups: BackupFacts {
+                are_failing: statistics.is_some_and(|statistics| statistics.backups_are_failing),
+                last_external: scheduled.last.filter(|_| scheduled.is_external),
+                on_nodes: self.directory.backups.schedule(),
+                has_external_database: status.engine == "postgres",
+            },
+            directory: &known.directory,
+            later_nodes: &known.later_nodes,
             database_problem: status.database_problem.as_deref(),
             replicas_differ: status.is_disputed(),
             expiring_certificates: &self.access.expiring_certificates(),

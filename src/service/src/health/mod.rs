@@ -10,6 +10,7 @@ use std::sync::Arc;
 use crate::access::Access;
 use crate::base::Base;
 use crate::copies::Copies;
+use crate::directory::DirectoryKeeper;
 use crate::drains::Drains;
 use crate::files::Files;
 use crate::nodes::Nodes;
@@ -32,6 +33,7 @@ pub struct Health {
     files: Arc<Files>,
     repair: Arc<Repairer>,
     drains: Arc<Drains>,
+    directory: Arc<DirectoryKeeper>,
 }
 
 impl Health {
@@ -46,6 +48,7 @@ impl Health {
         files: &Arc<Files>,
         repair: &Arc<Repairer>,
         drains: &Arc<Drains>,
+        directory: &Arc<DirectoryKeeper>,
     ) -> Arc<Self> {
         Arc::new(Self {
             base: Arc::clone(base),
@@ -57,6 +60,7 @@ impl Health {
             files: Arc::clone(files),
             repair: Arc::clone(repair),
             drains: Arc::clone(drains),
+            directory: Arc::clone(directory),
         })
     }
 }

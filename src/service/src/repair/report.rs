@@ -55,6 +55,8 @@ pub struct BackupSchedule {
     pub interval: Duration,
     /// Time of the last one.
     pub last: Option<Timestamp>,
+    /// They leave this machine.
+    pub is_external: bool,
 }
 
 /// Counts of all chunks. A pass establishes them, and each round updates them.

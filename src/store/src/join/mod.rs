@@ -1,19 +1,23 @@
-//! Joins with an invitation, and renews the certificate.
+//! Joins with an invitation, and keeps the certificate and the trusted CAs current.
 
 mod reach;
 mod state;
 
 use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
 use axum::http::Uri;
+use parking_lot::Mutex;
 use tokio::task::block_in_place;
 use tokio::time::sleep;
 use tonic::{Code, Status};
-use zephyrfs_client::agent::{Links, LinksError};
+use zephyrfs_client::agent::{Links, LinksError, SharedLinks};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_tls::joined::{create_key, public_key, token_id_of};
+use zephyrfs_tls::succession::Offer;
 use zephyrfs_tls::{
     Certificates, Credentials, InvalidInvitation, Invitation, NewFiles, TOKEN_PREFIX, TlsError, to_pem,
     token_id,
@@ -31,7 +35,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(3);
 const REFUSED_DELAY: Duration = Duration::from_secs(60);
 /// A new invitation may not have reached every replica yet.
 const ATTEMPTS: u32 = 2;
-/// A change of the CAs reaches the node within this time.
+/// Older coordinators do not say when a renewal is needed.
 const MAX_INTERVAL: Duration = Duration::from_hours(24);
 
 #[derive(Debug, thiserror::Error)]
@@ -71,10 +75,19 @@ impl From<Status> for JoinError {
     }
 }
 
+/// The news about the cluster that affect the credentials of a joined node.
+#[derive(Debug, Default)]
+pub(crate) struct Lessons {
+    /// The certificates in the directory, until they are taken.
+    pub(crate) offer: Mutex<Option<Offer>>,
+    /// The certificate is outdated, or the cluster does not know the token.
+    pub(crate) must_renew: AtomicBool,
+}
+
 /// A node that has joined.
 pub(crate) struct Joined {
     invitation: Invitation,
-    pub(crate) coordinators: Vec<Uri>,
+    coordinators: Vec<Uri>,
     state: State,
     /// The disk whose files are in use.
     home: PathBuf,
@@ -87,7 +100,7 @@ impl Joined {
         let mut joined = block_in_place(|| Self::prepare(text.parse()?, args, on_disks))?;
         let mut attempts = 1;
         while joined.state.certificate.is_empty() {
-            match joined.renew().await {
+            match joined.renew(&joined.coordinators.clone()).await {
                 Ok(_) => break,
                 Err(error @ JoinError::Unavailable(_)) => {
                     tracing::warn!(%error, coordinators = ?joined.coordinators, "Cannot join; trying again")
@@ -145,7 +158,14 @@ impl Joined {
                 return Err(JoinError::OtherNetwork(state.node_id));
             }
             if state.certificate.is_empty() {
-                state.pinned = pinned;
+                state.authorities.clear();
+                state.pinned.clear();
+            }
+            // The owner has chosen this invitation, so its CAs need no endorsement.
+            for ca in pinned {
+                if !state.authorities.contains(&ca) && !state.pinned.contains(&ca) {
+                    state.pinned.push(ca);
+                }
             }
         }
         let home = found_on
@@ -200,6 +220,11 @@ impl Joined {
         &self.state.node_id
     }
 
+    /// Returns the addresses in the invitation, unless `--coordinator` replaces them.
+    pub(crate) fn first_coordinators(&self) -> &[Uri] {
+        &self.coordinators
+    }
+
     pub(crate) fn seen_ip(&self) -> &str {
         &self.state.seen_ip
     }
@@ -212,12 +237,12 @@ impl Joined {
     }
 
     /// Gets a new certificate; with the invitation, if the node's token is unknown. Returns its lifetime.
-    async fn renew(&mut self) -> Result<Duration, JoinError> {
+    async fn renew(&mut self, coordinators: &[Uri]) -> Result<Duration, JoinError> {
         let (mut credentials, public_key) = (self.credentials(), public_key(&self.state.key)?);
         let request = wire::RenewCertificateRequest {
             public_key: public_key.clone(),
         };
-        let mut issued = Links::new(USER_AGENT, &self.coordinators, &credentials)?
+        let mut issued = Links::new(USER_AGENT, coordinators, &credentials)?
             .coordinators
             .call(request, async |mut client, request| {
                 client.renew_certificate(request).await
@@ -231,7 +256,7 @@ impl Joined {
                 token: self.state.token.clone(),
                 public_key,
             };
-            issued = Links::new(USER_AGENT, &self.coordinators, &credentials)?
+            issued = Links::new(USER_AGENT, coordinators, &credentials)?
                 .coordinators
                 .call(request, async |mut client, request| {
                     client.join_node(request).await
@@ -256,20 +281,57 @@ impl Joined {
             issued.seen_ip,
             token_id(&self.invitation.token).to_owned(),
         );
-        state.authorities = issued.authorities.iter().map(|der| to_pem(der)).collect();
-        state.pinned.retain(|pinned| !state.authorities.contains(pinned));
-        block_in_place(|| {
-            self.copy_to_other_disks();
-            self.state.write(&self.home)
-        })?;
+        // The CAs in the response come without a proof, so only those in the directory count.
+        self.save()?;
         Ok(Duration::from_secs(issued.valid_for_seconds))
     }
 
+    fn save(&mut self) -> Result<(), JoinError> {
+        block_in_place(|| {
+            self.copy_to_other_disks();
+            self.state.write(&self.home)
+        })
+    }
+
+    /// Trusts the endorsed CAs of an offer, and no longer those that were withdrawn.
+    fn learn_authorities(&mut self, offer: &Offer, links: &SharedLinks) -> Result<(), JoinError> {
+        let known = self.state.trust();
+        let learned = known.after(offer);
+        if offer.authorities.iter().any(|ca| !learned.listed.contains(ca)) {
+            tracing::warn!(
+                "The cluster lists a CA that no trusted one has signed; this node does not accept it"
+            );
+        }
+        if learned == known {
+            return Ok(());
+        }
+        self.state.set_trust(&learned);
+        self.save()?;
+        if learned.all() != known.all() {
+            // Open connections may rest on a CA that was withdrawn.
+            links.replace(Links::new(
+                USER_AGENT,
+                &links.get().coordinators.uris(),
+                &self.credentials(),
+            )?);
+            tracing::info!(trusted = learned.all().len(), "Learned the CAs of the cluster");
+        }
+        Ok(())
+    }
+
     /// Renews the certificate at once, and then for ever. It blocks on disks, so it needs a task of its own.
-    pub(crate) async fn keep_renewed(mut self, certificates: Certificates) {
+    pub(crate) async fn keep_renewed(
+        mut self,
+        certificates: Certificates,
+        links: SharedLinks,
+        lessons: Arc<Lessons>,
+    ) {
         let mut known_disks = 0;
         loop {
-            let pause = match self.renew().await {
+            let renewed = self.renew(&links.get().coordinators.uris()).await;
+            lessons.must_renew.store(false, Ordering::Relaxed);
+            let may_hurry = renewed.is_ok();
+            let pause = match renewed {
                 Ok(lifetime) => {
                     if let NewFiles::Unusable(error) = certificates.reload() {
                         tracing::warn!(%error, "The new certificate cannot be used; check the clock of this machine");
@@ -286,13 +348,22 @@ impl Joined {
                     REFUSED_DELAY
                 }
                 Err(error) => {
-                    tracing::error!(%error, node_id = self.id(), "The access of this node was revoked; it needs an invitation with --node");
+                    tracing::error!(%error, node_id = self.id(), "The access of this node was revoked, or the cluster has lost it; it needs an invitation with --node. If the coordinator has lost all its data, wait for its recovery instead");
                     REFUSED_DELAY
                 }
             };
             // Timers stand still while a machine sleeps, but certificates expire.
             let began = SystemTime::now();
             while began.elapsed().is_ok_and(|elapsed| elapsed < pause) {
+                let offer = lessons.offer.lock().take();
+                if let Some(offer) = offer
+                    && let Err(error) = self.learn_authorities(&offer, &links)
+                {
+                    tracing::error!(%error, "Cannot keep the CAs of the cluster; repair the disk, or restart to use another one");
+                }
+                if may_hurry && lessons.must_renew.load(Ordering::Relaxed) {
+                    break;
+                }
                 // A new disk gets its identity only after the node has registered.
                 if known_disks < self.roots.len() {
                     block_in_place(|| {

@@ -4,7 +4,8 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
-use zephyrfs_tls::{ClientFiles, write_whole};
+use zephyrfs_tls::succession::Trust;
+use zephyrfs_tls::{ClientFiles, from_pem, to_pem, write_whole};
 
 use super::JoinError;
 
@@ -73,6 +74,18 @@ impl State {
             fs::File::open(root)?.sync_all()
         };
         write().map_err(|source| JoinError::File { path, source })
+    }
+
+    pub(super) fn trust(&self) -> Trust {
+        Trust {
+            listed: from_pem(&self.authorities.concat()),
+            pinned: from_pem(&self.pinned.concat()),
+        }
+    }
+
+    pub(super) fn set_trust(&mut self, trust: &Trust) {
+        self.authorities = trust.listed.iter().map(|der| to_pem(der)).collect();
+        self.pinned = trust.pinned.iter().map(|der| to_pem(der)).collect();
     }
 
     pub(super) fn files(&self, root: &Path) -> ClientFiles {

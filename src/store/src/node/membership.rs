@@ -12,6 +12,7 @@ use tonic::{Code, Status};
 use zephyrfs_client::agent::{self, Agent, Heartbeat, Storage as _, send_inventories, until_accepted};
 use zephyrfs_proto::capability::{self, DiskFault};
 use zephyrfs_proto::coordinator as wire;
+use zephyrfs_proto::following::{BACKUP_DUE_METADATA, DIRECTORY_METADATA};
 use zephyrfs_proto::task::Task;
 use zephyrfs_runtime::Throttle;
 use zephyrfs_runtime::panics::{blocking, supervise};
@@ -56,6 +57,17 @@ pub(crate) struct Profile {
     pub(crate) address: String,
     /// Capabilities, with the failure domains.
     pub(crate) capabilities: HashMap<String, String>,
+}
+
+/// The hints in the last response to a heartbeat.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct News {
+    /// Version of the directory; `None` if the coordinator has none, and takes no reports.
+    pub(crate) directory: Option<String>,
+    /// The node should ask for a backup.
+    pub(crate) is_backup_due: bool,
+    /// Number of the current registration. The coordinator may have lost what was reported before it.
+    pub(crate) registration: u64,
 }
 
 /// The part of a registration that can change, mostly with the disks.
@@ -321,7 +333,7 @@ impl agent::Node for Member {
             },
             uptime_seconds: signed(self.started.elapsed().as_secs()),
         });
-        match send_heartbeat(node, stats).await {
+        match send_heartbeat(node, stats, offer.number).await {
             Ok(response) if response.success => {
                 node.metrics.heartbeats.inc();
                 self.set_interval(response.heartbeat_interval_ms);
@@ -364,6 +376,7 @@ fn differs(capacity: u64, registered: u64) -> bool {
 async fn send_heartbeat(
     node: &Node,
     stats: Option<wire::NodeStats>,
+    registration: u64,
 ) -> Result<wire::NodeHeartbeatResponse, Status> {
     let beat = wire::NodeHeartbeatRequest {
         node_id: node.id(),
@@ -374,6 +387,15 @@ async fn send_heartbeat(
         let response = client.node_heartbeat(node.process.sign(request)).await?;
         if response.get_ref().success {
             node.process.observe(&response);
+            let metadata = response.metadata();
+            let directory = metadata
+                .get(DIRECTORY_METADATA)
+                .and_then(|version| version.to_str().ok());
+            node.news.send_replace(News {
+                directory: directory.map(str::to_owned),
+                is_backup_due: metadata.contains_key(BACKUP_DUE_METADATA),
+                registration,
+            });
         }
         Ok(response)
     });

@@ -30,7 +30,7 @@ use crate::disk::{ChunkReader, DiskError, Finding};
 use crate::disks::{Disks, NewChunk, ReceivedChunk};
 use crate::metrics::Metrics;
 
-pub(crate) use membership::{Profile, Registration, announce_stop, take_part};
+pub(crate) use membership::{News, Profile, Registration, announce_stop, take_part};
 pub(crate) use upkeep::keep_up;
 
 /// Interval between heartbeats if the coordinator names none.
@@ -63,6 +63,8 @@ pub(crate) struct Node {
     is_listing: AtomicBool,
     /// Interval between heartbeats, and between checks of the disks.
     heartbeat: watch::Sender<Duration>,
+    /// Changes with each accepted heartbeat.
+    news: watch::Sender<News>,
 }
 
 /// Failure to store, read or delete a chunk.
@@ -125,6 +127,7 @@ impl Node {
             has_registered_fault: AtomicBool::new(false),
             is_listing: AtomicBool::new(false),
             heartbeat: watch::Sender::new(DEFAULT_HEARTBEAT),
+            news: watch::Sender::default(),
             disks,
             links,
             metrics,
@@ -142,6 +145,23 @@ impl Node {
             .disks
             .unless_hung(Box::pin(panics::blocking(move || work(&disks))))
             .await??)
+    }
+
+    pub(crate) fn news(&self) -> watch::Receiver<News> {
+        self.news.subscribe()
+    }
+
+    pub(crate) fn heartbeat_interval(&self) -> Duration {
+        *self.heartbeat.borrow()
+    }
+
+    /// Returns the time of the newest state of the cluster that this process or an earlier one has seen; 0 if it is unknown.
+    pub(crate) async fn seen_time(&self) -> u64 {
+        if let Some(seen) = self.process.seen() {
+            return seen.time;
+        }
+        let stored = self.on_disks(|disks| disks.seen(&disks.cluster_id()?)).await;
+        stored.ok().flatten().map_or(0, |seen| seen.time)
     }
 
     pub(crate) fn disks(&self) -> &Disks {

@@ -1,5 +1,6 @@
 //! The identity of the node, and the callers that it admits.
 
+use axum::http::uri::{Scheme, Uri};
 use zephyrfs_client::NodeClient;
 use zephyrfs_runtime::panics::blocking;
 use zephyrfs_tls::{Certificates, Credentials, Role, Subject, TlsFiles, Usage};
@@ -9,14 +10,15 @@ use crate::disk;
 use crate::error::StartError;
 use crate::join::Joined;
 
-/// Reads the credentials or joins, and completes the id and the coordinators.
+/// Reads the credentials or joins, and completes the id.
 pub(super) async fn identify(args: &mut Args) -> Result<(Credentials, Option<Joined>), StartError> {
     // An empty variable means no id.
     args.id.take_if(|id| id.is_empty());
     if let Some(invitation) = &args.join {
+        // A missing scheme must not send the token without encryption.
+        args.coordinator = args.coordinator.iter().map(with_tls).collect();
         let joined = Joined::start(invitation, args, id_on_disks(args).await).await?;
         args.id = Some(joined.id().to_owned());
-        args.coordinator = joined.coordinators.clone();
         return Ok((joined.credentials(), Some(joined)));
     }
     let credentials = args.credentials.read()?;
@@ -29,6 +31,12 @@ pub(super) async fn identify(args: &mut Args) -> Result<(Credentials, Option<Joi
         args.id = Some(id_on_disks(args).await.unwrap_or(subject.name));
     }
     Ok((credentials, None))
+}
+
+fn with_tls(uri: &Uri) -> Uri {
+    let mut parts = uri.clone().into_parts();
+    parts.scheme = Some(Scheme::HTTPS);
+    Uri::from_parts(parts).unwrap_or_else(|_| uri.clone())
 }
 
 async fn id_on_disks(args: &Args) -> Option<String> {

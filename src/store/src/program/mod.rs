@@ -9,7 +9,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use tokio::net::TcpListener;
-use zephyrfs_client::agent::{Links, SharedLinks};
+use zephyrfs_client::agent::SharedLinks;
 use zephyrfs_runtime::Random;
 use zephyrfs_server::logging::Log;
 use zephyrfs_server::program::{self, Threads};
@@ -18,8 +18,9 @@ use zephyrfs_server::{StopSignals, Tasks, http, listen};
 use crate::args::{self, Access, Args, Request};
 use crate::disk::{self, FileSystem, LocalFileSystem};
 use crate::error::StartError;
-use crate::join::{self, Joined};
-use crate::{USER_AGENT, api, assemble, node};
+use crate::follow::{self, Follower};
+use crate::join::{self, Joined, Lessons};
+use crate::{api, assemble, node};
 use renewal::Renewal;
 
 const PROGRAM: &str = "store";
@@ -75,17 +76,28 @@ async fn run(mut args: Args) -> Result<(), StartError> {
     }
 
     let files: Arc<dyn FileSystem> = Arc::new(LocalFileSystem::default());
-    let links = SharedLinks::new(Links::new(USER_AGENT, &args.coordinator, &credentials)?);
+    let book = follow::address_book(&args, joined.as_ref().map_or(&[], Joined::first_coordinators)).await;
+    let links = SharedLinks::new(follow::connect(book.in_use(), &credentials)?);
     let settings = settings::node(&args, address.url);
     let parts = assemble(settings, &files, links.clone(), Random::default(), access, true)?;
 
     let tasks = Tasks::default();
     // Uploads need confirmations while the node stops, so this task ignores the stop.
     tasks.spawn(parts.confirming);
+    let lessons = Arc::new(Lessons::default());
+    let follower = Follower::new(
+        Arc::clone(&parts.node),
+        links.clone(),
+        credentials.clone(),
+        certificates.clone(),
+        book,
+        Arc::clone(&lessons),
+    );
+    tasks.spawn(follower.run());
     if let Some(joined) = joined
         && let Some(certificates) = &certificates
     {
-        tasks.spawn(joined.keep_renewed(certificates.clone()));
+        tasks.spawn(joined.keep_renewed(certificates.clone(), links.clone(), lessons));
         tasks.spawn(join::follow_address(
             links.clone(),
             parts.profile.clone(),
@@ -102,7 +114,6 @@ async fn run(mut args: Args) -> Result<(), StartError> {
         let renewal = Renewal {
             certificates,
             credentials,
-            coordinators: args.coordinator,
             links,
             profile: parts.profile.clone(),
             has_joined: args.join.is_some(),

@@ -15,7 +15,6 @@ use crate::node::Profile;
 pub(super) struct Renewal {
     pub(super) certificates: Certificates,
     pub(super) credentials: Credentials,
-    pub(super) coordinators: Vec<Uri>,
     pub(super) links: SharedLinks,
     pub(super) profile: watch::Sender<Profile>,
     /// The node has joined by invitation, so its certificate names no host.
@@ -64,7 +63,11 @@ impl Renewal {
 
     /// Uses the new certificates for the node's own requests too.
     fn reconnect(&self) {
-        match Links::new(USER_AGENT, &self.coordinators, &self.credentials) {
+        match Links::new(
+            USER_AGENT,
+            &self.links.get().coordinators.uris(),
+            &self.credentials,
+        ) {
             Ok(renewed) => {
                 self.links.replace(renewed);
                 self.check_host();

@@ -72,6 +72,7 @@ fn capabilities(args: &Args) -> HashMap<String, String> {
         (capability::RACK, args.rack.clone()),
         (capability::HOST, Some(host)),
         (capability::CHUNKS_HTTP, Some("1".to_owned())),
+        (capability::FOLLOWS, Some("1".to_owned())),
         (TICKETS_CAPABILITY, Some("1".to_owned())),
         (TICKET_SIZES_CAPABILITY, Some("1".to_owned())),
     ];

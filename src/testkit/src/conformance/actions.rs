@@ -368,6 +368,7 @@ fn update_cluster() -> impl Strategy<Value = Action> {
         1 => Just(UpdateCluster::RolledBack { seen: until }),
         1 => Just(UpdateCluster::UpgradedWithoutBackup),
         1 => Just(UpdateCluster::OutageEnded),
+        1 => Just(UpdateCluster::WantBackup),
         1 => any::<bool>().prop_map(UpdateCluster::PauseRepair),
         1 => any::<Option<u64>>().prop_map(UpdateCluster::ThrottleRepair),
     ]

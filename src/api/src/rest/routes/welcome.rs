@@ -1,13 +1,15 @@
-//! Routes without the prefix: `/` and `/health`.
+//! Routes without the prefix: `/`, `/health` and `/directory`.
 
 use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use utoipa_axum::{router::OpenApiRouter, routes};
+use zephyrfs_proto::coordinator::Directory;
 
 use crate::health::Report;
-use crate::rest::dto::{self, Welcome};
+use crate::rest::api_error::ApiError;
+use crate::rest::dto::{self, ErrorBody, Welcome};
 use crate::rest::page;
 use crate::rest::state::RestState;
 
@@ -15,6 +17,7 @@ pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
     OpenApiRouter::default()
         .routes(routes!(welcome))
         .routes(routes!(health))
+        .routes(routes!(directory))
 }
 
 /// Get the version and the main paths of the API
@@ -52,4 +55,18 @@ pub(in crate::rest) async fn health(State(state): State<RestState>) -> (StatusCo
         StatusCode::SERVICE_UNAVAILABLE
     };
     (status, Json(report))
+}
+
+/// Get the addresses and the CAs of the replicas
+///
+/// Gateways follow the cluster with it. It needs no credentials.
+#[utoipa::path(
+    get, path = "/directory", operation_id = "directory", tag = "service",
+    responses(
+        (status = 200, description = "The current replicas and CAs.", body = Directory),
+        (status = 503, description = "This replica is not ready.", body = ErrorBody),
+    ),
+)]
+pub(in crate::rest) async fn directory(State(state): State<RestState>) -> Result<Json<Directory>, ApiError> {
+    Ok(Json(state.service.directory.current()?))
 }

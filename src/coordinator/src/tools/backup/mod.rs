@@ -1,8 +1,10 @@
 //! `coordinator backup`: writes, lists and restores backups.
 
 mod advice;
+mod collect;
 mod difference;
 mod list;
+mod recover;
 mod restore;
 
 use clap::{Args, Subcommand};
@@ -10,6 +12,7 @@ use zephyrfs_cli::arguments::ClientArgs;
 
 pub(crate) use advice::restore_advice;
 use list::ListCommand;
+use recover::RecoverCommand;
 use restore::RestoreCommand;
 
 /// Write, list and restore backups
@@ -25,4 +28,5 @@ pub(crate) enum BackupAction {
     Create(ClientArgs),
     List(ListCommand),
     Restore(RestoreCommand),
+    Recover(RecoverCommand),
 }

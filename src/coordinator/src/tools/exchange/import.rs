@@ -10,7 +10,8 @@ use indicatif::ProgressBar;
 use zephyrfs_cli::display::escaped;
 use zephyrfs_cli::exit::CliError;
 use zephyrfs_cli::output::Output;
-use zephyrfs_core::row::Row;
+use zephyrfs_core::Dumper;
+use zephyrfs_core::row::{Row, TokenRow};
 use zephyrfs_core::units::Timestamp;
 use zephyrfs_postgres::{Access, ExchangeError, Import, PreviousValue};
 use zephyrfs_raft::{Files, Importer};
@@ -133,6 +134,7 @@ async fn previous_source(place: &str, config: &Config, output: &mut Output<'_>) 
     Ok(Source {
         rows: Rows::Previous(converted.rows.into_iter(), summary),
         bar: ProgressBar::hidden(),
+        amendment: None,
     })
 }
 
@@ -152,7 +154,18 @@ enum Rows {
 /// Source of the rows, with a progress bar.
 pub(crate) struct Source {
     rows: Rows,
+    amendment: Option<Amendment>,
     bar: ProgressBar,
+}
+
+/// A token that is imported after all rows, in place of any with its id.
+struct Amendment {
+    id: String,
+    /// `None` once it was passed on.
+    row: Option<TokenRow>,
+    /// The rows that were passed on. Their digest differs from that of the dump.
+    passed: Dumper,
+    end: Option<DumpSummary>,
 }
 
 impl Source {
@@ -160,6 +173,7 @@ impl Source {
     pub(crate) fn new(reader: DumpReader<Box<dyn Read>>, length: u64) -> Self {
         Self {
             rows: Rows::Dump(Box::new(reader)),
+            amendment: None,
             bar: bar(
                 length,
                 "{bar:40} {bytes} of {total_bytes}, {bytes_per_sec}, {eta} left {msg}",
@@ -167,7 +181,48 @@ impl Source {
         }
     }
 
+    /// Adds a row among the tokens, so that it becomes durable together with the others.
+    pub(crate) fn with_token(self, id: &str, row: TokenRow) -> Self {
+        let amendment = Amendment {
+            id: id.to_owned(),
+            row: Some(row),
+            passed: Dumper::default(),
+            end: None,
+        };
+        Self {
+            amendment: Some(amendment),
+            ..self
+        }
+    }
+
     fn next(&mut self) -> Result<DumpEntry, CliError> {
+        let Some(mut amendment) = self.amendment.take() else {
+            return self.read();
+        };
+        let row = loop {
+            if let Some(end) = amendment.end {
+                let Some(row) = amendment.row.take() else {
+                    let passed = amendment.passed;
+                    return Ok(DumpEntry::End(DumpSummary {
+                        rows: passed.rows(),
+                        digest: passed.digest(),
+                        ..end
+                    }));
+                };
+                break Row::Token(amendment.id.clone(), row);
+            }
+            match self.read()? {
+                DumpEntry::Row(Row::Token(id, _)) if id == amendment.id => {}
+                DumpEntry::Row(row) => break row,
+                DumpEntry::End(end) => amendment.end = Some(end),
+            }
+        };
+        amendment.passed.add(&row).map_err(rejected)?;
+        self.amendment = Some(amendment);
+        Ok(DumpEntry::Row(row))
+    }
+
+    fn read(&mut self) -> Result<DumpEntry, CliError> {
         let reader = match &mut self.rows {
             Rows::Dump(reader) => reader,
             Rows::Previous(rows, summary) => {

@@ -95,6 +95,8 @@ async fn repair_brake_is_reported_explained_and_released(transport: Transport) {
             "summary": {
                 "files": 1, "files_by_health": {}, "repair_starts_in_seconds": null, "repair_ends_in_seconds": null,
                 "usable_bytes": 899_999_000, "backup_interval_seconds": 0, "last_backup_at": null,
+                "surviving_backup_at": null,
+                "backup": {"grade": "bad", "text": "none is known to survive the loss of all replicas; set backup.recovery_key_file"},
                 "can_read": {"grade": "unknown", "text": "unknown: the leader has no current counts"},
                 "can_store": {"grade": "good", "text": "yes: 858.3 MiB with 3 copies"},
                 "may_fail": {"grade": "unknown", "text": "unknown"},

@@ -1,12 +1,15 @@
 //! Tables of facts, and the diagnoses that follow from them.
 
 mod answers;
+mod backups;
 mod problems;
 mod replicas;
 
 use std::collections::BTreeSet;
 
-use super::{Counts, Diagnosis, Facts, HealthSettings, diagnose};
+use super::{BackupFacts, Counts, Diagnosis, Facts, HealthSettings, diagnose};
+use crate::directory::Directory;
+use crate::id::NodeId;
 use crate::placement::{PlacementPolicy, Spread};
 use crate::repair::{ChunkCounts, Condition};
 use crate::row::ClusterRow;
@@ -25,10 +28,12 @@ struct Scene {
     is_restoring: bool,
     unknown_chunks: u64,
     is_leader_nearly_full: bool,
-    backups_are_failing: bool,
+    backups: BackupFacts,
     database_problem: Option<&'static str>,
     replicas_differ: bool,
     expiring_certificates: Vec<String>,
+    directory: Directory,
+    later_nodes: Vec<NodeId>,
 }
 
 fn healthy() -> Scene {
@@ -48,10 +53,12 @@ fn healthy() -> Scene {
         is_restoring: false,
         unknown_chunks: 0,
         is_leader_nearly_full: false,
-        backups_are_failing: false,
+        backups: BackupFacts::default(),
         database_problem: None,
         replicas_differ: false,
         expiring_certificates: Vec::new(),
+        directory: Directory::default(),
+        later_nodes: Vec::new(),
     };
     scene.spread(Spread([1, 1, 1, 3, 3]))
 }
@@ -122,7 +129,9 @@ impl Scene {
             policy_copies: &self.policy_copies,
             unknown_chunks: self.unknown_chunks,
             is_leader_nearly_full: self.is_leader_nearly_full,
-            backups_are_failing: self.backups_are_failing,
+            backups: self.backups,
+            directory: &self.directory,
+            later_nodes: &self.later_nodes,
             database_problem: self.database_problem,
             replicas_differ: self.replicas_differ,
             expiring_certificates: &self.expiring_certificates,

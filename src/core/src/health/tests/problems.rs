@@ -1,9 +1,10 @@
 use std::collections::BTreeSet;
 
 use super::{Scene, healthy};
+use crate::directory::ListedReplica;
 use crate::health::{ProblemKind, is_nearly_full};
 use crate::repair::{Condition, PendingWork, TaskClass};
-use crate::row::DiskEvidence;
+use crate::row::{Announcement, DiskEvidence};
 use crate::test_nodes::{NOW, TestNode, basic_node, seconds_ago, store};
 use crate::units::ByteSize;
 
@@ -97,7 +98,7 @@ fn rows_of_the_cluster() -> Vec<Row> {
             ["unknown_chunks, 9: Unknown chunks wait for a decision: 9"],
         ),
         row(
-            healthy().with(|scene| scene.backups_are_failing = true),
+            healthy().with(|scene| scene.backups.are_failing = true),
             ["backups_failing, 1: Scheduled backups fail"],
         ),
         row(
@@ -236,12 +237,66 @@ fn rows_of_uploads() -> Vec<Row> {
     ]
 }
 
+/// Lists two replicas with these node CAs and recovery keys.
+fn with_replicas(keys: [(&str, &str); 2]) -> Scene {
+    let list = |(name, (node_ca, recovery_key)): (&str, (&str, &str))| ListedReplica {
+        name: name.to_owned(),
+        id: name.to_owned(),
+        addresses: Vec::new(),
+        is_healthy: true,
+        announced: Announcement {
+            node_cas: vec![node_ca.to_owned()],
+            recovery_key: Some(recovery_key.to_owned()),
+            ..Announcement::default()
+        },
+    };
+    healthy().with(|scene| {
+        scene.directory.replicas = ["r1", "r2"].into_iter().zip(keys).map(list).collect();
+        scene.backups.last_external = Some(NOW);
+    })
+}
+
+fn rows_of_the_directory() -> Vec<Row> {
+    let equal = || with_replicas([("x", "k"); 2]);
+    vec![
+        row(equal(), []),
+        row(
+            equal().with(|scene| scene.backups.last_external = None),
+            ["no_surviving_backup, 1: No backup would survive the loss of all replicas"],
+        ),
+        row(
+            equal().node(store("a").capability("joined-by-invitation", "1")),
+            [
+                "nodes_behind, 1: Storage nodes have not learned the current replicas or CAs: a (its release cannot learn)",
+            ],
+        ),
+        row(
+            with_replicas([("x", "k"), ("y", "l")]),
+            [
+                "node_ca_differs, 1: Replicas have another node CA than the cluster, and are not ready: r2",
+                "recovery_keys_differ, 1: The replicas have different recovery keys: r1 has k, r2 has l",
+            ],
+        ),
+        row(
+            healthy().with(|scene| {
+                scene.cluster.is_on_hold = true;
+                scene.later_nodes = vec!["a".into(), "new".into()];
+            }),
+            [
+                "nodes_not_in_backup, 1: Storage nodes have joined after the recovered backup, and have no access: new",
+                "deletions_on_hold, 1: The cluster was recovered, so trimming, expiry and garbage collection wait",
+            ],
+        ),
+    ]
+}
+
 fn all_rows() -> impl Iterator<Item = Row> {
     let tables = [
         rows_of_files(),
         rows_of_the_cluster(),
         rows_of_nodes(),
         rows_of_uploads(),
+        rows_of_the_directory(),
     ];
     tables.into_iter().flatten()
 }

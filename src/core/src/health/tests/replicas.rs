@@ -95,7 +95,7 @@ fn status_of_the_engine_leads_to_exactly_these_problems() {
         (
             status(|status| status.members[2].healthy = false),
             &[
-                "warning replicas_silent: 1 replica does not respond: r3 | 1 more replica can fail without an outage.",
+                "warning replicas_silent: 1 replica does not respond: r3 | 1 more replica can fail without losing the quorum.",
             ],
         ),
         (

@@ -1,6 +1,7 @@
 //! The sentences for answers and problems. Nothing here decides anything.
 
 mod answers;
+mod backups;
 mod problems;
 mod replicas;
 

@@ -4,6 +4,7 @@ use std::fmt;
 
 use super::answers::{LEADER_DISK_FULL, describe_space};
 use super::{counted, first_names};
+use crate::directory::NodeBehind;
 use crate::health::{Details, ExpiringCertificate, Problem, ProblemKind};
 use crate::repair::BrokenLink;
 
@@ -25,6 +26,14 @@ impl Problem {
             Details::Chunks { files: 0 } => self.count.to_string(),
             Details::Chunks { files } => format!("{} in at least {}", self.count, counted(*files, "file")),
             Details::Nodes(nodes) => first_names(nodes),
+            Details::Behind(nodes) => first_names(nodes),
+            Details::Replicas(names) => first_names(names),
+            Details::Keys(keys) => {
+                let describe = |(name, key): &(String, Option<String>)| {
+                    format!("{name} has {}", key.as_deref().unwrap_or("none"))
+                };
+                keys.iter().map(describe).collect::<Vec<_>>().join(", ")
+            }
             Details::Links(links) => describe_links(links.iter()).join("; "),
             Details::Certificates(certificates) => first_names(certificates),
             Details::Database(reason) => reason.clone(),
@@ -42,6 +51,22 @@ impl fmt::Display for ExpiringCertificate {
             Self::Described(description) => f.write_str(description),
             Self::OfNode { node, expiry } => write!(f, "node {node} ({expiry:.60})"),
         }
+    }
+}
+
+impl fmt::Display for NodeBehind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if !self.can_learn {
+            return write!(f, "{} (its release cannot learn)", self.node);
+        }
+        let mut reasons = Vec::new();
+        if !self.lacking.is_empty() {
+            reasons.push(format!("has not reached {}", first_names(&self.lacking)));
+        }
+        if self.needs_old_ca {
+            reasons.push("depends on an old CA".to_owned());
+        }
+        write!(f, "{} ({})", self.node, reasons.join("; "))
     }
 }
 
@@ -93,6 +118,16 @@ impl ProblemKind {
             Self::DrainsBlocked => "Too few nodes can take the chunks of draining nodes",
             Self::CertificatesExpire => "Certificates expire soon, or have expired",
             Self::BackupsFailing => "Scheduled backups fail",
+            Self::NodesNotInBackup => {
+                "Storage nodes have joined after the recovered backup, and have no access"
+            }
+            Self::DeletionsOnHold => {
+                "The cluster was recovered, so trimming, expiry and garbage collection wait"
+            }
+            Self::NodeCaDiffers => "Replicas have another node CA than the cluster, and are not ready",
+            Self::NodesBehind => "Storage nodes have not learned the current replicas or CAs",
+            Self::RecoveryKeysDiffer => "The replicas have different recovery keys",
+            Self::NoSurvivingBackup => "No backup would survive the loss of all replicas",
             Self::NoUpgradeBackup => "The backup before the upgrade of the data version failed",
             Self::TooFewNodes => "New files get too few copies",
             Self::FilesDegraded => "Chunks of files have too few copies",
@@ -173,7 +208,28 @@ impl ProblemKind {
                 "Replace their files; see `coordinator cert --help`. The log of a joined node says why \
                  it has not renewed its own."
             }
-            Self::BackupsFailing => "The leader's log shows the reason.",
+            Self::BackupsFailing => "The logs of the replicas, and of any node named here, show the reason.",
+            Self::NodesNotInBackup => {
+                "Send each owner the line from `coordinator node invite --node ID`. The nodes keep their chunks."
+            }
+            Self::DeletionsOnHold => {
+                "Repeat the revocations, policies and settings that the backup lacks. Then run `coordinator \
+                 deletions keep`, or `approve` to delete unknown chunks too."
+            }
+            Self::NodeCaDiffers => {
+                "Copy tls.node_ca_file and tls.node_ca_key_file from cluster/ca or from another replica."
+            }
+            Self::NodesBehind => {
+                "Keep the old replicas and CAs until then. Start or upgrade the nodes, and check that they \
+                 reach grpc.public_addresses. A new CA needs a signature; see `coordinator cert sign-ca`."
+            }
+            Self::RecoveryKeysDiffer => {
+                "Give every replica cluster/ca/recovery.key as backup.recovery_key_file, and restart it."
+            }
+            Self::NoSurvivingBackup => {
+                "Without one, the chunks are useless. Backups on storage nodes need backup.recovery_key_file \
+                 on every replica, data version 16, and active nodes of 0.19 or later."
+            }
             Self::NoUpgradeBackup => {
                 "A rollback needs an older backup. Check `backup.location` with `coordinator backup \
                  create`. This notice ends after a week."

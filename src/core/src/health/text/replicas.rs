@@ -49,7 +49,7 @@ impl ReplicaProblem {
             Self::Silent { tolerance: 0, .. } => "The next failure of a replica makes changes impossible.",
             Self::Silent { tolerance, .. } => {
                 let replicas = counted((*tolerance).into(), "more replica");
-                return format!("{replicas} can fail without an outage.");
+                return format!("{replicas} can fail without losing the quorum.");
             }
             Self::Foreign(_) => {
                 "Clients may reach either cluster. Stop the replicas that are not needed, and delete their \
@@ -84,7 +84,7 @@ fn short_list(names: &[String]) -> String {
 }
 
 /// Returns the two largest units of a time of at least a second, such as "1 min 5 s".
-fn rounded(time: Duration) -> String {
+pub(super) fn rounded(time: Duration) -> String {
     let mut seconds = (time.as_millis() + 500) / 1_000;
     let mut parts = Vec::new();
     for (unit, length) in [("d", 86_400), ("h", 3_600), ("min", 60), ("s", 1)] {

@@ -30,7 +30,7 @@ function content(cluster) {
         <th><span class="hidden">Actions</span></th></tr></thead>
       <tbody>${members.map((member) => row(member, cluster))}</tbody>
     </table>
-    <p class="note">${readOnlyReason() ? "Changes are not possible now." : tolerance(cluster.failure_tolerance)}</p>
+    <p class="note">${readOnlyReason() ? "Changes are not possible now." : tolerance(cluster.node_failure_tolerance ?? cluster.failure_tolerance)}</p>
     <details class="more">
       <summary>Settings and actions</summary>
       <dl class="facts">

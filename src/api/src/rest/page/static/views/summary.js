@@ -120,7 +120,11 @@ function failedDisks() {
 }
 
 /** @param {Summary} current @returns {Figure} */
-function backup({ last_backup_at: last, backup_interval_seconds: interval }) {
+function backup({ last_backup_at: last, backup_interval_seconds: interval, surviving_backup_at: surviving }) {
+  if (surviving && surviving !== last) {
+    const age = ago(surviving, serverNow());
+    return [problemCount("backups_failing") ? badge("warning", age) : age, "on storage nodes"];
+  }
   if (interval === 0) return ["not scheduled", "manual backups are not tracked"];
   const age = last ? ago(last, serverNow()) : "none known";
   if (problemCount("backups_failing")) return [badge("warning", age), "the last attempt failed"];

@@ -1,0 +1,133 @@
+//! Finds the newest backup that would survive the loss of all replicas.
+
+use super::{Details, Facts, Grade, Problem, ProblemKind};
+use crate::id::NodeId;
+use crate::node_backups::{Schedule, holders};
+use crate::row::KeptBackup;
+use crate::units::{Millis, Timestamp};
+
+/// The facts about backups that are not in the rows of the nodes.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct BackupFacts {
+    /// The last attempt at a scheduled backup failed.
+    pub are_failing: bool,
+    /// Time of the last scheduled backup, if it is in a bucket or on a network file system.
+    pub last_external: Option<Timestamp>,
+    /// The schedule of backups on nodes; `None` if they are off.
+    pub on_nodes: Option<Schedule>,
+    /// The state is in PostgreSQL, which outlasts the replicas.
+    pub has_external_database: bool,
+}
+
+/// The newest backup that would survive the loss of all replicas.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum SurvivingBackup {
+    /// Active nodes have reported it.
+    OnNodes {
+        /// The backup.
+        backup: KeptBackup,
+        /// Time of this finding.
+        now: Timestamp,
+        /// The nodes that have it, or another one of the same round.
+        nodes: Vec<NodeId>,
+    },
+    /// It is in `backup.location`.
+    External {
+        /// Time of the backup.
+        created_at: Timestamp,
+        /// Its age.
+        age: Millis,
+    },
+    /// Backups on nodes are on, but no active node has one.
+    NotYet,
+    /// There is none, but the state is in PostgreSQL.
+    LeftToDatabase,
+    /// There is none.
+    Missing,
+}
+
+impl SurvivingBackup {
+    /// Returns the time of the backup, if there is one.
+    pub const fn created_at(&self) -> Option<Timestamp> {
+        match self {
+            Self::OnNodes { backup, .. } => Some(backup.created_at),
+            Self::External { created_at, .. } => Some(*created_at),
+            Self::NotYet | Self::LeftToDatabase | Self::Missing => None,
+        }
+    }
+
+    /// Returns the grade.
+    pub const fn grade(&self) -> Grade {
+        match self {
+            Self::OnNodes { .. } | Self::External { .. } => Grade::Good,
+            Self::LeftToDatabase => Grade::Unknown,
+            Self::NotYet | Self::Missing => Grade::Bad,
+        }
+    }
+}
+
+pub(super) fn surviving(facts: &Facts<'_>) -> SurvivingBackup {
+    let active = facts.nodes.nodes().filter(|node| node.row.serves_reads());
+    let kept: Vec<_> = active
+        .filter_map(|node| Some((node.id, facts.backups.on_nodes?.kept_by(node.row)?)))
+        .collect();
+    let newest = kept
+        .iter()
+        .map(|(_, backup)| *backup)
+        .max_by_key(|backup| backup.current_at);
+    let BackupFacts {
+        last_external,
+        on_nodes,
+        ..
+    } = facts.backups;
+    if let Some(backup) = newest.filter(|backup| Some(backup.current_at) >= last_external) {
+        // Each replica writes its own backups, so those of one round differ in their times.
+        let round = on_nodes.map_or(Millis::new(0), |schedule| schedule.interval_for(backup.size));
+        let recent = kept
+            .iter()
+            .filter(|(_, other)| backup.created_at.since(other.current_at) <= round);
+        return SurvivingBackup::OnNodes {
+            backup,
+            now: facts.now,
+            nodes: recent.map(|(id, _)| (*id).clone()).collect(),
+        };
+    }
+    match last_external {
+        Some(created_at) => SurvivingBackup::External {
+            created_at,
+            age: facts.now.since(created_at),
+        },
+        None if on_nodes.is_some() => SurvivingBackup::NotYet,
+        None if facts.backups.has_external_database => SurvivingBackup::LeftToDatabase,
+        None => SurvivingBackup::Missing,
+    }
+}
+
+pub(super) fn problems(facts: &Facts<'_>, surviving: &SurvivingBackup) -> Vec<Problem> {
+    let mut problems = Vec::new();
+    let overdue = overdue_holders(facts);
+    if facts.backups.are_failing || !overdue.is_empty() {
+        problems.push(Problem::single(
+            ProblemKind::BackupsFailing,
+            Details::Nodes(overdue),
+        ));
+    }
+    // Other clusters get only the answer. Their scripts may rely on an empty list, and their volumes may have backups of their own.
+    let is_expected = facts.backups.on_nodes.is_some() || facts.directory.admits_volunteers();
+    let has_content = facts.counts.is_some_and(|counts| counts.chunks.chunks > 0);
+    if surviving.grade() == Grade::Bad && is_expected && has_content {
+        problems.push(Problem::single(ProblemKind::NoSurvivingBackup, Details::None));
+    }
+    problems
+}
+
+fn overdue_holders(facts: &Facts<'_>) -> Vec<NodeId> {
+    let (Some(schedule), Some(cluster)) = (facts.backups.on_nodes, facts.cluster) else {
+        return Vec::new();
+    };
+    holders(facts.nodes)
+        .into_iter()
+        .filter(|node| schedule.is_overdue(node.row, cluster.supervised_since, facts.now))
+        .map(|node| node.id.clone())
+        .collect()
+}
