@@ -60,6 +60,11 @@ impl TestGateway {
         &self.s3
     }
 
+    /// Returns the log lines with a message.
+    pub fn events(&self, message: &str) -> Vec<serde_json::Value> {
+        self.process.log.events(message)
+    }
+
     /// Returns the log lines with panics and errors.
     pub fn errors(&self) -> Vec<String> {
         self.process.log.errors()

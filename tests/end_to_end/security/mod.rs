@@ -3,12 +3,14 @@
 mod certificates;
 mod changing_tls;
 mod dishonest;
+mod following;
 mod missed_revocations;
 mod network;
 mod own_certificate;
 mod policies;
 mod provider;
 mod roles;
+mod shell;
 mod storage_nodes;
 mod targets;
 mod tokens;

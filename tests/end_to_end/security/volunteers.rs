@@ -1,21 +1,19 @@
 //! From nothing to a protected cluster with invited nodes, by the commands of the manual.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use futures::future::join_all;
 use serde_json::Value;
-use tempfile::TempDir;
-use tokio::process::Command;
-use zephyrfs_tests::{
-    PostgresServer, ReservedPorts, TestNode, TestStore, binary, run_to_end, until, until_ok,
-};
+use zephyrfs_tests::{PostgresServer, ReservedPorts, TestNode, TestStore, run_to_end, until, until_ok};
+
+use super::shell::{Shell, is_in};
 
 const SECRET: &str = "only the owner may read this";
 
 struct Cluster {
     replicas: Vec<TestNode>,
-    folder: TempDir,
+    shell: Shell,
     _ports: ReservedPorts,
 }
 
@@ -28,10 +26,11 @@ impl Cluster {
             .collect();
         let mut cluster = Self {
             replicas: Vec::new(),
-            folder: TempDir::new().unwrap(),
+            shell: Shell::new(),
             _ports: ports,
         };
         cluster
+            .shell
             .ask(&format!(
                 "coordinator cluster init {} {}",
                 hosts.join(" "),
@@ -45,7 +44,7 @@ impl Cluster {
         ];
         let start = async |host: &String| {
             TestNode::start_in(
-                &cluster.path("cluster").join(host.replace(':', "-")),
+                &cluster.shell.path("cluster").join(host.replace(':', "-")),
                 &environment,
                 &settings,
             )
@@ -55,48 +54,8 @@ impl Cluster {
         cluster
     }
 
-    fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
-    }
-
-    /// Runs commands in the operator's shell. Returns their output, or their errors.
-    async fn run(&self, script: &str) -> Result<String, String> {
-        let path = format!(
-            "{}:/usr/bin:/bin",
-            binary("coordinator").with_file_name("").display()
-        );
-        let script = format!("[ ! -d cluster ] || . cluster/operator/env\n{script}");
-        let ended = Command::new("sh")
-            .args(["-ec", &script])
-            .env_clear()
-            .env("PATH", path)
-            .current_dir(self.path(""))
-            .output()
-            .await
-            .unwrap();
-        let text = |bytes| String::from_utf8(bytes).unwrap().trim().to_owned();
-        if ended.status.success() {
-            Ok(text(ended.stdout))
-        } else {
-            Err(text(ended.stderr))
-        }
-    }
-
-    async fn ask(&self, script: &str) -> String {
-        self.run(script)
-            .await
-            .unwrap_or_else(|error| panic!("{script}: {error}"))
-    }
-
-    async fn invite(&self, options: &str) -> String {
-        until_ok("the cluster invites", async || {
-            self.run(&format!("coordinator node invite {options}")).await
-        })
-        .await
-    }
-
     async fn assert_refused(&self, invitation: &str, id: &str, reason: &str) {
-        let disk = self.path(id).display().to_string();
+        let disk = self.shell.path(id).display().to_string();
         let ended = run_to_end(
             "store",
             &[
@@ -118,19 +77,21 @@ impl Cluster {
     }
 
     async fn put(&self, durability: usize) {
-        fs::write(self.path("diary"), SECRET).unwrap();
-        self.ask("coordinator key create key").await;
+        fs::write(self.shell.path("diary"), SECRET).unwrap();
+        self.shell.ask("coordinator key create key").await;
         until_ok("the file is stored", async || {
-            self.run(&format!(
-                "coordinator file put diary --id diary --encryption-key key --durability {durability}"
-            ))
-            .await
+            self.shell
+                .run(&format!(
+                    "coordinator file put diary --id diary --encryption-key key --durability {durability}"
+                ))
+                .await
         })
         .await;
     }
 
     async fn read(&self) -> Result<String, String> {
-        self.run("coordinator file get diary --to - --encryption-key key")
+        self.shell
+            .run("coordinator file get diary --to - --encryption-key key")
             .await
     }
 }
@@ -154,25 +115,10 @@ fn token_of(store: &TestStore) -> String {
     state["token"].as_str().unwrap().to_owned()
 }
 
-async fn is_in(folder: &Path, text: &str) -> bool {
-    let status = Command::new("grep")
-        .args(["-rqF", "-e", text])
-        .arg(folder)
-        .status()
-        .await
-        .unwrap();
-    assert!(
-        matches!(status.code(), Some(0 | 1)),
-        "cannot search {}",
-        folder.display()
-    );
-    status.success()
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn volunteers_keep_encrypted_files_through_renewals_and_a_leader_failure() {
     let mut cluster = Cluster::start(3, None).await;
-    let invitation = cluster.invite("--uses 3").await;
+    let invitation = cluster.shell.invite("--uses 3").await;
     let mut stores = vec![join(&invitation).await, join(&invitation).await];
     cluster.put(2).await;
     stores.push(join(&invitation).await);
@@ -182,7 +128,7 @@ async fn volunteers_keep_encrypted_files_through_renewals_and_a_leader_failure()
     .await;
     stores[2].kill().await;
 
-    let status: Value = serde_json::from_str(&cluster.ask("coordinator cluster status").await).unwrap();
+    let status: Value = serde_json::from_str(&cluster.shell.ask("coordinator cluster status").await).unwrap();
     let leader = status["leader"].as_str().unwrap();
     cluster
         .replicas
@@ -212,7 +158,7 @@ async fn volunteers_keep_encrypted_files_through_renewals_and_a_leader_failure()
     );
     stores[2].kill().await;
 
-    let key = cluster.ask("cut -d _ -f 3 key").await;
+    let key = cluster.shell.ask("cut -d _ -f 3 key").await;
     let logs = cluster
         .replicas
         .iter()
@@ -231,14 +177,14 @@ async fn volunteers_keep_encrypted_files_through_renewals_and_a_leader_failure()
         for folder in stores
             .iter()
             .map(|store| store.disk(0))
-            .chain([cluster.path("cluster")])
+            .chain([cluster.shell.path("cluster")])
         {
             assert!(!is_in(&folder, secret).await);
         }
     }
     for secret in [
         token_of(&stores[0]),
-        cluster.ask("cat cluster/*/node-ca.key | sed -n 3p").await,
+        cluster.shell.ask("cat cluster/*/node-ca.key | sed -n 3p").await,
     ] {
         assert!(!logs.contains(&secret) && !is_in(&data, &secret).await);
     }
@@ -248,7 +194,10 @@ async fn volunteers_keep_encrypted_files_through_renewals_and_a_leader_failure()
 async fn lose_copy_until_a_read_reports_it(cluster: &Cluster, store: &TestStore, chunk: &str, copy: &Path) {
     let until_stored = async |expected: bool| {
         until_ok("the coordinator knows the state of the copy", async || {
-            let text = cluster.ask(&format!("coordinator chunk explain {chunk}")).await;
+            let text = cluster
+                .shell
+                .ask(&format!("coordinator chunk explain {chunk}"))
+                .await;
             let is_stored = serde_json::from_str::<Value>(&text).unwrap()["replicas"][0]["state"] == "stored";
             (is_stored == expected).then_some(()).ok_or(text)
         })
@@ -268,19 +217,20 @@ async fn lose_copy_until_a_read_reports_it(cluster: &Cluster, store: &TestStore,
 
 async fn join_revoke_and_join_again(database: Option<&str>) {
     let cluster = Cluster::start(1, database).await;
-    let invitation = cluster.invite("--zone attic").await;
+    let invitation = cluster.shell.invite("--zone attic").await;
     let mut store = join(&invitation).await;
     let (id, token) = (store.id().to_owned(), token_of(&store));
     cluster.put(1).await;
     assert!(
         cluster
+            .shell
             .ask(&format!("coordinator node show {id}"))
             .await
             .contains("attic")
     );
     cluster.assert_refused(&invitation, "second", "used up").await;
     cluster
-        .assert_refused(&cluster.invite("").await, &id, "taken")
+        .assert_refused(&cluster.shell.invite("").await, &id, "taken")
         .await;
 
     let as_node =
@@ -293,13 +243,18 @@ async fn join_revoke_and_join_again(database: Option<&str>) {
         "file delete diary",
         "node invite",
     ] {
-        let error = cluster.run(&format!("{as_node} {command}")).await.unwrap_err();
+        let error = cluster
+            .shell
+            .run(&format!("{as_node} {command}"))
+            .await
+            .unwrap_err();
         assert!(error.contains("forbidden"), "{command}: {error}");
     }
     let (chunk, copy) = store.chunks().pop_first().unwrap();
     for command in ["show", "explain"] {
         assert!(
             !cluster
+                .shell
                 .ask(&format!("{as_node} chunk {command} {chunk}"))
                 .await
                 .contains("diary")
@@ -307,6 +262,7 @@ async fn join_revoke_and_join_again(database: Option<&str>) {
     }
     let own = store.disk(0).join("join/node").display().to_string();
     cluster
+        .shell
         .run(&format!(
             "coordinator node list --cert-file {own}.crt --key-file {own}.key --timeout 2s"
         ))
@@ -314,6 +270,7 @@ async fn join_revoke_and_join_again(database: Option<&str>) {
         .unwrap_err();
 
     cluster
+        .shell
         .ask(&format!(
             "coordinator token revoke {}",
             token.split('_').nth(1).unwrap()
@@ -324,7 +281,7 @@ async fn join_revoke_and_join_again(database: Option<&str>) {
     })
     .await;
     store.kill().await;
-    store.replace_argument(&invitation, &cluster.invite(&format!("--node {id}")).await);
+    store.replace_argument(&invitation, &cluster.shell.invite(&format!("--node {id}")).await);
     store.start_again().await;
     assert_eq!(
         until_ok("the node serves again", async || cluster.read().await).await,
@@ -333,6 +290,7 @@ async fn join_revoke_and_join_again(database: Option<&str>) {
     assert!(store.id() == id && token_of(&store) != token);
     assert!(
         cluster
+            .shell
             .ask(&format!("coordinator node show {id}"))
             .await
             .contains("attic")

@@ -1,0 +1,169 @@
+//! Backups on nodes, and recoveries that need more than the usual command.
+
+use futures::future::join_all;
+use serde_json::Value;
+use zephyrfs_client::EncryptionKey;
+use zephyrfs_tests::{TestStore, until, until_ok};
+
+use super::site::{Site, backups_on, problem};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unchanged_cluster_sends_no_backup_but_a_damaged_one_is_replaced() {
+    let mut site = Site::new();
+    site.init().await;
+    let stores = [site.join("n1").await];
+    site.until_backed_up(&stores).await;
+    let before = backups_on(&stores[0]);
+    site.until_backed_up(&stores).await;
+    assert_eq!(backups_on(&stores[0]), before);
+
+    let newest = before.last().unwrap();
+    std::fs::write(newest, "rotten").unwrap();
+    until("the node has a new backup", async || {
+        (backups_on(&stores[0]).last() > Some(newest)).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_recovery_key_gets_a_backup_at_once() {
+    let mut site = Site::new();
+    site.settings.push("backup.node_interval=1h");
+    site.init().await;
+    let store = site.join("n1").await;
+    until_ok("the backup is recorded", async || site.kept_backup(&store).await).await;
+    site.kill(1).await;
+    let key = site.shell.path(&format!("cluster/{}/recovery.key", site.name(1)));
+    std::fs::write(key, EncryptionKey::generate().unwrap()).unwrap();
+    site.start(&[1]).await;
+    until("there is a second backup", async || {
+        (backups_on(&store).len() == 2).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn revocation_reaches_the_nodes_long_before_the_next_round() {
+    let mut site = Site::new();
+    site.settings.push("backup.node_interval=150s");
+    site.init().await;
+    let created: Value = serde_json::from_str(
+        &site
+            .until_succeeds("coordinator token create thief --role client")
+            .await,
+    )
+    .unwrap();
+    let store = site.join("n1").await;
+    let first = until("there is a backup", async || backups_on(&store).pop()).await;
+    site.shell
+        .ask(&format!("coordinator token revoke {}", created["id"]))
+        .await;
+    let second = until("there is a second one", async || {
+        backups_on(&store).pop().filter(|newest| *newest != first)
+    })
+    .await;
+
+    site.lose_everything().await;
+    site.shell
+        .ask(&format!(
+            "cp {} from-a-friend; head -c -1 from-a-friend >cut",
+            second.display()
+        ))
+        .await;
+    let refusal = site.recover(&[1], "--from cut").await.unwrap_err();
+    assert!(refusal.contains("changed or cut"), "{refusal}");
+    site.recover(&[1], "--from from-a-friend").await.unwrap();
+    site.start(&[1]).await;
+    let tokens = site.until_succeeds("coordinator token list").await;
+    assert!(tokens.contains("n1") && !tokens.contains("thief"), "{tokens}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn recovery_at_a_new_address_holds_deletions_and_readmits_a_later_node() {
+    let mut site = Site::new();
+    site.init().await;
+    // The second option stands for the line that an owner changes.
+    let placeholder = "--log-level=info";
+    let start = async |invitation: &str| TestStore::start(&[], &["--join", invitation, placeholder]).await;
+    let invitation = site.shell.invite("--uses 2").await;
+    let mut stores = join_all([start(&invitation), start(&invitation)]).await;
+    for id in ["trimmed/a", "deleted"] {
+        site.until_succeeds(&format!(
+            "echo {id} | coordinator file put - --id {id} --durability 2"
+        ))
+        .await;
+    }
+    site.shell
+        .ask("coordinator policy set trimmed/ --copies 1; coordinator file delete deleted")
+        .await;
+    site.until_backed_up(&stores).await;
+
+    // The cluster continues without backups.
+    site.kill(1).await;
+    site.shell
+        .ask("sed -i '/^backup:/,+1d' cluster/127*/config.yaml")
+        .await;
+    site.start(&[1]).await;
+    let first_invitation = site.shell.invite("--node later").await;
+    stores.push(start(&first_invitation).await);
+    site.until_succeeds("echo lost | coordinator file put - --id lost --durability 3")
+        .await;
+    site.lose_everything().await;
+    let chunks =
+        |stores: &[TestStore]| Vec::from_iter(stores.iter().flat_map(|store| store.chunks().into_values()));
+    let before = chunks(&stores);
+
+    for store in stores.iter_mut().rev() {
+        store.kill().await;
+        store.replace_argument(placeholder, &format!("--coordinator={}", site.addresses(&[7])));
+        store.launch();
+    }
+    let report = site.recover(&[7], "--wait 15s").await.unwrap();
+    assert!(
+        report.contains("coordinator node invite --node later"),
+        "{report}"
+    );
+    site.settings
+        .extend(["coordinator.trim_after=0s", "coordinator.gc_grace=1s"]);
+    site.start(&[7]).await;
+    site.until_status("the later node is named", |status| {
+        problem(status, "nodes_not_in_backup").is_some()
+    })
+    .await;
+    stores[2].kill().await;
+    stores[2].replace_argument(&first_invitation, &site.shell.invite("--node later").await);
+    stores[2].start_again().await;
+    assert_eq!(
+        site.until_succeeds("coordinator file get trimmed/a --to -").await,
+        "trimmed/a"
+    );
+    site.until_status("all nodes have listed their chunks", |status| {
+        problem(status, "unknown_chunks").is_some()
+            && ["nodes_not_in_backup", "state_restored"]
+                .iter()
+                .all(|kind| problem(status, kind).is_none())
+    })
+    .await;
+    // Each round of backups outlasts the grace period, and several rounds of repair.
+    for _ in 0..3 {
+        site.until_backed_up(&stores[..2]).await;
+    }
+    assert!(before.iter().all(|chunk| chunk.exists()));
+    site.shell
+        .ask("coordinator file list --deleted | grep -q '\"deleted\"'")
+        .await;
+
+    site.shell.ask("coordinator deletions keep").await;
+    site.until_succeeds("coordinator file list --deleted >versions; ! grep '\"deleted\"' versions")
+        .await;
+    let trimmed = blake3::hash(b"trimmed/a\n").to_hex();
+    until("the surplus copy is trimmed", async || {
+        (stores
+            .iter()
+            .filter(|store| store.chunks().contains_key(trimmed.as_str()))
+            .count()
+            == 1)
+            .then_some(())
+    })
+    .await;
+}
