@@ -44,6 +44,9 @@ tls:
   # Secret with the CA of nodes that join with an invitation; see docs/guides/volunteers.md.
   nodeCaSecretName: null
 
+# Secret with a `recovery.key` from `coordinator key create`. With it, storage nodes keep backups; see docs/operations/backup.md.
+recoveryKeySecretName: null
+
 # Store the data in an existing PostgreSQL server. The Secret has its URL under the key `url`.
 postgres:
   enabled: false

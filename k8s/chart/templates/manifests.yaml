@@ -69,6 +69,15 @@ scripts/check-manifests compares the result with that of kustomize.
 {{- $_ := set $pod "volumes" (append $pod.volumes (dict "name" "node-ca" "secret" (dict "secretName" . "defaultMode" 0440))) -}}
 {{- end -}}
 {{- end -}}
+{{- with $values.recoveryKeySecretName -}}
+{{- $env = append $env (dict "name" "BACKUP_RECOVERY_KEY_FILE" "value" "/recovery/recovery.key") -}}
+{{- $_ := set $container "volumeMounts" (append $container.volumeMounts (dict "name" "recovery" "mountPath" "/recovery" "readOnly" true)) -}}
+{{- $_ := set $pod "volumes" (append $pod.volumes (dict "name" "recovery" "secret" (dict "secretName" . "defaultMode" 0440))) -}}
+{{- if $values.postgres.enabled -}}
+{{- $_ := set $container "volumeMounts" (append $container.volumeMounts (dict "name" "scratch" "mountPath" "/tmp")) -}}
+{{- $_ := set $pod "volumes" (append $pod.volumes (dict "name" "scratch" "emptyDir" dict)) -}}
+{{- end -}}
+{{- end -}}
 {{- if $scrapeWithTls -}}
 {{- $_ := set $container "args" (concat ($container.args | default list) (list "--set" "health.tls=true")) -}}
 {{- end -}}

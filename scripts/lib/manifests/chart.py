@@ -70,6 +70,7 @@ CHANGED: dict[str, Any] = {
     },
 }
 CHANGED_SECRETS = {
+    "recoveryKeySecretName": "other-recovery",
     "postgres": {"enabled": True, "secretName": "other-database"},
     "tls": {"enabled": True, "certManager": True, "secretName": "other-tls"},
     "gateway": {"enabled": True, "keySecretName": "other-key", "tlsSecretName": "other-https"},
