@@ -107,6 +107,8 @@ impl<R: AsyncRuntime> RaftEngine<R> {
         let mut stored_index = 0;
         if let Some(sender) = &request.sender {
             self.record_report(sender);
+            self.foreign
+                .record_caller(sender, &self.log.identity().cluster_id);
             let members = self.members();
             if members.leads {
                 self.record_stored_entries(&members);

@@ -65,6 +65,25 @@ async fn node_that_was_off_is_named_before_a_removal_and_catches_up_later() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn first_replica_that_restarts_empty_without_peers_names_the_real_cluster() {
+    let mut site = Site::new();
+    site.init().await;
+    site.add(&[2, 3]).await;
+    site.kill(1).await;
+    let name = site.name(1);
+    site.shell
+        .ask(&format!(
+            "cp machines/{name}/config.yaml cluster/{name}; rm -r machines/{name}"
+        ))
+        .await;
+    site.start(&[1]).await;
+    site.until_status("it names the others", |status| {
+        status["cluster"]["foreign_replicas"].as_array().unwrap().len() == 2
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn node_accepts_a_ca_from_a_replica_only_with_a_signature() {
     let mut site = Site::new();
     site.settings.push("tls.node_cert_validity=10s");
