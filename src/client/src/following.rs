@@ -45,12 +45,23 @@ pub struct Learned {
     pub reached: Vec<String>,
     /// Ids of the clusters that this one has replaced, the latest one first. Their lost replicas may turn up again.
     pub superseded: Vec<String>,
+    /// Id of the invitation with which the node was started; empty if there is none.
+    pub invitation: String,
 }
 
 impl Learned {
+    /// Notes the node's invitation. With a new one, its owner may want it to return to an earlier cluster.
+    pub fn set_invitation(&mut self, id: &str) {
+        if self.invitation != id {
+            id.clone_into(&mut self.invitation);
+            self.superseded.clear();
+        }
+    }
+
     /// Forgets everything about the current cluster but its id.
     fn leave_cluster(&mut self) {
         let left = std::mem::take(self);
+        self.invitation = left.invitation;
         let ids = [&left.cluster_id].into_iter().chain(&left.superseded);
         self.superseded = ids
             .filter(|id| !id.is_empty())
@@ -71,6 +82,7 @@ pub struct AddressBook {
     in_use: Vec<String>,
     /// Listed URLs of the replicas that have never answered.
     missing: Vec<String>,
+    has_warned_of_superseded: bool,
     retry_at: Instant,
     retry_delay: Duration,
 }
@@ -94,6 +106,7 @@ impl AddressBook {
             learned,
             in_use: Vec::new(),
             missing: Vec::new(),
+            has_warned_of_superseded: false,
             retry_at: Instant::now(),
             retry_delay: FIRST_RETRY,
         };
@@ -134,10 +147,7 @@ impl AddressBook {
                 .chain(self.known()),
         );
         let mut answers = ask_all(prober, &asked).await;
-        // At an address of the current cluster, an operator has put the earlier data back on purpose.
-        answers.retain(|(url, answer)| {
-            !self.learned.superseded.contains(&answer.cluster_id) || self.in_use.contains(url)
-        });
+        answers.retain(|(url, answer)| self.may_follow(url, answer));
         // Another id is that of a restored cluster, unless the known one still answers.
         let of_known = answers
             .iter()
@@ -189,6 +199,20 @@ impl AddressBook {
         self.missing = distinct(missing.iter().take(MAX_REPORTED));
         self.learned.reached = reached;
         Some(Survey { directory })
+    }
+
+    fn may_follow(&mut self, url: &String, answer: &Directory) -> bool {
+        // At an address of the current cluster, an operator has put the earlier data back on purpose.
+        if !self.learned.superseded.contains(&answer.cluster_id) || self.in_use.contains(url) {
+            return true;
+        }
+        if !std::mem::replace(&mut self.has_warned_of_superseded, true) {
+            tracing::warn!(
+                url,
+                "An earlier cluster answers, and is ignored; to return to it, restart with its address or with a new invitation"
+            );
+        }
+        false
     }
 
     /// Starts to use the listed URLs that have answered for this cluster, now or earlier.
@@ -413,6 +437,33 @@ mod tests {
             assert_eq!(book.in_use(), urls(in_use), "{step}");
             let restarted = AddressBook::new(urls("b"), urls("c"), book.learned().clone());
             assert_eq!(restarted.in_use().len(), in_use.len(), "{step}");
+        }
+    }
+
+    #[tokio::test]
+    async fn only_a_new_invitation_leads_back_to_a_superseded_cluster() {
+        let mut learned = Learned::default();
+        let starts = [
+            ("first", "a", true),
+            ("second", "B", true),
+            ("second", "a", false),
+            ("third", "a", true),
+        ];
+        for (invitation, running, is_followed) in starts {
+            learned.set_invitation(invitation);
+            let mut book = AddressBook::new(Vec::new(), urls("ab"), learned);
+            let current = book.in_use()[0].clone();
+            let survey = book
+                .survey(
+                    &Hosts {
+                        listed: running,
+                        running,
+                    },
+                    &current,
+                )
+                .await;
+            assert_eq!(survey.is_some(), is_followed, "{invitation} {running}");
+            learned = book.learned().clone();
         }
     }
 

@@ -21,6 +21,7 @@ use zephyrfs_tls::{Credentials, write_whole};
 use super::FollowError;
 use crate::USER_AGENT;
 use crate::args::Args;
+use crate::join::Joined;
 
 const FILE: &str = "replicas.json";
 const MAX_FILE_BYTES: u64 = 64 << 10;
@@ -36,7 +37,8 @@ pub(crate) fn connect(urls: &[String], credentials: &Credentials) -> Result<Link
 }
 
 /// Combines the addresses of the flags and the invitation with those that an earlier process has learned.
-pub(crate) async fn address_book(args: &Args, invited: &[Uri]) -> AddressBook {
+pub(crate) async fn address_book(args: &Args, joined: Option<&Joined>) -> AddressBook {
+    let invited = joined.map(Joined::first_coordinators).unwrap_or_default();
     let is_encrypted = |uri: &Uri| uri.scheme_str() == Some("https");
     let mut learned = Learned::default();
     if args.coordinator.iter().chain(invited).any(is_encrypted) {
@@ -58,6 +60,7 @@ pub(crate) async fn address_book(args: &Args, invited: &[Uri]) -> AddressBook {
         url.parse()
             .is_ok_and(|uri| is_encrypted(&uri) && url_of(&uri) == *url)
     });
+    learned.set_invitation(joined.map_or("", Joined::invitation_id));
     let urls = |uris: &[Uri]| uris.iter().map(url_of).collect();
     AddressBook::new(urls(&args.coordinator), urls(invited), learned)
 }

@@ -225,6 +225,10 @@ impl Joined {
         &self.coordinators
     }
 
+    pub(crate) fn invitation_id(&self) -> &str {
+        token_id(&self.invitation.token)
+    }
+
     pub(crate) fn seen_ip(&self) -> &str {
         &self.state.seen_ip
     }

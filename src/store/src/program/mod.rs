@@ -76,7 +76,7 @@ async fn run(mut args: Args) -> Result<(), StartError> {
     }
 
     let files: Arc<dyn FileSystem> = Arc::new(LocalFileSystem::default());
-    let book = follow::address_book(&args, joined.as_ref().map_or(&[], Joined::first_coordinators)).await;
+    let book = follow::address_book(&args, joined.as_ref()).await;
     let links = SharedLinks::new(follow::connect(book.in_use(), &credentials)?);
     let settings = settings::node(&args, address.url);
     let parts = assemble(settings, &files, links.clone(), Random::default(), access, true)?;
