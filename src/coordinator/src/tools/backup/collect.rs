@@ -12,6 +12,7 @@ use zephyrfs_cli::exit::CliError;
 use zephyrfs_cli::output::Output;
 use zephyrfs_cli::{display, values};
 use zephyrfs_client::EncryptionKey;
+use zephyrfs_core::health::first_names;
 use zephyrfs_core::node_backups::MAX_AGE;
 use zephyrfs_core::units::{Millis, Timestamp};
 use zephyrfs_proto::following::BackupLabel;
@@ -32,7 +33,7 @@ const MAX_GAP: Millis = MAX_AGE.plus(Millis::from_seconds(24 * 3_600));
 const NO_OFFER: &str = "no node has offered a backup; check that the nodes reach this port, that no replica still \
     serves them, and that you have the CA and the recovery key with which the last backup was made";
 
-/// Options that say how long to wait for the nodes.
+/// Options that say which offers of the nodes to wait for.
 #[derive(Args)]
 pub(super) struct Waiting {
     /// Number of nodes that must offer a backup [default: 2, or 1 if only one node has kept backups]
@@ -47,6 +48,9 @@ pub(super) struct Waiting {
     /// Accept a backup although a node has seen the cluster run for more than eight days after it
     #[arg(long)]
     accept_old: bool,
+    /// Use only the backups of this cluster; the command lists the choices if it cannot tell which one is current
+    #[arg(long, value_name = "ID", value_parser = |text: &str| u64::from_str_radix(text, 16))]
+    cluster: Option<u64>,
 }
 
 /// A backup, and the nodes that have called.
@@ -85,14 +89,16 @@ pub(super) async fn collect(
         waiting.for_offers(&collector, output).await?;
         let mut failures = BTreeSet::new();
         loop {
-            let offered = collector.nodes().into_values().flat_map(|node| node.backups);
+            let nodes = waiting.offers(&collector);
+            let offered = nodes.values().flat_map(|node| node.backups.clone());
             let Some(newest) = offered.filter(|label| !failures.contains(label)).max() else {
                 return Err(CliError::Rejected(
                     "no node has sent an intact backup; try again, or use --from".to_owned(),
                 ));
             };
             waiting
-                .check_age(&newest, &collector.nodes())
+                .check_age(&newest, &nodes)
+                .and_then(|()| check_succession(&newest, &nodes))
                 .map_err(CliError::Rejected)?;
             let size = display::size(newest.bytes.try_into().unwrap_or(i64::MAX));
             output.note(&format!("fetching the backup of {} ({size})", time_of(&newest)));
@@ -119,6 +125,16 @@ fn time_of(label: &BackupLabel) -> String {
 }
 
 impl Waiting {
+    /// Returns the nodes that have called, without the backups that `--cluster` excludes.
+    fn offers(&self, collector: &Collector) -> BTreeMap<String, CallingNode> {
+        let mut nodes = collector.nodes();
+        for node in nodes.values_mut() {
+            node.backups
+                .retain(|label| self.cluster.is_none_or(|chosen| label.cluster == chosen));
+        }
+        nodes
+    }
+
     fn reason_to_wait(&self, nodes: &BTreeMap<String, CallingNode>) -> Option<String> {
         let offers: Vec<_> = nodes.values().filter_map(|node| node.backups.last()).collect();
         let Some(newest) = offers.iter().max() else {
@@ -154,7 +170,7 @@ impl Waiting {
         let mut shown = BTreeSet::new();
         let mut enough_since = None;
         loop {
-            let nodes = collector.nodes();
+            let nodes = self.offers(collector);
             for (id, node) in nodes.iter().filter(|(id, _)| shown.insert((*id).clone())) {
                 output.note(&format!("{} {}", display::text(id), describe_offer(node)));
             }
@@ -172,6 +188,42 @@ impl Waiting {
     }
 }
 
+/// Lost replicas that turn up after a recovery write backups too, so the newest one need not be of the current cluster.
+/// The backups on each node show the order in which it has served the clusters.
+fn check_succession(newest: &BackupLabel, nodes: &BTreeMap<String, CallingNode>) -> Result<(), String> {
+    let has_any_moved = |from: u64, to: u64| {
+        nodes.values().any(|node| {
+            node.backups.last().is_some_and(|last| last.cluster == to)
+                && node.backups.iter().any(|label| label.cluster == from)
+        })
+    };
+    let is_rival = |other: u64| {
+        other != newest.cluster
+            && (has_any_moved(newest.cluster, other) || !has_any_moved(other, newest.cluster))
+    };
+    let last_backups = nodes
+        .iter()
+        .filter_map(|(id, node)| Some((id, node.backups.last()?)));
+    let mut choices: BTreeMap<u64, Vec<String>> = BTreeMap::new();
+    for (id, label) in last_backups {
+        choices.entry(label.cluster).or_default().push(format!(
+            "{} on {}",
+            time_of(label),
+            display::text(id)
+        ));
+    }
+    if !choices.keys().copied().any(is_rival) {
+        return Ok(());
+    }
+    let describe = |(cluster, backups): (&u64, &Vec<String>)| {
+        format!("--cluster {cluster:016x} ({})", first_names(backups))
+    };
+    Err(format!(
+        "the backups are from before and after an earlier recovery or restore; choose the cluster that was in use with {}",
+        choices.iter().map(describe).collect::<Vec<_>>().join(" or ")
+    ))
+}
+
 fn describe_offer(node: &CallingNode) -> String {
     match node.backups.last() {
         Some(newest) if node.has_foreign_backups => format!(
@@ -186,14 +238,15 @@ fn describe_offer(node: &CallingNode) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{BackupLabel, CallingNode, Duration, Timestamp, Waiting};
+    use super::{BackupLabel, CallingNode, Duration, Timestamp, Waiting, check_succession};
 
     const DAY: u64 = 86_400_000;
 
-    fn with_backup_of(day: u64) -> (String, CallingNode) {
-        let label = BackupLabel {
+    /// Takes the cluster and the day of each backup.
+    fn with_backups(backups: &[(u64, u64)]) -> (String, CallingNode) {
+        let label = |&(cluster, day): &(u64, u64)| BackupLabel {
             created_at_ms: day * DAY,
-            cluster: 1,
+            cluster,
             holders: 3,
             bytes: 1,
             hash: 1,
@@ -202,10 +255,29 @@ mod tests {
         };
         let node = CallingNode {
             seen_at: Timestamp::from_millis(100 * DAY),
-            backups: [label].into(),
+            backups: backups.iter().map(label).collect(),
             has_foreign_backups: false,
         };
-        (day.to_string(), node)
+        (format!("{backups:?}"), node)
+    }
+
+    #[test]
+    fn operator_chooses_unless_the_newest_backup_is_of_the_successor() {
+        let cases = [
+            ("one cluster", vec![(1, 9)], vec![(1, 8)], true),
+            ("a node was off", vec![(1, 1), (2, 9)], vec![(1, 1)], true),
+            ("the old one ran again", vec![(1, 9)], vec![(1, 1), (2, 8)], false),
+            ("no node knows both", vec![(1, 9)], vec![(2, 8)], false),
+        ];
+        for (name, first, second, is_clear) in cases {
+            let nodes = [with_backups(&first), with_backups(&second)];
+            let newest = nodes[0].1.backups.last().unwrap().clone();
+            assert_eq!(
+                check_succession(&newest, &nodes.into()).is_ok(),
+                is_clear,
+                "{name}"
+            );
+        }
     }
 
     #[test]
@@ -222,8 +294,9 @@ mod tests {
                 wait: Duration::ZERO,
                 timeout: Duration::ZERO,
                 accept_old,
+                cluster: None,
             };
-            let reason = waiting.reason_to_wait(&days.iter().copied().map(with_backup_of).collect());
+            let reason = waiting.reason_to_wait(&days.iter().map(|day| with_backups(&[(1, *day)])).collect());
             let advice = reason
                 .as_deref()
                 .and_then(|text| text.rsplit("repeat with ").next());
