@@ -144,7 +144,8 @@ impl AddressBook {
             explicit_current
                 .chain(&self.explicit)
                 .chain([&current])
-                .chain(self.known()),
+                .chain(self.known())
+                .chain(&self.missing),
         );
         let mut answers = ask_all(prober, &asked).await;
         answers.retain(|(url, answer)| self.may_follow(url, answer));
@@ -362,6 +363,8 @@ mod tests {
             ("no new address answers", "xy", "a", "a", ""),
             ("all are down", "", "", "a", ""),
             ("a former one returns", "b", "b", "b", "b"),
+            ("z is not ready yet", "bz", "b", "b", "b"),
+            ("it is, and b is lost", "bz", "z", "zb", "bz"),
             ("an empty cluster has the first address", "b", "Ab", "b", "b"),
             ("the cluster was recovered there", "a", "A", "a", "a"),
         ];

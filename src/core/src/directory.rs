@@ -29,7 +29,7 @@ pub struct Directory {
 pub struct ListedReplica {
     /// Its name.
     pub name: String,
-    /// Changes when the replica moves or is replaced, because nodes must then reach it again.
+    /// Changes when the replica moves, is replaced or becomes a voter, because nodes must then try it again.
     pub id: String,
     /// Addresses of its gRPC API for storage nodes.
     pub addresses: Vec<String>,
@@ -63,8 +63,8 @@ impl Directory {
         let list = |(name, own): (&String, &Announcement)| {
             let addresses = addresses_of(own, &announced);
             let namesakes = members.iter().filter(|member| member.name == *name);
-            let raft_ids: BTreeSet<_> = namesakes.map(|member| member.raft_id).collect();
-            let digest = blake3::hash(format!("{name} {raft_ids:?} {}", addresses.join(" ")).as_bytes());
+            let roles: BTreeSet<_> = namesakes.map(|member| (member.raft_id, member.voter)).collect();
+            let digest = blake3::hash(format!("{name} {roles:?} {}", addresses.join(" ")).as_bytes());
             ListedReplica {
                 name: name.clone(),
                 id: digest.to_hex()[..12].to_owned(),
@@ -78,6 +78,16 @@ impl Directory {
         Self {
             replicas: announced.iter().map(list).collect(),
         }
+    }
+
+    /// Returns the same announcements with newer facts about the members.
+    #[must_use]
+    pub fn with_members(&self, members: &[Member]) -> Self {
+        let announced = self
+            .replicas
+            .iter()
+            .map(|replica| (replica.name.clone(), replica.announced.clone()));
+        Self::new(announced.collect(), members)
     }
 
     fn announcements(&self) -> impl Iterator<Item = &Announcement> {

@@ -9,11 +9,9 @@ fn words(text: &str) -> Vec<String> {
     text.split_whitespace().map(str::to_owned).collect()
 }
 
-/// Names the replicas r0, r1 and so on.
-fn directory(announced: impl IntoIterator<Item = Announcement>) -> Directory {
-    let named: Vec<_> = (0..).map(|number| format!("r{number}")).zip(announced).collect();
-    let member = |(name, _): &(String, Announcement)| Member {
-        name: name.clone(),
+fn voter(name: &str) -> Member {
+    Member {
+        name: name.to_owned(),
         raft_id: 1,
         voter: true,
         address: String::new(),
@@ -22,8 +20,13 @@ fn directory(announced: impl IntoIterator<Item = Announcement>) -> Directory {
         newest_version: None,
         program_version: String::new(),
         settings: String::new(),
-    };
-    let members: Vec<_> = named.iter().map(member).collect();
+    }
+}
+
+/// Names the replicas r0, r1 and so on.
+fn directory(announced: impl IntoIterator<Item = Announcement>) -> Directory {
+    let named: Vec<_> = (0..).map(|number| format!("r{number}")).zip(announced).collect();
+    let members: Vec<_> = named.iter().map(|(name, _)| voter(name)).collect();
     let removed = ("removed".to_owned(), at("gone:1", "gone:1", "gone:1"));
     Directory::new(named.into_iter().chain([removed]).collect(), &members)
 }
@@ -159,4 +162,20 @@ fn node_needs_the_old_cas_until_it_trusts_the_new_one_and_has_renewed() {
     let names: Vec<_> = behind.iter().map(|node| node.node.as_str()).collect();
     assert_eq!(names, ["not-renewed", "not-trusting", "older"]);
     assert!(behind.iter().all(|node| node.needs_old_ca));
+}
+
+#[test]
+fn promotion_is_news_and_counts_at_once() {
+    let learner = Member {
+        voter: false,
+        ..voter("r1")
+    };
+    let before =
+        directory(["a:1", "b:1"].map(|address| at(address, "", ""))).with_members(&[voter("r0"), learner]);
+    let after = before.with_members(&[voter("r0"), voter("r1")]);
+    assert_ne!(before.replicas[1].id, after.replicas[1].id);
+
+    let nodes = node_map([joined("n", &before.replicas[0].id, "", "")]);
+    assert_eq!(before.nodes_behind(&nodes), []);
+    assert_eq!(after.nodes_behind(&nodes)[0].lacking, ["r1"]);
 }

@@ -116,6 +116,8 @@ impl DirectoryKeeper {
             .ok()
             .and_then(Result::ok)
             .or_else(|| self.placement.latest_node_map());
-        nodes.map_or_else(Vec::new, |nodes| known.directory.nodes_behind(&nodes))
+        // A new voter raises the tolerance of the quorum at once, so it must count here at once too.
+        let directory = known.directory.with_members(&self.base.engine.status().members);
+        nodes.map_or_else(Vec::new, |nodes| directory.nodes_behind(&nodes))
     }
 }

@@ -50,7 +50,7 @@ impl Health {
                 on_nodes: self.directory.backups.schedule(),
                 has_external_database: status.engine == "postgres",
             },
-            directory: &known.directory,
+            directory: &known.directory.with_members(&status.members),
             later_nodes: &known.later_nodes,
             database_problem: status.database_problem.as_deref(),
             replicas_differ: status.is_disputed(),
