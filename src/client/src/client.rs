@@ -40,8 +40,8 @@ const PROBE_TIME: Duration = Duration::from_secs(2);
 /// Time for which reads share connections. It is short, because these keep the token and the certificate of their start.
 const REUSE_TIME: Duration = Duration::from_millis(500);
 
-/// The same for a relay, whose connections have no credentials.
-const RELAY_REUSE_TIME: Duration = Duration::from_secs(30);
+/// The same for a proxy, whose connections have no credentials.
+const PROXY_REUSE_TIME: Duration = Duration::from_secs(30);
 
 /// REST client of a coordinator with one or more endpoints. Tasks can share it.
 #[derive(Debug)]
@@ -54,7 +54,7 @@ pub struct Client {
     preferred: Arc<AtomicUsize>,
     transport: Option<Arc<dyn Transport>>,
     for_reads: Arc<Mutex<Option<SharedConnections>>>,
-    /// Headers that identify the caller of a relay.
+    /// Headers that identify the caller of a proxy.
     caller: Option<HeaderMap>,
 }
 
@@ -179,14 +179,14 @@ impl Client {
             }
             .into());
         }
-        let relayed = self.caller.clone().map(|headers| {
+        let proxied = self.caller.clone().map(|headers| {
             let mut request = request.clone();
             request.headers.extend(headers);
             request
         });
-        let request = relayed.as_ref().unwrap_or(request);
+        let request = proxied.as_ref().unwrap_or(request);
         let is_shared = request.retry_safety == RetrySafety::ReadOnly
-            || relayed.is_some() && request.retry_safety != RetrySafety::Unsafe;
+            || proxied.is_some() && request.retry_safety != RetrySafety::Unsafe;
         let (http, connect_timeout) = self.http_client(timeout, is_shared)?;
         let mut exchange = Exchange {
             request,
@@ -374,7 +374,7 @@ impl Client {
         };
         let client = if is_shared {
             let reuse_for = if self.caller.is_some() {
-                RELAY_REUSE_TIME
+                PROXY_REUSE_TIME
             } else {
                 REUSE_TIME
             };

@@ -46,7 +46,7 @@ pub use error::{CERTIFICATE_EXPIRED, ClientError, NODES_ARE_BUSY};
 pub use files::{
     Change, CopyOptions, Exclusions, Files, FolderSummary, GetOptions, ListOptions, Listing, LocalFiles,
     MAX_CHUNK, Moment, Outcome, PutOptions, ReadFiles, Report, RestoreOptions, StoreOptions, StoredFile,
-    StoredFiles, TransferError, chunking, escape, read_key, relay,
+    StoredFiles, TransferError, chunking, escape, proxy, read_key,
 };
 pub use files::{KeyUse, RotateOptions};
 pub use nodes::{Download, NodeClient, NodeError, RECEIPT, RECEIVED_BYTES};

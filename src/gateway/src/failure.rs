@@ -5,7 +5,7 @@ use std::fmt::Display;
 use axum::http::StatusCode;
 use axum::response::{AppendHeaders, IntoResponse, Response};
 use axum::{Extension, Json};
-use zephyrfs_client::relay::{Clash, DetailedError, SpoolError};
+use zephyrfs_client::proxy::{Clash, DetailedError, SpoolError};
 use zephyrfs_client::{ApiError, Cause, ClientError, TransferError};
 use zephyrfs_server::http::ForeignHost;
 

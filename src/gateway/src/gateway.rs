@@ -7,7 +7,7 @@ use axum::http::HeaderMap;
 use axum::http::request::Parts;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
-use zephyrfs_client::relay::Relay;
+use zephyrfs_client::proxy::Proxy;
 use zephyrfs_client::{EncryptionKey, StatusCode, Token, read_key};
 use zephyrfs_server::http::AllowedHosts;
 use zephyrfs_tls::ClientInfo;
@@ -28,7 +28,7 @@ const AUTHENTICATION_AGE: Duration = Duration::from_secs(60);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(crate) struct Gateway {
-    relay: Relay,
+    proxy: Proxy,
     pub(crate) secrets: Secrets,
     /// The key of `secrets` outlasts this process.
     pub(crate) has_key_file: bool,
@@ -63,7 +63,7 @@ impl Gateway {
             tempfile::tempfile().map_err(StartError::Spool)?;
         }
         Ok(Self {
-            relay: Relay::new(
+            proxy: Proxy::new(
                 args.endpoint.clone(),
                 concat!("gateway/", env!("CARGO_PKG_VERSION")),
                 args.ca_file.clone(),
@@ -99,7 +99,7 @@ impl Gateway {
             .get::<ClientInfo>()
             .and_then(|client| client.address);
         Ok(CallerFiles {
-            caller: self.relay.caller(token, address.map(|address| address.ip())),
+            caller: self.proxy.caller(token, address.map(|address| address.ip())),
             gateway: Arc::clone(self),
         })
     }
@@ -132,7 +132,7 @@ impl Gateway {
                 return answer.clone();
             }
         }
-        let answer = match self.relay.caller(None, None).api().cluster_status().await {
+        let answer = match self.proxy.caller(None, None).api().cluster_status().await {
             Ok(status) => Ok(status.auth_is_off),
             Err(error)
                 if matches!(
@@ -149,12 +149,12 @@ impl Gateway {
 
     /// Learns new replicas and CAs for ever.
     pub(crate) async fn follow_cluster(self: Arc<Self>) {
-        self.relay.follow_cluster().await;
+        self.proxy.follow_cluster().await;
     }
 
     /// Checks that a coordinator answers.
     pub(crate) async fn check_coordinator(&self) -> Result<()> {
-        Ok(self.relay.probe(PROBE_TIMEOUT).await?)
+        Ok(self.proxy.probe(PROBE_TIMEOUT).await?)
     }
 }
 

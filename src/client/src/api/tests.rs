@@ -12,7 +12,7 @@ use zephyrfs_proto::coordinator::{
 };
 
 use super::{Api, Cause};
-use crate::relay::{NameRules, is_encrypted};
+use crate::proxy::{NameRules, is_encrypted};
 use crate::{Client, ClientError, EncryptionKey, StatusCode};
 
 const NO_ROOM: &str = "no active node has room for chunk c of 1 B";

@@ -115,7 +115,7 @@ impl TransferError {
     }
 }
 
-/// An error with the details for which [`TransferError`] has no place. That type is released, and cannot get new variants. A relay
+/// An error with the details for which [`TransferError`] has no place. That type is released, and cannot get new variants. A proxy
 /// needs the details to choose its own response.
 #[derive(Debug, thiserror::Error)]
 pub enum DetailedError {

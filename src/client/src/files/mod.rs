@@ -15,9 +15,9 @@ mod keys;
 mod listing;
 mod names;
 mod node_list;
-mod put;
 #[doc(hidden)]
-pub mod relay;
+pub mod proxy;
+mod put;
 mod report;
 mod restore;
 mod rules;
@@ -66,7 +66,7 @@ pub struct Files {
     confirm: Arc<Confirmation>,
     keys: keys::Keys,
     zone: Option<String>,
-    relayed: Option<relay::Relayed>,
+    proxied: Option<proxy::Proxied>,
 }
 
 impl Files {
@@ -78,7 +78,7 @@ impl Files {
             random: Random::default(),
             timeout: TIMEOUT,
             keys: keys::Keys::default(),
-            relayed: None,
+            proxied: None,
             zone: None,
             progress: Arc::new(|_, _| {}),
             confirm: Arc::new(|_, _, _| true),

@@ -112,8 +112,8 @@ impl Transfer {
         if let Some(list) = &*known {
             return Ok(Arc::clone(list));
         }
-        if let Some(relayed) = &self.files.relayed
-            && let Some(list) = &*relayed.node_list.lock()
+        if let Some(proxied) = &self.files.proxied
+            && let Some(list) = &*proxied.node_list.lock()
             && list.is_fresh()
         {
             return Ok(Arc::clone(list));
@@ -137,8 +137,8 @@ impl Transfer {
     async fn read_nodes(&self) -> Result<Arc<NodeList>, ApiError> {
         let records = self.api.nodes().items().try_collect().await?;
         let list = Arc::new(NodeList::new(records, self.files.zone.as_deref()));
-        if let Some(relayed) = &self.files.relayed {
-            *relayed.node_list.lock() = Some(Arc::clone(&list));
+        if let Some(proxied) = &self.files.proxied {
+            *proxied.node_list.lock() = Some(Arc::clone(&list));
         }
         Ok(list)
     }

@@ -19,7 +19,7 @@ const COMMONLY_AVOIDED_FOR: Duration = Duration::from_secs(10);
 #[derive(Debug, Default)]
 pub(super) struct Suspects {
     nodes: Mutex<BTreeMap<String, Experience>>,
-    /// The experience of all calls of a relay. It only changes which nodes are tried first.
+    /// The experience of all calls of a proxy. It only changes which nodes are tried first.
     common: Option<Arc<Self>>,
 }
 

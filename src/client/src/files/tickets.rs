@@ -73,13 +73,13 @@ impl Transfer {
         chunk: ChunkOfFile<'_>,
         addresses: &BTreeMap<&str, &str>,
     ) -> Result<Tickets<'_>, ClientError> {
-        // A relay may reach open nodes that its caller cannot, so the coordinator has to permit those reads too.
+        // A proxy may reach open nodes that its caller cannot, so the coordinator has to permit those reads too.
         let needs_permission = operation == ChunkOperation::Read
             && self
                 .files
-                .relayed
+                .proxied
                 .as_ref()
-                .is_some_and(|relayed| relayed.has_token);
+                .is_some_and(|proxied| proxied.has_token);
         let protected = addresses
             .iter()
             .filter(|(_, address)| needs_permission || NodeClient::is_encrypted(address));

@@ -30,9 +30,9 @@ pub(super) struct Transfer {
 impl Transfer {
     pub(super) fn new(files: &Files) -> Self {
         let common_suspects = files
-            .relayed
+            .proxied
             .as_ref()
-            .map(|relayed| Arc::clone(&relayed.suspects));
+            .map(|proxied| Arc::clone(&proxied.suspects));
         Self {
             files: files.clone(),
             api: files.api().with_circuit_breaker(),

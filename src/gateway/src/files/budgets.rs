@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
-use zephyrfs_client::relay::{Budget, BudgetSizes, SPOOL_UNIT, TransitSizes};
+use zephyrfs_client::proxy::{Budget, BudgetSizes, SPOOL_UNIT, TransitSizes};
 
 use crate::failure::{Code, Failure, Result};
 

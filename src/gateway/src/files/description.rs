@@ -11,7 +11,7 @@
 use std::collections::HashMap;
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
-use zephyrfs_client::relay::Ending;
+use zephyrfs_client::proxy::Ending;
 use zephyrfs_proto::coordinator::{FileAttributes, FileRecord};
 
 use super::{DIGESTS, text};

@@ -9,7 +9,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use zephyrfs_client::relay::Spool;
+use zephyrfs_client::proxy::Spool;
 
 use super::description::headers_of;
 use super::{ByteStream, CallerFiles, Conditions, Object, ranges, set};

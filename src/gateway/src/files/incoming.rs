@@ -10,7 +10,7 @@ use data_encoding::{BASE64, HEXLOWER};
 use futures::{StreamExt as _, TryStreamExt as _};
 use md5::{Digest as _, Md5};
 use tokio::time::timeout;
-use zephyrfs_client::relay::{Budget, IdCheck, Spool};
+use zephyrfs_client::proxy::{Budget, IdCheck, Spool};
 
 use super::digests::Hasher;
 

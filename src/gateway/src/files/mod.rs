@@ -23,7 +23,7 @@ use futures::stream::BoxStream;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC};
 
 use zephyrfs_client::api::FolderQuery;
-use zephyrfs_client::relay::{Caller, Clash, Condition, NameRules, is_encrypted};
+use zephyrfs_client::proxy::{Caller, Clash, Condition, NameRules, is_encrypted};
 use zephyrfs_client::{Api, ApiError};
 use zephyrfs_proto::coordinator::{ComposeFileRequest, FileSummary};
 

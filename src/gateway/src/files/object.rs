@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use tokio::sync::OwnedSemaphorePermit;
 use zephyrfs_client::Moment;
 use zephyrfs_client::api::{ApiCall, FileVersion};
-use zephyrfs_client::relay::Layout;
+use zephyrfs_client::proxy::Layout;
 use zephyrfs_proto::coordinator::{FileRecord, GetFileInfoResponse};
 
 use super::{CallerFiles, DIGESTS, Digests};

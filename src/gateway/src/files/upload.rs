@@ -1,6 +1,6 @@
 //! Presents the body of a request to the SDK's writer as a stream.
 
-use zephyrfs_client::relay::{
+use zephyrfs_client::proxy::{
     Budget, Ending, MAX_BODY_FILE, Product, Schedule, Segment, StreamSource, StreamWriter,
 };
 use zephyrfs_client::{EncryptionKey, Outcome};

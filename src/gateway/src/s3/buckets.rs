@@ -11,7 +11,7 @@ use axum::response::{IntoResponse as _, Response};
 use futures::{StreamExt as _, stream};
 use serde::Deserialize;
 use zephyrfs_client::api::FolderQuery;
-use zephyrfs_client::relay::Ending;
+use zephyrfs_client::proxy::Ending;
 
 use super::call::{Call, id_of};
 use super::listing::{ListEntry, MAX_PAGE};

@@ -11,7 +11,7 @@ use axum::response::Response;
 use data_encoding::HEXLOWER_PERMISSIVE;
 use percent_encoding::percent_decode_str;
 use serde::de::DeserializeOwned;
-use zephyrfs_client::relay::unescape;
+use zephyrfs_client::proxy::unescape;
 use zephyrfs_client::{Token, escape};
 
 use super::chunked::{self, Trailer};

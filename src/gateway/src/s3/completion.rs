@@ -13,7 +13,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use md5::{Digest as _, Md5};
 use serde::Deserialize;
 use zephyrfs_cipher::{EncryptionKey, key_id_of};
-use zephyrfs_client::relay::MAX_BODY_FILE;
+use zephyrfs_client::proxy::MAX_BODY_FILE;
 use zephyrfs_proto::coordinator::{ComposeFileRequest, FileSource};
 use zephyrfs_runtime::panics::isolate;
 

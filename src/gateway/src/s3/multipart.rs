@@ -9,7 +9,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use zephyrfs_cipher::{EncryptionKey, key_id_of};
-use zephyrfs_client::relay::{Ending, MAX_BODY_FILE, NameRules, Product, renewal_interval};
+use zephyrfs_client::proxy::{Ending, MAX_BODY_FILE, NameRules, Product, renewal_interval};
 use zephyrfs_proto::coordinator::{AbortUploadRequest, ComposeFileRequest, FileSource, FileSummary};
 
 use super::buckets::no_content;

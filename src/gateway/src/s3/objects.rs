@@ -10,7 +10,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use futures::{StreamExt as _, stream};
 use serde::Deserialize;
-use zephyrfs_client::relay::{Condition, NameRules};
+use zephyrfs_client::proxy::{Condition, NameRules};
 use zephyrfs_proto::coordinator::{ComposeFileRequest, FileSource};
 
 use super::call::{Call, id_of, split};

@@ -14,7 +14,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use zephyrfs_client::api::{FileList, WhyKind};
-use zephyrfs_client::relay::{MoveRules, NameRules, Placement, PolicyComparison};
+use zephyrfs_client::proxy::{MoveRules, NameRules, Placement, PolicyComparison};
 use zephyrfs_proto::coordinator::RestoreFileRequest;
 use zephyrfs_runtime::duration;
 use zephyrfs_server::parameters::{Place, Route};

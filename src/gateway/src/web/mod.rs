@@ -17,7 +17,7 @@ use axum::middleware::map_request_with_state;
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{delete, get, post, put};
 use percent_encoding::utf8_percent_encode;
-use zephyrfs_client::relay::NameRules;
+use zephyrfs_client::proxy::NameRules;
 use zephyrfs_client::{Moment, Outcome, Token};
 use zephyrfs_runtime::duration;
 use zephyrfs_server::parameters::{Place, Route};

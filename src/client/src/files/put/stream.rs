@@ -122,8 +122,8 @@ struct HashedSegment {
 }
 
 impl StreamWriter {
-    /// Prepares to write a file for the caller of a relay, or the entry of a folder.
-    pub(in crate::files) async fn for_relay(
+    /// Prepares to write a file for the caller of a proxy, or the entry of a folder.
+    pub(in crate::files) async fn for_proxy(
         files: &Files,
         id: &str,
         is_folder: bool,

@@ -33,26 +33,26 @@ use crate::{Api, ClientError, EncryptionKey, Endpoints, Files, NodeClient, Token
 /// Outlasts an election, and ends before callers usually give up.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The knowledge that a call of a relay has beyond its own.
+/// The knowledge that a call of a proxy has beyond its own.
 #[derive(Clone, Default)]
-pub(super) struct Relayed {
+pub(super) struct Proxied {
     pub(super) node_list: Arc<Mutex<Option<Arc<NodeList>>>>,
     pub(super) suspects: Arc<Suspects>,
     pub(super) has_token: bool,
 }
 
 /// Connections without credentials, which all callers share.
-pub struct Relay {
+pub struct Proxy {
     files: Files,
     replicas: Replicas,
-    common: Relayed,
+    common: Proxied,
 }
 
 /// The network as one caller may use it.
 #[derive(Clone)]
 pub struct Caller(Files);
 
-impl Relay {
+impl Proxy {
     /// See [`Files::with_encryption`], [`Files::with_unencrypted`] and [`Files::with_zone`] for the last arguments.
     pub fn new(
         endpoints: Endpoints,
@@ -74,7 +74,7 @@ impl Relay {
                 .with_encryption(keys)
                 .with_unencrypted(allows_plain)
                 .with_zone(zone),
-            common: Relayed::default(),
+            common: Proxied::default(),
         })
     }
 
@@ -95,7 +95,7 @@ impl Relay {
             headers.insert("x-forwarded-for", address);
         }
         Caller(Files {
-            relayed: Some(Relayed {
+            proxied: Some(Proxied {
                 has_token: token.is_some(),
                 ..self.common.clone()
             }),
@@ -119,10 +119,10 @@ impl Caller {
         is_folder: bool,
         budget: &Budget,
     ) -> Result<StreamWriter, TransferError> {
-        Box::pin(StreamWriter::for_relay(&self.0, id, is_folder, budget)).await
+        Box::pin(StreamWriter::for_proxy(&self.0, id, is_folder, budget)).await
     }
 
-    /// Checks that a file can be read with the keys of the relay.
+    /// Checks that a file can be read with the keys of the proxy.
     pub fn layout(&self, record: FileRecord) -> Result<Layout, TransferError> {
         Layout::of(record, false, &self.0.keys)
     }
