@@ -34,6 +34,8 @@ grpc:
   port: 8080
   # Addresses at which storage nodes reach the replicas (GRPC_PUBLIC_ADDRESSES).
   # public_addresses: [coordinator-1.example:8080]
+  # Relays for nodes that accept no connections (GRPC_RELAYS). Default: port 9400 on the hosts of the replicas.
+  # relays: [relay-1.example:9400]
   # IP address to listen on. Default: all IPv4 and IPv6 addresses. The other ports have the same setting.
   # listen_address: 127.0.0.1
   # A connection of this age is closed once its requests finish. The client reconnects, possibly to a new replica.

@@ -1729,6 +1729,9 @@ pub struct Verification {
     /// Optional reasons for those, in the same order: `connection`, `certificate`, `timeout` or `refused`.
     #[prost(string, repeated, tag = "7")]
     pub causes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Optional `host:port` at which the `good` copies were read, in the same order. Empty where that is unknown.
+    #[prost(string, repeated, tag = "8")]
+    pub addresses: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReportChunksResponse {
@@ -1825,9 +1828,12 @@ pub struct NodeCertificate {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CheckAddressRequest {
-    /// `host:port`.
+    /// `host:port`. Without one, the response only describes the caller and the relays.
     #[prost(string, tag = "1")]
     pub address: ::prost::alloc::string::String,
+    /// Time for the handshake, from 3,000 to 15,000. A failure always takes that long.
+    #[prost(uint32, tag = "2")]
+    pub timeout_ms: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CheckAddressResponse {
@@ -1837,6 +1843,18 @@ pub struct CheckAddressResponse {
     /// IP address that the request came from.
     #[prost(string, tag = "2")]
     pub seen_ip: ::prost::alloc::string::String,
+    /// The address is reachable, and its host has a public IPv4 address.
+    #[prost(bool, tag = "3")]
+    pub is_public: bool,
+    /// Equal to `seen_ip` unless that is a private address; then empty.
+    #[prost(string, tag = "4")]
+    pub public_ip: ::prost::alloc::string::String,
+    /// The cluster's data version allows the capability `address-checks`, and clients get all addresses with their tickets.
+    #[prost(bool, tag = "5")]
+    pub knows_routes: bool,
+    /// `host:port` of the relays in `grpc.relays`. If there are none, try port 9400 on the hosts of the replicas.
+    #[prost(string, repeated, tag = "6")]
+    pub relays: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Tickets to issue.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
@@ -1891,7 +1909,7 @@ pub struct ChunkOnNode {
 }
 /// Tickets for storage nodes.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct IssueTicketsResponse {
     /// In the order of the request. Send each as `Authorization: Bearer TICKET`, and only over HTTPS. A ticket is empty if
     /// the node must be used with legacy access.
@@ -1914,6 +1932,31 @@ pub struct IssueTicketsResponse {
     #[serde(default)]
     #[schema(required)]
     pub node_ca: ::prost::alloc::string::String,
+    /// The current addresses of those nodes.
+    #[prost(message, repeated, tag = "5")]
+    #[serde(default)]
+    #[schema(required)]
+    pub joined_nodes: ::prost::alloc::vec::Vec<JoinedNode>,
+}
+/// Where the caller can reach a node that has joined with an invitation. Send nothing before TLS has proved its name.
+#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JoinedNode {
+    /// Name in its certificate.
+    #[prost(string, tag = "1")]
+    #[serde(default)]
+    #[schema(required)]
+    pub server_name: ::prost::alloc::string::String,
+    /// Addresses to try, the most promising first.
+    #[prost(string, repeated, tag = "2")]
+    #[serde(default)]
+    #[schema(required)]
+    pub addresses: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Private addresses. Try one before the others if you are in its subnet.
+    #[prost(string, repeated, tag = "3")]
+    #[serde(default)]
+    #[schema(required)]
+    pub local_addresses: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CheckTicketRequest {
@@ -3128,6 +3171,11 @@ pub struct Directory {
     #[serde(default)]
     #[schema(required)]
     pub is_empty: bool,
+    /// `host:port` of the relays in `grpc.relays`.
+    #[prost(string, repeated, tag = "8")]
+    #[serde(default)]
+    #[schema(required)]
+    pub relays: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -6,6 +6,8 @@ use std::fmt;
 pub const DIRECTORY_METADATA: &str = "directory";
 /// Metadata of a heartbeat's response: present while the node should ask for a backup.
 pub const BACKUP_DUE_METADATA: &str = "backup-due";
+/// Metadata of a heartbeat's response: the IP address that the heartbeat came from.
+pub const SEEN_IP_METADATA: &str = "seen-ip";
 /// Metadata of an error: the server is no replica, and waits for the backups of the nodes.
 pub const RECOVERING_METADATA: &str = "recovering";
 

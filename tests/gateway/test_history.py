@@ -11,6 +11,8 @@ import pytest
 import requests
 from support import BINARIES, MIB, create_upload, put_part
 
+from lib.launcher import wait_for
+
 NAMES = ["a", "b", "sub/c"]
 CONTENTS = [b"", b"one", b"three"]
 TYPES = ["text/html", "image/png"]
@@ -26,6 +28,12 @@ class File:
     time: int | None = None
     type: str = ""
     values: dict[str, str] = field(default_factory=dict)
+
+
+@pytest.fixture(autouse=True)
+def history(gateway):
+    """A new cluster begins its history up to a second after it is ready."""
+    wait_for(lambda: requests.get(f"{gateway.http}/api/folder?at=1ms", timeout=60).ok, "the history")
 
 
 def present_moment():

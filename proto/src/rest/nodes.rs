@@ -58,6 +58,35 @@ pub struct NodeRecord {
     #[serde(default)]
     #[schema(required)]
     pub removed: bool,
+    /// Only in a list, for an invited node in the caller's own network: true.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub is_neighbour: Option<bool>,
+    /// Only for a single node in a network with volunteers: who has reached each of its addresses.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub routes: Vec<NodeRoute>,
+    /// Only for a single node that some clients may not reach directly: what to change.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub advice: Option<String>,
+}
+
+/// One address of a node.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct NodeRoute {
+    pub address: String,
+    /// `direct`, `relay`, or `local` for a private address.
+    pub kind: String,
+    /// `the coordinator`, and a node that has read a copy there.
+    pub reached_by: Vec<String>,
+    /// True if the coordinator has tried the address without success.
+    pub has_failed: bool,
+}
+
+/// Whether a node may use relays.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct CheckRelayPassResponse {
+    pub is_admitted: bool,
 }
 
 /// A node to register, or to register again.

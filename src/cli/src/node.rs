@@ -6,7 +6,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use zephyrfs_client::api::{ApiCall, Json};
 use zephyrfs_proto::capability::ZONE;
 use zephyrfs_proto::coordinator::NodeStats;
-use zephyrfs_proto::rest::{CheckStopResponse, NodeRecord, NodeStateResponse, Success};
+use zephyrfs_proto::rest::{CheckStopResponse, NodeRecord, NodeRoute, NodeStateResponse, Success};
 
 use crate::arguments::{ClientArgs, ListArgs, WriteArgs};
 use crate::display::{self, EMPTY};
@@ -333,16 +333,33 @@ fn render_list(nodes: Vec<NodeRecord>) -> String {
     table::rows(&header, nodes.into_iter().map(row))
 }
 
+fn render_route(route: &NodeRoute) -> String {
+    let evidence = match (route.reached_by.join(" and "), route.has_failed) {
+        (names, false) if names.is_empty() => "not tested".to_owned(),
+        (names, true) if names.is_empty() => "the coordinator cannot reach it".to_owned(),
+        (names, false) => format!("reached by {names}"),
+        (names, true) => format!("reached by {names}, but not by the coordinator"),
+    };
+    display::text(&format!("{} ({}): {evidence}", route.address, route.kind))
+}
+
 fn render_node(node: &NodeRecord) -> String {
     let capabilities: Vec<_> = node
         .capabilities
         .iter()
         .map(|(name, value)| format!("{}={}", display::escaped(name), display::escaped(value)))
         .collect();
-    let mut fields = vec![
-        ("Node", display::text(&node.node_id)),
-        ("Status", state(node)),
-        ("Addresses", display::text(&node.addresses.join(", "))),
+    let mut fields = vec![("Node", display::text(&node.node_id)), ("Status", state(node))];
+    if node.routes.is_empty() {
+        fields.push(("Addresses", display::text(&node.addresses.join(", "))));
+    }
+    fields.extend(node.routes.iter().map(|route| ("Address", render_route(route))));
+    fields.extend(
+        node.advice
+            .as_deref()
+            .map(|advice| ("Advice", display::text(advice))),
+    );
+    fields.extend([
         ("Capabilities", display::text(&capabilities.join(", "))),
         ("Capacity", display::size(node.storage_capacity)),
         ("Registered", display::text(&node.registered_at)),
@@ -350,7 +367,7 @@ fn render_node(node: &NodeRecord) -> String {
             "Last heartbeat",
             display::optional(node.last_heartbeat.as_deref()),
         ),
-    ];
+    ]);
     if let Some(drained) = node.drained {
         let word = if drained {
             "yes; it can be switched off"

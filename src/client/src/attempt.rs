@@ -54,7 +54,14 @@ pub(crate) fn http_client(
     if let Some(token) = &access.token {
         headers.insert(AUTHORIZATION, token.header());
     }
-    Client::builder()
+    let builder = Client::builder();
+    #[cfg(target_os = "linux")]
+    let builder = if reuse_for.is_zero() {
+        builder
+    } else {
+        builder.tcp_user_timeout(zephyrfs_tls::ACK_TIMEOUT)
+    };
+    builder
         .tls_backend_preconfigured(access.tls.clone())
         .default_headers(headers)
         .no_proxy()

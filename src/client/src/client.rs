@@ -24,12 +24,13 @@ use crate::api::{ApiError, Cause};
 use crate::attempt::{AttemptResult, http_client, send_once};
 use crate::endpoint::{Endpoint, Endpoints};
 use crate::error::{CERTIFICATE_EXPIRED, ClientError};
+use crate::line::Line;
 use crate::request::{Request, RetrySafety};
 use crate::response::{ApiResponse, explain, is_busy, retryable};
 use crate::stale::Staleness;
-use crate::transport::{Http, Transport};
+use crate::transport::{CONNECT_TIMED_OUT, Http, Transport};
 
-/// A running host accepts connections much faster.
+/// A running host accepts connections much faster, unless the [`Line`] is slow.
 const MAX_CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const INITIAL_BACKOFF: Duration = Duration::from_millis(100);
 const MAX_BACKOFF: Duration = Duration::from_millis(500);
@@ -54,6 +55,7 @@ pub struct Client {
     preferred: Arc<AtomicUsize>,
     transport: Option<Arc<dyn Transport>>,
     for_reads: Arc<Mutex<Option<SharedConnections>>>,
+    line: Arc<Line>,
     /// Headers that identify the caller of a proxy.
     caller: Option<HeaderMap>,
 }
@@ -70,6 +72,11 @@ struct SharedConnections {
 struct Exchange<'r> {
     request: &'r Request<'r>,
     http: Http,
+    /// `http` may have connections of earlier requests.
+    is_shared: bool,
+    /// A connection has broken, so those beside it are suspect too.
+    has_broken: bool,
+    timeout: Duration,
     connect_timeout: Duration,
     deadline: Instant,
     /// Start of the exchange, or the last response of a busy server.
@@ -100,6 +107,7 @@ impl Client {
             preferred: Arc::default(),
             transport: None,
             for_reads: Arc::default(),
+            line: Arc::default(),
             caller: None,
         }
     }
@@ -130,6 +138,7 @@ impl Client {
             preferred: Arc::clone(&self.preferred),
             transport: self.transport.clone(),
             for_reads: Arc::clone(&self.for_reads),
+            line: Arc::clone(&self.line),
             caller: self.caller.clone(),
         }
     }
@@ -191,6 +200,9 @@ impl Client {
         let mut exchange = Exchange {
             request,
             http,
+            is_shared,
+            has_broken: false,
+            timeout,
             connect_timeout,
             deadline: Instant::now() + timeout,
             failing_since: Instant::now(),
@@ -269,7 +281,8 @@ impl Client {
         let mut untried = self.endpoints.count();
         for (position, endpoint) in self.ordered_endpoints() {
             // Divide the remaining time, so that a replica that hangs leaves time for the others.
-            let mut limit = exchange.time_left() / untried;
+            let share = exchange.time_left() / untried;
+            let mut limit = share.max(self.line.connect_time() * 2).min(exchange.time_left());
             if exchange.fallback.is_some() {
                 // During an outage, replicas that hang must not hold back the only response for long.
                 limit = limit.min(exchange.connect_timeout + PROBE_TIME);
@@ -283,6 +296,7 @@ impl Client {
                 .map(|(_, other)| other)
                 .filter(|other| untried > 0 && !std::ptr::eq(*other, endpoint))
                 .collect();
+            let mut is_line_slower = false;
             match exchange.attempt(endpoint, &others, limit).await {
                 // A wrong address later in the list must not hide the status of an outage.
                 Ok(Err(error)) if exchange.fallback.is_some() => {
@@ -312,6 +326,10 @@ impl Client {
                         expiry_refusals += 1;
                     }
                     reasons.push(format!("{endpoint} ({reason})"));
+                    is_line_slower = exchange.fallback.is_none()
+                        && self
+                            .finds_slower_line(&reason, exchange.connect_timeout, exchange.time_left())
+                            .await;
                 }
             }
             // One replica may have a wrong clock. If all refuse the certificate, a retry cannot help.
@@ -326,11 +344,39 @@ impl Client {
                 exchange.reasons = reasons;
                 return Some(Err(exchange.failure().into()));
             }
+            if is_line_slower || exchange.is_shared && exchange.has_broken {
+                *self.for_reads.lock() = None;
+                exchange.is_shared = false;
+                (exchange.http, exchange.connect_timeout) = match self.http_client(exchange.timeout, false) {
+                    Ok(renewed) => renewed,
+                    Err(error) => return Some(Err(error.into())),
+                };
+            }
+            if is_line_slower {
+                break;
+            }
         }
         if !reasons.is_empty() {
             exchange.reasons = reasons;
         }
         None
+    }
+
+    /// Returns true if an attempt has failed only because its time for the connection was too short. The next one gets more,
+    /// and starts at an endpoint that answers.
+    pub(crate) async fn finds_slower_line(
+        &self,
+        failure: &str,
+        connect_timeout: Duration,
+        time_left: Duration,
+    ) -> bool {
+        if failure != CONNECT_TIMED_OUT || self.transport.is_some() {
+            return false;
+        }
+        // A request takes three more round trips.
+        let nearest = Box::pin(self.line.measure(&self.endpoints, time_left / 4)).await;
+        let nearest = nearest.filter(|_| self.line.connect_time() > connect_timeout);
+        nearest.map(|position| self.prefer(position)).is_some()
     }
 
     /// Returns each endpoint with its position, in the order in which they are tried.
@@ -367,7 +413,8 @@ impl Client {
         timeout: Duration,
         is_shared: bool,
     ) -> Result<(Http, Duration), ClientError> {
-        let connect_timeout = (timeout / self.endpoints.count() / 4).min(MAX_CONNECT_TIMEOUT);
+        let usual = (timeout / self.endpoints.count() / 4).min(MAX_CONNECT_TIMEOUT);
+        let connect_timeout = usual.max(self.line.connect_time().min(timeout / 2));
         let access = self.access()?;
         let create = |reuse_for| {
             http_client(self.user_agent, connect_timeout, reuse_for, access).map_err(ClientError::HttpClient)
@@ -454,7 +501,10 @@ impl Exchange<'_> {
                 let attempts = format!("{endpoint} ({reason})");
                 return Ok(Err(ClientError::Unavailable { attempts }.into()));
             }
-            AttemptResult::NoResponse(reason) => (reason, true),
+            AttemptResult::NoResponse(reason) => {
+                self.has_broken = true;
+                (reason, true)
+            }
         };
         if self.request.retry_safety != RetrySafety::ReadOnly {
             self.may_have_taken_effect |= may_have_taken_effect;

@@ -27,6 +27,7 @@ mod endpoint;
 mod error;
 mod files;
 pub mod following;
+mod line;
 mod nodes;
 mod replicas;
 mod request;

@@ -14,7 +14,8 @@ use crate::following::{AddressBook, Learned, Prober, Survey};
 use crate::{Access, Client, ClientError, Endpoints};
 
 const INTERVAL: Duration = Duration::from_secs(3);
-const TIMEOUT: Duration = Duration::from_secs(3);
+/// Three round trips on a line with a full queue.
+const TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_DIRECTORY_BYTES: usize = 1 << 20;
 const PROTOCOL: &str = "http/1.1";
 

@@ -42,11 +42,18 @@ impl Client {
     /// # Errors
     /// `Rejected` and `InvalidResponse` depending on the response; `Unavailable` if no endpoint responded.
     pub async fn open(&self, request: &Request<'_>, timeout: Duration) -> Result<Stream, ClientError> {
-        let (http, _) = self.http_client(timeout, false)?;
+        let (mut http, mut connect_timeout) = self.http_client(timeout, false)?;
         let mut reasons = Vec::new();
         let mut too_old = None;
         for (position, endpoint) in self.ordered_endpoints() {
-            match open_at(endpoint, request, &http, timeout).await {
+            let mut opened = open_at(endpoint, request, &http, timeout).await;
+            if let Err(OpenError::Retryable(reason)) = &opened
+                && self.finds_slower_line(reason, connect_timeout, timeout).await
+            {
+                (http, connect_timeout) = self.http_client(timeout, false)?;
+                opened = open_at(endpoint, request, &http, timeout).await;
+            }
+            match opened {
                 Ok(stream) => {
                     self.prefer(position);
                     return Ok(stream);

@@ -46,7 +46,7 @@ pub(crate) struct Http {
 impl Http {
     pub(crate) async fn send(&self, request: RequestBuilder) -> Result<Response, TransportError> {
         let Some(transport) = &self.transport else {
-            return Ok(request.send().await?);
+            return Ok(self.client.execute(request.build()?).await?);
         };
         let request = request.build()?;
         let limit = request.timeout().copied().unwrap_or(Duration::MAX);
@@ -60,18 +60,25 @@ impl Http {
     }
 }
 
+/// Reason of [`TransportError::NotSent`] if the host is down, or the line is slow.
+pub(crate) const CONNECT_TIMED_OUT: &str = "connection timed out";
+
+/// The outer errors only say that a request failed.
+pub(crate) fn root_cause(mut error: &dyn Error) -> String {
+    while let Some(source) = error.source() {
+        error = source;
+    }
+    error.to_string()
+}
+
 impl From<reqwest::Error> for TransportError {
     fn from(error: reqwest::Error) -> Self {
-        // The outer errors only say that a request failed.
-        let mut cause: &dyn Error = &error;
-        while let Some(source) = cause.source() {
-            cause = source;
-        }
+        let cause = root_cause(&error);
         match (error.is_connect() || error.is_builder(), error.is_timeout()) {
-            (true, true) => Self::NotSent("connection timed out".to_owned()),
-            (true, false) => Self::NotSent(cause.to_string()),
+            (true, true) => Self::NotSent(CONNECT_TIMED_OUT.to_owned()),
+            (true, false) => Self::NotSent(cause),
             (false, true) => Self::TimedOut,
-            (false, false) => Self::NoResponse(cause.to_string()),
+            (false, false) => Self::NoResponse(cause),
         }
     }
 }

@@ -87,6 +87,11 @@ impl Context {
         self.version >= Version::WITNESSES
     }
 
+    /// Returns true if nodes may have several addresses, which only some callers reach.
+    pub fn knows_routes(&self) -> bool {
+        self.version >= Version::DIRECTORY
+    }
+
     /// Returns true if a node that outlives its decommission is unregistered again once it stops.
     pub fn completes_decommissions(&self) -> bool {
         self.version >= Version::WITNESSES

@@ -115,6 +115,15 @@ impl Directory {
         addresses
     }
 
+    /// Returns the relays that any replica names.
+    pub fn relays(&self) -> Vec<String> {
+        let named: BTreeSet<_> = self
+            .announcements()
+            .flat_map(|announced| &announced.relays)
+            .collect();
+        named.into_iter().cloned().collect()
+    }
+
     /// Returns a replica that has the cluster's CA of joined nodes, if `own` has another one.
     ///
     /// Most of the healthy replicas decide, and then the one that has had its CA longest. So a mistake never stops a majority,

@@ -25,6 +25,7 @@ pub mod placement;
 pub mod repair;
 pub mod retention;
 pub mod row;
+pub mod sites;
 pub mod store;
 pub mod units;
 pub mod upgrade;

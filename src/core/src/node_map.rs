@@ -8,6 +8,7 @@ use crate::id::{NodeId, NodePositions};
 use crate::placement::{Candidate, Exclusion, Topology};
 use crate::repair::{Brake, BrakePolicy, NodeLiveness, NodeLookup, Sieve, Successors, Witnesses, brake};
 use crate::row::{ClusterRow, HeartbeatRow, NodeRow, Usage};
+use crate::sites::Sites;
 use crate::units::{ByteSize, Millis, Timestamp};
 
 /// Maximum number of bootstrap peers.
@@ -46,6 +47,7 @@ pub struct NodeMap {
     successors: OnceLock<Successors>,
     sieve: OnceLock<Sieve>,
     witnesses: OnceLock<Witnesses>,
+    sites: OnceLock<Sites>,
     late_after: Millis,
 }
 
@@ -75,6 +77,7 @@ impl NodeMap {
             successors: OnceLock::new(),
             sieve: OnceLock::new(),
             witnesses: OnceLock::new(),
+            sites: OnceLock::new(),
             late_after: input.brake.late_after,
         };
         if input.can_verify {
@@ -159,6 +162,11 @@ impl NodeMap {
         self.witnesses.get_or_init(|| Witnesses::of(self.nodes(), self))
     }
 
+    /// Returns which nodes can be reached from outside their sites.
+    pub fn sites(&self) -> &Sites {
+        self.sites.get_or_init(|| Sites::of(self))
+    }
+
     /// Returns the only running node that verifies. No other one can test its address.
     pub fn only_witness(&self) -> Option<NodeLiveness<'_>> {
         let mut running = self
@@ -183,8 +191,8 @@ impl NodeMap {
             .cycle()
             .skip(start)
             .take(count)
-            .filter(|(id, (row, _))| id != node && row.accepts_copies() && !row.first_address().is_empty())
-            .map(|(_, (row, _))| row.first_address().to_owned())
+            .filter(|(id, (row, _))| id != node && row.accepts_copies() && !row.client_address().is_empty())
+            .map(|(_, (row, _))| row.client_address().to_owned())
             .take(MAX_PEERS)
             .collect()
     }
@@ -201,6 +209,10 @@ fn is_verifier(node: &NodeRow) -> bool {
 }
 
 impl NodeLookup for NodeMap {
+    fn is_local(&self, id: &NodeId) -> bool {
+        self.sites().exposure(id).is_local()
+    }
+
     fn failed_readers(&self, id: &NodeId) -> &[NodeId] {
         self.witnesses().failed_readers(id)
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::id::NodeId;
 use crate::repair::BrakePolicy;
-use crate::row::capability::{CHUNKS_HTTP, VERIFIES};
+use crate::row::capability::{ADDRESS_CHECKS, CHUNKS_HTTP, JOINED, PUBLIC_IP, RELAY_PREFIX, VERIFIES};
 use crate::row::{
     AfterDrain, Cause, ChunkCopy, ChunkRow, Contact, CopyState, DesiredState, DiskState, Drain, HeartbeatRow,
     NodeRow, NodeStats, ObservedState, Reach, Usage,
@@ -64,6 +64,24 @@ pub(crate) fn old_store(id: &str) -> TestNode {
 /// Like [`basic_node`], but a current `store`.
 pub(crate) fn store(id: &str) -> TestNode {
     old_store(id).capability(VERIFIES, "1")
+}
+
+/// A joined store with addresses and their checks. Without a public IP address, it is in the network of the replicas.
+/// A host whose name begins with `relay` is one.
+pub(crate) fn volunteer(id: &str, public_ip: &str, routes: &[(&str, &str)]) -> TestNode {
+    let checks: Vec<_> = routes.iter().map(|(_, check)| *check).collect();
+    let mut node = store(id)
+        .capability(JOINED, "1")
+        .capability(PUBLIC_IP, public_ip)
+        .capability(ADDRESS_CHECKS, &checks.join(" "));
+    node.row.addresses.clear();
+    for (position, (host, _)) in routes.iter().enumerate() {
+        node.row.addresses.push(format!("https://{host}"));
+        if host.starts_with("relay") {
+            node = node.capability(&format!("{RELAY_PREFIX}{position}"), host);
+        }
+    }
+    node
 }
 
 impl TestNode {

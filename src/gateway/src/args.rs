@@ -1,6 +1,8 @@
 //! The command line.
 
 use std::net::SocketAddr;
+use std::num::{NonZeroU64, NonZeroUsize};
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
 use axum::http::HeaderValue;
@@ -15,17 +17,6 @@ use zephyrfs_server::logging::{LogFormat, LogLevel};
 pub(crate) struct Args {
     #[command(subcommand)]
     pub(crate) tool: Option<Tool>,
-    /// REST URLs of the coordinator's replicas, separated by commas
-    #[arg(
-        long,
-        env = "COORDINATOR_ENDPOINT",
-        value_name = "URLS",
-        default_value = "http://127.0.0.1:8090"
-    )]
-    pub(crate) endpoint: Endpoints,
-    /// Trusted CA certificates for verifying coordinators and storage nodes [default: the system's CAs]
-    #[arg(long, env = "COORDINATOR_CA_FILE", value_name = "FILE")]
-    pub(crate) ca_file: Option<PathBuf>,
     /// IP address and port of the file manager and the HTTP API
     #[arg(
         long,
@@ -37,9 +28,6 @@ pub(crate) struct Args {
     /// IP address and port of the S3 API [default: none]
     #[arg(long, env = "GATEWAY_S3_LISTEN", value_name = "ADDRESS")]
     pub(crate) s3_listen: Option<SocketAddr>,
-    /// IP address and port of /live, /ready and /metrics, always without TLS [default: none]
-    #[arg(long, env = "GATEWAY_METRICS_LISTEN", value_name = "ADDRESS")]
-    pub(crate) metrics_listen: Option<SocketAddr>,
     /// File from `coordinator key create` that all gateways share, for links and S3 keys [default: links end with this process]
     #[arg(long, env = "GATEWAY_KEY_FILE", value_name = "FILE")]
     pub(crate) gateway_key: Option<PathBuf>,
@@ -85,6 +73,47 @@ pub(crate) struct Args {
     /// Space in TMPDIR for the content of slow transfers
     #[arg(long, env = "GATEWAY_SPOOL_SIZE", value_name = "SIZE", default_value = "4GiB", value_parser = size)]
     pub(crate) spool_size: u64,
+    /// Also run a relay for storage nodes that accept no connections
+    #[arg(long, env = "GATEWAY_RELAY")]
+    pub(crate) relay: bool,
+    #[command(flatten)]
+    pub(crate) common: CommonArgs,
+}
+
+// The options of both the gateway and `gateway relay`.
+#[derive(clap::Args)]
+pub(crate) struct CommonArgs {
+    /// REST URLs of the coordinator's replicas, separated by commas
+    #[arg(
+        long,
+        env = "COORDINATOR_ENDPOINT",
+        value_name = "URLS",
+        default_value = "http://127.0.0.1:8090"
+    )]
+    pub(crate) endpoint: Endpoints,
+    /// Trusted CA certificates for verifying coordinators and storage nodes [default: the system's CAs]
+    #[arg(long, env = "COORDINATOR_CA_FILE", value_name = "FILE")]
+    pub(crate) ca_file: Option<PathBuf>,
+    /// IP address and port of /live, /ready and /metrics, always without TLS [default: none]
+    #[arg(long, env = "GATEWAY_METRICS_LISTEN", value_name = "ADDRESS")]
+    pub(crate) metrics_listen: Option<SocketAddr>,
+    /// IP address and port at which nodes connect to the relay [default: port 9400 on all addresses]
+    #[arg(long, env = "GATEWAY_RELAY_LISTEN", value_name = "ADDRESS")]
+    pub(crate) relay_listen: Option<SocketAddr>,
+    /// Ports at which clients connect to the relay; each node gets one
+    #[arg(long, env = "GATEWAY_RELAY_PORTS", value_name = "FIRST-LAST", default_value = "9401-9450", value_parser = ports)]
+    pub(crate) relay_ports: RangeInclusive<u16>,
+    /// Maximum number of relayed connections to one node; one client gets at most half of them
+    #[arg(
+        long,
+        env = "GATEWAY_RELAY_CONNECTIONS",
+        value_name = "COUNT",
+        default_value = "256"
+    )]
+    pub(crate) relay_connections: NonZeroUsize,
+    /// Maximum of relayed bytes per second, for each node and direction
+    #[arg(long, env = "GATEWAY_RELAY_RATE", value_name = "SIZE", default_value = "50MB", value_parser = rate)]
+    pub(crate) relay_rate: NonZeroU64,
     /// Minimum level of log messages
     #[arg(long, env = "LOG_LEVEL", value_enum, default_value_t = LogLevel::Info)]
     pub(crate) log_level: LogLevel,
@@ -95,6 +124,8 @@ pub(crate) struct Args {
 
 #[derive(Subcommand)]
 pub(crate) enum Tool {
+    /// Run only a relay, through which clients reach the invited nodes that accept no connections
+    Relay(CommonArgs),
     /// Print the S3 access key of a token. It has the token's rights, and ends with it
     AccessKey {
         /// The key that the gateways share
@@ -118,4 +149,19 @@ fn origin(text: &str) -> Result<HeaderValue, &'static str> {
 
 fn size(text: &str) -> Result<u64, &'static str> {
     zephyrfs_runtime::size::parse(text).ok_or("expected a size such as 4GiB")
+}
+
+fn rate(text: &str) -> Result<NonZeroU64, &'static str> {
+    let bytes = zephyrfs_runtime::size::parse(text).filter(|bytes| *bytes >= 10_000);
+    bytes
+        .and_then(NonZeroU64::new)
+        .ok_or("expected a size of at least 10kB, such as 10MB")
+}
+
+fn ports(text: &str) -> Result<RangeInclusive<u16>, &'static str> {
+    let (first, last) = text.split_once('-').unwrap_or((text, text));
+    match (first.trim().parse(), last.trim().parse()) {
+        (Ok(first @ 1..), Ok(last)) if first <= last => Ok(first..=last),
+        _ => Err("expected a range of ports such as 9401-9450"),
+    }
 }

@@ -25,10 +25,12 @@ const ANSWER_AGE: Duration = Duration::from_secs(1);
 /// Time for which the check of host names relies on authentication being on. Coordinators log each question as a refusal.
 const AUTHENTICATION_AGE: Duration = Duration::from_secs(60);
 
-const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+pub(crate) const USER_AGENT: &str = concat!("gateway/", env!("CARGO_PKG_VERSION"));
+
+pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(crate) struct Gateway {
-    proxy: Proxy,
+    pub(crate) proxy: Arc<Proxy>,
     pub(crate) secrets: Secrets,
     /// The key of `secrets` outlasts this process.
     pub(crate) has_key_file: bool,
@@ -64,13 +66,14 @@ impl Gateway {
         }
         Ok(Self {
             proxy: Proxy::new(
-                args.endpoint.clone(),
-                concat!("gateway/", env!("CARGO_PKG_VERSION")),
-                args.ca_file.clone(),
+                args.common.endpoint.clone(),
+                USER_AGENT,
+                args.common.ca_file.clone(),
                 encryption.clone(),
                 args.allow_unencrypted,
                 args.zone.clone(),
-            )?,
+            )?
+            .into(),
             secrets: Secrets::new(key),
             has_key_file: args.gateway_key.is_some(),
             keeps_encrypted: encryption.is_empty() && !args.allow_unencrypted,
@@ -82,7 +85,7 @@ impl Gateway {
                 .status_url
                 .as_ref()
                 .map(ToString::to_string)
-                .or_else(|| args.endpoint.urls().next())
+                .or_else(|| args.common.endpoint.urls().next())
                 .unwrap_or_default(),
             hosts: allowed_hosts(args),
             is_open: Mutex::default(),

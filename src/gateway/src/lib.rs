@@ -9,6 +9,7 @@ mod failure;
 mod files;
 mod gateway;
 mod probes;
+mod relay;
 mod s3;
 mod secrets;
 mod server;
@@ -37,7 +38,8 @@ pub fn main() -> ExitCode {
 
 fn run(mut args: Args) -> Result<(), StartError> {
     match args.tool.take() {
-        None => server::run(&args),
+        None => server::run(&args.common, server::serve_all(&args)),
+        Some(Tool::Relay(args)) => server::run(&args, relay::serve_alone(&args)),
         Some(Tool::HelpFiles(files)) => Ok(files.generate(Args::command(), &mut io::stdout())?),
         Some(Tool::AccessKey {
             gateway_key,

@@ -16,7 +16,7 @@ use crate::failure::{Failure, Result};
 use crate::gateway::Gateway;
 
 pub(crate) struct Metrics {
-    registry: Registry,
+    pub(crate) registry: Registry,
     requests: IntCounterVec,
     durations: HistogramVec,
     spooled: IntGauge,
@@ -31,11 +31,7 @@ impl Metrics {
         fn add<M: Collector + Clone + 'static>(registry: &Registry, metric: M) -> prometheus::Result<M> {
             registry.register(Box::new(metric.clone())).map(|()| metric)
         }
-        let registry = Registry::new();
-        #[cfg(target_os = "linux")]
-        registry.register(Box::new(
-            prometheus::process_collector::ProcessCollector::for_self(),
-        ))?;
+        let registry = new_registry()?;
         let counter = |name: &str, help: &str| add(&registry, IntCounter::new(name, help)?);
         let gauge = |name: &str, help: &str| add(&registry, IntGauge::new(name, help)?);
         Ok(Self {
@@ -72,6 +68,16 @@ impl Metrics {
     }
 }
 
+/// Returns a registry with the metrics of the process.
+pub(crate) fn new_registry() -> prometheus::Result<Registry> {
+    let registry = Registry::new();
+    #[cfg(target_os = "linux")]
+    registry.register(Box::new(
+        prometheus::process_collector::ProcessCollector::for_self(),
+    ))?;
+    Ok(registry)
+}
+
 pub(crate) fn router() -> Router<Arc<Gateway>> {
     Router::new()
         .route("/live", get(async || "alive\n"))
@@ -88,8 +94,12 @@ async fn metrics(State(gateway): State<Arc<Gateway>>) -> Result<String> {
         .metrics
         .spooled
         .set(gateway.budgets.content.on_disk() as i64);
+    render(&gateway.metrics.registry)
+}
+
+pub(crate) fn render(registry: &Registry) -> Result<String> {
     TextEncoder::new()
-        .encode_to_string(&gateway.metrics.registry.gather())
+        .encode_to_string(&registry.gather())
         .map_err(Failure::internal)
 }
 

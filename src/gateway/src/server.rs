@@ -18,9 +18,9 @@ use zephyrfs_server::program::{self, Threads};
 use zephyrfs_server::{CertificateReloader, StopSignals, Tasks, listen};
 use zephyrfs_tls::{Acceptor, Certificates, Port, TlsError, TlsFiles, Usage};
 
-use crate::args::Args;
+use crate::args::{Args, CommonArgs};
 use crate::gateway::Gateway;
-use crate::{probes, s3, web};
+use crate::{probes, relay, s3, web};
 
 /// Open connections of each listener. With their buffers, they bound the memory outside of the budgets.
 const MAX_CONNECTIONS: usize = 512;
@@ -41,6 +41,10 @@ pub(crate) enum StartError {
         "--gateway-key and --encryption-key name the same key; create another one with `coordinator key create`"
     )]
     SameKey,
+    #[error(
+        "a relay serves invited nodes, which need a secure cluster; set --endpoint to its https:// URLs, and --ca-file"
+    )]
+    RelayWithoutTls,
     #[error("there is no token; use --token-file, or set COORDINATOR_TOKEN")]
     NoToken,
     #[error(transparent)]
@@ -57,8 +61,11 @@ pub(crate) enum StartError {
     Metrics(#[from] prometheus::Error),
 }
 
-/// Serves until a signal arrives.
-pub(crate) fn run(args: &Args) -> Result<(), StartError> {
+/// Sets up the log and the threads, and runs the servers.
+pub(crate) fn run(
+    args: &CommonArgs,
+    servers: impl Future<Output = Result<(), StartError>>,
+) -> Result<(), StartError> {
     let log = Log {
         level: args.log_level,
         format: args.log_format,
@@ -68,10 +75,11 @@ pub(crate) fn run(args: &Args) -> Result<(), StartError> {
         max_blocking: Some(BLOCKING_THREADS),
         ..Threads::default()
     };
-    program::block_on(threads, serve_all(args))?
+    program::block_on(threads, servers)?
 }
 
-async fn serve_all(args: &Args) -> Result<(), StartError> {
+/// Serves until a signal arrives.
+pub(crate) async fn serve_all(args: &Args) -> Result<(), StartError> {
     let mut signals = StopSignals::listen()?;
     let gateway = Arc::new(Gateway::new(args)?);
     let certificates = load_certificates(args)?;
@@ -91,10 +99,13 @@ async fn serve_all(args: &Args) -> Result<(), StartError> {
         Some(address) => Some(servers.add_public("s3", address, s3::router())?),
         None => None,
     };
-    let metrics = match args.metrics_listen {
+    let metrics = match args.common.metrics_listen {
         Some(address) => Some(servers.add("metrics", address, probes::router(), None)?),
         None => None,
     };
+    if args.relay {
+        relay::start(&args.common, &gateway.proxy, &gateway.metrics.registry, &tasks)?;
+    }
     match certificates {
         Some(certificates) => {
             tasks.supervise("certificates", move || watch_certificates(gateway, certificates))

@@ -50,7 +50,7 @@ pub use health::{
 };
 pub use nodes::{
     ActiveNodesQuery, HeartbeatOutcome, NetworkStats, NetworkStatus, NetworkSummary, NodeDetails,
-    NodeListQuery, NodeRegistration, Nodes, RegisteredNode,
+    NodeListQuery, NodeRegistration, NodeWithRoutes, Nodes, RegisteredNode,
 };
 pub use repair::{
     BackupSchedule, BrakeRelease, PassReport, Repair, RepairChange, RepairReport, RepairStatistics, Repairer,

@@ -36,7 +36,7 @@ pub(crate) struct Args {
     /// Address to listen on [default: port 9000 on all IPv4 and IPv6 addresses]
     #[arg(long, env = "STORE_LISTEN", value_name = "ADDRESS")]
     pub(crate) listen: Option<SocketAddr>,
-    /// Host and port at which clients and other nodes reach this one [default: the host name, or the --listen address; with --join, the IP address that the coordinator sees]
+    /// Host and port at which clients and other nodes reach this one [default: the host name, or the --listen address; with --join, the node finds its addresses itself]
     #[arg(long, env = "STORE_ADVERTISE", value_name = "HOST:PORT", value_parser = address)]
     pub(crate) advertise: Option<String>,
     /// Id of the node [default: that on its disks, or in its certificate, or else a random one]

@@ -1,7 +1,8 @@
 //! Storage node of ZephyrFS. It keeps chunks as files, serves them over HTTP, and does what the coordinator asks for.
 //!
 //! `disk` stores chunks durably and checks them, `node` knows what a storage node has to do, and `api` serves clients and other
-//! nodes. `follow` keeps up with the replicas, and keeps their backups. `program` starts and stops them.
+//! nodes. `follow` keeps up with the replicas, and keeps their backups. `reach` finds the addresses of a joined node.
+//! `program` starts and stops them.
 //!
 //! Internal: any release may change this crate.
 
@@ -16,6 +17,7 @@ mod join;
 mod metrics;
 mod node;
 mod program;
+mod reach;
 #[cfg(test)]
 mod tests;
 
@@ -53,8 +55,8 @@ pub struct Settings {
     pub data: Vec<PathBuf>,
     /// Limit for the size of all chunks, in bytes.
     pub max_size: Option<u64>,
-    /// URL for clients and other nodes.
-    pub address: String,
+    /// URLs for clients and other nodes, the most widely reachable one first.
+    pub addresses: Vec<String>,
     /// Capabilities, with the failure domains.
     pub capabilities: HashMap<String, String>,
     /// Maximum interval between heartbeats.
@@ -65,9 +67,28 @@ pub struct Settings {
     pub disk_timeout: Duration,
 }
 
+/// A node within this process. Dropping its routes and its work kills it.
+pub struct Embedded {
+    /// Its HTTP API.
+    pub routes: Router,
+    /// Its background work, which ends only if the node cannot continue.
+    pub work: BoxFuture<'static, Error>,
+    /// Its capabilities.
+    pub capabilities: Capabilities,
+}
+
+/// The capabilities of a running node.
+pub struct Capabilities(watch::Sender<Profile>);
+
+impl Capabilities {
+    /// Sets one of them. The node registers a change.
+    pub fn set(&self, key: &str, value: String) {
+        self.0
+            .send_modify(|profile| drop(profile.capabilities.insert(key.to_owned(), value)));
+    }
+}
+
 /// Creates a node that runs within this process, open to everybody, and reports no CPU or memory usage.
-///
-/// Returns its HTTP API, and its background work, which ends only if the node cannot continue. Dropping both kills the node.
 ///
 /// # Errors
 /// If there is no coordinator, or the data directories cannot be used.
@@ -78,15 +99,20 @@ pub fn embed(
     files: Arc<dyn FileSystem>,
     transport: Arc<dyn Transport>,
     random: Random,
-) -> Result<(Router, impl Future<Output = Error> + Send + 'static + use<>), Error> {
+) -> Result<Embedded, Error> {
     let links = SharedLinks::new(Links::over(coordinators, transport).map_err(StartError::Links)?);
     let NodeParts {
         app,
         working,
         confirming,
+        profile,
         ..
     } = assemble(settings, &files, links, random, Access::Everybody, false)?;
-    Ok((app, Box::pin(beside(async { working.await.into() }, confirming))))
+    Ok(Embedded {
+        routes: app,
+        work: Box::pin(beside(async { working.await.into() }, confirming)),
+        capabilities: Capabilities(profile),
+    })
 }
 
 /// Runs `background` until `work` ends.
@@ -129,7 +155,7 @@ fn assemble(
     )?;
     let (node, confirming) = Node::new(disks, links, Metrics::new()?);
     let (changes, profile) = watch::channel(Profile {
-        address: settings.address,
+        addresses: settings.addresses,
         capabilities: settings.capabilities,
     });
     let registration = Registration {

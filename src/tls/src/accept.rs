@@ -2,6 +2,7 @@
 
 use std::future::Future as _;
 use std::io::{self, IoSlice};
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -80,8 +81,14 @@ impl Acceptor {
 
     /// Accepts a connection. The handshake takes place when it is first used, so a slow client delays no other.
     pub fn accept(&self, stream: TcpStream) -> ServerStream {
+        let address = stream.peer_addr().ok();
+        self.accept_from(stream, address)
+    }
+
+    /// Like [`Self::accept`], with the address of the client. It differs from that of the connection if a relay carries that.
+    pub fn accept_from(&self, stream: TcpStream, address: Option<SocketAddr>) -> ServerStream {
         let client = ClientInfo {
-            address: stream.peer_addr().ok(),
+            address,
             ..ClientInfo::default()
         };
         let is_excluded = client.address.is_some_and(|address| {

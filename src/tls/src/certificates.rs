@@ -215,7 +215,8 @@ impl Certificates {
         }
     }
 
-    pub(crate) fn server(&self, port: Port) -> Option<Arc<ServerConfig>> {
+    /// Returns the configuration of a port with the current certificates; `None` if they do not suit it.
+    pub fn server(&self, port: Port) -> Option<Arc<ServerConfig>> {
         self.current().server(port)
     }
 

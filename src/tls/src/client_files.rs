@@ -128,15 +128,32 @@ pub fn unverified() -> Result<ClientConfig, TlsError> {
 /// # Errors
 /// If the roots or the name are invalid.
 pub fn for_joined_node(roots: &str, name: &str) -> Result<ClientConfig, TlsError> {
-    let own = ServerName::try_from(name.to_owned()).map_err(|_| TlsError::Host(name.to_owned()))?;
-    let trust = Trust::One(
-        Authorities::of(Path::new("tls.node_ca_file of the coordinator"), roots.into())?,
-        own,
-    );
+    let (authorities, own) = joined_node(roots, name)?;
     Ok(builder()?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(ServerVerifier::new(trust)))
+        .with_custom_certificate_verifier(Arc::new(ServerVerifier::new(Trust::One(authorities, own))))
         .with_no_client_auth())
+}
+
+/// Returns true if [`for_joined_node`] would accept these certificates now.
+pub fn is_joined_node(roots: &str, name: &str, chain: &[Vec<u8>]) -> bool {
+    let chain: Vec<_> = chain
+        .iter()
+        .map(|der| CertificateDer::from(der.as_slice()))
+        .collect();
+    let (Ok((authorities, name)), [own, others @ ..]) = (joined_node(roots, name), chain.as_slice()) else {
+        return false;
+    };
+    authorities
+        .verifier
+        .verify_server_cert(own, others, &name, &[], UnixTime::now())
+        .is_ok()
+}
+
+fn joined_node(roots: &str, name: &str) -> Result<(Authorities, ServerName<'static>), TlsError> {
+    let own = ServerName::try_from(name.to_owned()).map_err(|_| TlsError::Host(name.to_owned()))?;
+    let origin = Path::new("tls.node_ca_file of the coordinator");
+    Ok((Authorities::of(origin, roots.into())?, own))
 }
 
 /// The servers that a client accepts.

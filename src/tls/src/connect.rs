@@ -1,4 +1,4 @@
-//! Connects to coordinators.
+//! Connects to coordinators, nodes and relays.
 
 use std::error::Error as _;
 use std::future::ready;
@@ -10,13 +10,14 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use hyper::Uri;
-use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::connect::dns::Name;
+use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector};
 use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
+use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tower::{Service, service_fn};
@@ -28,12 +29,24 @@ use crate::socket::Socket;
 /// Time to find and reach a server, unless [`Connector::with_timeout`] sets another.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
+/// Time without an acknowledgement after which a reused connection counts as dead. Routers forget connections without notice.
+pub const ACK_TIMEOUT: Duration = Duration::from_secs(6);
+
+/// Idle time after which TCP tests a connection, which also keeps it in the tables of routers.
+pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
+
+/// Round trips that a TLS handshake may take. Through a relay, it takes about four.
+const HANDSHAKE_ROUND_TRIPS: u32 = 6;
+
 /// Opens connections. With TLS, servers must have a certificate for the name that was connected to.
 #[derive(Debug, Clone)]
 pub struct Connector {
     config: Config,
     accepts_plain: bool,
     timeout: Duration,
+    prefers_ipv4: bool,
+    ack_timeout: Option<Duration>,
+    handshake_timeout: Option<Duration>,
 }
 
 #[derive(Debug, Clone)]
@@ -45,30 +58,53 @@ enum Config {
 }
 
 impl Connector {
-    /// If `accepts_plain`, replicas that do not use TLS yet are reached too.
-    pub const fn new(certificates: Certificates, accepts_plain: bool) -> Self {
+    const fn with_config(config: Config, accepts_plain: bool) -> Self {
         Self {
-            config: Config::Files(certificates),
+            config,
             accepts_plain,
             timeout: TIMEOUT,
+            prefers_ipv4: false,
+            ack_timeout: None,
+            handshake_timeout: None,
         }
+    }
+
+    /// If `accepts_plain`, replicas that do not use TLS yet are reached too.
+    pub const fn new(certificates: Certificates, accepts_plain: bool) -> Self {
+        Self::with_config(Config::Files(certificates), accepts_plain)
     }
 
     /// Connects as a client.
     pub fn for_client(config: ClientConfig) -> Self {
-        Self {
-            config: Config::Fixed(Arc::new(config)),
-            accepts_plain: false,
-            timeout: TIMEOUT,
-        }
+        Self::with_config(Config::Fixed(Arc::new(config)), false)
     }
 
     /// Connects without TLS.
     pub const fn plain() -> Self {
+        Self::with_config(Config::Plain, true)
+    }
+
+    /// Gives IPv4 a head start if a host has both kinds of addresses.
+    #[must_use]
+    pub fn preferring_ipv4(self) -> Self {
         Self {
-            config: Config::Plain,
-            accepts_plain: true,
-            timeout: TIMEOUT,
+            prefers_ipv4: true,
+            ..self
+        }
+    }
+
+    /// Ends a connection whose data is not acknowledged within this time. Only Linux can do that.
+    #[must_use]
+    pub fn with_ack_timeout(self, ack_timeout: Option<Duration>) -> Self {
+        Self { ack_timeout, ..self }
+    }
+
+    /// Limits the time of the TLS handshake. It gets more if the connection has shown that the line is slow.
+    #[must_use]
+    pub fn with_handshake_timeout(self, at_least: Duration) -> Self {
+        Self {
+            handshake_timeout: Some(at_least),
+            ..self
         }
     }
 
@@ -83,7 +119,43 @@ impl Connector {
     /// # Errors
     /// If there is no connection, or the other side has no valid certificate for `host`.
     pub async fn open(&self, host: &str, address: &str) -> io::Result<PeerStream> {
-        self.connect(host, || open_plain(address, self.timeout)).await
+        let stream = self.connect(host, || self.open_tcp(address)).await?;
+        Ok(PeerStream {
+            dialed: Dialed(address.to_owned()),
+            ..stream
+        })
+    }
+
+    /// Opens a TCP connection to `address` (`host:port`).
+    ///
+    /// # Errors
+    /// If there is none in time.
+    pub async fn open_tcp(&self, address: &str) -> io::Result<TcpStream> {
+        let uri: Uri = format!("http://{address}").parse().map_err(io::Error::other)?;
+        let host = uri.host().unwrap_or_default();
+        let mut found = dns::resolve(host, self.timeout).await.map_err(io::Error::other)?;
+        if self.prefers_ipv4 {
+            found.sort_by_key(IpAddr::is_ipv6);
+        }
+        let found: Vec<_> = found.into_iter().map(|ip| SocketAddr::new(ip, 0)).collect();
+        // It shares the time among the addresses, and tries IPv4 and IPv6 side by side.
+        let mut tcp = HttpConnector::new_with_resolver(service_fn(move |_: Name| {
+            ready(io::Result::Ok(found.clone().into_iter()))
+        }));
+        tcp.set_nodelay(true);
+        tcp.set_keepalive(Some(KEEPALIVE_INTERVAL));
+        tcp.set_keepalive_interval(Some(KEEPALIVE_INTERVAL));
+        #[cfg(target_os = "linux")]
+        tcp.set_tcp_user_timeout(self.ack_timeout);
+        tcp.set_connect_timeout(Some(self.timeout / 10 * 9));
+        let connected = tcp.call(uri.clone()).await;
+        connected.map(TokioIo::into_inner).map_err(|error| {
+            let cause = error.source().unwrap_or(&error);
+            io::Error::other(match dns::last_failure(host) {
+                Some(failure) => format!("{cause} at the last known address; {failure}"),
+                None => cause.to_string(),
+            })
+        })
     }
 
     /// Connects to `host` with the streams that `connect` opens.
@@ -96,18 +168,26 @@ impl Connector {
         F: Future<Output = io::Result<TcpStream>>,
     {
         let config = match &self.config {
-            Config::Plain => return Ok(PeerStream(Socket::Plain(connect().await?))),
+            Config::Plain => return Ok(PeerStream::new(Socket::Plain(connect().await?))),
             Config::Files(certificates) => certificates
                 .client()
                 .ok_or_else(|| io::Error::other("tls.ca_file is not set, so no replica can be trusted"))?,
             Config::Fixed(config) => Arc::clone(config),
         };
         let name = server_name(host)?;
-        let connected = TlsConnector::from(config).connect(name, connect().await?).await;
+        let began = Instant::now();
+        let handshake = TlsConnector::from(config).connect(name, connect().await?);
+        let limit = self
+            .handshake_timeout
+            .unwrap_or(Duration::MAX)
+            .max(began.elapsed() * HANDSHAKE_ROUND_TRIPS);
+        let connected = timeout(limit, handshake)
+            .await
+            .map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "the TLS handshake timed out"))?;
         match connected {
-            Ok(stream) => Ok(PeerStream(Socket::Encrypted(Box::new(stream)))),
+            Ok(stream) => Ok(PeerStream::new(Socket::Encrypted(Box::new(stream)))),
             Err(error) if self.accepts_plain && speaks_no_tls(&error) => {
-                Ok(PeerStream(Socket::Plain(connect().await?)))
+                Ok(PeerStream::new(Socket::Plain(connect().await?)))
             }
             Err(error) => Err(error),
         }
@@ -140,27 +220,6 @@ impl Service<Uri> for Connector {
     }
 }
 
-async fn open_plain(address: &str, timeout: Duration) -> io::Result<TcpStream> {
-    let uri: Uri = format!("http://{address}").parse().map_err(io::Error::other)?;
-    let host = uri.host().unwrap_or_default();
-    let found = dns::resolve(host, timeout).await.map_err(io::Error::other)?;
-    let found: Vec<_> = found.into_iter().map(|ip| SocketAddr::new(ip, 0)).collect();
-    // It shares the time among the addresses, and tries IPv4 and IPv6 side by side.
-    let mut tcp = HttpConnector::new_with_resolver(service_fn(move |_: Name| {
-        ready(io::Result::Ok(found.clone().into_iter()))
-    }));
-    tcp.set_nodelay(true);
-    tcp.set_connect_timeout(Some(timeout / 10 * 9));
-    let connected = tcp.call(uri.clone()).await;
-    connected.map(TokioIo::into_inner).map_err(|error| {
-        let cause = error.source().unwrap_or(&error);
-        io::Error::other(match dns::last_failure(host) {
-            Some(failure) => format!("{cause} at the last known address; {failure}"),
-            None => cause.to_string(),
-        })
-    })
-}
-
 fn server_name(host: &str) -> io::Result<ServerName<'static>> {
     let plain = host.trim_start_matches('[').trim_end_matches(']');
     if let Ok(address) = plain.parse::<IpAddr>() {
@@ -189,9 +248,40 @@ fn speaks_no_tls(error: &io::Error) -> bool {
     }
 }
 
-/// A connection to a coordinator.
+/// A connection to a server.
 #[derive(Debug)]
-pub struct PeerStream(Socket<TlsStream<TcpStream>>);
+pub struct PeerStream {
+    socket: Socket<TlsStream<TcpStream>>,
+    dialed: Dialed,
+}
+
+/// The `host:port` that a connection was opened to. hyper's client adds it to the extensions of each response.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Dialed(pub String);
+
+impl Connection for PeerStream {
+    fn connected(&self) -> Connected {
+        Connected::new().extra(self.dialed.clone())
+    }
+}
+
+impl PeerStream {
+    fn new(socket: Socket<TlsStream<TcpStream>>) -> Self {
+        Self {
+            socket,
+            dialed: Dialed::default(),
+        }
+    }
+
+    /// Returns the IP address of the server; `None` if the connection has ended.
+    pub fn peer_ip(&self) -> Option<IpAddr> {
+        let tcp = match &self.socket {
+            Socket::Plain(tcp) => tcp,
+            Socket::Encrypted(stream) => stream.get_ref().0,
+        };
+        tcp.peer_addr().ok().map(|address| address.ip().to_canonical())
+    }
+}
 
 impl AsyncRead for PeerStream {
     fn poll_read(
@@ -199,7 +289,7 @@ impl AsyncRead for PeerStream {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_read(context, buffer)
+        Pin::new(&mut self.socket).poll_read(context, buffer)
     }
 }
 
@@ -209,15 +299,15 @@ impl AsyncWrite for PeerStream {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.0).poll_write(context, bytes)
+        Pin::new(&mut self.socket).poll_write(context, bytes)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_flush(context)
+        Pin::new(&mut self.socket).poll_flush(context)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_shutdown(context)
+        Pin::new(&mut self.socket).poll_shutdown(context)
     }
 
     fn poll_write_vectored(
@@ -225,10 +315,10 @@ impl AsyncWrite for PeerStream {
         context: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.0).poll_write_vectored(context, slices)
+        Pin::new(&mut self.socket).poll_write_vectored(context, slices)
     }
 
     fn is_write_vectored(&self) -> bool {
-        self.0.is_write_vectored()
+        self.socket.is_write_vectored()
     }
 }

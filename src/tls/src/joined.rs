@@ -30,6 +30,30 @@ pub fn token_id_of(node: &str) -> String {
     server_name(node)[..16].to_owned()
 }
 
+/// What a node shows to a relay, which has a coordinator check it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RelayCredentials {
+    /// Id of the node.
+    pub node_id: String,
+    /// The certificates from its handshake, in PEM format.
+    pub certificates: String,
+    /// See [`Token::relay_pass`](crate::Token::relay_pass).
+    pub pass: String,
+}
+
+pub(crate) fn relay_pass(token_digest: &[u8; 32], certificate: &[u8]) -> blake3::Hash {
+    blake3::keyed_hash(
+        token_digest,
+        format!("zephyrfs pass for relays {}", key_id(certificate)).as_bytes(),
+    )
+}
+
+/// Returns true if the holder of the token with this digest has made a pass for the key in a certificate.
+pub fn is_relay_pass(pass: &str, token_digest: &[u8; 32], certificate: &[u8]) -> bool {
+    // Compares in constant time.
+    blake3::Hash::from_hex(pass).is_ok_and(|pass| pass == relay_pass(token_digest, certificate))
+}
+
 /// Creates a private key in PEM format.
 ///
 /// # Errors

@@ -39,9 +39,9 @@ pub use certificates::{Certificates, Expiry, NewFiles};
 pub use chunk_ticket::{
     ChunkOperation, ChunkTicket, Receipt, TICKET_SIZES_CAPABILITY, TICKETS_CAPABILITY, TicketHead, TicketKey,
 };
-pub use client_files::{ClientFiles, TrustedAuthorities, for_joined_node, unverified};
+pub use client_files::{ClientFiles, TrustedAuthorities, for_joined_node, is_joined_node, unverified};
 pub use client_info::ClientInfo;
-pub use connect::{Connector, PeerStream};
+pub use connect::{ACK_TIMEOUT, Connector, Dialed, KEEPALIVE_INTERVAL, PeerStream};
 pub use credential_args::{CredentialArgs, Credentials};
 pub use error::TlsError;
 pub use failures::Failures;

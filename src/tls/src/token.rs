@@ -63,10 +63,24 @@ impl Token {
 
     /// Returns a new legacy ticket, which identifies the client to all storage nodes; `None` if no coordinator created the token.
     pub fn ticket(&self) -> Option<Self> {
+        self.with_parts(|id, secret| ticket::issue(id, secret, SystemTime::now()))?
+            .parse()
+            .ok()
+    }
+
+    /// Returns proof that the owner of a certificate has this token. It is useless without the certificate's key, and ends with the token.
+    pub fn relay_pass(&self, certificate: &[u8]) -> Option<String> {
+        self.with_parts(|_, secret| {
+            crate::joined::relay_pass(&ticket::secret_digest(secret), certificate).to_string()
+        })
+    }
+
+    /// Passes the id and the secret to `derive`; `None` if no coordinator created the token.
+    fn with_parts(&self, derive: impl FnOnce(&str, &str) -> String) -> Option<String> {
         let header = self.header();
         let text = header.to_str().ok()?.strip_prefix("Bearer ")?;
         let (id, secret) = text.strip_prefix(PREFIX)?.split_once('_')?;
-        ticket::issue(id, secret, SystemTime::now()).parse().ok()
+        Some(derive(id, secret))
     }
 }
 

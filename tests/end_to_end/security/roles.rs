@@ -123,6 +123,8 @@ async fn every_route_is_open_only_for_its_roles() {
                 );
                 let status = request.send().await.unwrap().status().as_u16();
                 let expected = match identity {
+                    // A relay has no credentials. It must show the pass of a node instead.
+                    _ if id == "check_relay_pass" => Some(400),
                     None => Some(401),
                     Some(name) if !permitted(&rpc_name(id)).contains(&name) => Some(403),
                     // The chunk in the path belongs to none of its files.

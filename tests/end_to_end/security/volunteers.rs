@@ -2,9 +2,11 @@
 
 use std::fs;
 use std::path::Path;
+use std::time::Duration;
 
 use futures::future::join_all;
-use serde_json::Value;
+use serde_json::{Value, json};
+use zephyrfs_client::{Access, Client, ClientFiles, Request, RetrySafety};
 use zephyrfs_tests::{PostgresServer, ReservedPorts, TestNode, TestStore, run_to_end, until, until_ok};
 
 use super::shell::{Shell, is_in};
@@ -215,6 +217,29 @@ async fn lose_copy_until_a_read_reports_it(cluster: &Cluster, store: &TestStore,
     .await;
 }
 
+/// Clients would send requests to whatever machine has that address in their own network.
+async fn assert_plain_address_is_refused(cluster: &Cluster, id: &str, token: &str) {
+    let endpoints = cluster
+        .shell
+        .ask("echo $COORDINATOR_ENDPOINT")
+        .await
+        .parse()
+        .unwrap();
+    let files = ClientFiles {
+        ca: Some(cluster.shell.path("cluster/ca/ca.crt")),
+        identity: None,
+    };
+    let client = Client::with_access(
+        endpoints,
+        "test",
+        Access::new(&files, token.parse().ok()).unwrap(),
+    );
+    let node = json!({"node_id": id, "addresses": ["https://a.invalid", "b.invalid"], "storage_capacity": 1});
+    let request = Request::post(["nodes", "register"], &node, RetrySafety::Idempotent).unwrap();
+    let error = client.send(&request, Duration::from_secs(60)).await.unwrap_err();
+    assert!(error.to_string().contains("must begin with https://"), "{error}");
+}
+
 async fn join_revoke_and_join_again(database: Option<&str>) {
     let cluster = Cluster::start(1, database).await;
     let invitation = cluster.shell.invite("--zone attic").await;
@@ -250,6 +275,7 @@ async fn join_revoke_and_join_again(database: Option<&str>) {
             .unwrap_err();
         assert!(error.contains("forbidden"), "{command}: {error}");
     }
+    assert_plain_address_is_refused(&cluster, &id, &token).await;
     let (chunk, copy) = store.chunks().pop_first().unwrap();
     for command in ["show", "explain"] {
         assert!(

@@ -15,6 +15,15 @@ impl StorageNetwork {
         fs::write(path, text).unwrap();
     }
 
+    /// A new cluster begins its history with the leader's first round, up to a second after it is ready.
+    pub(super) async fn until_history_of(&self, prefix: &str) {
+        let past = format!("/api/v1/folder?prefix={prefix}&at=1ms");
+        until("the history has begun", async || {
+            (self.rest().get(&past).await.status == 200).then_some(())
+        })
+        .await;
+    }
+
     /// Returns a moment after all earlier commands, and before all later ones.
     async fn present_moment(&self) -> String {
         let now = async || {
@@ -44,6 +53,7 @@ fn failed_names(ended: &ProcessOutput) -> Vec<String> {
 async fn subfolder_without_versions_is_named_and_left_alone() {
     let network = StorageNetwork::start(2).await;
     network.ask("policy set home/ --keep-deleted 1h").await;
+    network.until_history_of("home/").await;
     network.ask("policy set home/cache/ --keep-deleted 0s").await;
     network.write_text("home/thesis", "good");
     network.write_text("home/cache/old", "old");
@@ -93,6 +103,7 @@ async fn subfolder_without_versions_is_named_and_left_alone() {
 #[tokio::test(flavor = "multi_thread")]
 async fn growing_folder_keeps_its_past_after_its_earlier_times_have_expired() {
     let network = StorageNetwork::start_with(2, &["--set=coordinator.gc_grace=1s"]).await;
+    network.until_history_of("photos/").await;
     network.write_text("photos/first", "first");
     network.ask("file put @photos").await;
     let moment = network.present_moment().await;
@@ -120,6 +131,7 @@ async fn growing_folder_keeps_its_past_after_its_earlier_times_have_expired() {
 async fn purge_one_file(arguments: &[&str]) {
     let network = StorageNetwork::start_with(2, arguments).await;
     network.ask("policy set work/ --keep-deleted 1h").await;
+    network.until_history_of("work/").await;
     network.write_text("work/report", "good");
     network.write_text("work/passwords2", "another file");
     network.ask("file put @work").await;

@@ -22,6 +22,8 @@ static OPERATIONS: &[Operation] = &[
     operation("Health", Nothing),
     // Addresses and public certificates. A gateway needs them, and has no credentials of its own.
     operation("Directory", Nothing),
+    // A relay has no credentials either. It shows the pass of a node.
+    operation("CheckRelayPass", Nothing),
 
     operation("GetActiveNodes", Read),
     operation("GetFileInfo", Read),

@@ -3,10 +3,12 @@
 use zephyrfs_core::health::is_nearly_full;
 use zephyrfs_core::row::NodeStats;
 use zephyrfs_proto::coordinator as wire;
-use zephyrfs_proto::rest::{NodeHeartbeatResponse, NodeRecord, RegisterNodeRequest, ReportedNodeStats};
+use zephyrfs_proto::rest::{
+    NodeHeartbeatResponse, NodeRecord, NodeRoute, RegisterNodeRequest, ReportedNodeStats,
+};
 use zephyrfs_service::{
-    ActiveNodesQuery, ListPage, NodeDetails, NodeListQuery, NodeRegistration, NodeStateSet, PageQuery,
-    RegisteredNode,
+    ActiveNodesQuery, ListPage, NodeDetails, NodeListQuery, NodeRegistration, NodeStateSet, NodeWithRoutes,
+    PageQuery, RegisteredNode,
 };
 
 use crate::convert::Convert;
@@ -103,7 +105,7 @@ fields!(set: NodeStateSet => {
 
 fields!(details: NodeDetails => {
     status: details.status(),
-    addresses: details.node.addresses.clone(),
+    addresses: details.node.client_addresses().to_vec(),
     stats: details.beat.map(|beat| beat.stats),
     last_heartbeat: details.beat.map(|beat| beat.at),
     node_id: details.id,
@@ -111,7 +113,7 @@ fields!(details: NodeDetails => {
 
 fields!(details: NodeDetails => {
     status: details.status(),
-    addresses: details.node.addresses.clone(),
+    addresses: details.node.client_addresses().to_vec(),
     stats: details.beat.map(|beat| beat.stats),
     last_heartbeat: details.beat.map(|beat| beat.at),
     drained: details.drained(),
@@ -124,7 +126,20 @@ fields!(details: NodeDetails => {
     node_id: details.id,
 } for wire::NodeRecord, NodeRecord {
     nearly_full: is_nearly_full(&details.node, details.beat.as_ref()).then_some(true),
+    is_neighbour: None::<bool>,
+    routes: Vec::<NodeRoute>::new(),
+    advice: None::<String>,
 });
+
+impl Convert<NodeWithRoutes> for NodeRecord {
+    fn convert(node: NodeWithRoutes) -> Self {
+        Self {
+            routes: node.routes,
+            advice: node.advice.map(str::to_owned),
+            ..Self::convert(node.details)
+        }
+    }
+}
 
 #[cfg(test)]
 mod tests {

@@ -8,9 +8,8 @@ use zephyrfs_core::id::{ChunkId, ContentHash, FileId, NodeId, TaskId};
 use zephyrfs_core::repair::TaskClass;
 use zephyrfs_core::row::{CopyState, NodeStatus};
 use zephyrfs_core::units::{AppliedIndex, ByteSize, Timestamp};
-use zephyrfs_proto::coordinator::FileQuota;
-use zephyrfs_proto::coordinator::ListedReplica;
-use zephyrfs_proto::rest::{Object, WholeNumber};
+use zephyrfs_proto::coordinator::{FileQuota, JoinedNode, ListedReplica};
+use zephyrfs_proto::rest::{NodeRoute, Object, WholeNumber};
 
 use super::{Convert, rfc3339};
 use crate::saturate::{to_i32, to_i64, to_u32};
@@ -28,6 +27,8 @@ macro_rules! values {
 values! {
     bool => bool: |value| value;
     ListedReplica => ListedReplica: |value| value;
+    JoinedNode => JoinedNode: |value| value;
+    NodeRoute => NodeRoute: |value| value;
     f64 => f64: |value| value;
     FileQuota => FileQuota: |quota| quota;
     String => String: |text| text;

@@ -1,12 +1,13 @@
 //! Request metadata: idempotency key, freshness and deadline.
 
 use std::fmt::Debug;
+use std::net::IpAddr;
 use std::time::Instant;
 
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Status};
 use zephyrfs_core::command::ReportOrder;
-use zephyrfs_proto::following::{BACKUP_DUE_METADATA, DIRECTORY_METADATA};
+use zephyrfs_proto::following::{BACKUP_DUE_METADATA, DIRECTORY_METADATA, SEEN_IP_METADATA};
 use zephyrfs_service::{InvalidField, News, NodeProcess, RequestContext, Scope, ServiceError};
 
 use super::middleware::{ClientDeadline, Deadline};
@@ -106,7 +107,11 @@ pub(super) fn with_state_time<M>(mut response: tonic::Response<M>, time: Option<
 }
 
 /// Tells a node whether it has anything to learn or to fetch.
-pub(super) fn with_news<M>(mut response: tonic::Response<M>, news: Option<News>) -> tonic::Response<M> {
+pub(super) fn with_news<M>(
+    mut response: tonic::Response<M>,
+    news: Option<News>,
+    seen_ip: Option<IpAddr>,
+) -> tonic::Response<M> {
     if let Some(News {
         version,
         is_backup_due,
@@ -114,6 +119,9 @@ pub(super) fn with_news<M>(mut response: tonic::Response<M>, news: Option<News>)
         && let Ok(version) = version.try_into()
     {
         response.metadata_mut().insert(DIRECTORY_METADATA, version);
+        if let Some(Ok(ip)) = seen_ip.map(|ip| ip.to_canonical().to_string().try_into()) {
+            response.metadata_mut().insert(SEEN_IP_METADATA, ip);
+        }
         if is_backup_due {
             response.metadata_mut().insert(BACKUP_DUE_METADATA, 1.into());
         }

@@ -105,6 +105,7 @@ impl CoordinatorService for Handlers {
     ) -> RpcResult<wire::NodeHeartbeatResponse> {
         let (context, message) = accept(request)?;
         let remembers = context.process.is_some();
+        let seen_ip = context.scope.address();
         let news = if remembers {
             self.service.directory.news_for(&message.node_id)
         } else {
@@ -116,7 +117,7 @@ impl CoordinatorService for Handlers {
             index,
             value: (value, interval),
         }))
-        .map(|response| with_news(response, news))
+        .map(|response| with_news(response, news, seen_ip))
         .map(|response| with_state_time(response, remembers.then(|| self.service.nodes.state_time())))
     }
 
@@ -707,10 +708,10 @@ impl CoordinatorService for Handlers {
         &self,
         request: Request<wire::CheckAddressRequest>,
     ) -> RpcResult<wire::CheckAddressResponse> {
-        let (context, wire::CheckAddressRequest { address }) = accept(request)?;
+        let (context, message) = accept(request)?;
         self.service
             .access
-            .check_address(address, context)
+            .check_address(message, context)
             .await
             .map(Response::new)
             .map_err(status)

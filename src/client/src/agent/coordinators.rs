@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::body::Body;
 use tonic::metadata::AsciiMetadataValue;
@@ -13,7 +14,7 @@ use tower::util::BoxCloneSyncService;
 use tower::{ServiceExt as _, service_fn};
 use zephyrfs_proto::coordinator::coordinator_service_client::CoordinatorServiceClient;
 use zephyrfs_runtime::Throttle;
-use zephyrfs_tls::{Connector, Credentials, TlsError, Token};
+use zephyrfs_tls::{ACK_TIMEOUT, Connector, Credentials, TlsError, Token};
 
 use super::port_check::PortCheck;
 use crate::{Cause, Transport};
@@ -24,7 +25,9 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum time for all attempts.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time for one round trip on a line with a full queue.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+const MIN_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// Delay before another attempt to register, and minimum time between two log lines about it.
@@ -60,14 +63,19 @@ impl Coordinators {
             .for_each(zephyrfs_tls::dns::keep_current);
         let clients = uris.iter().map(|uri| {
             let endpoint = Endpoint::from(uri.clone())
-                .connect_timeout(CONNECT_TIMEOUT)
                 .http2_keep_alive_interval(ATTEMPT_TIMEOUT)
                 .keep_alive_while_idle(true);
             let connector = match &connector {
                 Some(connector) if is_encrypted(uri) => connector.clone(),
                 _ => Connector::plain(),
             };
-            let channel = endpoint.connect_with_connector_lazy(connector.with_timeout(CONNECT_TIMEOUT));
+            // A node learns its public IPv4 address only from the replicas. It knows its IPv6 address by itself.
+            let connector = connector
+                .preferring_ipv4()
+                .with_timeout(CONNECT_TIMEOUT)
+                .with_handshake_timeout(MIN_HANDSHAKE_TIMEOUT)
+                .with_ack_timeout(Some(ACK_TIMEOUT));
+            let channel = endpoint.connect_with_connector_lazy(connector);
             let port = Arc::new(PortCheck::new(uri.clone()));
             let send = move |request: http::Request<Body>| {
                 let response = channel.clone().oneshot(request);
@@ -117,7 +125,10 @@ impl Coordinators {
         let deadline = Instant::now() + TIMEOUT;
         loop {
             let (position, client) = self.client();
-            let error = match attempt(send(client, self.timed_request(message.clone()))).await {
+            let error = match self
+                .attempt(client, message.clone(), ATTEMPT_TIMEOUT, &send)
+                .await
+            {
                 Ok(response) => return Ok(response),
                 Err(error) => error,
             };
@@ -141,13 +152,43 @@ impl Coordinators {
     where
         F: Future<Output = Result<Response<R>, Status>>,
     {
-        attempt(send(self.client().1, self.timed_request(message))).await
+        self.call_slow(message, Duration::ZERO, send).await
     }
 
-    fn timed_request<M>(&self, message: M) -> Request<M> {
+    /// Like [`Self::call_once`], for a message on which the coordinator may work for this long.
+    ///
+    /// # Errors
+    /// Those of the attempt.
+    pub async fn call_slow<M, R, F>(
+        &self,
+        message: M,
+        work: Duration,
+        send: impl Fn(GrpcClient, Request<M>) -> F,
+    ) -> Result<R, Status>
+    where
+        F: Future<Output = Result<Response<R>, Status>>,
+    {
+        self.attempt(self.client().1, message, ATTEMPT_TIMEOUT + work, &send)
+            .await
+    }
+
+    fn attempt<M, R, F, S>(
+        &self,
+        client: GrpcClient,
+        message: M,
+        limit: Duration,
+        send: &S,
+    ) -> impl Future<Output = Result<R, Status>> + use<M, R, F, S>
+    where
+        S: Fn(GrpcClient, Request<M>) -> F,
+        F: Future<Output = Result<Response<R>, Status>>,
+    {
         let mut request = self.request(message);
-        request.set_timeout(ATTEMPT_TIMEOUT);
-        request
+        request.set_timeout(limit);
+        timeout(limit, send(client, request)).map(|sent| {
+            sent.unwrap_or_else(|_| Err(Status::cancelled("Timeout expired")))
+                .map(Response::into_inner)
+        })
     }
 
     /// Returns the addresses in the order in which they are tried now.
@@ -187,12 +228,6 @@ impl Coordinators {
         }
         request
     }
-}
-
-async fn attempt<R>(sending: impl Future<Output = Result<Response<R>, Status>>) -> Result<R, Status> {
-    let sent = timeout(ATTEMPT_TIMEOUT, sending).await;
-    sent.unwrap_or_else(|_| Err(Status::cancelled("Timeout expired")))
-        .map(Response::into_inner)
 }
 
 /// Repeats a step of the registration until it succeeds.

@@ -87,7 +87,7 @@ impl Links {
         let issued = self.coordinators.call(message, |mut client, request| async move {
             client.issue_tickets(request).await
         });
-        match issued.await {
+        match self.nodes.timing(Box::pin(issued)).await {
             Ok(issued) => self
                 .nodes
                 .with_issued(&issued, 0)

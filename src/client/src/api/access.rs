@@ -2,8 +2,10 @@
 
 use zephyrfs_proto::coordinator::{CreateInvitationRequest, CreateInvitationResponse};
 use zephyrfs_proto::rest::{
-    CreateTokenRequest, CreatedToken, List, RevokeCertificateRequest, Success, TokenRecord,
+    CheckRelayPassResponse, CreateTokenRequest, CreatedToken, List, RevokeCertificateRequest, Success,
+    TokenRecord,
 };
+use zephyrfs_tls::joined::RelayCredentials;
 
 use super::{Api, ApiCall, Pages};
 use crate::{Request, RetrySafety};
@@ -30,6 +32,15 @@ impl Api {
         invitation: &CreateInvitationRequest,
     ) -> ApiCall<'static, CreateInvitationResponse> {
         self.post(&["invitations"], invitation, RetrySafety::Unsafe)
+    }
+
+    /// Asks whether a relay may serve a node. This needs no credentials.
+    pub fn check_relay_pass(&self, shown: &RelayCredentials) -> ApiCall<'static, CheckRelayPassResponse> {
+        let request = Request::get(["relay-admission"])
+            .query("node_id", &shown.node_id)
+            .query("certificates", &shown.certificates)
+            .query("pass", &shown.pass);
+        self.call(request)
     }
 
     /// Revokes a certificate.

@@ -1,4 +1,4 @@
-//! The storage nodes that a transfer knows, and the address at which it reaches each of them.
+//! The storage nodes that a transfer knows.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,30 +15,17 @@ use crate::ApiError;
 /// Minimum time between two requests for the list of nodes.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The addresses of one node, in the order in which it has registered them.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Addresses(Vec<String>);
-
-impl Addresses {
-    /// The coordinator names only one address for the nodes of an upload.
-    pub(super) fn single(address: String) -> Self {
-        Self(vec![address])
-    }
-
-    /// Returns the address to which requests go. Both reads and writes ask here.
-    pub(super) fn choose(&self) -> &str {
-        self.0.first().map_or("", String::as_str)
-    }
-}
-
 /// A storage node that serves chunks over HTTP.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct ListedNode {
     pub(super) id: String,
-    pub(super) addresses: Addresses,
+    /// Its first address. The others of a joined node come with each ticket.
+    pub(super) address: String,
     /// Only active nodes get new chunks. Others may still serve theirs.
     pub(super) is_active: bool,
     pub(super) distance: Distance,
+    /// It is behind the client's own router.
+    pub(super) is_neighbour: bool,
 }
 
 /// The smallest area that a node shares with the client, the nearest first.
@@ -80,9 +67,10 @@ impl NodeList {
             };
             let node = ListedNode {
                 id: record.node_id.clone(),
-                addresses: Addresses(record.addresses),
+                address: record.addresses.into_iter().next().unwrap_or_default(),
                 is_active: record.status == "active",
                 distance,
+                is_neighbour: record.is_neighbour == Some(true),
             };
             by_id.insert(record.node_id, node);
         }

@@ -65,7 +65,7 @@ impl Proxy {
         let replicas = Replicas::new(endpoints, user_agent, ca)?;
         let files = Files::new(
             replicas.client(),
-            NodeClient::with_tls(user_agent, replicas.tls())?,
+            NodeClient::with_tls(user_agent, &replicas.tls())?,
         );
         Ok(Self {
             replicas,

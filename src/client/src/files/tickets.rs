@@ -156,7 +156,8 @@ impl Transfer {
             ..IssueTicketsRequest::default()
         };
         // An older coordinator has no such route.
-        let issued = self.api.issue_tickets(&body).optional().await?;
+        let issuing = Box::pin(self.api.issue_tickets(&body).optional());
+        let issued = self.files.nodes.timing(issuing).await?;
         let issued = issued.unwrap_or_default();
         (0..issued.tickets.len())
             .map(|at| self.files.nodes.with_issued(&issued, at))

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use reqwest::Response;
 use reqwest::header::CONTENT_LENGTH;
 use tokio::time::Instant;
+use zephyrfs_tls::Dialed;
 
 use super::NodeError;
 use crate::stall::Watch;
@@ -26,6 +27,14 @@ impl Download {
             watch,
             idle_since: Instant::now(),
         }
+    }
+
+    /// Returns the `host:port` at which a node with several addresses was reached.
+    pub fn reached_at(&self) -> Option<&str> {
+        self.response
+            .extensions()
+            .get()
+            .map(|Dialed(address)| address.as_str())
     }
 
     /// Returns the size that the node has announced.

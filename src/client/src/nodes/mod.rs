@@ -1,9 +1,11 @@
 //! Chunks on storage nodes. Callers choose another node if a request fails.
 
+mod dialer;
 mod download;
 mod error;
+mod joined;
+mod pools;
 
-use std::collections::HashMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,22 +14,21 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, RETRY_AFTER};
-use reqwest::redirect::Policy;
 use reqwest::{Body, Method, RequestBuilder, Response, StatusCode, Url};
 use tokio::time::{Instant, sleep, timeout};
 use zephyrfs_proto::batch::{self, Item};
 use zephyrfs_proto::coordinator::IssueTicketsResponse;
 use zephyrfs_runtime::text::ends_in_folder;
-use zephyrfs_tls::{ClientConfig, ClientFiles, Token, for_joined_node};
+use zephyrfs_tls::{ClientConfig, ClientFiles, Token};
 
 use crate::batches::{BatchKey, Batches, Lane};
 use crate::error::ClientError;
 use crate::stall::{Stalls, Watch};
-use crate::transport::{Http, Resolver, Transport};
+use crate::transport::{Http, Transport, TransportError};
 pub use download::Download;
 pub use error::NodeError;
-
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+use joined::JoinedNodes;
+use pools::Pools;
 
 /// Default of the maximum time without progress.
 const STALL_TIMEOUT: Duration = Duration::from_secs(20);
@@ -51,8 +52,9 @@ const MIN_DISK_RATE: u64 = 8 << 20;
 /// Longest time for a batch of reads. One chunk on a disk that hangs delays all of them.
 const READ_BATCH_TIME: Duration = Duration::from_secs(1);
 
-/// Joined nodes whose connections are kept.
-const MAX_JOINED: usize = 1_024;
+/// Largest upload that may use a connection that has been idle. It fits in the node's buffers.
+const MAX_SMALL_UPLOAD: u64 = 64 << 10;
+
 /// Part of an error message that is shown.
 const MAX_REASON: usize = 300;
 
@@ -60,7 +62,7 @@ const MAX_REASON: usize = 300;
 #[derive(Debug, Clone)]
 pub struct NodeClient {
     /// Shows no certificate.
-    http: Http,
+    pools: Pools,
     pass: Pass,
     timeout: Duration,
     stalls: Arc<Stalls>,
@@ -68,25 +70,8 @@ pub struct NodeClient {
     /// Name that the certificate of a joined node must have.
     server_name: Option<Arc<str>>,
     batches: Arc<Batches>,
-}
-
-/// Clients by the name in a node's certificate. They share no connections, because two nodes may claim one address.
-#[derive(Debug, Default)]
-struct JoinedNodes {
-    roots: String,
-    clients: HashMap<String, reqwest::Client>,
-}
-
-fn http_client(user_agent: &str, tls: ClientConfig) -> Result<reqwest::Client, ClientError> {
-    reqwest::Client::builder()
-        .tls_backend_preconfigured(tls)
-        .no_proxy()
-        .redirect(Policy::none())
-        .connect_timeout(CONNECT_TIMEOUT)
-        .dns_resolver(Resolver(CONNECT_TIMEOUT))
-        .user_agent(user_agent)
-        .build()
-        .map_err(ClientError::HttpClient)
+    /// The caller's transport replaces the network, also for joined nodes.
+    has_transport: bool,
 }
 
 /// The credentials that the client shows to a node.
@@ -97,7 +82,7 @@ enum Pass {
     /// Its own credentials, which are valid for all chunks.
     Legacy {
         /// Shows its certificate.
-        certified: Option<reqwest::Client>,
+        certified: Option<Pools>,
         /// The node gets a ticket made from it, because it could abuse the token itself.
         token: Option<Token>,
     },
@@ -121,38 +106,31 @@ impl NodeClient {
         token: Option<Token>,
     ) -> Result<Self, ClientError> {
         let build = |files: &ClientFiles| {
-            http_client(user_agent, files.config("http/1.1").map_err(ClientError::Tls)?)
+            Pools::by_host(user_agent, &files.config("http/1.1").map_err(ClientError::Tls)?)
         };
-        let client = build(&ClientFiles {
+        let pools = build(&ClientFiles {
             ca: files.ca.clone(),
             identity: None,
         })?;
         let certified = files.identity.as_ref().map(|_| build(files)).transpose()?;
-        let http = Http {
-            client,
-            transport: None,
-        };
-        Ok(Self::with_http(http, Pass::Legacy { certified, token }))
+        Ok(Self::with_pools(pools, Pass::Legacy { certified, token }))
     }
 
     /// Creates a client without credentials.
-    pub(crate) fn with_tls(user_agent: &str, tls: ClientConfig) -> Result<Self, ClientError> {
-        let http = Http {
-            client: http_client(user_agent, tls)?,
-            transport: None,
-        };
-        Ok(Self::with_http(http, Pass::NONE))
+    pub(crate) fn with_tls(user_agent: &str, tls: &ClientConfig) -> Result<Self, ClientError> {
+        Ok(Self::with_pools(Pools::by_host(user_agent, tls)?, Pass::NONE))
     }
 
-    fn with_http(http: Http, pass: Pass) -> Self {
+    fn with_pools(pools: Pools, pass: Pass) -> Self {
         Self {
-            http,
+            pools,
             pass,
             timeout: STALL_TIMEOUT,
             stalls: Arc::default(),
             joined: Arc::default(),
             batches: Arc::default(),
             server_name: None,
+            has_transport: false,
         }
     }
 
@@ -169,7 +147,10 @@ impl NodeClient {
             client,
             transport: Some(transport),
         };
-        Ok(Self::with_http(http, Pass::NONE))
+        Ok(Self {
+            has_transport: true,
+            ..Self::with_pools(Pools::new(|_| Ok(http.clone()))?, Pass::NONE)
+        })
     }
 
     /// Sets the maximum time without progress; by default 20 s.
@@ -205,27 +186,28 @@ impl NodeClient {
         let Some(name) = issued.server_names.get(position).filter(|name| !name.is_empty()) else {
             return Ok(client);
         };
-        let mut joined = self.joined.lock();
-        if joined.roots != issued.node_ca || joined.clients.len() >= MAX_JOINED {
-            *joined = JoinedNodes {
-                roots: issued.node_ca.clone(),
-                clients: HashMap::new(),
-            };
+        if !self.has_transport {
+            client.pools = self.joined.lock().pools(name, issued, &self.pools.fresh.client)?;
         }
-        client.http.client = match joined.clients.get(name) {
-            Some(known) => known.clone(),
-            None => http_client(
-                env!("CARGO_PKG_NAME"),
-                for_joined_node(&issued.node_ca, name).map_err(ClientError::Tls)?,
-            )?,
-        };
-        joined.clients.insert(name.clone(), client.http.client.clone());
         client.server_name = Some(name.as_str().into());
         // A volunteer must not get credentials that are valid at other nodes.
         if matches!(client.pass, Pass::Legacy { .. }) {
             client.pass = Pass::NONE;
         }
         Ok(client)
+    }
+
+    /// Waits for tickets. Connections to joined nodes get as much more time as that took.
+    pub(crate) async fn timing<T>(&self, issuing: impl Future<Output = T>) -> T {
+        let began = Instant::now();
+        let issued = issuing.await;
+        *self.joined.lock().delay.lock() = began.elapsed();
+        issued
+    }
+
+    /// Returns what tells the machine at an address from others: the id that TLS proves, or else the address.
+    pub(crate) fn machine<'a>(&'a self, address: &'a str) -> &'a str {
+        self.server_name.as_deref().unwrap_or(address)
     }
 
     /// Returns true if requests to an address are encrypted. Only those carry a ticket.
@@ -277,19 +259,21 @@ impl NodeClient {
 
     /// Watches a request for which the node reads or syncs `size` bytes.
     fn watch(&self, address: &str, size: u64) -> Watch {
-        self.stalls
-            .watch(address, self.timeout + Duration::from_secs(size / MIN_DISK_RATE))
+        self.stalls.watch(
+            self.machine(address),
+            self.timeout + Duration::from_secs(size / MIN_DISK_RATE),
+        )
     }
 
     /// Returns the response unless it is an error.
     async fn send(
         &self,
         address: &str,
-        request: RequestBuilder,
+        request: NodeRequest<'_>,
         watch: &Watch,
     ) -> Result<Response, NodeError> {
         let response = watch
-            .run(self.http.send(request))
+            .run(Box::pin(request.send()))
             .await
             .ok_or_else(|| NodeError::stalled(address, watch.timeout))?;
         let response = response.map_err(|error| NodeError::unreachable(address, &error))?;
@@ -321,10 +305,7 @@ impl NodeClient {
             content,
             wants_receipt,
         };
-        let http = Http {
-            client: route.certified.unwrap_or(&self.http.client).clone(),
-            transport: self.http.transport.clone(),
-        };
+        let http = route.certified.unwrap_or(&self.pools).lasting.clone();
         let mut within = self.timeout / 4;
         if !is_write {
             within = within.min(READ_BATCH_TIME);
@@ -393,14 +374,17 @@ impl NodeClient {
         }
         let mut request = self.request(Method::PUT, address, chunk)?;
         if wants_receipt {
-            request = request.header(RECEIPT, "wanted");
+            request.builder = request.builder.header(RECEIPT, "wanted");
         }
-        let request = request
+        request.builder = request
+            .builder
             .header(CONTENT_TYPE, "application/octet-stream")
-            .header(CONTENT_LENGTH, size);
+            .header(CONTENT_LENGTH, size)
+            .body(body);
+        request.is_large = size > MAX_SMALL_UPLOAD;
         tokio::select! {
             biased;
-            response = self.send(address, request.body(body), &watch) => response.map(receipt),
+            response = self.send(address, request, &watch) => response.map(receipt),
             never = self.follow_upload(address, chunk, size, &watch) => match never {},
         }
     }
@@ -415,7 +399,7 @@ impl NodeClient {
             let Ok(request) = self.request(Method::HEAD, address, chunk) else {
                 continue;
             };
-            let Ok(response) = self.http.send(request).await else {
+            let Ok(response) = Box::pin(request.send()).await else {
                 continue;
             };
             let received = response.headers().get(RECEIVED_BYTES);
@@ -458,17 +442,22 @@ impl NodeClient {
         Ok(Download::new(address, response, watch))
     }
 
-    fn request(&self, method: Method, address: &str, chunk: &str) -> Result<RequestBuilder, NodeError> {
+    fn request(&self, method: Method, address: &str, chunk: &str) -> Result<NodeRequest<'_>, NodeError> {
         let (id, node) = split_node(chunk);
         let Route {
             url,
             certified,
             ticket,
         } = self.route(address, id, node)?;
-        let request = certified.unwrap_or(&self.http.client).request(method, url);
-        Ok(match ticket {
-            Some(ticket) => request.header(AUTHORIZATION, ticket.header()),
-            None => request,
+        let pools = certified.unwrap_or(&self.pools);
+        let mut builder = pools.fresh.client.request(method, url);
+        if let Some(ticket) = ticket {
+            builder = builder.header(AUTHORIZATION, ticket.header());
+        }
+        Ok(NodeRequest {
+            builder,
+            pools,
+            is_large: false,
         })
     }
 
@@ -510,6 +499,30 @@ impl NodeClient {
     }
 }
 
+/// A request with the connections that may carry it.
+struct NodeRequest<'c> {
+    builder: RequestBuilder,
+    pools: &'c Pools,
+    is_large: bool,
+}
+
+impl NodeRequest<'_> {
+    /// Sends the request, and once more if its connection turns out to be dead. All requests to nodes can be repeated.
+    async fn send(self) -> Result<Response, TransportError> {
+        let Pools { lasting, fresh } = self.pools;
+        if let Some(copy) = self.builder.try_clone() {
+            let pool = if self.is_large { fresh } else { lasting };
+            match pool.send(copy).await {
+                Err(error @ (TransportError::NoResponse(_) | TransportError::TimedOut)) => {
+                    tracing::debug!(%error, "The connection to a node has broken; trying another one");
+                }
+                ended => return ended,
+            }
+        }
+        fresh.send(self.builder).await
+    }
+}
+
 /// The result of an attempt to use a batch.
 struct Batched {
     /// `None` if the caller must send a request of its own.
@@ -532,7 +545,7 @@ fn response_of(reply: batch::Reply, wants_receipt: bool) -> Option<Response> {
 /// The URL and the credentials of a request.
 struct Route<'c> {
     url: Url,
-    certified: Option<&'c reqwest::Client>,
+    certified: Option<&'c Pools>,
     ticket: Option<Token>,
 }
 
@@ -554,8 +567,16 @@ mod tests {
         let token = "zfs_0_1".parse().ok();
         let legacy = NodeClient::new("test", &ClientFiles::default(), token).unwrap();
         for nodes in [legacy.with_ticket("zfc_x"), legacy] {
-            let build =
-                |address, chunk| Some(nodes.request(Method::GET, address, chunk).ok()?.build().unwrap());
+            let build = |address, chunk| {
+                Some(
+                    nodes
+                        .request(Method::GET, address, chunk)
+                        .ok()?
+                        .builder
+                        .build()
+                        .unwrap(),
+                )
+            };
             for (address, chunk, url) in [
                 ("n:1", "c", "http://n:1/chunks/c"),
                 (

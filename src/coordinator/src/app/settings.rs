@@ -198,6 +198,7 @@ pub(super) fn own_addresses(config: &Config, ports: BoundPorts) -> OwnAddresses 
             .map(ToString::to_string)
             .collect(),
         rest_port: ports.rest,
+        relays: config.grpc.relays.iter().map(ToString::to_string).collect(),
     }
 }
 

@@ -143,6 +143,8 @@ section! {
         port: u16 = default("8080", Kind::Port).env("GRPC_PORT").flag("grpc-port"),
         /// comma-separated `host:port` at which storage nodes reach the replicas; each replica announces those that its certificate names
         public_addresses: Vec<HostPort> = optional(Kind::Addresses).env("GRPC_PUBLIC_ADDRESSES"),
+        /// comma-separated `host:port` of the relays for nodes that accept no connections; without any, nodes try port 9400 on the hosts of the replicas
+        relays: Vec<HostPort> = optional(Kind::Addresses).env("GRPC_RELAYS"),
         /// IP address on which the gRPC API listens
         listen_address: Option<IpAddr> = optional(Kind::IpAddress).derived("all addresses"),
         /// age at which a gRPC connection is closed once its requests finish, so that clients spread over new replicas

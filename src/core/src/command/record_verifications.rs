@@ -10,7 +10,7 @@ use crate::effects::{Effects, Mutation};
 use crate::id::{ChunkId, NodeId, RequestId, TaskId};
 use crate::repair::addresses_to_test;
 use crate::response::Response;
-use crate::row::{Cause, ChunkRow, CopyState, NodeRow, Reach, TaskKind, TaskRow};
+use crate::row::{Cause, ChunkRow, CopyState, NodeRow, Reach, Sighting, TaskKind, TaskRow};
 use crate::units::Millis;
 use crate::view::{ReadSet, View};
 
@@ -48,6 +48,9 @@ pub struct Verification {
     /// Reasons for those, as far as the node has named them.
     #[serde(default, rename = "causes@15")]
     pub causes: Vec<(NodeId, Cause)>,
+    /// The `host:port` at which the good copies were read, as far as the node has named them.
+    #[serde(default, rename = "addresses@16")]
+    pub addresses: Vec<(NodeId, String)>,
 }
 
 impl Verification {
@@ -83,6 +86,7 @@ impl RecordVerifications {
         ReadSet {
             chunks: ids().collect(),
             tasks: ids().map(|id| (self.node.clone(), id)).collect(),
+            nodes: vec![self.node.clone()],
             copy_nodes: true,
             ..ReadSet::default()
         }
@@ -203,17 +207,64 @@ impl RecordVerifications {
             .filter(|other| *other != id)
             .filter_map(|other| view.nodes.get_key_value(other));
         let good = others.filter(|(other, node)| {
-            counts(node, row.created_at)
-                && if node.kind().can_be_verified() {
-                    result.good.contains(other) && addresses.insert(node.endpoint())
-                } else {
-                    !leaving.kind().can_be_verified()
-                }
+            if !counts(node, row.created_at) {
+                return false;
+            }
+            if !node.kind().can_be_verified() {
+                return !leaving.kind().can_be_verified();
+            }
+            // A verifier may read its own copy from its disk, which says nothing about its address.
+            let is_untested = context.knows_routes() && **other == self.node && node.disk.reach.failures > 0;
+            let is_distinct = context.knows_routes() && node.proves_its_id();
+            result.good.contains(other) && !is_untested && (is_distinct || addresses.insert(node.endpoint()))
         });
         good.count() >= row.wanted(self.wanted as usize).max(1)
             && row.state_on(id).is_some_and(|state| state != CopyState::Deleting)
             && (leaving.serves_reads() || leaving.drain().is_some())
             && !leaving.disk.may_be_foreign(row.created_at)
+    }
+
+    /// Returns the reach of a node with the addresses at which the witness has read from it.
+    fn with_sightings(&self, (id, node): (&NodeId, &NodeRow), witness: &NodeRow, found: &Findings) -> Reach {
+        let mut reach = node.disk.reach;
+        let digest = Reach::digest(&self.node);
+        let is_outsider = witness.is_outsider_to(node);
+        if !found.has_passed {
+            if found.failure.is_some_and(|cause| cause != Cause::Content) {
+                reach.doubt_sightings(digest, is_outsider);
+            }
+            return reach;
+        }
+        if !node.reports_routes() && !witness.reports_routes() {
+            return reach;
+        }
+        let mut named = self.results.iter().flat_map(|result| &result.addresses);
+        let mut routes = node.routes().enumerate();
+        let used = match named.find(|(other, _)| other == id) {
+            Some((_, dialed)) => routes.find(|(_, route)| route.is_at(dialed)),
+            // Older nodes know only the first address.
+            None if !witness.follows_cluster() || !node.reports_routes() => routes.next(),
+            None => None,
+        };
+        if let Some((position, route)) = used {
+            // While their public address changes, neighbours seem to be at two sites.
+            let is_outside = is_outsider && (position == 0 || !route.is_private());
+            // The witness has tried the direct addresses first, so they no longer work.
+            if is_outside && route.relay.is_some() {
+                for (other, sighting) in node.routes().zip(&mut reach.sightings) {
+                    sighting
+                        .take_if(|sighting| sighting.is_outside && other.relay.is_none() && !other.is_ipv6());
+                }
+            }
+            reach.note_sighting(
+                position,
+                Sighting {
+                    witness: digest,
+                    is_outside,
+                },
+            );
+        }
+        reach
     }
 
     fn record_findings(
@@ -234,6 +285,12 @@ impl RecordVerifications {
                 .beats
                 .get(id)
                 .is_some_and(|beat| beat.at > disk.reach.failed_at);
+            if context.knows_routes()
+                && *id != self.node
+                && let Some(witness) = view.nodes.get(&self.node)
+            {
+                disk.reach = self.with_sightings((id, node), witness, found);
+            }
             if context.weighs_witnesses() {
                 let witness = Reach::digest(&self.node);
                 // Only once, because the fault may be that of the witness.

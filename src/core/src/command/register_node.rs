@@ -10,7 +10,7 @@ use crate::encoding::Version;
 use crate::id::NodeId;
 use crate::response::Response;
 use crate::row::capability::INCARNATION;
-use crate::row::capability::{DISK, REGISTRATION};
+use crate::row::capability::{ADDRESS_CHECKS, DISK, REGISTRATION};
 use crate::row::{
     AfterDrain, Contact, DesiredState, DiskState, Drain, HeartbeatRow, NodeRow, NodeStats, ObservedState,
     Reach,
@@ -172,7 +172,8 @@ impl RegisterNode {
         if !self.is_process_of(node) {
             restarted.last_removal = 0;
         }
-        let is_moved = self.addresses != node.addresses;
+        let has_other_checks = self.capabilities.get(ADDRESS_CHECKS) != node.capabilities.get(ADDRESS_CHECKS);
+        let is_moved = self.addresses != node.addresses || context.knows_routes() && has_other_checks;
         if is_moved {
             restarted.reach = Reach::default();
         }

@@ -49,6 +49,9 @@ pub struct ReviewDisks {
     /// Inactive nodes whose copies have all been replaced, each with the time of that finding.
     #[serde(default, rename = "replaced@15")]
     pub replaced: Vec<(NodeId, Timestamp)>,
+    /// Nodes, each with true if its copies must not count because only its own site reaches it.
+    #[serde(default, rename = "confined@16")]
+    pub confined: Vec<(NodeId, bool)>,
 }
 
 impl ReviewDisks {
@@ -74,6 +77,7 @@ impl ReviewDisks {
                 .chain(&self.needed)
                 .chain(self.unreachable.iter().map(|(node, _)| node))
                 .chain(self.replaced.iter().map(|(node, _)| node))
+                .chain(self.confined.iter().map(|(node, _)| node))
                 .cloned()
                 .collect(),
             usage: self.nodes.clone(),
@@ -130,6 +134,12 @@ impl ReviewDisks {
         for (id, shares) in &self.sharing {
             change(id, &|node| DiskState {
                 reach: node.disk.reach.sharing(*shares, context.now),
+                ..node.disk
+            });
+        }
+        for (id, is_confined) in &self.confined {
+            change(id, &|node| DiskState {
+                reach: node.disk.reach.confined(*is_confined, context.now),
                 ..node.disk
             });
         }

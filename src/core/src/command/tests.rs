@@ -69,10 +69,14 @@ fn view(world: &World) -> View {
 
 /// Has a node verify the others to give up its copy, and returns its report.
 fn verify(world: &mut World, node: &str, good: &[&str], bad: &[&str]) -> Command {
+    verify_for(world, node, Some(node), good, bad)
+}
+
+fn verify_for(world: &mut World, node: &str, leaving: Option<&str>, good: &[&str], bad: &[&str]) -> Command {
     let plan = VerificationPlan {
         chunk: "a".into(),
         verifier: node.into(),
-        leaving: Some(node.into()),
+        leaving: leaving.map(NodeId::from),
         reason: TaskReason::Surplus,
     };
     world
@@ -92,6 +96,7 @@ fn verify(world: &mut World, node: &str, good: &[&str], bad: &[&str]) -> Command
         bad: ids(bad),
         unreachable: Vec::new(),
         causes: Vec::new(),
+        addresses: Vec::new(),
     };
     Command::RecordVerifications(RecordVerifications {
         node: node.into(),
@@ -105,6 +110,20 @@ fn after_verification(mut world: World, good: &[&str], bad: &[&str]) -> World {
     let report = verify(&mut world, "n1", good, bad);
     world.apply(report).unwrap();
     world
+}
+
+#[test]
+fn own_copy_of_a_verifier_justifies_a_deletion_only_after_another_node_has_reached_it() {
+    let mut world = world();
+    for (verifier, leaving, expected) in [
+        ("n2", Some("n1"), CopyState::Stored),
+        ("n3", None, CopyState::Stored),
+        ("n2", Some("n1"), CopyState::Deleting),
+    ] {
+        let report = verify_for(&mut world, verifier, leaving, &["n2", "n3"], &[]);
+        world.apply(report).unwrap();
+        assert_eq!(states(&world)[0], expected);
+    }
 }
 
 /// A report of the first process of `n1`.

@@ -1,9 +1,12 @@
 //! Health of the stored files, from the leader's counts of their chunks.
 
+use std::collections::BTreeSet;
+
 use super::{Details, Facts, Grade, Problem, ProblemKind};
+use crate::NodeMap;
 use crate::id::NodeId;
 use crate::placement::Spread;
-use crate::repair::{ChunkCounts, Condition};
+use crate::repair::{ChunkCounts, Condition, NodeLookup as _};
 
 /// Can every file be read?
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -40,6 +43,8 @@ pub enum Doubt {
     NoConfirmedCopy,
     /// These nodes may have failed, and together they may have all copies of a chunk.
     CopiesInDoubt(Vec<NodeId>),
+    /// Clients outside their sites are not known to reach these nodes, which together may have all copies of a chunk.
+    OnlyLocal(Vec<NodeId>),
 }
 
 /// For `node` and each wider level, the number of domains that may fail.
@@ -56,6 +61,8 @@ pub enum MayFail {
         tolerance: Tolerance,
         /// All files have the copies and the spread that they should have.
         is_best: bool,
+        /// Groups of relays. Files may be unreadable unless one relay of each group runs.
+        needed_relays: Vec<Vec<String>>,
     },
     /// It is not known whether the files are readable now.
     Unknown,
@@ -138,10 +145,53 @@ pub(super) fn assess(facts: &Facts<'_>, doubted: &[NodeId]) -> FileAnswers {
     if certain_spread.nodes() == 0 {
         return FileAnswers::unknown(Doubt::CopiesInDoubt(doubted.to_vec()));
     }
+
+    // The counts do not say which chunks are on the local nodes, so assume the worst.
+    let nodes = facts.nodes;
+    let local: Vec<NodeId> = nodes
+        .nodes()
+        .filter(|node| {
+            nodes.is_local(node.id) && node.has_chunks != Some(false) && !node.row.is_unreachable()
+        })
+        .map(|node| node.id.clone())
+        .collect();
+    let spread_without = |others: &[NodeId]| {
+        let gone: BTreeSet<_> = doubted.iter().chain(&local).chain(others).cloned().collect();
+        counted_spread
+            .without(topology.spread_of(&Vec::from_iter(gone)))
+            .tightened()
+    };
+    let public_spread = if local.is_empty() {
+        certain_spread
+    } else {
+        spread_without(&[])
+    };
+    if public_spread.nodes() == 0 {
+        return FileAnswers::unknown(Doubt::OnlyLocal(local));
+    }
+    let needed_relays = needed_relays(nodes, |relayed| spread_without(relayed).nodes() == 0);
+    let are_copies_sound = counts.files.is_empty() && counts.poorly_spread == 0 && doubted.is_empty();
     FileAnswers::readable(MayFail::Domains {
-        tolerance: topology.tolerance(certain_spread),
-        is_best: counts.files.is_empty() && counts.poorly_spread == 0 && doubted.is_empty(),
+        tolerance: topology.tolerance(public_spread),
+        is_best: are_copies_sound && local.is_empty() && needed_relays.iter().all(|group| group.len() > 1),
+        needed_relays,
     })
+}
+
+/// Returns the smallest groups of relays on which too many nodes depend.
+fn needed_relays(nodes: &NodeMap, are_too_many: impl Fn(&[NodeId]) -> bool) -> Vec<Vec<String>> {
+    let sites = nodes.sites();
+    let mut groups: BTreeSet<_> = sites.relayed().map(|(_, relays)| relays).collect();
+    groups.retain(|group| {
+        let dependent = sites.relayed().filter(|(_, relays)| relays.is_subset(group));
+        are_too_many(&dependent.map(|(id, _)| id.clone()).collect::<Vec<_>>())
+    });
+    let smallest = groups.iter().filter(|group| {
+        !groups
+            .iter()
+            .any(|other| other != *group && other.is_subset(group))
+    });
+    smallest.map(|group| group.iter().cloned().collect()).collect()
 }
 
 /// Returns the problems that the counts show, however old they are.

@@ -33,7 +33,10 @@ pub(super) fn assess(facts: &Facts<'_>) -> NodeFindings {
         let is_quiet =
             facts.database_problem.is_none() && node.is_late(nodes.now, facts.settings.two_heartbeats);
         let may_be_gone = is_quiet || failing_sole_node == Some(node.id);
-        let kinds = problems_of(node.row, may_be_gone);
+        let mut kinds = problems_of(node.row, may_be_gone);
+        if is_needed(node.row) && nodes.is_local(node.id) {
+            kinds.push(ProblemKind::NodesLocal);
+        }
         if is_doubted(node, &kinds, facts) {
             doubted.push(node.id.clone());
         }

@@ -64,6 +64,7 @@ problem_kinds! {
     RepairPaused, "repair_paused", Warning;
     NodesDead, "nodes_dead", Warning;
     NodesUnreachable, "nodes_unreachable", Warning;
+    NodesLocal, "nodes_local", Warning;
     LinksBroken, "links_broken", Warning;
     SharedAddress, "shared_address", Warning;
     SharedId, "shared_id", Warning;

@@ -46,6 +46,8 @@ pub struct Prospect {
     pub needs_lower_durability: bool,
     /// The upload needs nodes whose addresses nothing has reached yet.
     pub needs_untested_nodes: bool,
+    /// That is because clients outside their sites are not known to reach them.
+    pub needs_local_nodes: bool,
 }
 
 impl Prospect {
@@ -197,7 +199,7 @@ impl<'a> Targets<'a> {
             undisputed: 0,
         };
         let untested: BTreeSet<&NodeId> = registered(nodes)
-            .filter(|node| is_untested(node, facts))
+            .filter(|node| is_untested(node, facts) || nodes.is_local(node.id))
             .map(|node| node.id)
             .collect();
         targets.tested = targets.count_up_to_two(|id| !untested.contains(id));
@@ -246,6 +248,8 @@ impl<'a> Targets<'a> {
             space,
             needs_lower_durability: is_possible && default_is_too_high,
             needs_untested_nodes: is_possible && self.tested < needed,
+            needs_local_nodes: is_possible
+                && self.count_up_to_two(|id| !self.facts.nodes.is_local(id)) < needed,
         }
     }
 

@@ -28,6 +28,16 @@ impl Spread {
         Self(std::array::from_fn(|level| self.0[level].min(other.0[level])))
     }
 
+    /// Improves a lower bound: copies in two zones are also in two racks, and on two nodes.
+    #[must_use]
+    pub fn tightened(self) -> Self {
+        let mut most = 0;
+        Self(self.0.map(|domains| {
+            most = domains.max(most);
+            most
+        }))
+    }
+
     /// Returns what is left at least if the domains of `other` fail.
     #[must_use]
     pub fn without(self, other: Self) -> Self {

@@ -10,6 +10,7 @@ use crate::command::{PAGE, ReviewDisks, VerificationPlan};
 use crate::engine::ScanCursor;
 use crate::id::{ChunkId, NodeId};
 use crate::row::{ChunkRow, ClusterRow, Complaint, CopyState, NodeRow, TaskReason, Usage};
+use crate::sites::Exposure;
 use crate::units::{Millis, Timestamp};
 use crate::{Context, NodeMap};
 
@@ -24,6 +25,9 @@ const SHORT_PAUSE: u32 = 2;
 
 /// The same while some nodes can read from it, and others cannot.
 const CONFLICT_PAUSE: u32 = 6;
+
+/// Audits with a short pause for a node that no witness at another site has reached. Each costs a chunk of traffic.
+const QUICK_OUTSIDERS: usize = 5;
 
 /// Longest time that an inventory may take.
 const INVENTORY_TIME: Millis = Millis::from_seconds(3_600);
@@ -59,6 +63,8 @@ struct NodeAudits {
     complaints: Vec<Complaint>,
     /// Position of the last witness among those that take turns.
     turn: usize,
+    /// Number of witnesses at other sites that were asked since one has reached the node.
+    outsiders_asked: usize,
 }
 
 impl NodeAudits {
@@ -102,7 +108,10 @@ impl AuditSchedule {
             let Some(audits) = self.nodes.get(node.id) else {
                 return Timestamp::EPOCH;
             };
-            let pause = audits.pause(node.row, round.nodes.witnesses());
+            let mut pause = audits.pause(node.row, round.nodes.witnesses());
+            if audits.outsiders_asked < QUICK_OUTSIDERS && round.missing_witnesses(*node).next().is_some() {
+                pause = SHORT_PAUSE;
+            }
             audits.last_at.plus(round.heartbeat_interval.times(pause))
         };
         let has_verifiers = !round.nodes.verifiers().is_empty();
@@ -143,6 +152,22 @@ impl AuditSchedule {
         // The turn after the last of them goes to any node.
         audits.turn = (audits.turn + 1) % (asked.len() + 1);
         Vec::from_iter(asked.into_iter().nth(audits.turn))
+    }
+
+    /// Returns a further witness to ask about a node that no witness at another site is known to reach.
+    pub fn next_outsider<'n>(
+        &mut self,
+        node: NodeLiveness<'n>,
+        round: &AuditRound<'n>,
+    ) -> Option<&'n NodeId> {
+        let outsiders: Vec<_> = round.missing_witnesses(node).collect();
+        let audits = self.audits_of(node.id);
+        if outsiders.is_empty() {
+            audits.outsiders_asked = 0;
+            return None;
+        }
+        audits.outsiders_asked += 1;
+        Some(outsiders[audits.outsiders_asked % outsiders.len()])
     }
 
     /// Returns the position in a node's chunks from which the next sample is taken.
@@ -227,7 +252,36 @@ pub enum Pardon {
     Yes,
 }
 
-impl AuditRound<'_> {
+impl<'n> AuditRound<'n> {
+    /// Returns the witnesses at other sites, if the node lacks their evidence.
+    fn missing_witnesses(&self, node: NodeLiveness<'n>) -> impl Iterator<Item = &'n NodeId> + use<'n> {
+        let nodes = self.nodes;
+        let candidates = match nodes.sites().exposure(node.id) {
+            Exposure::Unproven | Exposure::Closed => nodes.verifiers(),
+            Exposure::Direct | Exposure::Relayed(_) | Exposure::OnlyIpv6 => &[],
+        };
+        candidates.iter().filter(move |id| {
+            nodes
+                .node(id)
+                .is_some_and(|other| other.serves_reads() && other.is_outsider_to(node.row))
+        })
+    }
+
+    /// Returns the nodes whose confinement to their sites begins or ends.
+    pub fn confinements(&self, replication_factor: usize) -> Vec<(NodeId, bool)> {
+        if !self.context.knows_routes() {
+            return Vec::new();
+        }
+        let confined = self.nodes.sites().to_confine(self.nodes, replication_factor);
+        let changed = self.nodes.nodes().filter(|node| {
+            node.row.serves_reads() && node.row.disk.reach.is_confined != confined.contains(node.id)
+        });
+        changed
+            .map(|node| (node.id.clone(), confined.contains(node.id)))
+            .take(PAGE)
+            .collect()
+    }
+
     /// Decides whether a node that cannot be tested gets another chance.
     pub fn pardon(&self, node: NodeLiveness<'_>) -> Pardon {
         let since_failure = self.context.now.since(node.row.disk.reach.failed_at);

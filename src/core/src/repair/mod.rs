@@ -110,6 +110,11 @@ pub trait NodeLookup {
     fn failed_readers(&self, _id: &NodeId) -> &[NodeId] {
         &[]
     }
+
+    /// Returns true if clients outside the node's site are not known to reach it.
+    fn is_local(&self, _id: &NodeId) -> bool {
+        false
+    }
 }
 
 impl NodeLookup for crate::View {

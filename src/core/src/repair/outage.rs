@@ -77,7 +77,14 @@ impl<'a, N: NodeLookup> Outage<'a, N> {
         let is_verifiable = node.kind().can_be_verified();
         let doubts = [
             (self.nodes.is_late(id), "on a node with overdue heartbeats"),
-            (self.endpoints.contains(&node.endpoint()), "at the same address"),
+            (
+                self.endpoints.contains(&node.endpoint()) && !node.proves_its_id(),
+                "at the same address",
+            ),
+            (
+                self.nodes.is_local(id) && !self.stops_only_neighbours_of(node),
+                "on a node that clients outside its network may not reach",
+            ),
             (
                 is_verifiable && !self.has_audits,
                 "at an address that cannot be tested before data version 7 (see `coordinator cluster status`)",
@@ -95,6 +102,12 @@ impl<'a, N: NodeLookup> Outage<'a, N> {
             .into_iter()
             .find_map(|(applies, text)| applies.then_some(text))
             .or(doubt)
+    }
+
+    /// Returns true if each client that reaches the stopped nodes also reaches this one.
+    fn stops_only_neighbours_of(&self, node: &NodeRow) -> bool {
+        let mut stopped = self.stopped.iter();
+        stopped.all(|(id, other)| self.nodes.is_local(id) && other.site() == node.site())
     }
 
     /// Returns true if audits would show a wrong address of this node.

@@ -281,7 +281,7 @@ impl<N: NodeLookup> Planner<'_, N> {
             let position = (self.round.seed ^ digest(id)).checked_rem(full.len() as u64)?;
             (full[position as usize], TaskReason::Rebalance)
         };
-        if self.is_last_own_copy(from, &available) {
+        if self.is_last_dependable_copy(from, &available) {
             return None;
         }
         let from = from.clone();

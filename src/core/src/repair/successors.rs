@@ -29,7 +29,7 @@ impl Successors {
     /// report the same address, but their nodes run at the same time.
     pub(super) fn include_one_for(&self, node: &NodeLiveness<'_>) -> bool {
         let latest = self.0.get(node.row.first_address());
-        latest.is_some_and(|(at, _)| *at > last_sign(node))
+        !node.row.proves_its_id() && latest.is_some_and(|(at, _)| *at > last_sign(node))
     }
 
     /// Returns the node that probably has the chunks of a silent one. This is a hint for lookups: it is never stored, and proves

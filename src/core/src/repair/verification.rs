@@ -61,7 +61,9 @@ pub fn choose_verifier<'a>(
 /// Returns the running nodes whose address belongs to another one: that with the fewest failures, or the oldest.
 pub fn address_sharers<'a>(nodes: impl Iterator<Item = NodeLiveness<'a>>) -> BTreeSet<&'a NodeId> {
     let mut by_address = BTreeMap::<_, Vec<_>>::new();
-    for node in nodes.filter(|node| node.row.kind().can_be_verified() && node.row.serves_reads()) {
+    for node in nodes.filter(|node| {
+        node.row.kind().can_be_verified() && node.row.serves_reads() && !node.row.proves_its_id()
+    }) {
         by_address.entry(node.row.endpoint()).or_default().push(node);
     }
     let mut sharers = BTreeSet::new();

@@ -31,6 +31,8 @@ pub struct Announcement {
     pub node_cas_since: Timestamp,
     /// Id of the key for backups on nodes, if they are on.
     pub recovery_key: Option<String>,
+    /// Its setting `grpc.relays`.
+    pub relays: Vec<String>,
 }
 
 impl Announcement {

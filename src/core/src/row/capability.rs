@@ -24,6 +24,12 @@ pub const DISK: &str = "disk";
 pub const DISK_FAULT: &str = "disk-fault";
 /// Set by a node whose certificate expires soon. Nodes take this name from `zephyrfs_tls::joined`.
 pub const CERTIFICATE_EXPIRY: &str = "certificate-expiry";
+/// The coordinator's check of each address, in their order and separated by spaces: `public`, `reached`, `failed` or `untested`.
+pub const ADDRESS_CHECKS: &str = "address-checks";
+/// The public IP address from which the node connects. Absent if the replicas see a private one.
+pub const PUBLIC_IP: &str = "public-ip";
+/// Followed by the position of an address that belongs to a relay. The value is that relay's `host:port`.
+pub const RELAY_PREFIX: &str = "relay-";
 
 /// Name of the node's region, the widest failure domain.
 pub const REGION: &str = "region";

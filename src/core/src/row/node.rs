@@ -13,7 +13,7 @@ use crate::units::{ByteSize, Millis, Timestamp};
 /// A registered storage node. An unregistered node keeps its row as a tombstone and must register again.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeRow {
-    /// Addresses of the node; clients get the first one.
+    /// Addresses of the node, the most widely reachable one first.
     pub addresses: Vec<String>,
     /// Total capacity.
     pub capacity: ByteSize,
@@ -247,12 +247,18 @@ impl NodeRow {
             .to_ascii_lowercase()
     }
 
+    /// Returns true if no other node can be mistaken for this one, even at the same address. Homes have equal private addresses,
+    /// and may share a public one.
+    pub fn proves_its_id(&self) -> bool {
+        self.has_joined() && self.reports_routes()
+    }
+
     /// Returns true if the row is the tombstone of an unregistered node.
     pub const fn is_removed(&self) -> bool {
         matches!(self.desired, DesiredState::Removed { .. })
     }
 
-    /// Returns the address for clients; empty if the node registered without one.
+    /// Returns the first address; empty if the node registered without one.
     pub fn first_address(&self) -> &str {
         self.addresses.first().map_or("", String::as_str)
     }

@@ -19,6 +19,9 @@ const ACCUSED: u32 = 2;
 /// Number of witnesses whose failures are remembered.
 const MAX_COMPLAINTS: usize = 8;
 
+/// Number of addresses for which a witness is remembered.
+const MAX_SIGHTINGS: usize = 8;
+
 /// Number of failures in a row that are no coincidence.
 const LASTING: u8 = 3;
 
@@ -85,6 +88,15 @@ impl Complaint {
     }
 }
 
+/// A witness that has read a copy at one of a node's addresses, and has not failed since.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Sighting {
+    /// See [`Reach::digest`].
+    pub witness: u32,
+    /// It was at another site than the node.
+    pub is_outside: bool,
+}
+
 /// What is known about reading from a node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reach {
@@ -110,6 +122,12 @@ pub struct Reach {
     /// The node's last read from its own address has failed. Many routers cause that, so it matters only without witnesses.
     #[serde(default, rename = "fails_self_test@15")]
     pub fails_self_test: bool,
+    /// One witness for each address, in their order.
+    #[serde(default, rename = "sightings@16")]
+    pub sightings: [Option<Sighting>; MAX_SIGHTINGS],
+    /// No witness outside the node's site reaches it, so reads by its neighbours do not make its copies count.
+    #[serde(default, rename = "is_confined@16")]
+    pub is_confined: bool,
 }
 
 impl Reach {
@@ -210,7 +228,7 @@ impl Reach {
 
     /// Returns true if the node counts as unreachable, although clients may reach it.
     pub const fn is_in_dispute(&self) -> bool {
-        self.is_contested && !self.shares_address
+        self.is_contested && !self.shares_address && !self.is_confined
     }
 
     /// Returns true if any answer of the node would end the doubt about it.
@@ -271,7 +289,11 @@ impl Reach {
         Self {
             shares_address: self.shares_address,
             fails_self_test: self.fails_self_test,
-            unreachable_since: self.unreachable_since.filter(|_| self.shares_address),
+            sightings: self.sightings,
+            is_confined: self.is_confined,
+            unreachable_since: self
+                .unreachable_since
+                .filter(|_| self.shares_address || self.is_confined),
             ..Self::default()
         }
     }
@@ -286,8 +308,31 @@ impl Reach {
         .judged(now)
     }
 
+    /// Returns the state after the sites of all nodes were compared.
+    #[must_use]
+    pub fn confined(self, is_confined: bool, now: Timestamp) -> Self {
+        Self { is_confined, ..self }.judged(now)
+    }
+
+    /// Notes a read at the address with this position. Only better evidence replaces a witness, so audits seldom change the row.
+    pub fn note_sighting(&mut self, position: usize, sighting: Sighting) {
+        if let Some(known) = self.sightings.get_mut(position)
+            && known.is_none_or(|known| sighting.is_outside && !known.is_outside)
+        {
+            *known = Some(sighting);
+        }
+    }
+
+    /// Drops the sightings that a failed read puts in doubt. A witness that always fails does that to those of others only once.
+    pub fn doubt_sightings(&mut self, witness: u32, is_outside: bool) {
+        let is_news = is_outside && self.complaint_of(witness).is_none();
+        for known in &mut self.sightings {
+            known.take_if(|known| known.witness == witness || is_news && known.is_outside);
+        }
+    }
+
     fn judged(self, now: Timestamp) -> Self {
-        let is_unreachable = self.shares_address || self.failures >= MAX_FAILURES;
+        let is_unreachable = self.shares_address || self.is_confined || self.failures >= MAX_FAILURES;
         Self {
             unreachable_since: is_unreachable.then(|| self.unreachable_since.unwrap_or(now)),
             ..self

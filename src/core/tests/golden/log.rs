@@ -185,6 +185,7 @@ golden!(commands, "command", Command {
             bad: vec![node("node-3")],
             unreachable: vec![node("node-4")],
             causes: Vec::new(),
+            addresses: Vec::new(),
         }],
         wanted: 3,
         time: Millis::new(40_000),
@@ -509,6 +510,7 @@ fn commands_with_content_of_version_15() {
         Command::RecordVerifications(RecordVerifications {
             node: node("node-1"),
             results: vec![Verification {
+                addresses: Vec::new(),
                 chunk: chunk_id(),
                 task: task_name().id,
                 deadline: 1,
@@ -550,6 +552,7 @@ fn commands_with_content_of_version_16() {
         node_cas: vec!["f".to_owned()],
         node_cas_since: time(4),
         recovery_key: Some("g".to_owned()),
+        relays: vec!["h".to_owned()],
     };
     let create = |kind| {
         Command::ChangeToken(ChangeToken {
@@ -563,6 +566,10 @@ fn commands_with_content_of_version_16() {
         create(TokenKind::Replica(Box::new(announcement))),
         create(TokenKind::Recovery {
             later_nodes: vec![node("node-1")],
+        }),
+        Command::ReviewDisks(ReviewDisks {
+            confined: vec![(node("node-1"), true)],
+            ..ReviewDisks::default()
         }),
     ];
     crate::fixture::compare(

@@ -5,7 +5,7 @@ use zephyrfs_core::row::{
     AfterDrain, AppliedPolicies, Attributes, Cause, ChunkCopy, ChunkRow, ClusterRow, CopyState, DesiredState,
     DiskState, Fate, FileKind, FileRow, Fingerprint, HeartbeatRow, History, NodeStatus, ObservedState,
     PolicyRow, PolicySettings, Provenance, Reach, ReleaseRow, RepairControl, Reprieve, RequestRow, Row,
-    TaskKind, TaskReason, TokenKind, TokenRow,
+    Sighting, TaskKind, TaskReason, TokenKind, TokenRow,
 };
 use zephyrfs_core::units::{ByteSize, Millis};
 use zephyrfs_core::{Response, Totals, Usage};
@@ -176,6 +176,10 @@ golden!(complaints, "complaint", DiskState {
         was_decommissioned: true,
         ..DiskState::default()
     },
+});
+
+golden!(sightings, "sighting", Reach {
+    Reach { .. } => Reach { sightings: [Some(Sighting { witness: 2, is_outside: true }); 8], is_confined: true, ..Reach::default() },
 });
 
 golden!(earlier_losses, "earlier_loss", DiskState {

@@ -1,5 +1,6 @@
 //! Serves one connection.
 
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 
@@ -32,6 +33,7 @@ pub(super) struct StopTokens {
 /// `slot_needed` wakes it after it has been idle for a while if another client waits.
 pub(super) async fn serve(
     stream: TcpStream,
+    client: SocketAddr,
     app: Router,
     options: &ServerOptions,
     slot_needed: Arc<Notify>,
@@ -42,7 +44,7 @@ pub(super) async fn serve(
         tracing::debug!(listener = options.name, %error, "Connection closed before it was served");
         return;
     }
-    let stream = options.tls.accept(stream);
+    let stream = options.tls.accept_from(stream, Some(client));
     let client = stream.client();
     let mut stream = TimeoutStream::new(stream);
     stream.set_write_timeout(Some(options.write_timeout));

@@ -14,4 +14,4 @@ mod unread_body;
 
 pub use hosts::{AllowedHosts, ForeignHost};
 pub use options::ServerOptions;
-pub use serve::serve;
+pub use serve::{serve, serve_with_relays};

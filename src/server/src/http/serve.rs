@@ -1,6 +1,7 @@
 //! Accepts connections until the server shuts down.
 
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -10,7 +11,7 @@ use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse as _, Response};
 use axum::{Json, Router};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tower::util::MapResponseLayer;
@@ -31,6 +32,18 @@ const LOG_INTERVAL: Duration = Duration::from_secs(30);
 /// Serves `app` until `shutdown` is cancelled. Then it accepts no further connections, closes idle ones, waits up to
 /// `drain_timeout` for requests to finish, and returns.
 pub async fn serve(listener: TcpListener, app: Router, options: ServerOptions, shutdown: CancellationToken) {
+    let (_, no_relay) = mpsc::channel(1);
+    serve_with_relays(listener, no_relay, app, options, shutdown).await;
+}
+
+/// Like [`serve`], but also for connections that arrive through relays, each with the address of its client.
+pub async fn serve_with_relays(
+    listener: TcpListener,
+    mut relayed: mpsc::Receiver<(TcpStream, SocketAddr)>,
+    app: Router,
+    options: ServerOptions,
+    shutdown: CancellationToken,
+) {
     let app = app.layer(from_fn(answer_panic)).layer(from_fn(read_rest));
     let options = Arc::new(options);
     let slots = Arc::new(Slots::new(options.name, options.max_connections));
@@ -44,16 +57,16 @@ pub async fn serve(listener: TcpListener, app: Router, options: ServerOptions, s
     };
     loop {
         let accepted = tokio::select! {
-            accepted = accept(&listener, &slots) => accepted,
+            accepted = accept(&listener, &mut relayed, &slots) => accepted,
             () = shutdown.cancelled() => break,
         };
         match accepted {
-            Ok((stream, slot)) => {
+            Ok((stream, client, slot)) => {
                 let (app, options, stop) = (app.clone(), Arc::clone(&options), stop.clone());
                 let slot_needed = slots.needed();
                 // A panic while a body is sent closes the connection.
                 connections.spawn(isolate(async move {
-                    connection::serve(stream, app, &options, slot_needed, &stop).await;
+                    connection::serve(stream, client, app, &options, slot_needed, &stop).await;
                     drop(slot);
                 }));
             }
@@ -71,7 +84,7 @@ pub async fn serve(listener: TcpListener, app: Router, options: ServerOptions, s
             }
         }
     }
-    drop(listener);
+    drop((listener, relayed));
     connections.close();
     if tokio::time::timeout(options.drain_timeout, connections.wait())
         .await
@@ -96,9 +109,16 @@ async fn answer_panic(request: Request, next: Next) -> Response {
 }
 
 /// Accepts the next connection and waits until it has a slot. Further ones wait in the kernel's queue, which is also bounded.
-async fn accept(listener: &TcpListener, slots: &Slots) -> io::Result<(TcpStream, OwnedSemaphorePermit)> {
-    let (stream, _) = listener.accept().await?;
-    Ok((stream, slots.take().await?))
+async fn accept(
+    listener: &TcpListener,
+    relayed: &mut mpsc::Receiver<(TcpStream, SocketAddr)>,
+    slots: &Slots,
+) -> io::Result<(TcpStream, SocketAddr, OwnedSemaphorePermit)> {
+    let (stream, client) = tokio::select! {
+        accepted = listener.accept() => accepted?,
+        Some(accepted) = relayed.recv() => accepted,
+    };
+    Ok((stream, client, slots.take().await?))
 }
 
 /// Returns true if an error of `accept` concerns only that one connection.

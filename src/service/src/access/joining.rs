@@ -4,24 +4,22 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep_until, timeout_at};
 use zephyrfs_core::command::TokenChange;
 use zephyrfs_core::engine::At;
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::row::TokenKind;
 use zephyrfs_core::row::capability::{REGION, ZONE};
+use zephyrfs_core::row::route::is_encrypted;
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::duration;
-use zephyrfs_tls::joined::{JOINED_CAPABILITY, NodeAuthority, server_name, token_id_of};
-use zephyrfs_tls::{Connector, Role, for_joined_node, from_pem};
+use zephyrfs_tls::joined::{JOINED_CAPABILITY, NodeAuthority, token_id_of};
+use zephyrfs_tls::{Role, from_pem};
 
 use super::tokens::{digest, parse};
 use super::{Access, NewToken};
 use crate::base::validate::{id, invalid, optional_id, plain_text};
 use crate::base::{Credential, Identity, RequestContext, ServiceError};
 
-pub(super) const MAX_PROBES: usize = 64;
-const PROBE_TIME: Duration = Duration::from_secs(3);
 const MAX_VALIDITY: Duration = Duration::from_hours(366 * 24);
 const MAX_KEY_BYTES: usize = 2_048;
 
@@ -46,10 +44,12 @@ pub(crate) struct Admission {
     pub(crate) addresses: Vec<String>,
     /// Reason why this replica's CA of joined nodes must not be used.
     pub(crate) conflict: Option<String>,
+    /// The relays that the replicas name.
+    pub(crate) relays: Vec<String>,
 }
 
 /// Returns the caller and the id of its token, if it has this role.
-fn caller(context: &RequestContext, role: Role) -> Result<(&Identity, &str), ServiceError> {
+pub(super) fn caller(context: &RequestContext, role: Role) -> Result<(&Identity, &str), ServiceError> {
     match context
         .scope
         .identity()
@@ -71,7 +71,7 @@ fn caller(context: &RequestContext, role: Role) -> Result<(&Identity, &str), Ser
     }
 }
 
-fn seen_ip(context: &RequestContext) -> String {
+pub(super) fn seen_ip(context: &RequestContext) -> String {
     context
         .scope
         .address()
@@ -244,43 +244,10 @@ reason: "joined nodes need tls.node_ca_file and tls.node_ca_key_file on every re
         })
     }
 
-    /// Makes a TLS handshake with the caller at an address.
-    ///
-    /// # Errors
-    /// [`ServiceError`].
-    pub async fn check_address(
-        &self,
-        address: String,
-        context: RequestContext,
-    ) -> Result<wire::CheckAddressResponse, ServiceError> {
-        let name = server_name(caller(&context, Role::JoinedNode)?.0.owner().as_str());
-        let address = plain_text("address", address, self.base.limits.max_address_length)?;
-        let config = for_joined_node(&self.joining()?.authority.roots, &name).map_err(|error| {
-            ServiceError::Unavailable {
-                reason: error.to_string(),
-            }
-        })?;
-        let _turn = self.probes.try_acquire().map_err(|_| ServiceError::Overloaded {
-            reason: "too many addresses are being checked".to_owned(),
-        })?;
-        let until = Instant::now() + PROBE_TIME;
-        let is_reachable = matches!(
-            timeout_at(until, Connector::for_client(config).open(&name, &address)).await,
-            Ok(Ok(_))
-        );
-        if !is_reachable {
-            // All failures look alike, so that a node learns nothing about the coordinator's network.
-            sleep_until(until).await;
-        }
-        Ok(wire::CheckAddressResponse {
-            is_reachable,
-            seen_ip: seen_ip(&context),
-        })
-    }
-
-    /// Sets the capabilities that a joined node cannot choose.
+    /// Sets the capabilities that a joined node cannot choose, and checks its addresses.
     pub(crate) async fn impose(
         &self,
+        addresses: &[String],
         capabilities: &mut BTreeMap<String, String>,
         context: &RequestContext,
     ) -> Result<(), ServiceError> {
@@ -290,6 +257,13 @@ reason: "joined nodes need tls.node_ca_file and tls.node_ca_key_file on every re
             }
             return Ok(());
         };
+        // Otherwise a volunteer could have clients send requests to any machine in their networks.
+        if !addresses.iter().all(|address| is_encrypted(address)) {
+            return invalid(
+                "addresses",
+                "must begin with https:// for a node that has joined with an invitation",
+            );
+        }
         capabilities.insert(JOINED_CAPABILITY.to_owned(), "1".to_owned());
         if let Some(TokenKind::JoinedNode { zone: Some(zone) }) = self
             .view_of_token(token.to_owned(), None)

@@ -3,6 +3,7 @@
 mod authors;
 mod expiring;
 mod joining;
+mod reaching;
 mod tickets;
 mod tokens;
 
@@ -27,7 +28,7 @@ pub struct Access {
     joining: RwLock<Option<Arc<Joining>>>,
     admission: RwLock<Admission>,
     /// Limits the connections that nodes ask for.
-    probes: Semaphore,
+    probes: [Semaphore; reaching::PROBE_GROUPS],
     /// What the replicas have reported, as this one last read it.
     expiring: RwLock<Vec<String>>,
 }
@@ -38,7 +39,7 @@ impl Access {
             base: Arc::clone(base),
             joining: RwLock::default(),
             admission: RwLock::default(),
-            probes: Semaphore::new(joining::MAX_PROBES),
+            probes: std::array::from_fn(|_| Semaphore::new(reaching::PROBES_PER_GROUP)),
             expiring: RwLock::default(),
             ticket_key: TicketKey::new(&rand::random())
                 .inspect_err(|error| tracing::error!(%error, "Cannot create a key for tickets"))

@@ -9,6 +9,7 @@ use zephyrfs_core::command::{PAGE, TokenChange};
 use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::{ChunkId, FileId, NodeId, Stage};
+use zephyrfs_core::row::route::Site;
 use zephyrfs_core::row::{Fingerprint, TokenKind};
 use zephyrfs_core::{ReadSet, View};
 use zephyrfs_proto::coordinator as wire;
@@ -35,7 +36,7 @@ const KEY_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 const FILES_AT_ONCE: usize = 4;
 
 /// Tickets in the order of the request.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct Tickets {
     /// Empty for a node that only knows legacy access.
     pub tickets: Vec<String>,
@@ -45,6 +46,8 @@ pub struct Tickets {
     pub server_names: Vec<String>,
     /// Roots of these certificates.
     pub node_ca: String,
+    /// Addresses of these nodes.
+    pub joined_nodes: Vec<wire::JoinedNode>,
 }
 
 /// Answer to a storage node that asks about a client.
@@ -181,6 +184,7 @@ impl Access {
                 expires_at,
                 server_names,
                 node_ca,
+                joined_nodes: joined_nodes(&view, context.scope.address().map(Site::of)),
             },
         })
     }
@@ -538,6 +542,22 @@ impl Access {
             ..Permit::default()
         }))
     }
+}
+
+/// Tells a caller at a site where it can reach the joined nodes of a view.
+fn joined_nodes(view: &View, caller: Option<Site>) -> Vec<wire::JoinedNode> {
+    let owned = |addresses: Vec<&str>| addresses.into_iter().map(str::to_owned).collect();
+    let joined = view.nodes.iter().filter(|(_, row)| row.has_joined());
+    joined
+        .map(|(id, row)| {
+            let directions = row.directions(caller);
+            wire::JoinedNode {
+                server_name: server_name(id.as_str()),
+                addresses: owned(directions.addresses),
+                local_addresses: owned(directions.local),
+            }
+        })
+        .collect()
 }
 
 /// Returns the name of a client in tickets and receipts. It shows what can be revoked.

@@ -44,7 +44,8 @@ impl Scope {
         self.0.as_ref()?.identity()
     }
 
-    pub(crate) fn address(&self) -> Option<IpAddr> {
+    /// Returns the IP address of the caller.
+    pub fn address(&self) -> Option<IpAddr> {
         self.0.as_ref()?.address()
     }
 

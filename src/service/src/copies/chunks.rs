@@ -152,7 +152,7 @@ impl Copies {
             .take(limit)
             .map(|(node, row)| ChunkLocation {
                 node: node.clone(),
-                address: row.first_address().to_owned(),
+                address: row.client_address().to_owned(),
             })
             .collect();
         Ok(At { index, value })
@@ -194,7 +194,7 @@ impl Copies {
                     .into_iter()
                     .map(|(node, row)| {
                         let address = found.addresses.entry(node.clone());
-                        address.or_insert_with(|| row.first_address().to_owned());
+                        address.or_insert_with(|| row.client_address().to_owned());
                         node.clone()
                     });
                 nodes.collect()

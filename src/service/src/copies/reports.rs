@@ -75,11 +75,7 @@ impl Copies {
 
         let settings = self.base.settings();
         let removed = validate::removed_chunks(&self.base.limits, removed)?;
-        let results = validate::verifications(
-            &self.base.limits,
-            verifications,
-            self.base.has_version(Version::WITNESSES),
-        )?;
+        let results = validate::verifications(&self.base.limits, verifications, &self.base.rules_context())?;
         let command = Command::RecordInventory(RecordInventory {
             node: node.clone(),
             held: held.clone(),

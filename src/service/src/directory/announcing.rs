@@ -34,6 +34,8 @@ pub struct OwnAddresses {
     pub grpc: String,
     /// The setting `grpc.public_addresses`.
     pub public: Vec<String>,
+    /// The setting `grpc.relays`.
+    pub relays: Vec<String>,
     /// Port of its REST API, if that is enabled.
     pub rest_port: Option<u16>,
 }
@@ -80,6 +82,7 @@ impl DirectoryKeeper {
             public_addresses: addresses.public.clone(),
             certified_addresses,
             rest_port: addresses.rest_port,
+            relays: addresses.relays.clone(),
             current_cas: key_ids(current),
             replaced_cas: key_ids(replaced),
             node_cas: key_ids(&self.access.node_authorities()),
@@ -114,6 +117,7 @@ impl DirectoryKeeper {
         let directory = Directory::new(announced, &status.members);
         self.access.set_admission(Admission {
             addresses: directory.invitation_addresses(),
+            relays: directory.relays(),
             conflict: own.as_ref().and_then(|own| describe_conflict(&directory, own)),
         });
         let responder = own.as_ref().map(|own| own.name.clone()).unwrap_or_default();

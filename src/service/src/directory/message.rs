@@ -17,6 +17,7 @@ pub(super) fn describe(
     let shared = wire::Directory {
         cluster_id: cluster_id.to_owned(),
         is_empty,
+        relays: directory.relays(),
         replicas: directory.replicas.iter().map(describe_replica).collect(),
         authorities: distinct(authorities.map(|der| to_pem(der))),
         intermediates: distinct(intermediates.map(|der| to_pem(der))),

@@ -186,7 +186,7 @@ impl Files {
                 Some(view) => view.node(id),
                 None => placed.node_map.node(id),
             };
-            Some((id.clone(), row?.first_address().to_owned()))
+            Some((id.clone(), row?.client_address().to_owned()))
         };
         let value = BegunUpload {
             upload_id,

@@ -6,6 +6,7 @@ mod network;
 mod process;
 mod registry;
 mod request;
+mod routes;
 mod silent;
 mod validate;
 
@@ -22,6 +23,7 @@ pub use heartbeats::HeartbeatOutcome;
 pub use network::{NetworkStats, NetworkStatus, NetworkSummary};
 pub use registry::{NodeDetails, RegisteredNode};
 pub use request::{ActiveNodesQuery, NodeListQuery, NodeRegistration};
+pub use routes::NodeWithRoutes;
 
 /// Registrations, heartbeats and lists of nodes.
 pub struct Nodes {

@@ -109,7 +109,9 @@ impl Nodes {
             capacity,
             mut capabilities,
         } = registration;
-        self.access.impose(&mut capabilities, &context).await?;
+        self.access
+            .impose(&addresses, &mut capabilities, &context)
+            .await?;
         let (caller, is_unnamed) = (context.scope.node(), node.is_none());
         let own = caller.and_then(|caller| caller.node.clone());
         let node = node

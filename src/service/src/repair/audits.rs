@@ -49,6 +49,7 @@ impl Repairer {
         schedule.forget_removed(node_map);
 
         let mut review = round.review();
+        review.confined = round.confinements(self.base.settings().replication_factor as usize);
         log_shared_addresses(&review, node_map);
         review
             .to_list
@@ -59,7 +60,12 @@ impl Repairer {
             if plans.len() >= MAX_AUDITS {
                 break;
             }
-            let witnesses = schedule.next_witnesses(node, node_map.witnesses());
+            let mut witnesses = schedule.next_witnesses(node, node_map.witnesses());
+            if let Some(outsider) = schedule.next_outsider(node, &round)
+                && !witnesses.contains(&outsider)
+            {
+                witnesses.push(outsider);
+            }
             let of_node = self
                 .plan_audits(&round, node.id, &witnesses, schedule.cursor_mut(node.id))
                 .await?;

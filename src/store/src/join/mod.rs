@@ -1,6 +1,5 @@
 //! Joins with an invitation, and keeps the certificate and the trusted CAs current.
 
-mod reach;
 mod state;
 
 use std::io;
@@ -26,7 +25,6 @@ use zephyrfs_tls::{
 use crate::USER_AGENT;
 use crate::args::Args;
 use crate::disk::node_id_on;
-pub(crate) use reach::{follow_address, url_of};
 use state::State;
 
 const TICK: Duration = Duration::from_millis(500);

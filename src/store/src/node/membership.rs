@@ -6,13 +6,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use futures::TryFutureExt as _;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
 use zephyrfs_client::agent::{self, Agent, Heartbeat, Storage as _, send_inventories, until_accepted};
 use zephyrfs_proto::capability::{self, DiskFault};
 use zephyrfs_proto::coordinator as wire;
-use zephyrfs_proto::following::{BACKUP_DUE_METADATA, DIRECTORY_METADATA};
+use zephyrfs_proto::following::{BACKUP_DUE_METADATA, DIRECTORY_METADATA, SEEN_IP_METADATA};
 use zephyrfs_proto::task::Task;
 use zephyrfs_runtime::Throttle;
 use zephyrfs_runtime::panics::{blocking, supervise};
@@ -53,10 +54,16 @@ pub(crate) struct Registration {
 /// The address and the capabilities. A change is registered.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Profile {
-    /// URL for clients and other nodes.
-    pub(crate) address: String,
+    /// URLs for clients and other nodes, the most widely reachable one first.
+    pub(crate) addresses: Vec<String>,
     /// Capabilities, with the failure domains.
     pub(crate) capabilities: HashMap<String, String>,
+}
+
+impl Profile {
+    pub(crate) fn first_address(&self) -> &str {
+        self.addresses.first().map_or("", String::as_str)
+    }
 }
 
 /// The hints in the last response to a heartbeat.
@@ -64,6 +71,8 @@ pub(crate) struct Profile {
 pub(crate) struct News {
     /// Version of the directory; `None` if the coordinator has none, and takes no reports.
     pub(crate) directory: Option<String>,
+    /// The IP address that the heartbeat came from.
+    pub(crate) seen_ip: Option<String>,
     /// The node should ask for a backup.
     pub(crate) is_backup_due: bool,
     /// Number of the current registration. The coordinator may have lost what was reported before it.
@@ -179,10 +188,7 @@ impl Member {
             return Ok(offer);
         }
         // The id may be on a disk that is not mounted, so any node of this host may be this one.
-        let Profile {
-            address,
-            capabilities,
-        } = &{ self.registration.profile.borrow().clone() };
+        let profile = self.registration.profile.borrow().clone();
         let mut question = wire::ListNodesRequest {
             limit: 500,
             ..Default::default()
@@ -195,8 +201,11 @@ impl Member {
                 });
             let page = page.await?;
             for known in page.items.iter().filter(|known| !known.removed) {
-                if known.addresses.contains(address)
-                    || known.capabilities.get(capability::HOST) == capabilities.get(capability::HOST)
+                if known
+                    .addresses
+                    .iter()
+                    .any(|address| address == profile.first_address())
+                    || known.capabilities.get(capability::HOST) == profile.capabilities.get(capability::HOST)
                 {
                     offer.mounts.read(&known.capabilities);
                 }
@@ -229,7 +238,7 @@ impl Member {
         }
         let request = wire::RegisterNodeRequest {
             node_id: node.id(),
-            addresses: vec![registration.address.clone()],
+            addresses: registration.addresses.clone(),
             storage_capacity: signed(offer.capacity),
             capabilities,
         };
@@ -247,7 +256,11 @@ impl Member {
         if !response.success {
             return Err(Status::aborted(response.message));
         }
-        tracing::info!(node_id = node.id(), address = registration.address, "Registered");
+        tracing::info!(
+            node_id = node.id(),
+            address = registration.first_address(),
+            "Registered"
+        );
         self.set_interval(response.heartbeat_interval_ms);
         let cluster_id = response.cluster_id.clone();
         // A failure was logged.
@@ -299,7 +312,14 @@ impl agent::Node for Member {
     async fn while_registered(&self) {
         let node = &self.node;
         let send = || send_inventories(node, &node.needs_inventory, &node.disks.random);
-        supervise("inventories", send).await;
+        let mut profile = self.registration.profile.clone();
+        let registered = profile.borrow().addresses.clone();
+        tokio::select! {
+            biased;
+            () = supervise("inventories", send) => {}
+            // Clients cannot wait for the next heartbeat.
+            Ok(()) = profile.wait_for(|profile| profile.addresses != registered).map_ok(drop) => {}
+        }
     }
 
     async fn heartbeat(&self, session: &Session) -> Heartbeat {
@@ -388,11 +408,10 @@ async fn send_heartbeat(
         if response.get_ref().success {
             node.process.observe(&response);
             let metadata = response.metadata();
-            let directory = metadata
-                .get(DIRECTORY_METADATA)
-                .and_then(|version| version.to_str().ok());
+            let text = |key| Some(metadata.get(key)?.to_str().ok()?.to_owned());
             node.news.send_replace(News {
-                directory: directory.map(str::to_owned),
+                directory: text(DIRECTORY_METADATA),
+                seen_ip: text(SEEN_IP_METADATA),
                 is_backup_due: metadata.contains_key(BACKUP_DUE_METADATA),
                 registration,
             });

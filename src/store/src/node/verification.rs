@@ -16,6 +16,7 @@ use zephyrfs_proto::task::{Source, Task};
 
 use super::{ChunkError, Node};
 use crate::chunk_id::ChunkId;
+use crate::disk::Finding;
 
 /// Verifications at the same time. Large chunks count several times, so that each is finished soon on a slow line.
 const SLOTS: u32 = 8;
@@ -36,9 +37,12 @@ pub(super) struct Verifier {
     slots: Semaphore,
     /// The last verification took so long that the next one should have the line for itself.
     is_slow: AtomicBool,
-    /// By task: the nodes with good copies, and the time until which that finding can be used.
-    recent: Mutex<BTreeMap<String, (Vec<String>, Instant)>>,
+    /// By task: the good copies, and the time until which that finding can be used.
+    recent: Mutex<BTreeMap<String, (GoodCopies, Instant)>>,
 }
+
+/// The `host:port` at which a good copy was read, by the id of its node. It is empty if the node has only one address.
+type GoodCopies = BTreeMap<String, String>;
 
 impl Verifier {
     pub(super) fn new() -> Self {
@@ -73,10 +77,12 @@ impl Verifier {
         }
         let limit = READ_TIME + Duration::from_secs(task.size / MIN_READ_RATE);
         let check = async |source: &Source| {
-            if known.contains(&source.node_id) {
-                is_present(node, source, id).await
+            if is_read_from_disk(node, source, task) {
+                read_own_copy(node, source, id).await
+            } else if let Some(address) = known.get(&source.node_id) {
+                Ok(is_present(node, source, id).await?.then(|| address.clone()))
             } else {
-                has_content(node, source, id, task.size).await
+                read_copy(node, source, id, task.size).await
             }
         };
         let reads = join_all(task.sources.iter().map(|source| timeout(limit, check(source)))).await;
@@ -88,9 +94,12 @@ impl Verifier {
         let mut result = report_for(task);
         for (source, read) in task.sources.iter().zip(reads) {
             let list = match read {
-                Ok(Ok(true)) => &mut result.good,
+                Ok(Ok(Some(address))) => {
+                    result.addresses.push(address);
+                    &mut result.good
+                }
                 Ok(
-                    Ok(false)
+                    Ok(None)
                     | Err(NodeError::Refused {
                         status: StatusCode::NOT_FOUND,
                         ..
@@ -110,14 +119,15 @@ impl Verifier {
         if known.is_empty() && began.elapsed() >= SLOW_READ {
             // The repeated task comes with one of the next heartbeats.
             let until = Instant::now() + SLOW_READ + *node.heartbeat.borrow() * 2;
+            let good = result.good.iter().cloned().zip(result.addresses.iter().cloned());
             self.recent
                 .lock()
-                .insert(task.id.clone(), (result.good.clone(), until));
+                .insert(task.id.clone(), (good.collect(), until));
         }
         Ok(result)
     }
 
-    fn good_copies(&self, task: &Task) -> Vec<String> {
+    fn good_copies(&self, task: &Task) -> GoodCopies {
         let mut recent = self.recent.lock();
         recent.retain(|_, (_, until)| Instant::now() < *until);
         recent
@@ -155,13 +165,43 @@ pub(super) async fn is_present(node: &Node, source: &Source, id: ChunkId) -> Res
         .await
 }
 
-async fn has_content(node: &Node, source: &Source, id: ChunkId, size: u64) -> Result<bool, NodeError> {
+/// Many routers do not let a node reach its own public address.
+///
+/// A task with no other source tests that very address. And without TLS, the node's own copy shows whether its network damages
+/// what it reads.
+fn is_read_from_disk(node: &Node, source: &Source, task: &Task) -> bool {
+    // Only a cluster with a directory has the data version that allows for this.
+    let is_expected = node.news.borrow().directory.is_some();
+    is_expected
+        && source.node_id == node.id()
+        && task.sources.len() > 1
+        && NodeClient::is_encrypted(&source.address)
+}
+
+/// Like [`read_copy`], from this node's disk.
+async fn read_own_copy(node: &Node, source: &Source, id: ChunkId) -> Result<Option<String>, NodeError> {
+    let _lock = node.locks.lock(id).await;
+    let finding = node.verify(id).await.map_err(|error| NodeError::Unreachable {
+        address: source.address.clone(),
+        reason: error.to_string(),
+    })?;
+    Ok(matches!(finding, Finding::Good { .. }).then(String::new))
+}
+
+/// Returns the address at which a good copy was read, as in [`GoodCopies`]; `None` if the content is wrong.
+async fn read_copy(
+    node: &Node,
+    source: &Source,
+    id: ChunkId,
+    size: u64,
+) -> Result<Option<String>, NodeError> {
     let mut download = open(node, source, id, size).await?;
     let mut hasher = blake3::Hasher::new();
     while let Some(part) = download.next().await? {
         hasher.update(&part);
     }
-    Ok(id.is_hash(&hasher.finalize()))
+    let address = download.reached_at().unwrap_or_default();
+    Ok(id.is_hash(&hasher.finalize()).then(|| address.to_owned()))
 }
 
 /// Returns a report without results.

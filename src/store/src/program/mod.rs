@@ -7,9 +7,13 @@ mod settings;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::process::ExitCode;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::net::TcpListener;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
 use zephyrfs_client::agent::SharedLinks;
+use zephyrfs_relay::{NodeIdentity, Tunnels};
 use zephyrfs_runtime::Random;
 use zephyrfs_server::logging::Log;
 use zephyrfs_server::program::{self, Threads};
@@ -19,13 +23,17 @@ use crate::args::{self, Access, Args, Request};
 use crate::disk::{self, FileSystem, LocalFileSystem};
 use crate::error::StartError;
 use crate::follow::{self, Follower};
-use crate::join::{self, Joined, Lessons};
+use crate::join::{Joined, Lessons};
+use crate::reach::{OwnAddress, Reacher};
 use crate::{api, assemble, node};
 use renewal::Renewal;
 
 const PROGRAM: &str = "store";
 
 const DEFAULT_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 9_000);
+
+/// Longest time for which a joined node looks for its addresses before it registers.
+const FIRST_SURVEY_TIME: Duration = Duration::from_secs(6);
 
 /// Threads for blocking work that remain if all disks hang.
 const SPARE_THREADS: usize = 8;
@@ -70,7 +78,11 @@ async fn run(mut args: Args) -> Result<(), StartError> {
     };
     let certificates = credentials::certificates(&credentials)?;
     let access = credentials::access(&args, &credentials)?;
-    let address = OwnAddress::new(&args, listening, certificates.is_some(), joined.as_ref());
+    let address = OwnAddress {
+        url: settings::own_url(&args, listening, certificates.is_some()),
+        is_advertised: args.advertise.is_some(),
+        listening,
+    };
     if access == Access::Everybody {
         tracing::warn!(address = %listening, "Anyone who can reach this address can read and store chunks; use --cert-file, --key-file and --ca-file to change that");
     }
@@ -78,7 +90,7 @@ async fn run(mut args: Args) -> Result<(), StartError> {
     let files: Arc<dyn FileSystem> = Arc::new(LocalFileSystem::default());
     let book = follow::address_book(&args, joined.as_ref()).await;
     let links = SharedLinks::new(follow::connect(book.in_use(), &credentials)?);
-    let settings = settings::node(&args, address.url);
+    let settings = settings::node(&args, address.first_guess(joined.as_ref().map(Joined::seen_ip)));
     let parts = assemble(settings, &files, links.clone(), Random::default(), access, true)?;
 
     let tasks = Tasks::default();
@@ -94,20 +106,32 @@ async fn run(mut args: Args) -> Result<(), StartError> {
         Arc::clone(&lessons),
     );
     tasks.spawn(follower.run());
+    let (relayed_clients, relayed) = mpsc::channel(1);
+    let mut first_survey = None;
     if let Some(joined) = joined
         && let Some(certificates) = &certificates
     {
-        tasks.spawn(joined.keep_renewed(certificates.clone(), links.clone(), lessons));
-        tasks.spawn(join::follow_address(
-            links.clone(),
+        let identity = NodeIdentity {
+            id: joined.id().to_owned(),
+            token: credentials.token.clone(),
+            certificates: certificates.clone(),
+        };
+        let reacher = Reacher::new(
+            Arc::clone(&parts.node),
+            address,
             parts.profile.clone(),
-            listening.port(),
-            address.fallback,
-        ));
+            links.clone(),
+            credentials.clone(),
+            Tunnels::new(identity, relayed_clients),
+        );
+        let (surveying, surveyed) = oneshot::channel();
+        first_survey = Some(surveyed);
+        tasks.spawn(joined.keep_renewed(certificates.clone(), links.clone(), lessons));
+        tasks.spawn(reacher.run(surveying));
     }
     let options = settings::server(certificates.clone());
     let app = api::complete_changes(parts.app, options.max_connections);
-    let serving = http::serve(listener, app, options, tasks.stop_token());
+    let serving = http::serve_with_relays(listener, relayed, app, options, tasks.stop_token());
     tracing::info!(address = %listening, "Storage node ready");
     zephyrfs_server::report_started();
     if let Some(certificates) = certificates {
@@ -121,11 +145,18 @@ async fn run(mut args: Args) -> Result<(), StartError> {
         tasks.supervise("certificates", move || renewal.run());
     }
 
+    let working = async {
+        if let Some(surveyed) = first_survey {
+            // Otherwise the node registers its first guess, and corrects that later.
+            let _has_ended = timeout(FIRST_SURVEY_TIME, surveyed).await;
+        }
+        parts.working.await
+    };
     let stopping = async {
         let ended = tokio::select! {
             biased;
             _ = signals.next() => Ok(()),
-            error = parts.working => Err(error),
+            error = working => Err(error),
         };
         tracing::info!("Storage node stopping");
         tasks.stop();
@@ -143,25 +174,4 @@ fn bind(args: &Args) -> Result<(TcpListener, SocketAddr), StartError> {
     let listener = listen(ip, address.port()).map_err(|source| StartError::Listen { address, source })?;
     let listening = listener.local_addr().unwrap_or(address);
     Ok((listener, listening))
-}
-
-/// The address that the node registers.
-struct OwnAddress {
-    url: String,
-    /// The URL with the host name, unless a flag chooses the address. A joined node then prefers the IP address that the coordinator sees.
-    fallback: Option<String>,
-}
-
-impl OwnAddress {
-    fn new(args: &Args, listening: SocketAddr, is_encrypted: bool, joined: Option<&Joined>) -> Self {
-        let url = settings::own_url(args, listening, is_encrypted);
-        if args.advertise.is_some() || !listening.ip().is_unspecified() {
-            return Self { url, fallback: None };
-        }
-        let seen = joined.and_then(|joined| join::url_of(joined.seen_ip(), listening.port()));
-        Self {
-            url: seen.unwrap_or_else(|| url.clone()),
-            fallback: Some(url),
-        }
-    }
 }

@@ -35,7 +35,12 @@ impl Renewal {
     }
 
     fn check_host(&self) {
-        let url = self.profile.borrow().address.parse::<Uri>().unwrap_or_default();
+        let url = self
+            .profile
+            .borrow()
+            .first_address()
+            .parse::<Uri>()
+            .unwrap_or_default();
         if !self.has_joined
             && let Some(host) = url.host()
             && !self.certificates.is_for(host)

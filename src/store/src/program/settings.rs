@@ -28,7 +28,7 @@ pub(super) fn node(args: &Args, address: String) -> Settings {
         max_size: args.max_size,
         scrub: args.scrub,
         disk_timeout: args.disk_timeout,
-        address,
+        addresses: vec![address],
         capabilities: capabilities(args),
         heartbeat: args.heartbeat,
     }

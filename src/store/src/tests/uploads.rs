@@ -43,14 +43,14 @@ pub(super) fn api_of(machine: Machine) -> axum::Router {
         id: None,
         data: machine.roots(),
         max_size: None,
-        address: "http://node".to_owned(),
+        addresses: vec!["http://node".to_owned()],
         capabilities: HashMap::new(),
         heartbeat: None,
         scrub: MINUTE,
         disk_timeout: MINUTE,
     };
     let coordinators = [Uri::from_static("http://coordinator")];
-    let (api, _work) = embed(
+    let node = embed(
         settings,
         &coordinators,
         Arc::new(machine),
@@ -58,5 +58,5 @@ pub(super) fn api_of(machine: Machine) -> axum::Router {
         Random::default(),
     )
     .unwrap();
-    api
+    node.routes
 }

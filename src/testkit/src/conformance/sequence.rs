@@ -312,6 +312,7 @@ fn record_verifications(
     let mut good = nodes();
     good.retain(|node| !bad.contains(node) && !unreachable.contains(node));
     let results = tasks().map(|(_, chunk, task)| Verification {
+        addresses: Vec::new(),
         chunk: chunk.clone(),
         task: task.id,
         deadline: if is_late { 0 } else { i64::MAX },

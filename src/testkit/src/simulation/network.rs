@@ -20,6 +20,7 @@ use tonic::body::Body;
 use tower::ServiceExt as _;
 use zephyrfs_client::{Transport, TransportError};
 use zephyrfs_runtime::Random;
+use zephyrfs_tls::Dialed;
 
 use crate::story::Kind;
 
@@ -29,6 +30,8 @@ pub(super) struct Network {
     hosts: Mutex<BTreeMap<String, (Router, CancellationToken)>>,
     /// Faults in progress with their hosts. The host is empty for those of all messages.
     faults: Mutex<BTreeSet<(Kind, String)>>,
+    /// The home of each node that has one.
+    pub(super) homes: Mutex<BTreeMap<String, String>>,
     /// The tokens that hosts send to coordinators.
     pub(super) tokens: Mutex<BTreeMap<String, String>>,
 }
@@ -53,6 +56,7 @@ impl Network {
             hosts: Mutex::default(),
             faults: Mutex::default(),
             tokens: Mutex::default(),
+            homes: Mutex::default(),
         })
     }
 
@@ -103,13 +107,23 @@ impl Network {
             .any(|fault| fault.0 == kind && fault.1 == host)
     }
 
+    pub(super) fn is_behind_closed_router(&self, host: &str) -> bool {
+        self.homes
+            .lock()
+            .get(host)
+            .is_some_and(|home| self.has(Kind::ClosedHome, home))
+    }
+
+    /// Returns true if a client outside all homes reaches a host.
     pub(super) fn reaches(&self, host: &str) -> bool {
         let runs = self
             .hosts
             .lock()
             .get(host)
             .is_some_and(|(_, killed)| !killed.is_cancelled());
-        runs && !self.has(Kind::Unreachable, host) && !self.has(Kind::Pause, host)
+        runs && !self.is_behind_closed_router(host)
+            && !self.has(Kind::Unreachable, host)
+            && !self.has(Kind::Pause, host)
     }
 
     async fn sleep_up_to(&self, millis: u64) {
@@ -128,6 +142,11 @@ async fn unless<T>(killed: &CancellationToken, work: impl Future<Output = T>) ->
     }
 }
 
+/// Returns the host at which the neighbours of a node reach it.
+pub(super) fn private_host(node: &str) -> String {
+    format!("192.168.0.{}", node.trim_start_matches('n'))
+}
+
 fn is_node(host: &str) -> bool {
     host.starts_with('n')
 }
@@ -137,7 +156,15 @@ fn reset() -> TransportError {
 }
 
 impl Link {
+    fn is_neighbour_of(&self, host: &str) -> bool {
+        let homes = self.network.homes.lock();
+        homes.contains_key(host) && homes.get(host) == homes.get(&self.from)
+    }
+
     fn is_cut_off(&self, host: &str) -> bool {
+        if self.network.is_behind_closed_router(host) && !self.is_neighbour_of(host) {
+            return true;
+        }
         let side = |host| self.network.has(Kind::Partition, host);
         is_node(host)
             && is_node(&self.from)
@@ -195,7 +222,15 @@ impl Link {
             if link.network.has(Kind::SlowDisk, &host) {
                 link.network.sleep_up_to(8_000).await;
             }
-            let Ok(response) = unless(&killed, routes.oneshot(request)).await.ok_or_else(reset)?;
+            let Ok(mut response) = unless(&killed, routes.oneshot(request)).await.ok_or_else(reset)?;
+            if link.network.homes.lock().contains_key(&host) {
+                let dialed = if link.is_neighbour_of(&host) {
+                    private_host(&host)
+                } else {
+                    host.clone()
+                };
+                response.extensions_mut().insert(Dialed(dialed));
+            }
             link.travel(&host).await?;
             if is_node(&host) && link.network.has(Kind::BadMemory, &link.from) {
                 let flip = |part: Bytes| part.iter().map(|byte| byte ^ 1).collect::<Bytes>();

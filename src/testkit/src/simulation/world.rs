@@ -13,19 +13,23 @@ use tracing::Instrument as _;
 use zephyrfs_api::auth::AuthMode;
 use zephyrfs_client::{Client, Files, NodeClient, PutOptions, StoreOptions};
 use zephyrfs_core::Envelope;
+use zephyrfs_core::row::capability::{ADDRESS_CHECKS, PUBLIC_IP};
 use zephyrfs_runtime::Random;
 use zephyrfs_service::Settings;
-use zephyrfs_store::Settings as StoreSettings;
+use zephyrfs_store::{Embedded, Settings as StoreSettings};
 
 use super::cluster::{Cluster, cluster_id};
 use super::engine::Stored;
 use super::foreign::{Foreign, ForeignNode};
-use super::network::{Network, OPERATOR, Process};
+use super::network::{Network, OPERATOR, Process, private_host};
 use crate::disks::{Disk, Machine};
 use crate::story::{CHUNK, Dice, Kind, NodeTruth, Plan, SCRUB, Work, World, damage, hash};
 
 /// Time in which the tasks of a killed process end.
 const EXIT: Duration = Duration::from_millis(1);
+
+/// Heartbeat intervals between two checks of the addresses of a node at home.
+const ADDRESS_CHECK_BEATS: u32 = 12;
 
 /// A storage network in memory. It needs the runtime of [`super::in_virtual_time`].
 pub struct Simulation {
@@ -188,12 +192,12 @@ impl Simulation {
         Files::new(Arc::new(coordinator), nodes).with_random(self.random.clone())
     }
 
+    fn zone_of(&self, number: usize) -> String {
+        format!("z{}", number % self.plan.zones)
+    }
+
     fn launch(&mut self, number: usize) {
-        let (node, host, zone) = (
-            &self.nodes[number],
-            format!("n{number}"),
-            format!("z{}", number % self.plan.zones),
-        );
+        let (node, host, zone) = (&self.nodes[number], format!("n{number}"), self.zone_of(number));
         let beat = self.policy().heartbeat_interval;
         if self.plan.is_foreign || matches!(node.origin, Kind::OldNode | Kind::FalseClaims) {
             let node = Arc::new(ForeignNode {
@@ -206,15 +210,15 @@ impl Simulation {
             self.nodes[number].process = Some(self.network.run(&host, node.routes(), node.run(beat)));
             return;
         }
-        let settings = StoreSettings {
+        let mut settings = StoreSettings {
             id: Some(node.id.clone()),
             data: node.machine.roots(),
             max_size: (node.fault == Some(Kind::SmallNode)).then_some(24 * CHUNK as u64),
-            address: match (node.origin, node.fault) {
+            addresses: vec![match (node.origin, node.fault) {
                 (Kind::WrongAddress, _) => format!("http://wrong{number}"),
                 (_, Some(Kind::SharedAddress)) => format!("http://n{}", usize::from(number == 0)),
                 _ => format!("http://{host}"),
-            },
+            }],
             capabilities: [("zone", &*zone), ("host", &host), ("chunks-http", "1")]
                 .map(|(key, value)| (key.to_owned(), value.to_owned()))
                 .into(),
@@ -222,13 +226,24 @@ impl Simulation {
             scrub: beat * SCRUB,
             disk_timeout: beat * 3,
         };
+        let is_at_home = self.plan.has_homes;
+        if is_at_home {
+            let public_ip = format!("203.0.113.{}", number % self.plan.zones);
+            settings.capabilities.insert(PUBLIC_IP.to_owned(), public_ip);
+            settings.addresses.push(format!("http://{}", private_host(&host)));
+            self.network.homes.lock().insert(host.clone(), zone);
+        }
         let cluster = if node.fault == Some(Kind::OtherCluster) {
             &self.other_cluster
         } else {
             &self.cluster
         };
         let urls: Vec<_> = cluster.urls().iter().map(|url| url.parse().unwrap()).collect();
-        let (routes, work) = zephyrfs_store::embed(
+        let Embedded {
+            routes,
+            work,
+            capabilities,
+        } = zephyrfs_store::embed(
             settings,
             &urls,
             Arc::new(node.machine.clone()),
@@ -236,9 +251,25 @@ impl Simulation {
             self.random.clone(),
         )
         .unwrap();
-        let work = async {
-            let error = work.await;
-            tracing::warn!(%error, "The node has exited");
+        // The coordinator's check of the public address needs real TLS, so the network gives its result.
+        let (network, checked) = (Arc::clone(&self.network), host.clone());
+        let checking = async move {
+            loop {
+                let check = if network.is_behind_closed_router(&checked) {
+                    "failed"
+                } else {
+                    "public"
+                };
+                capabilities.set(ADDRESS_CHECKS, format!("{check} untested"));
+                sleep(beat * ADDRESS_CHECK_BEATS).await;
+            }
+        };
+        let work = async move {
+            tokio::select! {
+                biased;
+                () = checking, if is_at_home => {}
+                error = work => tracing::warn!(%error, "The node has exited"),
+            }
         };
         self.nodes[number].process = Some(self.network.run(
             &host,
@@ -587,6 +618,8 @@ impl World for Simulation {
             }
             Kind::Partition | Kind::FullZone | Kind::FullNetwork if self.plan.is_foreign => return false,
             Kind::Partition | Kind::FullZone | Kind::FullNetwork => self.set_for_group(kind, node, true),
+            Kind::ClosedHome if self.plan.is_foreign || !self.plan.has_homes => return false,
+            Kind::ClosedHome => self.network.set(kind, &self.zone_of(node), true),
             Kind::LeaderChange => self.cluster.shared.lock().term += 1,
             Kind::Downtime => self.cluster.replicas.clear(),
             Kind::ClockJump => {
@@ -614,6 +647,7 @@ impl World for Simulation {
                 self.replace_state(stored, kind == Kind::Rollback).await;
             }
             Kind::Partition | Kind::FullZone | Kind::FullNetwork => self.set_for_group(kind, node, false),
+            Kind::ClosedHome => self.network.set(kind, &self.zone_of(node), false),
             _ if kind.occupies_node() => self.end_at_node(kind, node).await,
             _ => self.network.set(kind, "", false),
         }

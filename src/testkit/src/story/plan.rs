@@ -76,6 +76,8 @@ pub enum Kind {
     OldNode,
     /// The nodes of one zone, or else every other node, cannot connect to the rest for a while
     Partition,
+    /// The router of one zone forwards no port for a while, so its nodes reach each other only at their private addresses
+    ClosedHome,
     /// All disks of one zone are full for a while
     FullZone,
     /// The disks of all nodes but one are full for a while
@@ -212,6 +214,8 @@ pub struct Plan {
     pub is_foreign: bool,
     /// Repair, trimming and garbage collection have their default delays instead of shorter ones.
     pub has_default_delays: bool,
+    /// Each zone is a home, whose nodes have a public and a private address. The client is outside all of them.
+    pub has_homes: bool,
     /// Events by their start.
     pub events: Vec<Event>,
 }
@@ -221,6 +225,7 @@ impl Plan {
     pub fn random(seed: u64, kinds: &[Kind], count: usize) -> Self {
         let mut dice = Dice::seed_from_u64(seed);
         let examines = kinds.contains(&Kind::Examine);
+        let may_have_homes = kinds.contains(&Kind::ClosedHome);
         let variety = dice.random_range(3..=10);
         let kinds: Vec<_> = kinds
             .sample(&mut dice, variety)
@@ -255,6 +260,7 @@ impl Plan {
             factor: dice.random_range(1..=4).min(3),
             is_foreign: dice.random_ratio(1, 6),
             has_default_delays: dice.random_ratio(1, 50),
+            has_homes: kinds.contains(&Kind::ClosedHome) || may_have_homes && dice.random_ratio(1, 4),
         }
     }
 

@@ -63,7 +63,8 @@ impl<W: World> Story<'_, W> {
                 .iter()
                 .any(|problem| kinds.contains(&text(&problem["kind"])))
         };
-        let may_be_unknown = !is_exact && has(&["links_broken", "disk_fault", "nodes_in_doubt"]);
+        let may_be_unknown =
+            !is_exact && has(&["links_broken", "disk_fault", "nodes_in_doubt", "nodes_local"]);
         let needed = self.registered_chunks().await?;
         let has_empty_node = self
             .world

@@ -408,3 +408,37 @@ fn false_confirmation_of_a_repair_is_found_within_three_heartbeats() {
         );
     });
 }
+
+#[test]
+fn copies_that_only_neighbours_can_read_are_replaced() {
+    in_virtual_time(async {
+        let mut scene = Scene::in_homes(6, 3, 2).await;
+        scene.put("file", 24).await;
+        scene.suffer(Kind::ClosedHome, 0, 15).await;
+        assert!(scene.warnings().await.contains(&json!("nodes_local")));
+        let outside: usize = scene.world.readable().iter().map(|chunks| chunks.len()).sum();
+        assert_eq!(outside, 48);
+        assert_eq!(scene.answer("can_read").await["grade"], "good");
+
+        let node = scene.get(&["nodes", "n0"]).await;
+        assert_eq!(node["routes"][0]["reached_by"], json!([]));
+        assert_eq!(node["routes"][1]["reached_by"], json!(["n3"]));
+        assert!(node["advice"].as_str().unwrap().contains("forward its port"));
+        scene.recover(Kind::ClosedHome, 0, 10).await;
+    });
+}
+
+#[test]
+fn files_in_a_closed_home_are_not_promised_to_a_client_outside() {
+    // With one home, no witness is outside.
+    for (nodes, homes, grade) in [(4, 2, "bad"), (2, 1, "unknown")] {
+        in_virtual_time(async {
+            let mut scene = Scene::in_homes(nodes, homes, 1).await;
+            scene.put("file", 24).await;
+            scene.suffer(Kind::ClosedHome, 0, 10).await;
+            scene.world.get("file".to_owned()).await.unwrap_err();
+            assert_eq!(scene.answer("can_read").await["grade"], grade);
+            scene.recover(Kind::ClosedHome, 0, 10).await;
+        });
+    }
+}

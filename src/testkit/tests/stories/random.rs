@@ -119,9 +119,12 @@ fn random_stories_that_once_failed_keep_all_properties() {
 /// an unreachable node without witnesses, space only on disputed nodes, and a last copy that was reported lost as its disk returned.
 #[test]
 fn random_stories_of_all_kinds_that_once_failed_keep_all_properties() {
+    // Another list of kinds would give these seeds other events.
+    let mut kinds = Kind::all();
+    kinds.retain(|kind| *kind != Kind::ClosedHome);
     for seed in [1858, 1960, 3213, 721, 772, 1468] {
         assert_eq!(
-            simulate(&Plan::random(seed, &Kind::all(), EVENTS)).0.finding,
+            simulate(&Plan::random(seed, &kinds, EVENTS)).0.finding,
             None,
             "seed {seed}"
         );

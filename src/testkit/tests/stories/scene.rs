@@ -27,15 +27,37 @@ impl Scene {
     }
 
     pub(crate) async fn with(nodes: usize, zones: usize, factor: u32, is_foreign: bool) -> Self {
-        let world = Simulation::start(&Plan {
+        Self::from_plan(&Plan {
+            is_foreign,
+            ..Self::plan(nodes, zones, factor)
+        })
+        .await
+    }
+
+    /// Each zone is a home.
+    pub(crate) async fn in_homes(nodes: usize, zones: usize, factor: u32) -> Self {
+        Self::from_plan(&Plan {
+            has_homes: true,
+            ..Self::plan(nodes, zones, factor)
+        })
+        .await
+    }
+
+    const fn plan(nodes: usize, zones: usize, factor: u32) -> Plan {
+        Plan {
             seed: 1,
             nodes,
             zones,
             factor,
-            is_foreign,
+            is_foreign: false,
             has_default_delays: false,
+            has_homes: false,
             events: Vec::new(),
-        });
+        }
+    }
+
+    async fn from_plan(plan: &Plan) -> Self {
+        let world = Simulation::start(plan);
         sleep(MINUTE).await;
         Self {
             world,

@@ -72,7 +72,10 @@ pub(in crate::rest) async fn receive(
         .get::<Operation>()
         .ok_or(ServiceError::Internal)?;
     // The status page and the probe have no parameters, and other programs add theirs to these addresses.
-    if parts.method.is_safe() && operation.permission.is_nothing() {
+    if parts.method.is_safe()
+        && operation.permission.is_nothing()
+        && !parts.uri.path().starts_with("/api/v1/")
+    {
         return Ok(Request::from_parts(parts, body));
     }
     state.routes.check_head(&parts)?;

@@ -4,7 +4,8 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use utoipa::IntoParams;
 use utoipa_axum::{router::OpenApiRouter, routes};
-use zephyrfs_service::{ActiveNodesQuery, Limits, NodeListQuery, PageQuery};
+use zephyrfs_core::row::route::Site;
+use zephyrfs_service::{ActiveNodesQuery, Limits, NodeDetails, NodeListQuery, PageQuery};
 
 use super::lists::PageParams;
 use crate::convert::Convert;
@@ -163,7 +164,10 @@ pub(in crate::rest) async fn one(
     PathId(node): PathId,
     ReadContext(context): ReadContext,
 ) -> ApiResult<NodeRecord> {
-    respond(state.service.nodes.node(node, context).await, NodeRecord::convert)
+    respond(
+        state.service.nodes.node_with_routes(node, context).await,
+        NodeRecord::convert,
+    )
 }
 
 /// Query parameters of the list of nodes.
@@ -201,8 +205,15 @@ pub(in crate::rest) async fn list(
     Query(query): Query<NodeListQuery>,
     ReadContext(context): ReadContext,
 ) -> ApiResult<List<NodeRecord>> {
-    respond(
-        state.service.nodes.list_nodes(query, context).await,
-        dto::list_page,
-    )
+    let caller = context.scope.address().map(Site::of);
+    let describe = |details: NodeDetails| NodeRecord {
+        is_neighbour: (details.node.reports_routes() && details.node.site() == caller).then_some(true),
+        ..NodeRecord::convert(details)
+    };
+    respond(state.service.nodes.list_nodes(query, context).await, |page| {
+        List {
+            items: page.items.into_iter().map(describe).collect(),
+            next_page_token: page.next_page_token,
+        }
+    })
 }

@@ -2,20 +2,25 @@
 
 use axum::extract::State;
 use axum::http::StatusCode;
+use utoipa::IntoParams;
 use utoipa_axum::{router::OpenApiRouter, routes};
 use zephyrfs_proto::coordinator::{
     CreateInvitationRequest, CreateInvitationResponse, IssueTicketsRequest, IssueTicketsResponse,
 };
-use zephyrfs_service::PageQuery;
+use zephyrfs_proto::rest::CheckRelayPassResponse;
+use zephyrfs_service::{Limits, PageQuery};
+use zephyrfs_tls::joined::RelayCredentials;
 
 use super::lists::PageParams;
 use crate::convert::Convert;
+use crate::rest::api_error::ApiError;
 use crate::rest::dto::{
     self, CreateTokenRequest, CreatedToken, ErrorBody, Id, List, RevokeCertificateRequest, Success,
     TokenRecord,
 };
 use crate::rest::request::{
-    FreshnessParams, IdempotencyParams, JsonBody, PathId, Query, ReadContext, WriteContext,
+    FreshnessParams, FromQuery, IdempotencyParams, JsonBody, PathId, Query, QueryPairs, ReadContext,
+    WriteContext,
 };
 use crate::rest::response::{ApiResult, respond};
 use crate::rest::state::RestState;
@@ -27,6 +32,7 @@ pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
         .routes(routes!(invite))
         .routes(routes!(revoke_certificate))
         .routes(routes!(issue_tickets))
+        .routes(routes!(check_relay_pass))
 }
 
 /// Create a token
@@ -133,6 +139,62 @@ async fn issue_tickets(
         state.service.access.issue_tickets(body, context).await,
         IssueTicketsResponse::convert,
     )
+}
+
+/// The credentials that a node has shown to a relay. In a body, they would let strangers occupy the memory for requests.
+#[derive(IntoParams)]
+#[into_params(parameter_in = Query)]
+struct RelayPassParams {
+    /// Id of the node.
+    #[param(min_length = 1)]
+    node_id: String,
+    /// The certificates from its handshake, in PEM format.
+    #[param(min_length = 1)]
+    certificates: String,
+    /// Proof that the owner of the certificate has the node's current token. It permits nothing else.
+    #[param(min_length = 1)]
+    pass: String,
+}
+
+impl FromQuery for RelayPassParams {
+    fn from_query(pairs: &QueryPairs<'_>, _: &Limits) -> Result<Self, ApiError> {
+        let required = |name| {
+            pairs
+                .not_empty(name)?
+                .ok_or_else(|| ApiError::invalid(format!("{name}: is missing")))
+        };
+        Ok(Self {
+            node_id: required("node_id")?,
+            certificates: required("certificates")?,
+            pass: required("pass")?,
+        })
+    }
+}
+
+/// Check whether a node may use relays
+///
+/// Relays call this without credentials, when a node connects and every few seconds afterwards.
+#[utoipa::path(
+    get, path = "/api/v1/relay-admission", operation_id = "check_relay_pass", tag = "access",
+    params(RelayPassParams),
+    responses((status = 200, description = "The decision", body = CheckRelayPassResponse)),
+)]
+async fn check_relay_pass(
+    State(state): State<RestState>,
+    ReadContext(context): ReadContext,
+    Query(RelayPassParams {
+        node_id,
+        certificates,
+        pass,
+    }): Query<RelayPassParams>,
+) -> ApiResult<CheckRelayPassResponse> {
+    let shown = RelayCredentials {
+        node_id,
+        certificates,
+        pass,
+    };
+    let checked = state.service.access.check_relay_pass(shown, context).await;
+    respond(checked, |is_admitted| CheckRelayPassResponse { is_admitted })
 }
 
 /// Create an invitation for storage nodes

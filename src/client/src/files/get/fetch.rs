@@ -111,7 +111,13 @@ impl Reader {
         candidates.sort_by_cached_key(|node| {
             let is_unlisted = !holders.contains(&node.id);
             let has_failed = self.transfer.suspects.failure(&node.id).is_some();
-            (is_unlisted, has_failed, !node.is_active, node.distance)
+            (
+                is_unlisted,
+                has_failed,
+                !node.is_active,
+                node.distance,
+                !node.is_neighbour,
+            )
         });
         candidates.truncate(holders.len() + MAX_UNLISTED);
         candidates.into()
@@ -196,7 +202,7 @@ impl Reader {
                 }
             }
             CopyFault::Damaged => {
-                let reason = format!("{}: the content is damaged", node.addresses.choose());
+                let reason = format!("{}: the content is damaged", node.address);
                 suspects.blame(&node.id, reason.clone());
                 reason
             }
@@ -214,7 +220,7 @@ impl Reader {
             upload_id,
             chunk_id: &chunk.id,
         };
-        let addresses = BTreeMap::from([(node.id.as_str(), node.addresses.choose())]);
+        let addresses = BTreeMap::from([(node.id.as_str(), node.address.as_str())]);
         match self
             .transfer
             .tickets(ChunkOperation::Read, subject, &addresses)
@@ -258,6 +264,6 @@ async fn request_copy(
     chunk: &StoredChunk,
 ) -> Result<Download, NodeError> {
     client
-        .get_sized(node.addresses.choose(), &chunk.id, chunk.stored_size)
+        .get_sized(node.address.as_str(), &chunk.id, chunk.stored_size)
         .await
 }

@@ -129,7 +129,7 @@ pub(super) async fn complete_plan(
         .collect();
     let addresses: HashMap<_, _> = usable
         .iter()
-        .map(|node| (node.id.clone(), node.addresses.clone()))
+        .map(|node| (node.id.clone(), node.address.clone()))
         .collect();
     for ChunkTargets { stored, assigned, .. } in &mut plan.chunks {
         let reachable = stored.iter().filter(|id| addresses.contains_key(*id)).count();

@@ -17,7 +17,6 @@ use crate::api::Batch;
 use crate::files::DetailedError;
 use crate::files::attributes::Kind;
 use crate::files::chunking::Chunk;
-use crate::files::node_list::Addresses;
 use crate::{ApiError, Cause, ClientError, Outcome, RetrySafety, TransferError};
 
 /// A request has about this many bytes at most, unless it is for a single file.
@@ -140,9 +139,7 @@ impl Writer {
             follows_unknown_outcome,
         } = self.transfer.api.begin_uploads(&request).await?;
         let nodes = response.nodes.into_iter();
-        let addresses: HashMap<_, _> = nodes
-            .map(|node| (node.node_id, Addresses::single(node.address)))
-            .collect();
+        let addresses: HashMap<_, _> = nodes.map(|node| (node.node_id, node.address)).collect();
         let addresses = Arc::new(addresses);
         let results = response.results.into_iter().map(|result| match result.refusal {
             Some(refusal) => Err(refusal),

@@ -19,7 +19,6 @@ use super::content::HashedFile;
 use super::retry::{MayImprove, needs_other_nodes};
 use super::writer::Writer;
 use crate::files::backoff::Backoff;
-use crate::files::node_list::Addresses;
 use crate::files::suspects::{NodeFailure, Suspects};
 use crate::files::tickets::{ChunkOfFile, Tickets};
 use crate::files::window::{CHUNKS_PER_FILE, IN_MEMORY, Share};
@@ -37,7 +36,7 @@ pub(super) struct Plan {
     /// In the order of the file's chunks.
     pub(super) chunks: Vec<ChunkTargets>,
     /// By the id of the node.
-    pub(super) addresses: Arc<HashMap<String, Addresses>>,
+    pub(super) addresses: Arc<HashMap<String, String>>,
 }
 
 /// The nodes' proofs that this client has sent them a chunk, by the position of the chunk.
@@ -240,7 +239,9 @@ impl<'r> Round<'r> {
             };
             waiting.remove(node);
             match result? {
-                Ok(()) if holders.insert(address) => transfer.suspects.clear(node),
+                Ok(()) if holders.insert(chunk.tickets.client(node).machine(address).to_owned()) => {
+                    transfer.suspects.clear(node)
+                }
                 Ok(()) => {
                     let reason = format!("{address}: several nodes have this address");
                     self.exclude(node, NodeFailure::new(reason));
@@ -297,8 +298,8 @@ impl<'r> Round<'r> {
             if is_avoided || self.failed_nodes.by_id.lock().contains_key(node) {
                 continue;
             }
-            if let Some(addresses) = self.plan.addresses.get(node) {
-                usable.insert(node.as_str(), addresses.choose());
+            if let Some(address) = self.plan.addresses.get(node) {
+                usable.insert(node.as_str(), address.as_str());
             }
         }
         usable

@@ -2,6 +2,7 @@
 
 mod answers;
 mod backups;
+mod homes;
 mod problems;
 mod replicas;
 

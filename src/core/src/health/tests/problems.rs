@@ -5,7 +5,7 @@ use crate::directory::ListedReplica;
 use crate::health::{ProblemKind, is_nearly_full};
 use crate::repair::{Condition, PendingWork, TaskClass};
 use crate::row::{Announcement, DiskEvidence};
-use crate::test_nodes::{NOW, TestNode, basic_node, seconds_ago, store};
+use crate::test_nodes::{NOW, TestNode, basic_node, seconds_ago, store, volunteer};
 use crate::units::ByteSize;
 
 const WEEK: u64 = 7 * 24 * 3_600;
@@ -152,6 +152,10 @@ fn rows_of_nodes() -> Vec<Row> {
         row(
             with(store("a").unreadable_for(&["b", "c", "d"]).condemned(false)),
             [unreachable],
+        ),
+        row(
+            with(volunteer("a", "203.0.113.1", &[("203.0.113.1", "failed")])),
+            ["nodes_local, 1: Storage nodes may be out of reach for clients outside their networks: a"],
         ),
         row(
             with(store("a").unreadable_for(&["b"]).condemned(true)),

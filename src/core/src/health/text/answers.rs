@@ -45,6 +45,11 @@ impl fmt::Display for Doubt {
             }
             Self::NoCurrentCounts => f.write_str("the leader has no current counts"),
             Self::NoConfirmedCopy => f.write_str("some chunks have no confirmed copy, or witnesses conflict"),
+            Self::OnlyLocal(nodes) => write!(
+                f,
+                "clients in other networks may not reach the copies on {}",
+                first_names(nodes)
+            ),
             Self::CopiesInDoubt(nodes) => write!(f, "the copies on {} are in doubt", first_names(nodes)),
         }
     }
@@ -54,7 +59,17 @@ impl fmt::Display for MayFail {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Anything => f.write_str("anything: no file has content"),
-            Self::Domains { tolerance, .. } => f.write_str(&describe_tolerance(tolerance)),
+            Self::Domains {
+                tolerance,
+                needed_relays,
+                ..
+            } => {
+                f.write_str(&describe_tolerance(tolerance))?;
+                needed_relays.iter().try_for_each(|group| match group.as_slice() {
+                    [relay] => write!(f, "; the relay {relay} must keep running"),
+                    relays => write!(f, "; one of the relays {} must keep running", first_names(relays)),
+                })
+            }
             Self::Unknown => f.write_str("unknown"),
             Self::Nothing(_) => f.write_str("nothing"),
         }
@@ -103,7 +118,9 @@ impl fmt::Display for Prospect {
         if self.needs_lower_durability {
             f.write_str(" and --durability 1")?;
         }
-        if self.needs_untested_nodes {
+        if self.needs_local_nodes {
+            f.write_str(", but perhaps only for clients in the nodes' own networks")?;
+        } else if self.needs_untested_nodes {
             f.write_str(", if clients can reach the new nodes")?;
         }
         Ok(())

@@ -101,6 +101,7 @@ impl ProblemKind {
             Self::RepairPaused => "Repair is paused",
             Self::NodesDead => "Storage nodes are inactive",
             Self::NodesUnreachable => "Copies on storage nodes fail verification",
+            Self::NodesLocal => "Storage nodes may be out of reach for clients outside their networks",
             Self::LinksBroken => "Storage nodes cannot read from others",
             Self::SharedAddress => "Storage nodes advertise the address of another node",
             Self::SharedId => "Several processes use one node id",
@@ -174,6 +175,10 @@ impl ProblemKind {
             Self::RepairPaused => "Lost copies are not replaced until you run `coordinator repair resume`.",
             Self::NodesDead => "Start the node, or remove it with `coordinator node decommission ID`.",
             Self::NodesUnreachable => "Check the node's advertised address, firewall and disks.",
+            Self::NodesLocal => {
+                "Forward the node's port in its router, or start `gateway relay`. `coordinator node show ID` \
+                 says who reaches each address."
+            }
             Self::LinksBroken => {
                 "If one node fails against all, check its CA file, firewall and memory; otherwise the \
                  network between them. See `coordinator why node ID`."

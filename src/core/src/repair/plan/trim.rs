@@ -81,7 +81,7 @@ impl<N: NodeLookup> Planner<'_, N> {
             };
             let other = left.iter().find(|other| **other != node);
             let node = other
-                .filter(|_| self.is_last_own_copy(&node, &left))
+                .filter(|_| self.is_last_dependable_copy(&node, &left))
                 .cloned()
                 .unwrap_or(node);
             let node = unverifiable.filter(|_| self.is_verifiable(&node)).unwrap_or(node);
@@ -90,16 +90,16 @@ impl<N: NodeLookup> Planner<'_, N> {
         }
     }
 
-    /// Returns true if there are other `holders`, and all of them may return to another cluster.
-    pub(super) fn is_last_own_copy(&self, node: &NodeId, holders: &[NodeId]) -> bool {
-        let is_foreign = |id| {
+    /// Returns true if there are other `holders`, and each of them may return to another cluster, or is out of reach for some clients.
+    pub(super) fn is_last_dependable_copy(&self, node: &NodeId, holders: &[NodeId]) -> bool {
+        let is_doubtful = |id| {
             let node = self.round.nodes.node(id);
-            node.is_some_and(|node| node.disk.foreign_since.is_some())
+            node.is_some_and(|node| node.disk.foreign_since.is_some()) || self.round.nodes.is_local(id)
         };
         holders.len() > 1
             && holders
                 .iter()
-                .all(|holder| is_foreign(holder) != (holder == node))
+                .all(|holder| is_doubtful(holder) != (holder == node))
     }
 
     pub(super) fn is_verifiable(&self, node: &NodeId) -> bool {

@@ -312,7 +312,7 @@ fn sources(to: &NodeId, row: &ChunkRow, task: &TaskRow, view: &View) -> Vec<Sour
 fn source((id, node): (&NodeId, &NodeRow)) -> Source {
     Source {
         node_id: id.as_str().to_owned(),
-        address: node.first_address().to_owned(),
+        address: node.client_address().to_owned(),
     }
 }
 

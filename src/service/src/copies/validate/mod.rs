@@ -2,6 +2,7 @@
 
 mod tasks;
 
+use zephyrfs_core::Context;
 use zephyrfs_core::command::{HeldChunk, LocationChange, PAGE, Verification};
 use zephyrfs_core::id::{ChunkId, ContentHash, NodeId};
 use zephyrfs_core::row::Cause;
@@ -93,7 +94,7 @@ pub(crate) fn removed_chunks(limits: &Limits, ids: Vec<String>) -> Result<Vec<Ch
 pub(crate) fn verifications(
     limits: &Limits,
     reports: Vec<wire::Verification>,
-    has_causes: bool,
+    rules: &Context,
 ) -> Result<Vec<Verification>, ServiceError> {
     at_most("verifications", "results", reports.len(), PAGE)?;
     let check = |report: wire::Verification| {
@@ -101,7 +102,16 @@ pub(crate) fn verifications(
             .unreachable
             .iter()
             .zip(&report.causes)
-            .filter(|_| has_causes);
+            .filter(|_| rules.weighs_witnesses());
+        let mut addresses = Vec::new();
+        for (node, address) in report.good.iter().zip(report.addresses) {
+            if rules.knows_routes() && !address.is_empty() {
+                addresses.push((
+                    id(limits, "verifications.good", node.clone())?,
+                    plain_text("verifications.addresses", address, limits.max_address_length)?,
+                ));
+            }
+        }
         Ok(Verification {
             chunk: id(limits, "verifications.chunk_id", report.chunk_id)?,
             task: report
@@ -109,6 +119,7 @@ pub(crate) fn verifications(
                 .parse()
                 .or_else(|_| invalid("verifications.task_id", "must be the id of a task"))?,
             deadline: report.deadline,
+            addresses,
             good: node_ids(limits, "verifications.good", report.good)?,
             bad: node_ids(limits, "verifications.bad", report.bad)?,
             causes: causes

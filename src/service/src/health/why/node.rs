@@ -11,6 +11,7 @@ use zephyrfs_core::repair::{NodeLookup as _, TaskClass};
 use zephyrfs_core::row::{
     DesiredState, DiskEvidence, DiskState, NodeRow, NodeStatus, ObservedState, TaskKind, TaskRow, Usage,
 };
+use zephyrfs_core::sites::advice;
 use zephyrfs_core::units::{AppliedIndex, ByteSize, Timestamp};
 use zephyrfs_core::{NodeMap, ReadSet};
 
@@ -52,6 +53,9 @@ impl Health {
             self.watch.recent_changes(&["node", "task"], id.as_str()).await?;
         let mut obstacles = obstacles(&details.node, &facts, &node_map);
         obstacles.extend(disk_doubts(&details.node.disk));
+        if node_map.is_local(&id) {
+            obstacles.extend(advice(&details.node, node_map.sites().exposure(&id)).map(str::to_owned));
+        }
         let links = node_map.witnesses().broken_links().iter();
         obstacles.extend(describe_links(
             links.filter(|link| link.from == id || link.to == id),

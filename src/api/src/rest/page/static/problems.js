@@ -29,6 +29,7 @@ const SECTIONS = {
   space_low: "#nodes",
   uploads_fail: "#nodes",
   too_few_nodes: "#nodes",
+  nodes_local: "#nodes",
   links_broken: "#nodes",
   poorly_spread: "#/files/healthy",
   drains_blocked: "#drains",

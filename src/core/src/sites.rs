@@ -1,0 +1,189 @@
+//! Which nodes can clients outside their sites reach?
+//!
+//! Two nodes behind one closed router read from each other, so audits alone would find nothing wrong with them.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use crate::NodeMap;
+use crate::id::NodeId;
+use crate::repair::{NodeLiveness, NodeLookup as _};
+use crate::row::route::{Check, Route, Site};
+use crate::row::{Cause, NodeRow};
+
+/// Whether clients outside a node's site reach it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Exposure {
+    /// They do, or the network has no such clients.
+    Direct,
+    /// They do while one of these relays runs.
+    Relayed(BTreeSet<String>),
+    /// Only those with IPv6 are known to.
+    OnlyIpv6,
+    /// Nothing shows that they do.
+    Unproven,
+    /// Witnesses at other sites keep failing, and the coordinator has not reached it at a public address either.
+    Closed,
+}
+
+impl Exposure {
+    /// Returns true if the node's copies must not be promised to all clients.
+    pub const fn is_local(&self) -> bool {
+        matches!(self, Self::OnlyIpv6 | Self::Unproven | Self::Closed)
+    }
+}
+
+/// The exposure of all running nodes.
+#[derive(Debug, Default)]
+pub struct Sites {
+    /// Without the direct ones.
+    exposures: BTreeMap<NodeId, Exposure>,
+}
+
+impl Sites {
+    pub(crate) fn of(nodes: &NodeMap) -> Self {
+        let mut sites = Self::default();
+        let registered = || nodes.nodes().filter(|node| !node.row.is_removed());
+        if !registered().any(|node| node.row.reports_routes()) {
+            return sites;
+        }
+        let external = |node: NodeLiveness<'_>| match node.row.site() {
+            Some(Site::External(ip)) => Some(ip),
+            Some(Site::Internal) | None => None,
+        };
+        let public_ips: Vec<IpAddr> = registered().filter_map(external).collect();
+        let has_public_node = registered().any(|node| is_confirmed(node.row));
+        // The nodes are in the private network of the replicas, or they all advertise their addresses in one LAN.
+        let is_one_lan = public_ips.is_empty()
+            || public_ips.iter().all(|ip| *ip == public_ips[0])
+                && registered().all(|node| advertises_lan(node.row));
+        if is_one_lan && !has_public_node {
+            return sites;
+        }
+        let needs_ipv4 = has_public_node || public_ips.iter().any(IpAddr::is_ipv4);
+        for node in registered().filter(|node| node.row.serves_reads() && node.row.kind().can_be_verified()) {
+            let exposure = exposure_of(node.row, needs_ipv4, nodes);
+            if exposure != Exposure::Direct {
+                sites.exposures.insert(node.id.clone(), exposure);
+            }
+        }
+        sites
+    }
+
+    /// Returns the exposure of a running node.
+    pub fn exposure(&self, id: &NodeId) -> &Exposure {
+        self.exposures.get(id).unwrap_or(&Exposure::Direct)
+    }
+
+    /// Returns the nodes that have no direct address, each with its relays.
+    pub fn relayed(&self) -> impl Iterator<Item = (&NodeId, &BTreeSet<String>)> {
+        self.exposures.iter().filter_map(|(id, exposure)| match exposure {
+            Exposure::Relayed(relays) => Some((id, relays)),
+            _ => None,
+        })
+    }
+
+    /// Returns the closed nodes that must get no chunks, and whose copies must be replaced.
+    ///
+    /// If too few other nodes could take their place, the nodes of a site that works by itself stay in use for its own clients.
+    pub fn to_confine(&self, nodes: &NodeMap, replication_factor: usize) -> BTreeSet<&NodeId> {
+        let mut by_site = BTreeMap::<_, Vec<&NodeId>>::new();
+        for (id, exposure) in &self.exposures {
+            if exposure.is_local() {
+                by_site
+                    .entry(nodes.node(id).and_then(NodeRow::site))
+                    .or_default()
+                    .push(id);
+            }
+        }
+        let others = nodes
+            .nodes()
+            .filter(|node| node.row.keeps_copies() && !nodes.is_local(node.id));
+        if others.take(replication_factor).count() < replication_factor {
+            by_site.retain(|site, ids| ids.len() == 1 && *site != Some(Site::Internal));
+        }
+        let local = by_site.into_values().flatten();
+        local
+            .filter(|id| *self.exposure(id) == Exposure::Closed)
+            .collect()
+    }
+}
+
+fn advertises_lan(node: &NodeRow) -> bool {
+    let is_beside_replicas = node.reports_routes() && node.site() == Some(Site::Internal);
+    !is_beside_replicas && node.routes().next().is_some_and(|first| first.is_private())
+}
+
+fn is_confirmed(node: &NodeRow) -> bool {
+    node.routes().any(|route| route.check == Check::Public)
+}
+
+fn exposure_of(node: &NodeRow, needs_ipv4: bool, nodes: &NodeMap) -> Exposure {
+    // The coordinator checks no address of such a node, so it counts until witnesses fail.
+    let is_presumed = !node.reports_routes() && node.site() != Some(Site::Internal);
+    let do_outsiders_fail = nodes.witnesses().complaints(node).any(|(witness, complaint)| {
+        let is_outsider = nodes
+            .node(witness)
+            .is_some_and(|witness| witness.is_outsider_to(node));
+        is_outsider && complaint.is_lasting() && complaint.cause != Cause::Content
+    });
+    // The coordinator may be behind the same firewall, so witnesses overrule it.
+    let works = |route: &Route<'_>| {
+        let is_public_ipv6 = route.check == Check::Reached && route.is_ipv6() && !route.is_private();
+        if do_outsiders_fail {
+            return route.is_read_from_outside() && !route.is_private();
+        }
+        route.is_read_from_outside() || route.check == Check::Public || is_public_ipv6 || is_presumed
+    };
+    let mut working: Vec<_> = node.routes().filter(works).collect();
+    if working.is_empty() {
+        let is_doubtful =
+            is_presumed || is_confirmed(node) || node.routes().any(|route| route.is_read_from_outside());
+        return if do_outsiders_fail && !is_doubtful {
+            Exposure::Closed
+        } else {
+            Exposure::Unproven
+        };
+    }
+    working.retain(|route| !needs_ipv4 || !route.is_ipv6());
+    if working.is_empty() {
+        return Exposure::OnlyIpv6;
+    }
+    let relays: Option<_> = working
+        .iter()
+        .map(|route| route.relay.map(str::to_owned))
+        .collect();
+    relays.map_or(Exposure::Direct, Exposure::Relayed)
+}
+
+/// Says what to change so that all clients reach a node directly; `None` if they do.
+pub fn advice(node: &NodeRow, exposure: &Exposure) -> Option<&'static str> {
+    let has_relay = node.routes().any(|route| route.relay.is_some());
+    Some(match exposure {
+        Exposure::Direct if node.is_unreachable() => {
+            "other nodes cannot read from it; check its --advertise, its firewall and the forwarding in its router"
+        }
+        Exposure::Direct => return None,
+        Exposure::Relayed(_) => {
+            "its traffic passes through a relay; to make it direct, forward its port in its router"
+        }
+        _ if has_relay => {
+            "no machine outside has reached it through its relay; open the range of --relay-ports in the relay's \
+             firewall, and check that grpc.relays names a public host"
+        }
+        Exposure::OnlyIpv6 => {
+            "clients without IPv6 cannot reach it; forward its port for IPv4 in its router, or start `gateway relay`"
+        }
+        _ if !node.reports_routes() => {
+            "its one address may work only in its network; forward its port in its router and set --advertise, or let a current \
+             `store` join with an invitation"
+        }
+        Exposure::Unproven | Exposure::Closed => {
+            "no machine outside its network has reached it; forward its port in its router and open it in its \
+             firewall, or start `gateway relay`"
+        }
+    })
+}

@@ -1,0 +1,20 @@
+//! Carries connections to storage nodes that accept none.
+//!
+//! A node keeps [`Tunnels`] to a [`Relay`], which listens on a port for it. TLS stays between the client and the node.
+//!
+//! Internal: any release may change this crate. Its protocol must keep working.
+
+mod limits;
+mod metrics;
+mod port;
+mod protocol;
+mod server;
+#[cfg(test)]
+mod tests;
+mod tunnels;
+
+pub use server::{Admission, Relay, Settings};
+pub use tunnels::{NodeIdentity, Tunnels};
+
+/// Port at which a relay accepts tunnels, unless it is configured otherwise.
+pub const DEFAULT_PORT: u16 = 9_400;

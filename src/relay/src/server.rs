@@ -1,0 +1,311 @@
+//! The port of a relay at which nodes open their tunnels and call back.
+
+use std::collections::HashMap;
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::num::NonZeroU64;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use prometheus::Registry;
+use socket2::{SockRef, TcpKeepalive};
+use tokio::io::AsyncReadExt as _;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::oneshot;
+use tokio::time::sleep;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+use zephyrfs_runtime::Throttle;
+use zephyrfs_runtime::panics::isolate;
+use zephyrfs_server::listen;
+use zephyrfs_tls::joined::RelayCredentials;
+use zephyrfs_tls::{Failures, KEEPALIVE_INTERVAL, to_pem, unverified};
+
+use crate::limits::{Slot, Slots};
+use crate::metrics::Metrics;
+use crate::port::{NodePort, Tunnel};
+use crate::protocol::{ALPN, CALLBACK, CallKey, Greeting, Hello, Message, TUNNEL, in_time, receive, send};
+
+/// Connections of all clients together. With their buffers, they bound the memory.
+const MAX_CLIENTS: usize = 4_096;
+/// Connections that have not shown yet what they are.
+const MAX_NEWCOMERS: usize = 1_024;
+/// Tunnels that one address may begin within ten seconds. Each costs a handshake, and a request to a coordinator.
+const MAX_TUNNEL_ATTEMPTS: u32 = 50;
+const MAX_CERTIFICATES: usize = 3;
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+const LOG_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Decides which nodes may use the relay.
+pub trait Admission: Send + Sync {
+    /// Returns true if the credentials are valid now. The error says why that is unknown.
+    fn check<'a>(&'a self, shown: &'a RelayCredentials) -> BoxFuture<'a, Result<bool, String>>;
+}
+
+/// Ports and limits of a relay.
+#[derive(Debug, Clone)]
+pub struct Settings {
+    /// IP address of the ports for clients; `None` for all addresses.
+    pub ip: Option<IpAddr>,
+    /// Ports for clients. Each node gets one.
+    pub ports: RangeInclusive<u16>,
+    /// Maximum number of connections to one node.
+    pub connections: usize,
+    /// Maximum rate of one node in each direction, in bytes per second.
+    pub rate: NonZeroU64,
+}
+
+/// A relay. It holds no secret, and nothing that must outlast it.
+pub struct Relay {
+    pub(crate) settings: Settings,
+    pub(crate) metrics: Metrics,
+    pub(crate) clients: Slots,
+    /// Clients that wait for their node to call back.
+    pub(crate) waiting: Mutex<HashMap<CallKey, oneshot::Sender<TcpStream>>>,
+    admission: Box<dyn Admission>,
+    ports: Mutex<HashMap<String, Arc<NodePort>>>,
+    instance: u64,
+    newcomers: Slots,
+    /// Further slots for the addresses of admitted nodes, so that strangers cannot keep them from calling back.
+    reserved: Slots,
+    tunnel_attempts: Failures,
+    tls: TlsConnector,
+    log_throttle: Throttle,
+}
+
+/// Reason why a node gets no port. The node logs it.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Refusal {
+    #[error(
+        "the relay's cluster does not accept this node; its access was revoked, or it belongs to another cluster"
+    )]
+    NotAdmitted,
+    #[error("the relay cannot reach a coordinator")]
+    NoCoordinator,
+    #[error("the relay has no free port; its operator must widen --relay-ports")]
+    NoPort,
+}
+
+impl Relay {
+    /// Creates a relay, and adds its metrics to a registry.
+    ///
+    /// # Errors
+    /// If TLS or the metrics cannot be set up.
+    pub fn new(
+        settings: Settings,
+        admission: Box<dyn Admission>,
+        registry: &Registry,
+    ) -> io::Result<Arc<Self>> {
+        // The handshake proves that the node has the key. `admission` then judges the certificate.
+        let mut tls = unverified().map_err(io::Error::other)?;
+        tls.alpn_protocols = vec![ALPN.to_vec()];
+        let metrics = Metrics::new(registry).map_err(io::Error::other)?;
+        metrics.free_ports.set(settings.ports.len() as i64);
+        // A client takes two descriptors, and a gateway in this process needs some too.
+        let descriptors = zephyrfs_runtime::files::descriptor_limit();
+        Ok(Arc::new(Self {
+            settings,
+            metrics,
+            clients: Slots::new(MAX_CLIENTS.min(descriptors / 4)),
+            waiting: Mutex::default(),
+            admission,
+            ports: Mutex::default(),
+            instance: rand::random(),
+            newcomers: Slots::new(MAX_NEWCOMERS.min(descriptors / 8)),
+            reserved: Slots::new(MAX_NEWCOMERS.min(descriptors / 8)),
+            tunnel_attempts: Failures::at_most(MAX_TUNNEL_ATTEMPTS),
+            tls: Arc::new(tls).into(),
+            log_throttle: Throttle::new(LOG_INTERVAL),
+        }))
+    }
+
+    /// Accepts the connections of nodes for ever.
+    pub async fn serve(self: Arc<Self>, listener: TcpListener) {
+        loop {
+            let (stream, address) = self.accept(&listener).await;
+            let is_known = self
+                .ports
+                .lock()
+                .values()
+                .any(|port| port.node_ip() == address.ip());
+            let slots = if is_known { &self.reserved } else { &self.newcomers };
+            let Some(slot) = slots.take(address.ip()) else {
+                self.metrics.over_limit.inc();
+                continue;
+            };
+            let relay = Arc::clone(&self);
+            tokio::spawn(isolate(async move {
+                if let Err(error) = Box::pin(relay.greet(stream, address.ip(), slot)).await {
+                    tracing::debug!(%error, %address, "A connection to the relay has failed");
+                }
+            }));
+        }
+    }
+
+    /// Returns the next connection, prepared to carry another one.
+    pub(crate) async fn accept(&self, listener: &TcpListener) -> (TcpStream, SocketAddr) {
+        let keepalive = TcpKeepalive::new()
+            .with_time(KEEPALIVE_INTERVAL)
+            .with_interval(KEEPALIVE_INTERVAL);
+        loop {
+            let accepted = listener.accept().await.and_then(|(stream, address)| {
+                stream.set_nodelay(true)?;
+                SockRef::from(&stream).set_tcp_keepalive(&keepalive)?;
+                Ok((
+                    stream,
+                    SocketAddr::new(address.ip().to_canonical(), address.port()),
+                ))
+            });
+            match accepted {
+                Ok(accepted) => return accepted,
+                Err(error) if self.log_throttle.allows(Instant::now()) => {
+                    tracing::warn!(%error, "The relay cannot accept connections; retrying");
+                }
+                Err(_) => {}
+            }
+            sleep(RETRY_DELAY).await;
+        }
+    }
+
+    async fn greet(self: Arc<Self>, mut stream: TcpStream, from: IpAddr, slot: Slot) -> io::Result<()> {
+        let mut start = [0; TUNNEL.len()];
+        in_time(stream.read_exact(&mut start)).await?;
+        match start {
+            CALLBACK => {
+                let mut key = CallKey::default();
+                in_time(stream.read_exact(&mut key)).await?;
+                let client = self.waiting.lock().remove(&key);
+                let paired = client.and_then(|client| client.send(stream).ok());
+                paired.ok_or_else(|| io::Error::other("no client waits for it"))
+            }
+            TUNNEL if self.tunnel_attempts.are_too_many(from) => {
+                self.metrics.over_limit.inc();
+                Ok(())
+            }
+            TUNNEL => {
+                self.tunnel_attempts.note(from);
+                let stream = in_time(self.tls.connect(from.into(), stream)).await?;
+                self.run_tunnel(stream, from, slot).await
+            }
+            _ => Err(io::Error::other("it does not come from a node")),
+        }
+    }
+
+    async fn run_tunnel(
+        self: &Arc<Self>,
+        mut stream: TlsStream<TcpStream>,
+        from: IpAddr,
+        slot: Slot,
+    ) -> io::Result<()> {
+        let (_, session) = stream.get_ref();
+        if session.alpn_protocol() != Some(ALPN) {
+            return Err(io::Error::other("the handshake is not that of a tunnel"));
+        }
+        let chain = session
+            .peer_certificates()
+            .unwrap_or_default()
+            .iter()
+            .take(MAX_CERTIFICATES);
+        let certificates = chain.map(|der| to_pem(der)).collect();
+        send(
+            &mut stream,
+            &Greeting {
+                instance: self.instance,
+            },
+        )
+        .await?;
+        let Hello { node_id, pass, port } = receive(&mut stream).await?;
+        let shown = RelayCredentials {
+            node_id: node_id.clone(),
+            certificates,
+            pass,
+        };
+
+        let admitted = self.admit(&shown).await;
+        let (tunnel, calls) = Tunnel::new(shown, from);
+        let port = match admitted.and_then(|()| self.attach(tunnel, port)) {
+            Ok(port) => port,
+            Err(refusal) => {
+                let reason = refusal.to_string();
+                return send(&mut stream, &Message::Refusal { reason }).await;
+            }
+        };
+        drop(slot);
+        tracing::info!(node_id, port = port.number, %from, "A node uses the relay");
+        self.metrics.nodes.inc();
+        let reason = port.run_tunnel(stream, calls).await;
+        self.metrics.nodes.dec();
+        tracing::info!(node_id, %reason, "The tunnel of a node has ended");
+        Ok(())
+    }
+
+    pub(crate) async fn admit(&self, shown: &RelayCredentials) -> Result<(), Refusal> {
+        match self.admission.check(shown).await {
+            Ok(true) => Ok(()),
+            Ok(false) => {
+                self.metrics.not_admitted.inc();
+                Err(Refusal::NotAdmitted)
+            }
+            Err(error) => {
+                if self.log_throttle.allows(Instant::now()) {
+                    tracing::warn!(
+                        error,
+                        "No coordinator checks nodes for the relay, so it admits no new ones; check --endpoint and --ca-file"
+                    );
+                }
+                Err(Refusal::NoCoordinator)
+            }
+        }
+    }
+
+    /// Gives a tunnel the port of its node, which is opened if necessary.
+    fn attach(self: &Arc<Self>, tunnel: Tunnel, previous: Option<u16>) -> Result<Arc<NodePort>, Refusal> {
+        let node_id = tunnel.shown.node_id.clone();
+        let mut ports = self.ports.lock();
+        if let Some(port) = ports.get(&node_id) {
+            port.replace_tunnel(tunnel);
+            return Ok(Arc::clone(port));
+        }
+        let Some((number, listener)) = self.bind_port(&node_id, previous) else {
+            self.metrics.no_port.inc();
+            if self.log_throttle.allows(Instant::now()) {
+                tracing::warn!(
+                    node_id,
+                    "The relay has no free port for a node; widen --relay-ports"
+                );
+            }
+            return Err(Refusal::NoPort);
+        };
+        let port = Arc::new(NodePort::new(number, tunnel, &self.settings));
+        ports.insert(node_id, Arc::clone(&port));
+        self.metrics.free_ports.dec();
+        tokio::spawn(Arc::clone(&port).serve(Arc::clone(self), listener));
+        Ok(port)
+    }
+
+    /// The search begins at a hash of the id, so a node usually keeps its port when both sides restart.
+    fn bind_port(&self, node_id: &str, previous: Option<u16>) -> Option<(u16, TcpListener)> {
+        let range = &self.settings.ports;
+        let [high, low, ..] = *blake3::hash(node_id.as_bytes()).as_bytes();
+        let start = usize::from(u16::from_be_bytes([high, low])).checked_rem(range.len())?;
+        let all = range.clone().cycle().skip(start).take(range.len());
+        let mut candidates = previous
+            .filter(|port| range.contains(port))
+            .into_iter()
+            .chain(all);
+        candidates.find_map(|port| Some((port, listen(self.settings.ip, port).ok()?)))
+    }
+
+    /// Forgets the port of a node if it meets a condition, which no new tunnel can change meanwhile.
+    pub(crate) fn release_port_if(&self, node_id: &str, condition: impl FnOnce() -> bool) -> bool {
+        let mut ports = self.ports.lock();
+        let is_released = condition() && ports.remove(node_id).is_some();
+        if is_released {
+            self.metrics.free_ports.inc();
+        }
+        is_released
+    }
+}

@@ -1,0 +1,167 @@
+//! Asks the replicas how they see a node.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::Uri;
+use futures::future::join_all;
+use tokio::time::Instant;
+use tonic::Status;
+use zephyrfs_client::agent::{Links, SharedLinks};
+use zephyrfs_proto::coordinator as wire;
+use zephyrfs_tls::Credentials;
+
+use super::addresses::{Check, Place};
+use crate::USER_AGENT;
+
+/// Round trips that the coordinator's handshake may take, and the range that it allows.
+const CHECK_ROUND_TRIPS: u32 = 8;
+const MIN_CHECK_TIME: Duration = Duration::from_secs(3);
+const MAX_CHECK_TIME: Duration = Duration::from_secs(15);
+
+/// What the replicas say about the node.
+pub(super) struct Observation {
+    pub(super) seen_ip: Option<IpAddr>,
+    pub(super) public_ip: Option<IpAddr>,
+    pub(super) relays: Vec<String>,
+    /// False for an older cluster, in which a node has one address.
+    pub(super) knows_routes: bool,
+}
+
+pub(super) struct Observer {
+    links: SharedLinks,
+    credentials: Credentials,
+    /// A replica that sees the node's public IPv4 address, if the usual one does not.
+    outsider: Option<Arc<Links>>,
+    round_trip: Duration,
+}
+
+impl Observer {
+    pub(super) const fn new(links: SharedLinks, credentials: Credentials) -> Self {
+        Self {
+            links,
+            credentials,
+            outsider: None,
+            round_trip: Duration::ZERO,
+        }
+    }
+
+    /// Returns the hosts of the replicas, ordered by name.
+    pub(super) fn replica_hosts(&self) -> Vec<String> {
+        let uris = self.links.get().coordinators.uris();
+        let mut hosts: Vec<_> = uris.iter().filter_map(Uri::host).map(str::to_owned).collect();
+        hosts.sort();
+        hosts.dedup();
+        hosts
+    }
+
+    pub(super) async fn observe(&mut self, before: &Place) -> Result<Observation, Status> {
+        let (links, began) = (self.links.get(), Instant::now());
+        let request = wire::CheckAddressRequest::default();
+        let seen = links
+            .coordinators
+            .call(request, async |mut client, request| {
+                client.check_address(request).await
+            })
+            .await?;
+        self.round_trip = began.elapsed();
+
+        let mut public_ip: Option<IpAddr> = seen.public_ip.parse().ok();
+        if !seen.knows_routes || public_ip.is_some_and(|ip| ip.is_ipv4()) {
+            self.outsider = None;
+        } else {
+            // While the outsider is down, the node has not moved.
+            let last = before
+                .public_ip
+                .filter(|ip| ip.is_ipv4() && before.seen_ip == seen.seen_ip.parse().ok());
+            public_ip = self
+                .find_outsider(&links.coordinators.uris())
+                .await
+                .or(last)
+                .or(public_ip);
+        }
+        Ok(Observation {
+            seen_ip: seen.seen_ip.parse().ok(),
+            public_ip,
+            relays: seen.relays,
+            knows_routes: seen.knows_routes,
+        })
+    }
+
+    /// The usual replica may be in the node's own home, or its connection may have fallen back to IPv6.
+    async fn find_outsider(&mut self, replicas: &[Uri]) -> Option<IpAddr> {
+        if let Some(ip) = self.ask_outsider().await {
+            return Some(ip);
+        }
+        let connect = |uri| Links::new(USER_AGENT, std::slice::from_ref(uri), &self.credentials);
+        let each: Vec<Links> = replicas.iter().flat_map(connect).collect();
+        let answers = join_all(each.iter().map(public_ipv4)).await;
+        let found = each
+            .into_iter()
+            .zip(answers)
+            .find_map(|(links, ip)| Some((Arc::new(links), ip?)));
+        let (outsider, ip) = found.unzip();
+        self.outsider = outsider;
+        ip
+    }
+
+    /// Returns the public address if heartbeats do not show it.
+    pub(super) async fn ask_outsider(&self) -> Option<IpAddr> {
+        public_ipv4(self.outsider.as_ref()?).await
+    }
+
+    /// Has a replica make a handshake at a URL. One failure does not condemn an address that has worked.
+    pub(super) async fn check(&self, url: &str, before: Option<Check>) -> Check {
+        let mut result = self.check_once(url).await;
+        if matches!(result, Ok(Check::Failed)) && before.is_some_and(Check::works) {
+            result = self.check_once(url).await;
+        }
+        result.unwrap_or_else(|error| {
+            tracing::debug!(error = error.message(), url, "Cannot have an address checked");
+            before.unwrap_or(Check::Untested)
+        })
+    }
+
+    async fn check_once(&self, url: &str) -> Result<Check, Status> {
+        let uri: Uri = url.parse().unwrap_or_default();
+        let time = (self.round_trip * CHECK_ROUND_TRIPS).clamp(MIN_CHECK_TIME, MAX_CHECK_TIME);
+        let request = wire::CheckAddressRequest {
+            address: format!(
+                "{}:{}",
+                uri.host().unwrap_or_default(),
+                uri.port_u16().unwrap_or(443)
+            ),
+            timeout_ms: time.as_millis() as u32,
+        };
+        let links = self.outsider.clone().unwrap_or_else(|| self.links.get());
+        let checked = links
+            .coordinators
+            .call_slow(request, time, async |mut client, request| {
+                client.check_address(request).await
+            })
+            .await?;
+        Ok(match (checked.is_public, checked.is_reachable) {
+            (true, _) => Check::Public,
+            (false, true) => Check::Reached,
+            (false, false) => Check::Failed,
+        })
+    }
+}
+
+async fn public_ipv4(links: &Links) -> Option<IpAddr> {
+    let request = wire::CheckAddressRequest::default();
+    let seen = links
+        .coordinators
+        .call_once(request, async |mut client, request| {
+            client.check_address(request).await
+        })
+        .await;
+    let seen = seen.inspect_err(|error| {
+        tracing::debug!(
+            error = error.message(),
+            "Cannot ask a replica for the public address"
+        )
+    });
+    seen.ok()?.public_ip.parse().ok().filter(IpAddr::is_ipv4)
+}
